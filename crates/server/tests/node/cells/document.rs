@@ -11,15 +11,14 @@ use std::path::PathBuf;
 const HEAD: &str = "\
 # Every cell
 
-What becomes of each operation on each key in each state, as a node did it: a test (`crates/server/tests/node/cells.rs`)
-tries all of operation, algorithm, protection, state of the key, state of the version and role, holds the outcome against
-[lifecycle.md](lifecycle.md) and [algorithms.md](algorithms.md), and writes this page. `CONCLAVE_REWRITE_GOLDEN=1` has it
-written anew.
+This page shows a node's answer to each operation on each key in each state. A test (`crates/server/tests/node/cells.rs`) tries
+all combinations of operation, algorithm, protection, state of the key, state of the version and role. It compares the answers
+with [lifecycle.md](lifecycle.md) and [algorithms.md](algorithms.md). With `CONCLAVE_REWRITE_GOLDEN=1`, the test rewrites this page.
 
-A cell is `yes`, or the reason of the refusal. Two outcomes, `A / B`, are that of a caller who holds the role user, and that
-of one who holds use-compromised as well. Who holds neither is refused in every cell: PERMISSION_DENIED, reason
-`PERMISSION_DENIED`. The same holds for each algorithm of the purpose, at each protection that it is offered at, and for a
-version that is not the primary one and is named, or made what is given.
+A cell is `yes`, or the reason of the refusal. In a cell `A / B`, A is the answer to a caller with the role user. B is the answer
+to a caller who also has use-compromised. A caller with neither role is refused in every cell: PERMISSION_DENIED, reason
+`PERMISSION_DENIED`. Each table holds for all algorithms of its purpose, at each protection that they have. It also holds for a
+version that is not the primary version, if the caller or the ciphertext names this version.
 
 A key for another purpose refuses an operation in every state: FAILED_PRECONDITION, reason `KEY_PURPOSE`. A version is
 never PRE_ACTIVE, only a key is; no data key can be registered under it (`–`). The versions of a destroyed key are DESTROYED.
