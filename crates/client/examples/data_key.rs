@@ -29,7 +29,7 @@ async fn run() -> Result<(), Box<dyn Error>> {
     support::create_once(&client, KEY, v1::Algorithm::Aes256Gcm).await?;
 
     let sealed = seal(&client, b"the minutes of the board").await?;
-    writeln!(out, "sealed {} bytes", sealed.ciphertext.len())?;
+    writeln!(out, "the ciphertext has {} bytes", sealed.ciphertext.len())?;
 
     let rotate = v1::RotateKeyRequest {
         name: KEY.to_owned(),
@@ -85,7 +85,7 @@ fn aead(key: &[u8]) -> Result<LessSafeKey, &'static str> {
     Ok(LessSafeKey::new(key))
 }
 
-/// A data key seals one message here, and a nonce is new for each key.
+/// A data key encrypts one message here, and a nonce is new for each key.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }

@@ -57,7 +57,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         }
         "KEY_IN_USE" => {
             "see with `conclave key get` and `conclave audit list` who uses it; --force destroys \
-             the key all the same"
+             the key anyway"
         }
         "NOT_DESTROYED" => {
             "see with `conclave key get` when the key will be destroyed; if only a version is \
@@ -73,7 +73,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         "MAC_INVALID" => {
             "check that the message is whole, and name the --version that the code was made with"
         }
-        "KEY_MISMATCH" => "leave --key out, or name the key that the message says",
+        "KEY_MISMATCH" => "leave --key out, or name the key that made the ciphertext",
         _ => return None,
     })
 }

@@ -25,7 +25,7 @@ pub enum CryptoError {
     WrongMac,
     #[error(
         "the wrapped key material does not open for this key and version: it was changed or \
-         swapped; restore this node from the other nodes"
+         swapped; use another node, and keep this node's disk for examination"
     )]
     TamperedWrap,
     #[error(
@@ -66,7 +66,7 @@ pub enum CryptoError {
     Checkpoint { wanted: &'static str },
     #[error("the checkpoint carries no valid signature of '{origin}': do not trust it")]
     CheckpointSignature { origin: String },
-    #[error("these random bytes are no private key of the curve: draw others")]
+    #[error("these random bytes are not a private key of the curve: draw others")]
     DrawAgain,
     #[error("a key of kind {kind} is made from {expected} random bytes, and {actual} were given")]
     SeedLength {
@@ -75,7 +75,7 @@ pub enum CryptoError {
         actual: usize,
     },
     #[error(
-        "a key of kind {kind} is not generated in this way: RSA draws for itself, others take a seed"
+        "a key of kind {kind} is not generated in this way: RSA keys take no seed, all others need one"
     )]
     Generation { kind: &'static str },
     #[error(
@@ -109,7 +109,7 @@ pub enum CryptoError {
         kind: &'static str,
         scheme: &'static str,
     },
-    #[error("{kind} signs messages and no digests: give the message itself")]
+    #[error("{kind} cannot sign a digest: give the message itself")]
     NoDigest { kind: &'static str },
     #[error("a {hash} digest has {expected} bytes, this one has {actual}")]
     DigestLength {

@@ -37,7 +37,7 @@ impl Peer {
         let subject = subject_of(certificate).map_err(|error| error.to_string())?;
         let ours = judged_by.own.subject.cluster;
         if subject.cluster != ours {
-            return Err(format!("{subject}, and we are of cluster {ours}"));
+            return Err(format!("{subject}, but our cluster is {ours}"));
         }
         let chain = chain.iter().cloned().map(CertificateDer::into_owned);
         Ok(Self {

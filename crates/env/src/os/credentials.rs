@@ -59,12 +59,12 @@ impl Credentials {
                 Ok(tls) => {
                     self.current.send_replace(Arc::new(tls));
                     complaint = None;
-                    tracing::info!(cert = %self.files.cert.display(), "certificates were loaded anew");
+                    tracing::info!(cert = %self.files.cert.display(), "certificates were reloaded");
                 }
                 Err(error) => {
                     if let Some(tls) = self.load_lists_again().await {
                         self.current.send_replace(Arc::new(tls));
-                        tracing::info!("authorities and revocation lists were checked anew");
+                        tracing::info!("authorities and revocation lists were checked again");
                     }
                     let error = error.to_string();
                     if complaint.as_ref() != Some(&error) {

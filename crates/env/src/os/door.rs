@@ -75,7 +75,7 @@ impl Door {
     async fn admit(self: Arc<Self>, tcp: TcpStream, address: SocketAddr, mut place: Place<IpAddr>) {
         let greeted = tokio::select! {
             biased;
-            () = place.lost() => Err("no handshake yet, and others came".to_owned()),
+            () = place.lost() => Err("no handshake yet, and a newer connection needed its place".to_owned()),
             greeted = timeout(HANDSHAKE_TIMEOUT, self.greet(tcp, address)) => {
                 greeted.unwrap_or_else(|_| Err("no handshake in time".to_owned()))
             }
@@ -108,7 +108,7 @@ impl Door {
         let end = async move {
             let why = tokio::select! {
                 biased;
-                () = place.lost() => denied("it has the most connections, and others came".to_owned()),
+                () = place.lost() => denied("this caller has the most connections, and the port is full".to_owned()),
                 why = peer.until_refused(credentials) => why,
             };
             refusals.note(address, &why.to_string());

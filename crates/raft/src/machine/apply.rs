@@ -106,7 +106,7 @@ impl StateMachine {
             return Ok(());
         }
         let (end, start) = (index_of(reached.as_ref()), index_of(purged.as_ref()));
-        let detail = format!("it ends at entry {end}, and the log goes on behind entry {start}");
+        let detail = format!("it ends at entry {end}, and the log begins only after entry {start}");
         Err(self.0.slot.corrupt(&detail))
     }
 

@@ -63,11 +63,13 @@ impl PeerApi {
     pub(super) fn meant_for_us(&self, cluster: &[u8], target: u64) -> Result<(), Status> {
         let config = &self.0.config;
         if cluster != config.cluster.as_bytes() {
-            return Err(Status::failed_precondition("another cluster lives here"));
+            return Err(Status::failed_precondition(
+                "this node belongs to another cluster",
+            ));
         }
         if target != config.node.0 {
             return Err(Status::failed_precondition(format!(
-                "node {} lives here",
+                "this address belongs to node {}",
                 config.node
             )));
         }

@@ -15,7 +15,7 @@ use tonic::body::Body;
 
 /// The error for a caller who left too many answers unread. The node has carried out the request all the same.
 pub(crate) fn unread() -> ServiceError {
-    let why = "the answer has no room beside those that this caller has not read".to_owned();
+    let why = "this caller's unread answers leave no room for this answer".to_owned();
     ServiceError::Unknown { why }
 }
 

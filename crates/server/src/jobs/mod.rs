@@ -220,7 +220,7 @@ async fn watch_storage(context: Arc<NodeContext>, mut stopping: watch::Receiver<
 /// Marks the storage as damaged, so that the node stays out after a restart too.
 fn condemn(context: &NodeContext, damage: &str) {
     match context.env.storage.condemn(damage) {
-        Ok(()) => tracing::error!(damage, "this node is lost: stop it, and replace it"),
+        Ok(()) => tracing::error!(damage, "this node is lost: stop it, and leave it off"),
         Err(error) => tracing::error!(
             damage,
             %error,

@@ -67,7 +67,7 @@ impl KeyApi {
         }
         let remove = removed(asked.remove)?;
         if let Some(label) = asked.set.keys().find(|label| remove.contains(*label)) {
-            let rule = format!("{label:?} is also in `set`: a request can do only one of both");
+            let rule = format!("{label:?} is also in `set`: a request can do only one of the two");
             return Err(ServiceError::invalid("remove", rule));
         }
         let set = conclave_core::Labels::new(asked.set);

@@ -109,7 +109,7 @@ async fn bad_labels_change_nothing() {
     let other = async |who, name| label(&world, who, name, &[("a", "")], &[]).await;
     let cases = [
         (set(&[]).await, "INVALID_REQUEST", "set or to remove"),
-        (both, "INVALID_REQUEST", "only one of both"),
+        (both, "INVALID_REQUEST", "only one of the two"),
         (set(&[("", "a")]).await, "INVALID_REQUEST", "empty name"),
         (
             set(&[("a", "\n")]).await,

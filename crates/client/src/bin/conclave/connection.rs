@@ -163,7 +163,7 @@ impl Profile {
 
     fn into_settings(self) -> Result<Settings, CliError> {
         let missing = |what: &str| CliError::Settings {
-            problem: format!("it is not known {what}"),
+            problem: format!("you did not say {what}"),
             remedy: "give --endpoint, --ca, --cert and --cert-key, set the environment, or write a \
                      profile; `conclave --help` explains each",
         };

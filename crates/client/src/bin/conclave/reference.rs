@@ -11,7 +11,7 @@ const PAGE: &str = "../../docs/reference/cli.md";
 const HEAD: &str = "\
 # The command line
 
-What `conclave help COMMAND` says, made from the program by a test. How to do what is in [the guides](../guides/README.md).
+What `conclave help COMMAND` says, made from the program by a test. [The guides](../guides/README.md) explain each task.
 ";
 
 fn page(mut cli: Command) -> String {

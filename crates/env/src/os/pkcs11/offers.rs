@@ -331,7 +331,7 @@ fn prove_agreement(session: &Session) -> Result<(), Fault> {
         let own = pair.public.last_chunk::<64>();
         let (x, _) = own.expect("it ends with a point").split_at(32);
         if shared[..] != *x {
-            return Err(wrong("the secret is another").into());
+            return Err(wrong("the secret is wrong").into());
         }
         let mut off_curve = BASE_POINT;
         off_curve[64] ^= 1;

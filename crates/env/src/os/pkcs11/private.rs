@@ -180,7 +180,7 @@ pub(super) fn read_public(
     };
     let unusual = || HsmError::Failed {
         operation: GENERATE,
-        detail: "the public key has not the form that was asked for".to_owned(),
+        detail: "the public key does not have the requested form".to_owned(),
     };
     Ok(info.ok_or_else(unusual)?)
 }

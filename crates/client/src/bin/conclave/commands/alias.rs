@@ -143,7 +143,7 @@ fn set_text(alias: &v1::Alias, earlier: &str) -> String {
     match earlier {
         "" => format!("{name} leads to {key}"),
         same if same == key => format!("{name} leads to {key}, as before"),
-        earlier => format!("{name} leads to {key}, before to {earlier}"),
+        earlier => format!("{name} leads to {key}, and no longer to {earlier}"),
     }
 }
 
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(set_text(&alias, "a/k"), "a/x leads to a/k, as before");
         assert_eq!(
             set_text(&alias, "a/old"),
-            "a/x leads to a/k, before to a/old"
+            "a/x leads to a/k, and no longer to a/old"
         );
         assert_eq!(list_text(&[alias]), "ALIAS  KEY  SET\na/x    a/k  -");
     }

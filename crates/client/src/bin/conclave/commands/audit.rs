@@ -19,7 +19,7 @@ Examples:
   conclave audit list --start 0 --limit 5000   from the beginning
   conclave audit list --output json            with the bytes that are hashed")]
     List {
-        /// The first record's number [default: so that the newest are shown]
+        /// The first record's number [default: show the newest records]
         #[arg(long)]
         start: Option<u64>,
         /// How many at most

@@ -94,7 +94,7 @@ pub(crate) struct PairArgs {
     /// The key that the private key is encrypted under
     #[arg(value_parser = key_name)]
     key: String,
-    /// Of the pair
+    /// The algorithm of the key pair
     #[arg(long, value_parser = pair_algorithm())]
     algorithm: Algorithm,
     /// A pair of the encryption context; repeat it for several

@@ -22,7 +22,7 @@ pub(crate) struct ListArgs {
     /// Only keys in this state
     #[arg(long, value_enum)]
     state: Option<State>,
-    /// Only keys for this
+    /// Only keys for this purpose
     #[arg(long, value_enum)]
     purpose: Option<Purpose>,
     /// Only keys of this algorithm

@@ -105,6 +105,8 @@ The file must contain:
   symmetric keys   the 32 bytes of the key (for an HSM, 48 bytes for HMAC-SHA-384 and 64 bytes for
                    HMAC-SHA-512)
   ML-DSA-65        the 32 bytes of the seed
+  ML-KEM-768       the 64 bytes of the seed
+  X25519           the 32 bytes of the private key
   other keys       the private key as PKCS#8 (DER or PEM)
 
 Examples:
@@ -327,7 +329,7 @@ pub(crate) async fn import(client: &Client, args: ImportArgs) -> Result<v1::Key,
             let job = job_for(client, &key, args.as_version, job).await?;
             let unknown = || CliError::NoKey {
                 path: path.clone(),
-                expected: "wrapped by this job: its method is none that this program knows",
+                expected: "wrapped by this job: this program does not know the job's method",
             };
             let public = PublicKey::from_spki(&job.public_key_der).map_err(|_| unknown())?;
             let (_, hash) = parts(job.method()).ok_or_else(unknown)?;

@@ -122,6 +122,8 @@ The material goes into the cluster wrapped: RSA-OAEP, then AES-KWP. The file mus
   symmetric keys   the 32 bytes of the key (with --protection hsm, 48 bytes for HMAC-SHA-384 and
                    64 bytes for HMAC-SHA-512)
   ML-DSA-65        the 32 bytes of the seed
+  ML-KEM-768       the 64 bytes of the seed
+  X25519           the 32 bytes of the private key
   other keys       the private key as PKCS#8 (PEM or DER)
 With --protection hsm, the material is unwrapped inside the HSM.
 
@@ -231,7 +233,7 @@ pub(crate) struct RotationArgs {
     /// How old a primary version may become, an hour to ten years
     #[arg(long, value_name = "PERIOD", value_parser = period, required_unless_present = "never")]
     every: Option<Duration>,
-    /// Only by hand
+    /// Never rotate the key automatically
     #[arg(long, conflicts_with = "every")]
     never: bool,
 }
@@ -243,7 +245,7 @@ pub(crate) struct DestroyArgs {
     /// The waiting period, 1 to 90 days
     #[arg(long, value_name = "PERIOD", value_parser = waiting_period, default_value = "30d")]
     after: Duration,
-    /// Destroy it even if it was used recently
+    /// Destroy it even if it was used recently or still wraps registered data keys
     #[arg(long)]
     force: bool,
 }

@@ -28,7 +28,7 @@ use clap::Subcommand;
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show every node: leader, seal, lag, audit size and root
+    /// Show every node: leader, sealed or not, lag, audit size and root
     #[command(after_help = status::HELP)]
     Status,
     /// The root key and its custodians: the ceremony, unseal, seal

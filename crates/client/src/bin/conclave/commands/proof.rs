@@ -17,7 +17,7 @@ use tokio::io::AsyncWriteExt as _;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProveArgs {
-    /// The records' numbers, 1 to 100
+    /// The records' numbers; at most 100 records
     #[arg(required = true, value_name = "RECORD")]
     records: Vec<u64>,
     /// Where to write it [default: standard output]

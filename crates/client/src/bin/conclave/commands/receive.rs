@@ -52,7 +52,7 @@ example with HKDF.";
 pub(crate) struct AsymmetricDecryptArgs {
     #[command(flatten)]
     which: Which,
-    /// The label that it was encrypted with [default: none]
+    /// The OAEP label that it was encrypted with [default: none]
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
     /// What to read [default: standard input]

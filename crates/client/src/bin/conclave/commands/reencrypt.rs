@@ -84,7 +84,7 @@ async fn read(path: Option<&Path>, base64: bool, session: &Session) -> Result<Ve
             problem:
                 "this ciphertext was encrypted in parts, under a data key bound to all of them"
                     .to_owned(),
-            remedy: "bring it over with `conclave decrypt … | conclave encrypt …`",
+            remedy: "re-encrypt it with `conclave decrypt … | conclave encrypt …`",
         });
     }
     Ok(ciphertext)

@@ -36,7 +36,7 @@ struct Signed {
     /// The digest of the message, made with the scheme's hash; give it instead of the message
     #[arg(long, value_name = "HEX", value_parser = hex_bytes)]
     digest: Option<Bytes>,
-    /// How the signature is made [default: ed25519, ecdsa-der, rsa-pss-sha-256 or ml-dsa-65, as the key is]
+    /// How the signature is made [default: ed25519, ecdsa-der, rsa-pss-sha-256 or ml-dsa-65, depending on the key]
     #[arg(long, value_enum)]
     scheme: Option<Scheme>,
     /// The key version [default: the primary one]

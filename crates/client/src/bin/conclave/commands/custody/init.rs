@@ -68,9 +68,9 @@ fn text(answer: &v1::InitResponse, places: &BTreeMap<String, PathBuf>) -> String
         "The root key is split into {} shares; {} of them rebuild it.\n\n{}\n\n\
          What to do next:\n\
          1. Give each custodian their file, and have them keep a copy of it elsewhere.\n\
-         2. Each custodian runs, or no key can be created:\n\
+         2. Before any key can be created, each custodian must run:\n\
          \x20      conclave custody confirm --share share.age --identity identity.txt\n\
-         3. {} custodians each run, to unseal the other nodes:\n\
+         3. To unseal the other nodes, {} custodians must each run:\n\
          \x20      conclave custody unseal --share share.age --identity identity.txt\n\
          4. Note the public key of the audit log; it verifies the log without trust in any node:\n\
          \x20      {}",

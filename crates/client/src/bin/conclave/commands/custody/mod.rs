@@ -30,7 +30,7 @@ pub(crate) enum CustodyCommand {
     /// Make every sealed node forget the shares given to it so far
     #[command(after_help = "Example:\n  conclave custody cancel")]
     Cancel,
-    /// Seal a node, or all nodes: this removes all keys from the node
+    /// Seal a node, or all nodes: a sealed node can use no key until it is unsealed
     Seal(nodes::SealArgs),
 }
 

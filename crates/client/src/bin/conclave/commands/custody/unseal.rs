@@ -122,7 +122,7 @@ fn judge(answers: &[Answer<Progress>]) -> Result<(), CliError> {
     }
     Err(CliError::Nodes {
         problem: format!("the share does not count on {}", names.join(", ")),
-        remedy: "mend what these nodes say above, and run the command again",
+        remedy: "fix the problems that these nodes report above, and run the command again",
     })
 }
 
