@@ -1,11 +1,11 @@
 //! One sample of each kind of error that a call can end with. A new kind does not compile until it is added here,
 //! behind another one.
 
-use conclave_core::outcome::{ActionName, LimitedThing, Malformation, SharedThing};
+use conclave_core::outcome::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
-    Algorithm, AuditSequence, DataKeyId, Denial, Generation, ImportJobId, KeyName, KeyState,
-    KeyringName, Level, Missing, NodeId, Operation, PrincipalName, Protection, Purpose, Refusal,
-    TimeMs, Transition, VersionNumber,
+    Action, Algorithm, AuditSequence, DataKeyId, Denial, Generation, ImportJobId, KeyName,
+    KeyState, KeyringName, Level, Missing, NodeId, Operation, PrincipalName, Protection, Purpose,
+    Refusal, TimeMs, Transition, VersionNumber,
 };
 use conclave_crypto::CryptoError;
 use conclave_env::HsmError;
@@ -56,7 +56,7 @@ pub(crate) fn all() -> Vec<ServiceError> {
         Some(Denial::Permission { keyring: keyring() }),
         after_denial,
     );
-    let created = Refusal::PermissionDenied(ActionName::CreateKey);
+    let created = Refusal::PermissionDenied(Action::CreateKey);
     let refusals = successors(Some(created), after_refusal);
     let first = ShareProblem::OtherCluster {
         custodian: custodian(),
@@ -78,8 +78,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
     Some(match it {
         It::Invalid { .. } => It::PageToken(PageTokenError::OtherList),
         It::PageToken(_) => It::Forbidden {
-            action: "read the audit log",
-            takes: "admin or operator on '*'",
+            action: "send large requests",
+            takes: "a role on some keyring",
         },
         It::Forbidden { .. } => It::CertificateEnded {
             at: TimeMs(20_000 * DAY_MS),

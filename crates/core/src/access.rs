@@ -52,80 +52,80 @@ pub struct Grant {
     pub role: Role,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Action {
-    UseKey,
-    /// Process existing data with a compromised key. Also needs [`Action::UseKey`].
-    UseCompromised,
-    /// See a key's metadata.
-    ReadKey,
-    CreateKey,
-    RotateKey,
-    /// Activate, suspend, resume, deactivate, mark as compromised, cancel a destruction.
-    ChangeState,
-    /// Schedule the destruction of a key or a version, or delete a registered data key.
-    DestroyKey,
-    /// Grant, revoke and list roles.
-    ManageAccess,
-    /// Hold the ceremony that makes the root key.
-    InitCustody,
-    /// Seal a node, or cancel an unseal attempt.
-    Seal,
-    /// Confirm or submit a share.
-    Unseal,
-    ReadAudit,
-    LabelKey,
-    ManageAliases,
-    ExportKey,
-    CorrectTime,
-    RaiseLevel,
-    ForgetPersonalData,
+/// Where an action needs its role.
+#[derive(PartialEq, Eq)]
+enum On {
+    Keyring,
+    Cluster,
+}
+
+macro_rules! actions {
+    ($($action:ident, [$($role:ident),*], $on:ident, $words:literal;)+) => {
+        /// What a caller wants to do. Stored by its place in this list, so new actions come last.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Action {
+            $($action,)+
+        }
+
+        impl Action {
+            pub const ALL: &[Self] = &[$(Self::$action,)+];
+
+            fn row(self) -> (&'static [Role], On, &'static str) {
+                match self {
+                    $(Self::$action => (&[$(Role::$role),*], On::$on, $words),)+
+                }
+            }
+        }
+    };
+}
+
+// The rules, and the words of their refusals.
+actions! {
+    CreateKey,          [Admin],                 Keyring, "create keys in this keyring";
+    RotateKey,          [Admin, Operator],       Keyring, "rotate keys of this keyring";
+    ChangeState,        [Admin, Operator],       Keyring, "change the state of keys of this keyring";
+    ManageAccess,       [Admin],                 Keyring, "manage access to this keyring";
+    InitCustody,        [Admin],                 Cluster, "hold the ceremony";
+    Seal,               [Admin, Operator],       Cluster, "seal a node or cancel an unseal attempt";
+    Unseal,             [],                      Cluster, "confirm or submit a share";
+    DestroyKey,         [Admin],                 Keyring, "destroy keys of this keyring";
+    DeleteDataKey,      [Admin],                 Keyring, "delete data keys of this keyring";
+    LabelKey,           [Admin, Operator],       Keyring, "label keys of this keyring";
+    ManageAliases,      [Admin],                 Keyring, "set or delete aliases of this keyring";
+    ImportKey,          [Admin],                 Keyring, "import keys into this keyring";
+    CorrectTime,        [Admin],                 Cluster, "set recorded time back";
+    RaiseLevel,         [Admin],                 Cluster, "raise the level of the cluster";
+    ForgetPersonalData, [Admin],                 Cluster, "forget personal data of the audit log";
+    UseKey,             [User],                  Keyring, "use keys of this keyring";
+    UseCompromised,     [UseCompromised],        Keyring, "use compromised keys of this keyring";
+    ExportKey,          [Admin],                 Keyring, "export keys of this keyring";
+    ReadKey,            [Admin, Operator, User], Keyring, "see keys of this keyring";
+    ReadAudit,          [Admin, Operator],       Cluster, "read the audit log";
 }
 
 impl Action {
     /// One of these roles is enough.
     pub fn roles(self) -> &'static [Role] {
-        use Role::{Admin, Operator, User};
-        match self {
-            Self::UseKey => &[User],
-            Self::UseCompromised => &[Role::UseCompromised],
-            Self::ReadKey => &[Admin, Operator, User],
-            Self::Unseal => &[],
-            Self::CreateKey
-            | Self::DestroyKey
-            | Self::ExportKey
-            | Self::ManageAccess
-            | Self::InitCustody
-            | Self::CorrectTime
-            | Self::RaiseLevel
-            | Self::ForgetPersonalData
-            | Self::ManageAliases => &[Admin],
-            Self::RotateKey | Self::ChangeState | Self::Seal | Self::ReadAudit | Self::LabelKey => {
-                &[Admin, Operator]
-            }
-        }
+        self.row().0
+    }
+
+    /// A verb and its object, for error messages.
+    pub fn words(self) -> &'static str {
+        self.row().2
     }
 
     pub fn is_for_custodians(self) -> bool {
         matches!(self, Self::Seal | Self::Unseal)
     }
 
-    /// Whether the role must be on all keyrings.
-    fn is_of_cluster(self) -> bool {
-        matches!(
-            self,
-            Self::InitCustody
-                | Self::Seal
-                | Self::CorrectTime
-                | Self::RaiseLevel
-                | Self::ForgetPersonalData
-        )
-    }
-
     /// What the caller must have, for error messages: `the role admin or operator`.
     pub fn needs(self) -> String {
         let roles: Vec<_> = self.roles().iter().map(ToString::to_string).collect();
-        let place = if self.is_of_cluster() { " on '*'" } else { "" };
+        let place = if self.row().1 == On::Cluster {
+            " on '*'"
+        } else {
+            ""
+        };
         let role = format!("the role {}{place}", roles.join(" or "));
         match (self.is_for_custodians(), roles.is_empty()) {
             (false, _) => role,

@@ -4,7 +4,7 @@ mod descriptor;
 
 pub(crate) use descriptor::{About, By, Descriptor};
 
-use crate::access::{Grant, Scope};
+use crate::access::{Action, Grant, Scope};
 use crate::algorithm::{Algorithm, Protection};
 use crate::alias::ExpectedAlias;
 use crate::codec::{self, Later};
@@ -19,7 +19,6 @@ use crate::key::{Material, Wrapped};
 use crate::level::Level;
 use crate::lifecycle::Transition;
 use crate::names::{KeyName, KeyringName};
-use crate::outcome::ActionName;
 use crate::period::{ImportLife, RotationPeriod, WaitingPeriod};
 use crate::state::describe_labels;
 use serde::{Deserialize, Serialize};
@@ -242,7 +241,7 @@ pub struct KeySpec {
 impl Change {
     #[rustfmt::skip]
     pub(crate) fn describe(&self) -> Descriptor<'_> {
-        use ActionName as May;
+        use Action as May;
         let of = Descriptor::new;
         let (key, version) = (|name| About::Key(name, None), About::Key);
         let cluster = About::Scope(Scope::All);

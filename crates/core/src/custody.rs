@@ -1,13 +1,12 @@
 //! The public part of the root key's custody: who holds the shares, and the wrapped keys that depend on the root key.
 
-use crate::access::Scope;
+use crate::access::{Action, Scope};
 use crate::change::{About, By, Descriptor};
 use crate::codec::Later;
 use crate::ids::{AttemptId, Generation, SetId};
 use crate::key::Wrapped;
 use crate::limits::{CUSTODIANS_MAX, MISSING_NAMED_MAX, RECIPIENT_BYTES_MAX, TEXT_BYTES_MAX};
 use crate::names::PrincipalName;
-use crate::outcome::ActionName;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
@@ -175,31 +174,27 @@ impl CustodyEvent {
                 let detail = format!("set {set}, attempt {attempt}");
                 // A repeated share may count again, for another attempt or after a restart of the node, so it needs a
                 // new audit record.
-                of("SubmitShare", ActionName::Unseal, detail).not_remembered()
+                of("SubmitShare", Action::Unseal, detail).not_remembered()
             }
             Self::ShareRefused { custodian, .. } => {
                 let whose = custodian.as_ref().map_or("nobody known", |it| it.as_str());
-                of(
-                    "SubmitShare",
-                    ActionName::Unseal,
-                    format!("share of {whose}"),
-                )
+                of("SubmitShare", Action::Unseal, format!("share of {whose}"))
             }
             Self::Unsealed { set, attempt } => {
                 let detail = format!("set {set}, attempt {attempt}");
-                of("Unseal", ActionName::Unseal, detail)
+                of("Unseal", Action::Unseal, detail)
             }
             Self::Resumed => {
                 let detail = "KEKs found on the token".to_owned();
-                of("ResumeUnsealed", ActionName::InitCustody, detail).by(By::PermittedOrNode)
+                of("ResumeUnsealed", Action::InitCustody, detail).by(By::PermittedOrNode)
             }
             Self::Cancelled { attempt } => {
                 let is_known = *attempt != AttemptId::default();
                 let detail = is_known.then(|| format!("attempt {attempt}"));
-                of("CancelUnseal", ActionName::Seal, detail.unwrap_or_default())
+                of("CancelUnseal", Action::Seal, detail.unwrap_or_default())
             }
             Self::Sealed { reason } => {
-                of("Seal", ActionName::Seal, reason.clone()).by(By::PermittedOrNode)
+                of("Seal", Action::Seal, reason.clone()).by(By::PermittedOrNode)
             }
         }
     }

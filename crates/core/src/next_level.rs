@@ -9,13 +9,13 @@ pub use with_feature::{KeyFields, SetNote};
 
 #[cfg(feature = "next-level")]
 mod with_feature {
+    use crate::access::Action;
     use crate::change::{About, Descriptor};
     use crate::codec::Later;
     use crate::ids::Revision;
     use crate::key::Key;
     use crate::level::Level;
     use crate::names::KeyName;
-    use crate::outcome::ActionName;
     use serde::{Deserialize, Serialize};
 
     #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ mod with_feature {
     impl SetNote {
         pub(crate) fn describe(&self) -> Descriptor<'_> {
             let about = About::Key(&self.name, None);
-            let it = Descriptor::new("SetKeyNote", ActionName::LabelKey, about);
+            let it = Descriptor::new("SetKeyNote", Action::LabelKey, about);
             Descriptor {
                 since: Level::FIRST.next(),
                 ..it

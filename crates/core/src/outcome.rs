@@ -54,8 +54,8 @@ pub enum Written {
 /// Why a write was not done. Only the audit log changed.
 #[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    #[error("the caller may not {} (this needs {})", .0.row().1, .0.action().needs())]
-    PermissionDenied(ActionName),
+    #[error("the caller may not {}: this needs {}", .0.words(), .0.needs())]
+    PermissionDenied(Action),
     #[error("the cluster is not formed yet: retry when it has a leader")]
     NotFormed,
     #[error("there is no key {0}")]
@@ -255,62 +255,6 @@ fn impossible(transition: Transition) -> String {
         | Transition::ScheduleDestruction
         | Transition::Destroy => {
             format!("it cannot become {} from this state", transition.target())
-        }
-    }
-}
-
-/// The stored name of an [`Action`]. Some actions have two names, so that the message can be more exact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ActionName {
-    CreateKey,
-    RotateKey,
-    ChangeState,
-    ManageAccess,
-    InitCustody,
-    Seal,
-    Unseal,
-    DestroyKey,
-    DeleteDataKey,
-    LabelKey,
-    ManageAliases,
-    ImportKey,
-    CorrectTime,
-    RaiseLevel,
-    ForgetPersonalData,
-}
-
-impl ActionName {
-    pub fn action(self) -> Action {
-        self.row().0
-    }
-
-    /// The action, and its words in errors.
-    fn row(self) -> (Action, &'static str) {
-        match self {
-            Self::CreateKey => (Action::CreateKey, "create keys in this keyring"),
-            Self::ImportKey => (Action::CreateKey, "import keys into this keyring"),
-            Self::RotateKey => (Action::RotateKey, "rotate keys of this keyring"),
-            Self::ChangeState => (
-                Action::ChangeState,
-                "change the state of keys of this keyring",
-            ),
-            Self::DestroyKey => (Action::DestroyKey, "destroy keys of this keyring"),
-            Self::DeleteDataKey => (Action::DestroyKey, "delete data keys of this keyring"),
-            Self::LabelKey => (Action::LabelKey, "label keys of this keyring"),
-            Self::ManageAliases => (
-                Action::ManageAliases,
-                "set or delete aliases of this keyring",
-            ),
-            Self::ManageAccess => (Action::ManageAccess, "manage access to this keyring"),
-            Self::InitCustody => (Action::InitCustody, "hold the ceremony"),
-            Self::CorrectTime => (Action::CorrectTime, "set recorded time back"),
-            Self::RaiseLevel => (Action::RaiseLevel, "raise the level of the cluster"),
-            Self::ForgetPersonalData => (
-                Action::ForgetPersonalData,
-                "forget personal data of the audit log",
-            ),
-            Self::Seal => (Action::Seal, "seal a node or cancel an unseal attempt"),
-            Self::Unseal => (Action::Unseal, "confirm or submit a share"),
         }
     }
 }

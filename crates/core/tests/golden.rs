@@ -3,16 +3,16 @@
 //! Set `CONCLAVE_REWRITE_GOLDEN=1` to write the files again. Never do this for a format that was released.
 
 use conclave_core::{
-    Actor, Algorithm, AttemptId, AuditOutcome, AuditRecord, AuditSequence, Authentication, BatchId,
-    Body, Change, ClusterId, Command, CreatedKey, Custodian, Custody, CustodyEvent, DataKeyId,
-    DataKeyUse, EncryptionContext, ExpectedAlias, Generation, Grant, ImportJobId, ImportLife,
-    ImportMethod, ImportTarget, KekNumber, KeyId, KeyName, KeySpec, KeyState, KeyringName, Later,
-    Level, LogIndex, Material, Missing, NewDataKey, NewImportJob, NodeId, Operation, Outcome,
-    Pairs, PrincipalName, Protection, Purpose, Refusal, RequestId, Revision, RewrapPolicy,
-    Rewrapped, Role, RootWrapped, RotationPeriod, Scope, SetId, State, Table, TimeMs, Transition,
-    UseBatch, UseRecord, UseRefusal, UsedKey, Verdict, VersionNumber, WaitingPeriod, Wrapped,
-    Write, Written,
-    outcome::{ActionName, LimitedThing, Malformation, SharedThing},
+    Action, Actor, Algorithm, AttemptId, AuditOutcome, AuditRecord, AuditSequence, Authentication,
+    BatchId, Body, Change, ClusterId, Command, CreatedKey, Custodian, Custody, CustodyEvent,
+    DataKeyId, DataKeyUse, EncryptionContext, ExpectedAlias, Generation, Grant, ImportJobId,
+    ImportLife, ImportMethod, ImportTarget, KekNumber, KeyId, KeyName, KeySpec, KeyState,
+    KeyringName, Later, Level, LogIndex, Material, Missing, NewDataKey, NewImportJob, NodeId,
+    Operation, Outcome, Pairs, PrincipalName, Protection, Purpose, Refusal, RequestId, Revision,
+    RewrapPolicy, Rewrapped, Role, RootWrapped, RotationPeriod, Scope, SetId, State, Table, TimeMs,
+    Transition, UseBatch, UseRecord, UseRefusal, UsedKey, Verdict, VersionNumber, WaitingPeriod,
+    Wrapped, Write, Written,
+    outcome::{LimitedThing, Malformation, SharedThing},
 };
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -629,13 +629,13 @@ fn refusals() -> Vec<Refusal> {
     ];
     all.extend(
         [
-            ActionName::CreateKey,
-            ActionName::RotateKey,
-            ActionName::ChangeState,
-            ActionName::ManageAccess,
-            ActionName::InitCustody,
-            ActionName::Seal,
-            ActionName::Unseal,
+            Action::CreateKey,
+            Action::RotateKey,
+            Action::ChangeState,
+            Action::ManageAccess,
+            Action::InitCustody,
+            Action::Seal,
+            Action::Unseal,
         ]
         .map(Refusal::PermissionDenied),
     );
@@ -660,7 +660,7 @@ fn refusals() -> Vec<Refusal> {
 fn later_refusals() -> Vec<Refusal> {
     vec![
         Refusal::Malformed(Malformation::Transition),
-        Refusal::PermissionDenied(ActionName::DestroyKey),
+        Refusal::PermissionDenied(Action::DestroyKey),
         Refusal::RecentlyUsed {
             what: "key payments/card-pan".to_owned(),
             ago_ms: 86_400_000,
@@ -672,7 +672,7 @@ fn later_refusals() -> Vec<Refusal> {
         },
         Refusal::DataKeyNotFound(DataKeyId([10; 16])),
         Refusal::Destroyed(key_name()),
-        Refusal::PermissionDenied(ActionName::DeleteDataKey),
+        Refusal::PermissionDenied(Action::DeleteDataKey),
         Refusal::ImportJobNotFound(ImportJobId([12; 16])),
         Refusal::ImportJobExpired {
             id: ImportJobId([12; 16]),
@@ -683,7 +683,7 @@ fn later_refusals() -> Vec<Refusal> {
             id: ImportJobId([12; 16]),
             keyring: KeyringName::new("payments").expect("a good name"),
         },
-        Refusal::PermissionDenied(ActionName::ImportKey),
+        Refusal::PermissionDenied(Action::ImportKey),
         Refusal::Malformed(Malformation::Exportable),
     ]
 }
@@ -715,11 +715,11 @@ fn finding_refusals() -> Vec<Refusal> {
         key_name(),
     );
     vec![
-        Refusal::PermissionDenied(ActionName::LabelKey),
+        Refusal::PermissionDenied(Action::LabelKey),
         Refusal::Malformed(Malformation::Labels),
         limit(LimitedThing::Labels),
         limit(LimitedThing::LabelBytes),
-        Refusal::PermissionDenied(ActionName::ManageAliases),
+        Refusal::PermissionDenied(Action::ManageAliases),
         limit(LimitedThing::AliasesOfKey),
         Refusal::AliasNotFound(alias.clone()),
         Refusal::AliasExists {
@@ -751,9 +751,9 @@ fn finding_refusals() -> Vec<Refusal> {
         Refusal::Unconfirmed(missing()),
         Refusal::ShareUnproved,
         limit(LimitedThing::Joined),
-        Refusal::PermissionDenied(ActionName::CorrectTime),
+        Refusal::PermissionDenied(Action::CorrectTime),
         Refusal::TimeIsRight,
-        Refusal::PermissionDenied(ActionName::RaiseLevel),
+        Refusal::PermissionDenied(Action::RaiseLevel),
         Refusal::AboveLevel {
             needs: Level::FIRST.next(),
             level: Level::FIRST,
@@ -762,7 +762,7 @@ fn finding_refusals() -> Vec<Refusal> {
             asked: Level::FIRST,
             level: Level::FIRST,
         },
-        Refusal::PermissionDenied(ActionName::ForgetPersonalData),
+        Refusal::PermissionDenied(Action::ForgetPersonalData),
         Refusal::Malformed(Malformation::ForgottenRecords),
         Refusal::RecordNotFound {
             record: AuditSequence(300),

@@ -221,32 +221,7 @@ impl NodeContext {
         if access.permits(&caller.principal, action, scope) {
             return Ok(());
         }
-        let (action, takes) = match action {
-            Action::ReadAudit => ("read the audit log", "admin or operator on '*'"),
-            Action::ReadKey => ("see keys of this keyring", "a role on it"),
-            Action::ManageAccess => ("see these grants", "admin on the keyring or on '*'"),
-            Action::InitCustody => ("hold the ceremony", "admin on '*'"),
-            Action::Seal => (
-                "seal a node or cancel an unseal attempt",
-                "a custodian, or admin or operator on '*'",
-            ),
-            Action::Unseal => ("confirm or submit a share", "a custodian"),
-            Action::CreateKey | Action::RotateKey | Action::ChangeState | Action::LabelKey => {
-                ("change keys of this keyring", "admin or operator on it")
-            }
-            Action::ManageAliases => ("change aliases of this keyring", "admin on it"),
-            Action::ExportKey => ("export keys of this keyring", "admin on it"),
-            Action::DestroyKey => ("destroy keys of this keyring", "admin on it"),
-            Action::CorrectTime => ("set recorded time back", "admin on '*'"),
-            Action::RaiseLevel => ("raise the level of the cluster", "admin on '*'"),
-            Action::ForgetPersonalData => ("forget personal data of the audit log", "admin on '*'"),
-            Action::UseKey => ("use keys", "the role user on the keyring"),
-            Action::UseCompromised => (
-                "use compromised keys",
-                "the role use-compromised on the keyring",
-            ),
-        };
-        Err(ServiceError::Forbidden { action, takes })
+        Err(Refusal::PermissionDenied(action).into())
     }
 
     /// Refuses a change that the caller may not make, before the node does any work for it. The refusal is recorded

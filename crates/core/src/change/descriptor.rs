@@ -1,19 +1,18 @@
 //! What the rules and the audit log need to know of a change.
 
-use crate::access::Scope;
+use crate::access::{Action, Scope};
 use crate::audit::CreatedKey;
 use crate::change::KeySpec;
 use crate::ids::{DataKeyId, VersionNumber};
 use crate::level::Level;
 use crate::names::KeyName;
-use crate::outcome::ActionName;
 
 /// Everything about a change except how it is carried out.
 pub(crate) struct Descriptor<'a> {
     /// The name in the audit log.
     pub(crate) operation: &'static str,
     /// What the caller must be allowed to do.
-    pub(crate) action: ActionName,
+    pub(crate) action: Action,
     pub(crate) about: About<'a>,
     pub(crate) by: By,
     /// For the audit log, as far as it is known before the change.
@@ -50,7 +49,7 @@ pub(crate) enum By {
 }
 
 impl<'a> Descriptor<'a> {
-    pub(crate) fn new(operation: &'static str, action: ActionName, about: About<'a>) -> Self {
+    pub(crate) fn new(operation: &'static str, action: Action, about: About<'a>) -> Self {
         Self {
             operation,
             action,

@@ -6,7 +6,7 @@ use super::list::SeenKeyrings;
 use super::writes::{Answer, limit};
 use super::{Place, State};
 use crate::alias::{Alias, AliasView, ExpectedAlias};
-use crate::change::{Change, ImportTarget};
+use crate::change::{About, By, Change};
 use crate::codec::{self, Later};
 use crate::ids::{KeyId, Revision};
 use crate::key::Key;
@@ -162,39 +162,15 @@ impl State {
 
     /// Refuses a change that names its key by an alias. The alias could have moved since the caller looked at it.
     pub(super) fn check_own_name(&self, change: &Change) -> Result<(), Refusal> {
-        let name = match change {
-            Change::RotateKey { name, .. }
-            | Change::Transition { name, .. }
-            | Change::SetRotation { name, .. }
-            | Change::ScheduleDestruction { name, .. }
-            | Change::SetRewrap { name, .. }
-            | Change::RequestRewrap { name }
-            | Change::SetLabels { name, .. }
-            | Change::Import {
-                target: ImportTarget::Version { name, .. },
-                ..
-            } => name,
+        let it = change.describe();
+        let name = match it.about {
+            // A new key has its own check, and nodes name keys by what they find in the state.
+            About::Key(name, _) if it.created.is_none() && it.by != By::Node => name,
             // If the keyrings differ, `set_alias` refuses the change.
-            #[cfg(feature = "next-level")]
-            Change::SetNote(it) => &it.name,
-            Change::SetAlias { alias, target, .. } if alias.keyring() == target.keyring() => target,
-            Change::SetAlias { .. }
-            | Change::DeleteAlias { .. }
-            | Change::CreateKey { .. }
-            | Change::CreateImportJob(_)
-            | Change::Import { .. }
-            | Change::RewrapDataKeys { .. }
-            | Change::DeleteDataKey { .. }
-            | Change::Erased { .. }
-            | Change::Grant(_)
-            | Change::Revoke(_)
-            | Change::InitCustody(_)
-            | Change::CorrectTime
-            | Change::RaiseLevel { .. }
-            | Change::ForgetPersonalData { .. }
-            | Change::Custody(_)
-            | Change::JoinCustody { .. }
-            | Change::ConfirmShare { .. } => return Ok(()),
+            About::Alias(alias, Some(target)) if alias.keyring() == target.keyring() => target,
+            About::Key(..) | About::Alias(..) | About::Scope(_) | About::DataKey(_) => {
+                return Ok(());
+            }
         };
         match self.alias(name) {
             None => Ok(()),

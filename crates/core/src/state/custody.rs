@@ -2,12 +2,13 @@
 
 use super::State;
 use super::writes::{Answer, limit};
+use crate::access::Action;
 use crate::command::Actor;
 use crate::custody::{Custodian, Custody, CustodyEvent, Missing};
 use crate::ids::SetId;
 use crate::limits::{JOINED_MAX, RECIPIENT_BYTES_MAX};
 use crate::names::PrincipalName;
-use crate::outcome::{ActionName, LimitedThing, Malformation, Refusal, Written};
+use crate::outcome::{LimitedThing, Malformation, Refusal, Written};
 
 impl State {
     pub fn is_custodian(&self, principal: &PrincipalName) -> bool {
@@ -136,6 +137,6 @@ impl State {
 fn principal_of(actor: &Actor) -> Result<&PrincipalName, Refusal> {
     match actor {
         Actor::Principal(name, _) => Ok(name),
-        Actor::Node => Err(Refusal::PermissionDenied(ActionName::Unseal)),
+        Actor::Node => Err(Refusal::PermissionDenied(Action::Unseal)),
     }
 }

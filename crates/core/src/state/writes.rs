@@ -203,7 +203,7 @@ impl State {
             By::Node => false,
             By::Anybody => true,
             By::Permitted | By::PermittedOrNode => {
-                let action = it.action.action();
+                let action = it.action;
                 let is_theirs = action.is_for_custodians() && self.is_custodian(principal);
                 is_theirs
                     || match self.scope(&it.about) {

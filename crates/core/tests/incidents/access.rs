@@ -1,8 +1,8 @@
 //! Attacks on roles and grants.
 
 use crate::cluster::{
-    ACTIONS, Cluster, PROOF, ROLES, create, custody, destroy, grant, key, powers, ring,
-    set_rotation, transition, who, wrapped,
+    Cluster, PROOF, ROLES, create, custody, destroy, grant, key, powers, ring, set_rotation,
+    transition, who, wrapped,
 };
 use conclave_core::{
     Action, Actor, AttemptId, Authentication, Body, Change, ClusterId, Command, Custody,
@@ -72,6 +72,8 @@ fn wrong_permission_checked() {
         Action::CreateKey
         | Action::ExportKey
         | Action::DestroyKey
+        | Action::DeleteDataKey
+        | Action::ImportKey
         | Action::ManageAccess
         | Action::InitCustody
         | Action::CorrectTime
@@ -88,7 +90,7 @@ fn wrong_permission_checked() {
         for held in [Scope::All, ring("a")] {
             let mut cluster = Cluster::new();
             cluster.must("root", Change::Grant(grant("ann", &held, role)));
-            for action in ACTIONS {
+            for &action in Action::ALL {
                 for at in [Scope::All, ring("a"), ring("b")] {
                     let covered = held == Scope::All || held == at;
                     let permits = cluster.state.access().permits(&who("ann"), action, &at);

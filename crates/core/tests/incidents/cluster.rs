@@ -17,22 +17,6 @@ pub(crate) const ROLES: [Role; 4] = [
     Role::User,
     Role::UseCompromised,
 ];
-pub(crate) const ACTIONS: [Action; 14] = [
-    Action::UseKey,
-    Action::UseCompromised,
-    Action::ReadKey,
-    Action::CreateKey,
-    Action::RotateKey,
-    Action::ChangeState,
-    Action::DestroyKey,
-    Action::ManageAccess,
-    Action::InitCustody,
-    Action::Seal,
-    Action::Unseal,
-    Action::ReadAudit,
-    Action::RaiseLevel,
-    Action::ForgetPersonalData,
-];
 
 pub(crate) fn who(name: &str) -> PrincipalName {
     PrincipalName::new(name).expect("a good name")
@@ -270,7 +254,7 @@ impl Cluster {
 /// Everything that a principal may do, as (action, scope).
 pub(crate) fn powers(state: &State, name: &str) -> BTreeSet<(Action, Scope)> {
     let scopes = [Scope::All, ring("a"), ring("b")];
-    let pairs = ACTIONS
+    let pairs = Action::ALL
         .iter()
         .flat_map(|action| scopes.iter().map(move |at| (*action, at.clone())));
     pairs

@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, batch, grant, ring, use_record};
 use conclave_core::{
-    AuditRecord, AuditSequence, Change, EncryptionContext, NodeId, Outcome, Refusal, Revision,
-    Role, Scope, Table, UseRecord, Written, limits, outcome::ActionName, sha256,
+    Action, AuditRecord, AuditSequence, Change, EncryptionContext, NodeId, Outcome, Refusal,
+    Revision, Role, Scope, Table, UseRecord, Written, limits, sha256,
 };
 use prost::Message as _;
 
@@ -112,7 +112,7 @@ fn forgetting_more_than_was_asked_for() {
     cluster.must("root", Change::Grant(grant("eve", &ring("a"), Role::Admin)));
     let before = cluster.state.destroyed();
     for name in ["ops", "eve", "ann", "nobody"] {
-        let denied = Refusal::PermissionDenied(ActionName::ForgetPersonalData);
+        let denied = Refusal::PermissionDenied(Action::ForgetPersonalData);
         assert_eq!(cluster.write(name, forget([first])), Err(denied));
     }
     let size = cluster.state.audit().size();

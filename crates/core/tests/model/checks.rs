@@ -92,29 +92,9 @@ pub(crate) fn check_agreement(model: &Model, state: &State) {
 }
 
 pub(crate) fn check_access(model: &Model, state: &State) {
-    let actions = [
-        Action::UseKey,
-        Action::UseCompromised,
-        Action::ReadKey,
-        Action::CreateKey,
-        Action::RotateKey,
-        Action::ChangeState,
-        Action::DestroyKey,
-        Action::ExportKey,
-        Action::ManageAccess,
-        Action::InitCustody,
-        Action::Seal,
-        Action::Unseal,
-        Action::ReadAudit,
-        Action::LabelKey,
-        Action::ManageAliases,
-        Action::CorrectTime,
-        Action::RaiseLevel,
-        Action::ForgetPersonalData,
-    ];
     for who in 0..4 {
         let who = principal(who);
-        for action in actions {
+        for &action in Action::ALL {
             let mine = |at: Option<&str>| {
                 model.grants.iter().any(|grant| {
                     grant.principal == who

@@ -394,6 +394,8 @@ pub(crate) fn roles(action: Action) -> &'static [Role] {
         Action::Unseal => &[],
         Action::CreateKey
         | Action::DestroyKey
+        | Action::DeleteDataKey
+        | Action::ImportKey
         | Action::ExportKey
         | Action::ManageAccess
         | Action::InitCustody
