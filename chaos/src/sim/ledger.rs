@@ -3,6 +3,7 @@
 
 use crate::invariants::inside::destroyed_is_erased::{Forgotten, Material};
 use bytes::Bytes;
+use conclave_core::audit::forgotten_by;
 use conclave_core::{
     AuditOutcome, AuditRecord, Body, Change, Command, KeyId, KeyState, LogIndex, NodeId, Outcome,
     Revision, RowChange, State, Table, Verdict, VersionNumber,
@@ -145,7 +146,11 @@ impl Ledger {
         // A command that is committed again stays in the log until a later snapshot.
         self.forgotten.retain(|it| it.bytes[1] != seed);
         for change in changes.iter().filter(|it| it.table == Table::PersonalData) {
-            if let Some(message) = &change.value {
+            if let Some(message) = change
+                .value
+                .as_ref()
+                .filter(|it| forgotten_by(it).is_none())
+            {
                 let bytes = [message.clone(), seed.clone()];
                 self.personal.insert(change.key.clone(), bytes);
             } else if let Some(bytes) = self.personal.remove(&change.key) {

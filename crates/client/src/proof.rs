@@ -189,6 +189,8 @@ impl RecordProof {
             personal_data: self.personal_data(&found)?,
             personal: self.personal.clone(),
             record: Some(found),
+            // A proof does not say why it has no personal data.
+            forgotten_by: 0,
         };
         Ok((entry, size))
     }

@@ -74,6 +74,9 @@ pub const DESTRUCTION_WAIT_MS: RangeInclusive<u64> = 86_400_000..=90 * 86_400_00
 pub const DESTRUCTION_ROUND_MS: u64 = 60_000;
 /// The time from the beginning of one round of destructions to the beginning of the next.
 pub const DESTRUCTION_ROUNDS_APART_MS: u64 = 600_000;
+/// Nodes erase forgotten personal data in rounds, too. A round rewrites all personal data, and a node takes no snapshot
+/// meanwhile.
+pub const FORGETTING_ROUNDS_APART_MS: u64 = 3_600_000;
 pub const KEY_NAME_BYTES_MAX: usize = 255;
 pub const KEY_NAME_SEGMENTS_MAX: usize = 8;
 /// For one segment of a key's name, and for the names of keyrings and principals.

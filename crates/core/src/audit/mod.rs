@@ -5,7 +5,8 @@ mod proof;
 mod record;
 mod tree;
 
-pub(crate) use personal::personal_data;
+pub use personal::forgotten_by;
+pub(crate) use personal::{forgotten_mark, personal_data};
 pub use proof::{Subtree, inclusion_path, root_by_path, root_over};
 pub use record::{AuditOutcome, AuditRecord, CreatedKey};
 pub(crate) use record::{use_leaf, words_for};

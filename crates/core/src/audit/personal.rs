@@ -3,6 +3,7 @@
 
 use super::record::Fields;
 use crate::context::EncryptionContext;
+use crate::ids::AuditSequence;
 use sha2::{Digest, Sha256};
 
 /// Encodes a record's `conclave.store.v1.PersonalData`. `None` if all fields are empty.
@@ -33,6 +34,20 @@ pub(crate) fn personal_data(
     Some(message.0)
 }
 
+/// The row that replaces forgotten personal data. It names the record of the request, so that readers can tell forgotten data
+/// from data that somebody removed from a disk.
+pub(crate) fn forgotten_mark(request: AuditSequence) -> Vec<u8> {
+    [[MARK].as_slice(), &request.0.to_be_bytes()].concat()
+}
+
+/// The record of the request, if this row of [`crate::Table::PersonalData`] says that the data was forgotten.
+pub fn forgotten_by(row: &[u8]) -> Option<AuditSequence> {
+    let request = row.strip_prefix(&[MARK])?.first_chunk()?;
+    Some(AuditSequence(u64::from_be_bytes(*request)))
+}
+
+/// No protobuf message begins with this byte.
+const MARK: u8 = 0;
 /// The typical length of a use's personal data.
 const MESSAGE_BYTES: usize = 128;
 

@@ -3,11 +3,11 @@
 use super::journal::Note;
 use super::writes::Answer;
 use super::{Place, State};
-use crate::audit::personal_data;
+use crate::audit::{forgotten_mark, personal_data};
 use crate::codec::sha256;
 use crate::context::EncryptionContext;
-use crate::ids::{AuditSequence, Revision};
-use crate::limits::FORGOTTEN_RECORDS_MAX;
+use crate::ids::{AuditSequence, Revision, TimeMs};
+use crate::limits::{FORGETTING_ROUNDS_APART_MS, FORGOTTEN_RECORDS_MAX};
 use crate::outcome::{Malformation, Refusal, Written};
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ impl State {
         hash
     }
 
-    /// The nodes then erase the personal data from their disks, together with destroyed keys.
+    /// The nodes erase the personal data from their disks in the next round, or with the next destroyed key.
     pub(super) fn forget_personal_data(
         &mut self,
         place: Place,
@@ -44,12 +44,27 @@ impl State {
             return Err(Refusal::RecordNotFound { record, size });
         }
         for record in records {
-            self.remove_personal_data(*record);
+            // The next audit record is the one of this write.
+            self.save_personal_data(*record, forgotten_mark(AuditSequence(size)));
         }
-        (self.destroyed, self.forgotten) = (place.revision, place.revision);
+        self.forgotten = place.revision;
+        self.begin_forgetting(place);
         note.destruction_revision = place.revision.0;
         note.forgotten_records = records.iter().map(|record| record.0).collect();
         Ok(Written::Done)
+    }
+
+    /// A round is also due if the clock was set back. Otherwise, a clock that was once ahead would delay the next round.
+    pub(super) fn is_forgetting_due(&self, clock: TimeMs) -> bool {
+        let is_far = |began: TimeMs| began.0.abs_diff(clock.0) >= FORGETTING_ROUNDS_APART_MS;
+        self.forgotten > self.destroyed && self.forgetting.is_none_or(is_far)
+    }
+
+    /// Makes the nodes erase forgotten personal data, if a round is due.
+    pub(super) fn begin_forgetting(&mut self, place: Place) {
+        if self.is_forgetting_due(place.clock) {
+            (self.destroyed, self.forgetting) = (place.revision, Some(place.clock));
+        }
     }
 
     /// The revision at which personal data was last forgotten. 0 if this never happened.

@@ -234,6 +234,7 @@ impl Loader {
             destroyed: meta.destroyed,
             destroying: meta.destroying,
             forgotten: meta.forgotten,
+            forgetting: meta.forgetting,
             erased: self.erased,
             ..State::default()
         };

@@ -73,10 +73,12 @@ pub struct State {
     rewraps: Rewraps,
     imports: BTreeMap<ImportJobId, ImportJob>,
     shares: Shares,
-    /// The revision at which keys were last destroyed or personal data was last forgotten. Nodes erase up to here.
+    /// The revision at which keys were last destroyed, or a round of forgetting began. Nodes erase up to here.
     destroyed: Revision,
     /// The revision at which personal data was last forgotten.
     forgotten: Revision,
+    /// When the last round of forgetting began.
+    forgetting: Option<TimeMs>,
     /// When the last round of destructions began.
     destroying: TimeMs,
     /// Each node has erased everything that was destroyed or forgotten up to this revision.

@@ -20,65 +20,64 @@ use crate::names::{KeyName, PrincipalName};
 use crate::uses::BatchId;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Table {
+macro_rules! tables {
+    ($($(#[$doc:meta])* $table:ident = $name:literal,)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Table {
+            $($(#[$doc])* $table,)+
+        }
+
+        impl Table {
+            pub const NAMES: &[&str] = &[$($name,)+];
+            pub const ALL: [Self; Self::NAMES.len()] = [$(Self::$table,)+];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$table => $name,)+
+                }
+            }
+        }
+    };
+}
+
+tables! {
     /// One row for the level, and one with everything that has no table of its own.
-    Meta,
+    Meta = "meta",
     /// Keys without their versions, by id.
-    Keys,
+    Keys = "keys",
     /// Versions, by key id and number.
-    Versions,
+    Versions = "versions",
     /// Grants, by their own encoding.
-    Grants,
+    Grants = "grants",
     /// When the grants on a keyring last changed, by its name.
-    GrantsChanged,
+    GrantsChanged = "grants-changed",
     /// One row for the root key, and one for each principal who has joined, by name.
-    Custody,
+    Custody = "custody",
     /// Remembered answers, by number.
-    Requests,
+    Requests = "requests",
     /// Verdicts of recent batches, by node and batch. Also the processes of each node, by node.
-    Batches,
+    Batches = "batches",
     /// Leaves of the audit log, by sequence.
-    Audit,
+    Audit = "audit",
     /// How versions were used, by key id and number.
-    Usage,
+    Usage = "usage",
     /// Up to which revision each node has erased destroyed material, by node.
-    Erased,
+    Erased = "erased",
     /// Registered data keys, by id.
-    DataKeys,
+    DataKeys = "data-keys",
     /// Aliases, by name.
-    Aliases,
+    Aliases = "aliases",
     /// Which audit records belong to a key's history (see [`crate::history`]).
-    History,
+    History = "history",
     /// Import jobs, by id.
-    Imports,
+    Imports = "imports",
     /// Roots of the audit log's larger subtrees, for proofs (see [`crate::audit::Subtree`]).
-    AuditTree,
+    AuditTree = "audit-tree",
     /// Personal data of audit records, by sequence. The leaf has its hash.
-    PersonalData,
+    PersonalData = "personal-data",
 }
 
 impl Table {
-    pub const ALL: [Self; 17] = [
-        Self::Meta,
-        Self::Keys,
-        Self::Versions,
-        Self::Grants,
-        Self::GrantsChanged,
-        Self::Custody,
-        Self::Requests,
-        Self::Batches,
-        Self::Audit,
-        Self::Usage,
-        Self::Erased,
-        Self::DataKeys,
-        Self::Aliases,
-        Self::History,
-        Self::Imports,
-        Self::AuditTree,
-        Self::PersonalData,
-    ];
-
     /// The audit log and its indexes. [`State::load`] ignores these tables, because no decision depends on them.
     pub const ON_DISK_ONLY: [Self; 4] = [
         Self::Audit,
@@ -91,27 +90,8 @@ impl Table {
     /// with a job's private key, somebody who recorded the import could still unwrap the imported material.
     pub const OF_KEYS: [Self; 2] = [Self::Versions, Self::Imports];
 
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Meta => "meta",
-            Self::Keys => "keys",
-            Self::Versions => "versions",
-            Self::Grants => "grants",
-            Self::GrantsChanged => "grants-changed",
-            Self::Custody => "custody",
-            Self::Requests => "requests",
-            Self::Batches => "batches",
-            Self::Audit => "audit",
-            Self::Usage => "usage",
-            Self::Erased => "erased",
-            Self::DataKeys => "data-keys",
-            Self::Aliases => "aliases",
-            Self::History => "history",
-            Self::Imports => "imports",
-            Self::AuditTree => "audit-tree",
-            Self::PersonalData => "personal-data",
-        }
-    }
+    /// Tables with personal data. They can be very large, so their files are rewritten only when personal data was forgotten.
+    pub const OF_PEOPLE: [Self; 2] = [Self::PersonalData, Self::DataKeys];
 }
 
 /// A row to write or to remove.
@@ -134,6 +114,7 @@ pub(super) struct Meta {
     pub(super) destroyed: Revision,
     pub(super) destroying: TimeMs,
     pub(super) forgotten: Revision,
+    pub(super) forgetting: Option<TimeMs>,
     pub(super) audit: AuditTree,
     pub(super) later: Later<()>,
 }
@@ -185,6 +166,7 @@ impl State {
             destroyed: self.destroyed,
             destroying: self.destroying,
             forgotten: self.forgotten,
+            forgetting: self.forgetting,
             audit: self.audit.clone(),
             later: Later::default(),
         }
@@ -329,10 +311,6 @@ impl State {
             key: record.0.to_be_bytes().to_vec(),
             value: Some(message),
         });
-    }
-
-    pub(super) fn remove_personal_data(&mut self, record: AuditSequence) {
-        self.remove(Table::PersonalData, record.0.to_be_bytes());
     }
 
     pub(super) fn save_subtree(&mut self, subtree: Subtree, root: Hash) {

@@ -14,6 +14,7 @@ impl State {
         self.requests
             .oldest()
             .is_some_and(|(_, time)| is_old(time, now))
+            || self.is_forgetting_due(now)
             || self.has_idle_versions()
             || self.has_old_import_jobs(now)
             || self.schedule.activations(now).next().is_some()
@@ -46,6 +47,7 @@ impl State {
             self.journal_node_event(place, "ActivateKey", Note { detail, ..note });
         }
         self.destroy_due(place);
+        self.begin_forgetting(place);
         self.deactivate_idle(place);
         self.forget_import_jobs(place.time);
     }

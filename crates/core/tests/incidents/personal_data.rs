@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, batch, grant, ring, use_record};
 use conclave_core::{
-    Action, AuditRecord, AuditSequence, Change, EncryptionContext, NodeId, Outcome, Refusal,
-    Revision, Role, Scope, Table, UseRecord, Written, limits, sha256,
+    Action, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,
+    Revision, Role, Scope, Table, TimeMs, UseRecord, Written, limits, sha256,
 };
 use prost::Message as _;
 
@@ -131,9 +131,28 @@ fn forgetting_more_than_was_asked_for() {
     assert_eq!(cluster.state.destroyed(), before, "nothing to erase");
     let kept = cluster.clone().rows();
     let row = (Table::PersonalData, first.to_be_bytes().to_vec());
-    assert!(kept.contains_key(&row));
+    assert!(has(&kept[&row], ALICE.as_bytes()));
     // What is forgotten already can be forgotten again, so that a list of records can be sent twice.
     for _ in 0..2 {
         assert_eq!(cluster.write("root", forget([first])), Ok(Written::Done));
     }
+}
+
+/// A node takes no snapshot while it has something to erase. If each request added to this work, the log would grow for ever.
+#[test]
+fn forgetting_all_the_time() {
+    let (mut cluster, first) = with_customers();
+    cluster.must("root", forget([first]));
+    let round = Revision(cluster.index);
+    cluster.must("root", forget([first + 1]));
+    cluster.time += limits::FORGETTING_ROUNDS_APART_MS - 1;
+    cluster.apply(Body::Tick);
+    assert_eq!(cluster.state.destroyed(), round);
+    assert!(!cluster.state.is_due(TimeMs(cluster.time)));
+
+    cluster.time += 1;
+    assert!(cluster.state.is_due(TimeMs(cluster.time)));
+    cluster.apply(Body::Tick);
+    assert_eq!(cluster.state.destroyed(), Revision(cluster.index));
+    assert!(!cluster.state.is_due(TimeMs(u64::MAX)));
 }

@@ -2,6 +2,7 @@
 
 use crate::reference::Model;
 use crate::replica::Rows;
+use conclave_core::audit::forgotten_by;
 use conclave_core::{AuditRecord, AuditSequence, Table, sha256};
 use prost::Message as _;
 
@@ -10,8 +11,13 @@ pub(crate) fn check(leaves: &[&[u8]], rows: &Rows, model: &Model) {
     for leaf in leaves {
         let record = AuditRecord::decode(*leaf).expect("a record");
         let row = (Table::PersonalData, record.sequence.to_be_bytes().to_vec());
-        let hash = rows.get(&row).map(|message| sha256(message).to_vec());
+        let is_marked = rows.get(&row).and_then(|it| forgotten_by(it)).is_some();
+        let hash = rows
+            .get(&row)
+            .filter(|_| !is_marked)
+            .map(|message| sha256(message).to_vec());
         let is_forgotten = model.forgotten.contains(&AuditSequence(record.sequence));
+        assert_eq!(is_marked, is_forgotten, "record {}", record.sequence);
         let expected = Some(record.personal_data_hash).filter(|it| !it.is_empty() && !is_forgotten);
         assert_eq!(hash, expected, "record {}", record.sequence);
     }

@@ -108,6 +108,9 @@ pub(crate) struct Model {
     pub(crate) destroyed: u64,
     /// Audit records without their personal data.
     pub(crate) forgotten: BTreeSet<AuditSequence>,
+    pub(crate) last_forgotten: u64,
+    /// When the last round of forgetting began.
+    forgetting: Option<u64>,
     /// When the last round of destructions began.
     pub(crate) round: u64,
     pub(crate) erased: BTreeMap<u64, u64>,
@@ -257,11 +260,21 @@ impl Model {
             }
             Body::Tick => {
                 self.tick(index);
+                self.begin_forgetting(index);
                 "none".to_owned()
             }
             Body::Refused { .. } | Body::Compare => unreachable!("no step draws it"),
             Body::Uses(batch) => self.uses(index, command.node.0, batch),
             Body::Write(write) => self.write(index, command.node.0, write),
+        }
+    }
+
+    pub(crate) fn begin_forgetting(&mut self, index: u64) {
+        let rests = self
+            .forgetting
+            .is_some_and(|at| at.abs_diff(self.clock) < 3_600_000);
+        if self.last_forgotten > self.destroyed && !rests {
+            (self.destroyed, self.forgetting) = (index, Some(self.clock));
         }
     }
 

@@ -246,7 +246,8 @@ impl Model {
                 if last.0 >= self.audit {
                     return Err("RECORD_NOT_FOUND");
                 }
-                self.destroyed = index;
+                self.last_forgotten = index;
+                self.begin_forgetting(index);
                 self.forgotten.extend(records);
                 Ok("done".to_owned())
             }

@@ -5,33 +5,14 @@ use crate::error::RaftError;
 use crate::level::TooOld;
 use crate::limits::SCAN_ROWS;
 use crate::types::{LogId, StoredMembership};
-use conclave_core::{Level, RowChange, State, Table};
+use conclave_core::{Later, Level, Revision, RowChange, State, Table};
 use conclave_env::{Batch, Database, Rows, StoreError};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound::{self, Excluded, Unbounded};
 
-/// The tables are [`Table::ALL`]. A test checks this.
 pub(crate) const STATE: Database = Database {
     name: "state",
-    tables: &[
-        "meta",
-        "keys",
-        "versions",
-        "grants",
-        "grants-changed",
-        "custody",
-        "requests",
-        "batches",
-        "audit",
-        "usage",
-        "erased",
-        "data-keys",
-        "aliases",
-        "history",
-        "imports",
-        "audit-tree",
-        "personal-data",
-    ],
+    tables: Table::NAMES,
 };
 
 /// This crate's row in [`Table::Meta`]. The other rows belong to the state.
@@ -42,6 +23,10 @@ const PLACE_ROW: &[u8] = b"raft";
 pub(super) struct Place {
     pub(super) applied: Option<LogId>,
     pub(super) membership: StoredMembership,
+    /// The files of this database contain no personal data that was forgotten up to here. So a node does not rewrite all personal
+    /// data again after a start. Nodes differ in this.
+    pub(super) forgotten: Revision,
+    later: Later<()>,
 }
 
 pub(super) fn batch(changes: Vec<RowChange>, place: &Place) -> Batch {
@@ -106,14 +91,4 @@ pub(super) fn load_state(from: &dyn Rows, newest: Level) -> Result<State, RaftEr
         }
     }
     Ok(State::load(rows)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_database_has_every_table_of_the_state() {
-        assert_eq!(STATE.tables, Table::ALL.map(Table::name));
-    }
 }

@@ -175,22 +175,26 @@ impl Machine {
         Some((meta, taking))
     }
 
-    /// Erases destroyed material and forgotten personal data from the files of the state.
+    /// Erases destroyed material and forgotten personal data from the files of the state. The caller holds `taking`.
     async fn erase_destroyed(&self) -> Result<(), StoreError> {
         let (destroyed, forgotten) = {
             let state = self.state.read();
             (state.destroyed(), state.forgotten())
         };
-        let clean = *self.clean.lock();
-        if destroyed > clean {
-            // This table can be very large, so it is rewritten only if personal data was forgotten.
-            let personal_data = (forgotten > clean).then_some(Table::PersonalData);
-            for table in Table::OF_KEYS.into_iter().chain(personal_data) {
+        if destroyed <= *self.clean.lock() {
+            return Ok(());
+        }
+        for table in Table::OF_KEYS {
+            self.slot.erase(table.name()).await?;
+        }
+        if forgotten > self.place.lock().forgotten {
+            for table in Table::OF_PEOPLE {
                 self.slot.erase(table.name()).await?;
             }
-            let mut clean = self.clean.lock();
-            *clean = destroyed.max(*clean);
+            // The next batch of rows saves this.
+            self.place.lock().forgotten = forgotten;
         }
+        *self.clean.lock() = destroyed;
         Ok(())
     }
 

@@ -1,10 +1,12 @@
 //! Tests that destroyed material and forgotten personal data are in no file of any node. The tests search real disks.
 
 use crate::support::{Cluster, form, grant, is_done, soon};
+use conclave_core::audit::forgotten_by;
 use conclave_core::{
     Actor, Algorithm, AuditSequence, Authentication, Body, Change, Command, Custodian, Custody,
     Generation, KekNumber, KeyId, KeyName, KeySpec, KeyState, Later, NodeId, Pairs, PrincipalName,
-    Protection, RequestId, Revision, RootWrapped, SetId, TimeMs, WaitingPeriod, Wrapped, Write,
+    Protection, RequestId, Revision, RootWrapped, SetId, State, TimeMs, WaitingPeriod, Wrapped,
+    Write,
 };
 use conclave_raft::EraseError;
 use std::fs;
@@ -322,8 +324,34 @@ async fn what_was_forgotten_is_in_no_file_of_any_node() {
     cluster.converge().await;
     futures::future::join_all((1..=3).map(|id| cluster.erase(id))).await;
     for id in 1..=3 {
-        assert!(stored(id).iter().all(|(found, _)| *found != record));
+        assert_eq!(forgotten_by(&stored(id)[0].1), Some(AuditSequence(size)));
         assert!(holding(id).is_empty(), "node {id}: {:?}", holding(id));
         assert!(!cluster.holding(id, 0).is_empty(), "node {id} erased keys");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn personal_data_is_not_rewritten_again_after_a_start() {
+    let mut cluster = Cluster::with_two_keys().await;
+    let records = [AuditSequence(1)].into();
+    let forget = Change::ForgetPersonalData { records };
+    cluster
+        .must(1, write(1, 50, principal("admin"), forget))
+        .await;
+    cluster.converge().await;
+    let id = cluster.followers().await[0];
+    cluster.erase(id).await;
+    cluster.converge().await;
+    cluster.stop(id).await;
+    let mut files = find(&cluster.directory(id).unwrap(), b"127.0.0.1:1");
+    files.retain(|it| {
+        it.extension().is_some_and(|it| it == "sst")
+            && it.components().any(|it| it.as_os_str() == "state")
+    });
+    assert!(!files.is_empty());
+    cluster.run(id).await;
+    cluster.converge().await;
+    let through = cluster.replica(id).with_state(State::destroyed);
+    cluster.replica(id).erase(through).await.unwrap();
+    assert!(files.iter().all(|it| it.exists()), "{files:?}");
 }

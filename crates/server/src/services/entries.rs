@@ -1,6 +1,7 @@
 //! Reads audit records, with their personal data as long as nobody has had it forgotten.
 
 use crate::error::ServiceError;
+use conclave_core::audit::forgotten_by;
 use conclave_core::{AuditSequence, sha256};
 use conclave_proto::store::v1::{AuditRecord, PersonalData};
 use conclave_proto::v1 as wire;
@@ -19,9 +20,29 @@ pub(super) fn read(
     let mut personal: BTreeMap<_, _> = personal.into_iter().collect();
     let entries = records.into_iter().map(|(sequence, leaf)| {
         let personal = personal.remove(&sequence).unwrap_or_default();
-        entry(sequence, leaf, personal).ok_or_else(|| damaged(sequence))
+        let (personal, forgotten_by) = match forgotten_by(&personal) {
+            None => (personal, 0),
+            Some(request) if asks_to_forget(replica, request, sequence)? => (Vec::new(), request.0),
+            Some(_) => (Vec::new(), 0),
+        };
+        let entry = entry(sequence, leaf, personal).ok_or_else(|| damaged(sequence))?;
+        Ok(wire::AuditEntry {
+            forgotten_by,
+            ..entry
+        })
     });
     entries.collect()
+}
+
+/// No hash covers the mark of forgotten data. So the mark counts only if the log says the same.
+fn asks_to_forget(
+    replica: &Replica,
+    request: AuditSequence,
+    record: AuditSequence,
+) -> Result<bool, ServiceError> {
+    let found = replica.audit_records(request, 1)?.pop();
+    let found = found.and_then(|(_, leaf)| AuditRecord::decode(leaf.as_slice()).ok());
+    Ok(found.is_some_and(|it| it.forgotten_records.contains(&record.0)))
 }
 
 /// `None` if the personal data does not belong to the record: somebody may have changed it.
@@ -42,6 +63,7 @@ fn entry(sequence: AuditSequence, leaf: Vec<u8>, personal: Vec<u8>) -> Option<wi
         record,
         personal,
         personal_data,
+        forgotten_by: 0,
     })
 }
 

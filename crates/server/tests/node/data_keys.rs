@@ -1,8 +1,7 @@
 //! Registered data keys, as their users see them, and what the node does for them by itself.
 
-use crate::storage::TABLES;
 use crate::world::{World, eventually, reason};
-use conclave_env::{Batch, Database, Storage as _};
+use conclave_env::Batch;
 use conclave_proto::v1 as wire;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
@@ -404,11 +403,7 @@ async fn what_wraps_data_keys_is_not_destroyed() {
 }
 
 fn replace(world: &World, name: Vec<u8>, row: Vec<u8>) {
-    let state = world.storage.open(Database {
-        name: "state",
-        tables: &TABLES,
-    });
-    let state = state.unwrap();
+    let state = world.open_state();
     let mut batch = Batch::new();
     batch.put("data-keys", name, row);
     state.write(batch).unwrap();

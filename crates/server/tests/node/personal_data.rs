@@ -2,7 +2,8 @@
 
 use crate::proofs::{prove, proved};
 use crate::world::{World, eventually, reason};
-use conclave_core::sha256;
+use conclave_core::{Table, sha256};
+use conclave_env::Batch;
 use conclave_proto::v1 as wire;
 use tonic::{Code, Status};
 
@@ -50,6 +51,7 @@ async fn a_customer_is_forgotten_and_all_proofs_stay_valid() {
     let expected = wire::AuditEntry {
         personal: Vec::new(),
         personal_data: None,
+        forgotten_by: other.sequence + 1,
         ..one.clone()
     };
     assert_eq!(after.records[0].entry, Some(expected));
@@ -90,4 +92,30 @@ async fn nothing_is_forgotten_for_a_wrong_request() {
         .personal_data
         .as_ref();
     assert_eq!(kept.unwrap().context["customer"], CUSTOMER);
+}
+
+#[tokio::test]
+async fn what_was_removed_from_a_disk_does_not_look_forgotten() {
+    let mut world = World::unsealed().await;
+    for _ in 0..3 {
+        encrypt_for(&world, CUSTOMER).await;
+    }
+    let last = world.log_entries().await.pop().unwrap().sequence;
+    let [removed, forged, forgotten] = [last - 2, last - 1, last];
+    forget(&world, "admin", vec![forgotten]).await.unwrap();
+    world.stop().await;
+    let (state, table) = (world.open_state(), Table::PersonalData.name());
+    let mark = state.read(table, &forgotten.to_be_bytes()).unwrap();
+    let mut batch = Batch::new();
+    batch.delete(table, removed.to_be_bytes());
+    batch.put(table, forged.to_be_bytes(), mark.unwrap());
+    state.write(batch).unwrap();
+    drop(state);
+    world.run().await;
+    let entries = world.log_entries().await;
+    let without = entries
+        .iter()
+        .filter(|it| (removed..=last).contains(&it.sequence) && it.personal.is_empty());
+    let by: Vec<_> = without.map(|it| it.forgotten_by).collect();
+    assert_eq!(by, [0, 0, last + 1]);
 }

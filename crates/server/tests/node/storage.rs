@@ -2,42 +2,23 @@
 
 use crate::world::{World, eventually, reason};
 use conclave_core::Table;
-use conclave_env::{Batch, Database, Storage as _};
+use conclave_env::{Batch, Database, Storage as _, Store};
 use conclave_proto::v1 as wire;
 use std::ops::Bound;
+use std::sync::Arc;
 use tonic::Code;
 
-/// The tables of the state.
-pub(crate) const TABLES: [&str; 17] = [
-    "meta",
-    "keys",
-    "versions",
-    "grants",
-    "grants-changed",
-    "custody",
-    "requests",
-    "batches",
-    "audit",
-    "usage",
-    "erased",
-    "data-keys",
-    "aliases",
-    "history",
-    "imports",
-    "audit-tree",
-    "personal-data",
-];
+impl World {
+    /// The node must be stopped.
+    pub(crate) fn open_state(&self) -> Arc<dyn Store> {
+        let (name, tables) = ("state", Table::NAMES);
+        self.storage.open(Database { name, tables }).unwrap()
+    }
+}
 
 /// Exchanges the wrapped material of two keys' first versions in the node's storage.
 fn swap_versions(world: &World, one: &str, other: &str) {
-    assert_eq!(Table::ALL.map(Table::name), TABLES);
-    let state = world
-        .storage
-        .open(Database {
-            name: "state",
-            tables: &TABLES,
-        })
-        .unwrap();
+    let state = world.open_state();
     let all = |table| {
         state
             .scan(table, Bound::Unbounded, Bound::Unbounded, 100)

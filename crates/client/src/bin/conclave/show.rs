@@ -184,7 +184,11 @@ pub(crate) fn audit_text(entry: &v1::AuditEntry) -> String {
         parts.push(format!("x {}", record.count));
     }
     match personal_data(entry) {
-        None => parts.push("personal data (forgotten)".to_owned()),
+        None if entry.forgotten_by == 0 => parts.push("personal data (missing)".to_owned()),
+        None => parts.push(format!(
+            "personal data (forgotten by record {})",
+            entry.forgotten_by
+        )),
         Some(personal) => parts.extend(contexts(&personal, &record.operation)),
     }
     if record.aad_replaced {
@@ -209,7 +213,7 @@ pub(crate) fn audit_text(entry: &v1::AuditEntry) -> String {
     parts.join("  ")
 }
 
-/// The personal data of a record, which can be empty. `None` if it was forgotten.
+/// The personal data of a record, which can be empty. `None` if it was forgotten or is missing.
 fn personal_data(entry: &v1::AuditEntry) -> Option<PersonalData> {
     let hash = entry.record.as_ref().map(|it| &it.personal_data_hash);
     let had_none = hash.is_none_or(Vec::is_empty);
@@ -276,7 +280,7 @@ pub(crate) fn audit_json(entry: &v1::AuditEntry) -> Value {
     })
 }
 
-/// Personal data that was forgotten is `null`.
+/// Personal data that was forgotten or is missing is `null`.
 pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
     let Some(record) = &entry.record else {
         return Value::Null;
@@ -315,6 +319,7 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
         "created_key": record.created_key.as_ref().map(created_key_json),
         "exported_to": hex::encode(&record.exported_to),
         "personal_data_hash": hex::encode(&record.personal_data_hash),
+        "forgotten_by": (entry.forgotten_by != 0).then_some(entry.forgotten_by),
         "forgotten_records": record.forgotten_records,
     })
 }
@@ -383,6 +388,7 @@ mod tests {
             leaf: vec![1],
             record: Some(record),
             personal: vec![2],
+            forgotten_by: 0,
             personal_data: Some(personal_data),
         };
         assert_eq!(
@@ -392,9 +398,11 @@ mod tests {
         );
         assert_eq!(audit_json(&entry)["record"]["context"]["order"], "17");
         entry.personal_data = None;
+        assert!(audit_text(&entry).ends_with("  x 5  personal data (missing)"));
+        entry.forgotten_by = 50;
         let shown = audit_text(&entry);
         assert!(
-            shown.ends_with("  x 5  personal data (forgotten)"),
+            shown.ends_with("  x 5  personal data (forgotten by record 50)"),
             "{shown}"
         );
         assert_eq!(audit_json(&entry)["record"]["context"], Value::Null);

@@ -65,14 +65,14 @@ Example:
     /// Forget the personal data of records: callers' addresses and encryption contexts
     #[command(after_help = "\
 The records stay in the log, and their proofs stay valid. Nobody can undo this. The nodes erase the
-data from their disks within minutes. Copies outside the cluster are not erased.
+data from their disks in about an hour at most. Copies outside the cluster are not erased.
 
 Examples:
   conclave audit forget 4711 4712
   conclave audit list --start 0 --limit 100000 --output json |
     jq 'select(.record.context.customer == \"17\").sequence' | xargs -n 1000 conclave audit forget")]
     Forget {
-        /// The records' numbers, 1 to 1000
+        /// The numbers of up to 1,000 records
         #[arg(required = true, value_name = "RECORD")]
         records: Vec<u64>,
     },
