@@ -31,15 +31,17 @@ impl TooOld {
 pub(crate) struct Levels(Mutex<BTreeMap<NodeId, Level>>);
 
 impl Levels {
-    pub(crate) fn hear(&self, node: NodeId, number: u32) {
-        if let Some(level) = Level::new(number) {
-            self.0.lock().insert(node, level);
-        }
+    /// `None` if the node did not answer. Then its last answer no longer counts, because it may come back with an older version.
+    pub(crate) fn hear(&self, node: NodeId, level: Option<Level>) {
+        match level {
+            Some(level) => self.0.lock().insert(node, level),
+            None => self.0.lock().remove(&node),
+        };
     }
 }
 
 impl Core {
-    /// `None` for members that have not told this node.
+    /// `None` for members that do not answer.
     pub(crate) fn levels(&self) -> BTreeMap<NodeId, Option<Level>> {
         let told = self.levels.0.lock();
         let own = |id| (id == self.config.node).then_some(self.config.level);

@@ -8,9 +8,9 @@
 use crate::level::Levels;
 use crate::limits::{CLOCK_ANSWER_MAX, CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, CLOCK_INTERVAL_FIRST};
 use crate::peers::Dialer;
-use conclave_core::{NodeId, TimeMs};
+use conclave_core::{Level, NodeId, TimeMs};
 use conclave_env::Clock;
-use conclave_proto::peer::v1::{ClockReply, ClockRequest};
+use conclave_proto::peer::v1::ClockRequest;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -151,20 +151,18 @@ async fn ask(
     };
     let (mut client, line) = dialer.client(node, address);
     let sent = Instant::now();
-    match timeout(CLOCK_ANSWER_MAX, client.clock(request)).await {
-        Ok(Ok(reply)) => {
-            // The best estimate is that the other node read its clock half way between question and answer.
-            let read = sent + sent.elapsed() / 2;
-            let ClockReply { time_ms, level } = reply.into_inner();
-            levels.hear(node, level);
-            Some(ahead(TimeMs(time_ms), ours.at(read)))
-        }
+    let reply = match timeout(CLOCK_ANSWER_MAX, client.clock(request)).await {
+        Ok(Ok(reply)) => Some(reply.into_inner()),
         Ok(Err(status)) => {
             dialer.note(node, line, &status);
             None
         }
         Err(_) => None,
-    }
+    };
+    levels.hear(node, reply.and_then(|it| Level::new(it.level)));
+    // The best estimate is that the other node read its clock half way between question and answer.
+    let read = sent + sent.elapsed() / 2;
+    Some(ahead(TimeMs(reply?.time_ms), ours.at(read)))
 }
 
 /// How far the median of all clocks is ahead of ours. `others` says how far each other clock is ahead. `None` if the result

@@ -1,7 +1,8 @@
 //! Tests the level of the cluster with nodes that support different levels (docs/adr/0024).
 
-use crate::support::{Cluster, form, grant, is_done};
+use crate::support::{Cluster, by, form, grant, is_done};
 use conclave_core::{Body, Change, Command, Level, NodeId, State};
+use conclave_env::StoreError;
 use conclave_raft::{ProposeError, RaftError, Replica};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,6 +68,29 @@ async fn the_level_rises_when_the_last_node_supports_it() {
     assert_eq!([1, 2, 3].map(|id| cluster.level(id)), [new; 3]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_level_does_not_rise_while_a_node_is_away() {
+    let mut cluster = Cluster::of_levels([OLD.next(); 3]).await;
+    cluster.hears([OLD.next(); 3]).await;
+    cluster.stop(3).await;
+    let is_missed = |it: &Cluster, id| it.replica(id).levels()[&NodeId(3)].is_none();
+    cluster
+        .eventually("it is missed", |it| {
+            (is_missed(it, 1) && is_missed(it, 2)).then_some(())
+        })
+        .await;
+    let leader = cluster.leader().await;
+    let deadline = Instant::now() + Duration::from_secs(1);
+    let refused = cluster
+        .replica(leader)
+        .propose(&by(leader, raise(1)), deadline)
+        .await;
+    assert!(
+        matches!(refused, Err(ProposeError::NotProposed { .. })),
+        "{refused:?}"
+    );
+}
+
 /// A node that goes back to the old version must not apply what it may not understand.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
@@ -75,8 +99,12 @@ async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
     cluster.hears([new; 3]).await;
     let away = cluster.followers().await[0];
     let here = cluster.leader().await;
-    cluster.stop(away).await;
+    // The node still answers, but the raise does not get into its log.
+    let path = "disk".to_owned();
+    cluster.disks[&away].fail_writes(Some(StoreError::NoSpace { path }));
     assert!(is_done(&cluster.propose(here, raise(1)).await.unwrap()));
+    cluster.kill(away).await;
+    cluster.disks[&away].fail_writes(None);
     cluster.levels.insert(away, OLD);
     cluster.run(away).await;
     let fault = cluster
