@@ -113,7 +113,11 @@ fn config(plan: &Plan, id: u64) -> Config {
         raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms, raft.snapshot_every, raft.keep
     )
     .expect("a string takes all");
-    Config::parse(&text, Path::new("simulated.toml")).expect("a plan draws a valid configuration")
+    let config = Config::parse(&text, Path::new("simulated.toml"));
+    Config {
+        raise_level_after: plan.raise_level_after,
+        ..config.expect("a plan draws a valid configuration")
+    }
 }
 
 impl Machine {

@@ -126,6 +126,8 @@ pub struct Plan {
     pub leaps: Vec<Leap>,
     /// When each node is upgraded to the next version, in the order of their ids. Empty if all nodes run the same version.
     pub upgrades: Vec<Duration>,
+    /// The leader raises the level this long after the last upgrade. Otherwise an administrator does.
+    pub raise_level_after: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,6 +200,10 @@ impl Plan {
             skew_max: millis(rng, 0..=60_000),
             leaps: draw_leaps(rng, wish.length),
             upgrades: draw_upgrades(wish, nodes),
+            raise_level_after: wish
+                .seed
+                .is_multiple_of(2)
+                .then_some(Duration::from_secs(3)),
         }
     }
 

@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// Tries to raise the level until this is done.
 pub(super) async fn raise_level(shared: Shared) {
-    if shared.plan.upgrades.is_empty() {
+    if shared.plan.upgrades.is_empty() || shared.plan.raise_level_after.is_some() {
         return;
     }
     let entropy = rng(shared.plan.seed, Stream::Upgrades).next_u64();

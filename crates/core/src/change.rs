@@ -298,7 +298,8 @@ impl Change {
             Self::ConfirmShare { set, .. } => of("ConfirmShare", May::Unseal, cluster).detail(format!("set {set}")),
             Self::Custody(event) => event.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
-            Self::RaiseLevel { to } => of("RaiseLevel", May::RaiseLevel, cluster).detail(format!("to level {to}")),
+            Self::RaiseLevel { to } =>
+                of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),
             Self::ForgetPersonalData { .. } => of("ForgetPersonalData", May::ForgetPersonalData, cluster),
             #[cfg(feature = "next-level")]
             Self::SetNote(it) => it.describe(),

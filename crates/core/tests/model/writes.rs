@@ -81,6 +81,7 @@ impl Model {
                 Change::Custody(CustodyEvent::Resumed | CustodyEvent::Sealed { .. })
                     | Change::Erased { .. }
                     | Change::RewrapDataKeys { .. }
+                    | Change::RaiseLevel { .. }
                     // Refused later, because a node has no principal's name.
                     | Change::JoinCustody { .. }
             ),

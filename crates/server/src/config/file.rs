@@ -27,6 +27,7 @@ pub(super) struct FileCluster {
     pub(super) id: String,
     pub(super) admins: Vec<String>,
     pub(super) members: Vec<FileMember>,
+    pub(super) raise_level_after_hours: Option<u16>,
 }
 
 #[derive(Deserialize)]

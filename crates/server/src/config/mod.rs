@@ -7,6 +7,7 @@ use file::File;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use thiserror::Error;
 
 #[derive(Debug, Error)]
@@ -38,6 +39,8 @@ pub struct Config {
     pub node: NodeId,
     /// The highest level of the cluster that this node supports. Not in the file: only tests change it.
     pub level: Level,
+    /// The leader raises the level when all members have supported the next one for this long.
+    pub raise_level_after: Option<Duration>,
     pub data_dir: PathBuf,
     /// Whether gRPC reflection is on.
     pub reflection: bool,
@@ -250,6 +253,7 @@ impl Config {
         }
         file::check_raft(&file.raft).map_err(|rule| wrong("raft", rule))?;
         file::check_tls_key(&file.tls.key, &file.hsm).map_err(|rule| wrong("tls.key", rule))?;
+        let hours = |it: u16| Duration::from_secs(u64::from(it) * 3_600);
         let base = path.parent().unwrap_or(Path::new("."));
         Ok(Self {
             cluster: id,
@@ -257,6 +261,7 @@ impl Config {
             members,
             node,
             level: Level::NEWEST,
+            raise_level_after: file.cluster.raise_level_after_hours.map(hours),
             data_dir: base.join(file.node.data_dir),
             reflection: file.node.reflection,
             connections_max: file.node.connections_max.max(1),
@@ -317,6 +322,16 @@ mod tests {
         assert_eq!(config.raft.heartbeat_ms, 100);
         let key = Path::new("/etc/conclave/k.pem");
         assert_eq!(config.tls.key, TlsKey::File(key.to_owned()));
+    }
+
+    #[test]
+    fn the_level_rises_by_itself_only_on_request() {
+        assert_eq!(parse(&text()).unwrap().raise_level_after, None);
+        let text = text().replace("admins", "raise_level_after_hours = 2\nadmins");
+        assert_eq!(
+            parse(&text).unwrap().raise_level_after,
+            Some(Duration::from_secs(7_200))
+        );
     }
 
     #[test]
