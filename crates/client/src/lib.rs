@@ -22,6 +22,7 @@ mod pool;
 pub mod proof;
 mod remedy;
 mod retry;
+mod services;
 mod session;
 #[cfg(test)]
 mod testing;
@@ -30,8 +31,9 @@ pub use calls::{AuditTail, DataKey, DataKeyPair, Decrypted, SharedSecret};
 pub use client::Client;
 pub use conclave_crypto::SecretBytes;
 pub use conclave_env::os::harden_process;
-pub use conclave_proto::{store, v1};
+pub use conclave_proto::{Presented, store, v1};
 pub use config::ClientConfig;
 pub use envelope::{Context, StreamSummary};
 pub use error::{CallFailure, ClientError};
 pub use remedy::remedy;
+pub use services::Services;

@@ -1,4 +1,4 @@
-//! Generates the protocol of Kubernetes. It is not part of `conclave-proto`, so that only this program has it.
+//! Generates the protocol of Kubernetes. It is not part of `conclave-proto`, so that only this door has it.
 
 use std::env;
 use std::error::Error;
@@ -12,7 +12,6 @@ const SECRET: [&str; 2] = [".v2.DecryptResponse", ".v2.EncryptRequest"];
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../../proto");
     tonic_prost_build::configure()
-        .build_client(false)
         .btree_map(".")
         .skip_debug(SECRET)
         .compile_fds(protox::compile([FILE], [&root])?)?;

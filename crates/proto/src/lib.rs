@@ -12,9 +12,11 @@
 
 #[cfg(any(test, feature = "examples"))]
 pub mod examples;
+mod presented;
 #[cfg(test)]
 mod tests;
 
+pub use presented::Presented;
 use zeroize::Zeroize;
 
 pub mod v1 {
@@ -39,3 +41,6 @@ include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
 /// For gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The domain of our reasons in `google.rpc.ErrorInfo`.
+pub const ERROR_DOMAIN: &str = "conclave.v1";

@@ -26,5 +26,6 @@ mod uses;
 pub use callers::Caller;
 pub use config::{Config, ConfigError};
 pub use context::NodeContext;
-pub use error::{ERROR_DOMAIN, PageTokenError, ServiceError, ShareProblem};
+pub use error::{PageTokenError, ServiceError, ShareProblem};
 pub use node::{Node, StartError};
+pub use serve::Services;

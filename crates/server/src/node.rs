@@ -11,7 +11,7 @@ use crate::limits::{
 use crate::material::Seal;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
-use crate::serve;
+use crate::serve::{self, Services};
 use conclave_env::{Audience, Env, Turns};
 use conclave_raft::{MemberNode, RaftError, Replica, ReplicaConfig};
 use std::io;
@@ -20,6 +20,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
+use tonic::service::Routes;
 
 #[derive(Debug, Error)]
 pub enum StartError {
@@ -73,6 +74,15 @@ pub(crate) fn draw(env: &Env) -> u64 {
 impl Node {
     /// Starts a node. It is sealed, unless its HSM kept the KEKs. After an error, nothing is left running.
     pub async fn start(env: Env, config: Config) -> Result<Self, StartError> {
+        Self::start_with_doors(env, config, |_| Routes::default()).await
+    }
+
+    /// Also serves doors on the port for clients, behind the same checks and limits as the node's own services.
+    pub async fn start_with_doors(
+        env: Env,
+        config: Config,
+        doors: fn(&Services) -> Routes,
+    ) -> Result<Self, StartError> {
         let (api, peer) = (
             config.this_member().api.clone(),
             config.this_member().peer.clone(),
@@ -121,7 +131,13 @@ impl Node {
             // The committer is not joined: it ends with the last handle to the pipeline, which may outlive this node.
             drop(committer);
         });
-        tasks.spawn(serve::clients(context.clone(), clients, stopping.clone()));
+        let doors = doors(&Services(context.clone()));
+        tasks.spawn(serve::clients(
+            context.clone(),
+            doors,
+            clients,
+            stopping.clone(),
+        ));
         let peer_port = tokio::spawn(serve::peers(context.clone(), peers));
         jobs::spawn(&context, &stopping, &mut tasks);
         tracing::info!(node = %context.config.node, api, peer, "the node runs");

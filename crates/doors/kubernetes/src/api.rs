@@ -1,10 +1,9 @@
 //! The protocol of Kubernetes, generated from `/proto/kubernetes`. Only the `Debug` of messages with secrets is written by
 //! hand.
 
-pub(crate) use v2::key_management_service_server::{
-    KeyManagementService, KeyManagementServiceServer,
-};
-pub(crate) use v2::{
+pub use v2::key_management_service_client::KeyManagementServiceClient;
+pub use v2::key_management_service_server::{KeyManagementService, KeyManagementServiceServer};
+pub use v2::{
     DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse, StatusRequest, StatusResponse,
 };
 

@@ -4,12 +4,13 @@ use crate::api::{
     DecryptRequest, DecryptResponse, EncryptRequest, EncryptResponse, KeyManagementService,
     StatusRequest, StatusResponse,
 };
-use crate::error::PluginError;
+use crate::error::DoorError;
 use crate::key_id::key_id;
 use crate::limits::{PLAINTEXT_BYTES_MAX, PROOF_MAX};
-use conclave_client::{Client, ClientError, Context, Decrypted, v1};
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::{Presented, v1};
 use parking_lot::Mutex;
-use std::future::Future;
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -18,46 +19,11 @@ const HEALTHY: &str = "ok";
 /// Encrypted only to prove that the key can be used.
 const PROBE: &[u8] = b"probe";
 
-/// The uses that the door makes.
-pub(crate) trait Uses: Send + Sync + 'static {
-    fn encrypt(
-        &self,
-        request: v1::EncryptRequest,
-    ) -> impl Future<Output = Result<v1::EncryptResponse, ClientError>> + Send;
+type Context = BTreeMap<String, String>;
 
-    fn decrypt(
-        &self,
-        request: v1::DecryptRequest,
-    ) -> impl Future<Output = Result<Decrypted, ClientError>> + Send;
-
-    fn re_encrypt(
-        &self,
-        request: v1::ReEncryptRequest,
-    ) -> impl Future<Output = Result<v1::ReEncryptResponse, ClientError>> + Send;
-}
-
-impl Uses for Client {
-    async fn encrypt(
-        &self,
-        request: v1::EncryptRequest,
-    ) -> Result<v1::EncryptResponse, ClientError> {
-        self.encrypt(request).await
-    }
-
-    async fn decrypt(&self, request: v1::DecryptRequest) -> Result<Decrypted, ClientError> {
-        self.decrypt(request).await
-    }
-
-    async fn re_encrypt(
-        &self,
-        request: v1::ReEncryptRequest,
-    ) -> Result<v1::ReEncryptResponse, ClientError> {
-        self.re_encrypt(request).await
-    }
-}
-
-pub(crate) struct Door<U> {
-    uses: U,
+/// The door of one API server. `S` is a node's own service, or the client library.
+pub struct Door<S> {
+    service: S,
     /// Name or alias.
     key: String,
     context: Context,
@@ -71,10 +37,10 @@ struct Proof {
     message: Vec<u8>,
 }
 
-impl<U: Uses> Door<U> {
-    pub(crate) fn new(uses: U, key: String, context: Context) -> Self {
+impl<S: CryptoService> Door<S> {
+    pub fn new(service: S, key: String, context: Context) -> Self {
         Self {
-            uses,
+            service,
             key,
             context,
             proof: Mutex::default(),
@@ -85,36 +51,42 @@ impl<U: Uses> Door<U> {
     ///
     /// A node re-encrypts the message of the last proof. This decrypts and encrypts, and costs one audit record. While the
     /// last proof is fresh, it counts again.
-    pub(crate) async fn prove(&self) -> Result<String, PluginError> {
+    pub async fn prove(&self, caller: &Presented) -> Result<String, Status> {
         let last = self.proof.lock().clone();
         let message = match last {
             Some(proof) if proof.at.elapsed() < PROOF_MAX => return id_of(&proof.message),
             Some(proof) => proof.message,
-            None => self.seal(Vec::new(), PROBE.to_vec()).await?,
+            None => self.wrap(caller, Vec::new(), PROBE.to_vec()).await?,
         };
         // If this attempt fails, the next one begins with a new message: the version of the old one may be gone.
         *self.proof.lock() = None;
-        let message = self.renew(message).await?;
+        let message = self.renew(caller, message).await?;
         let key_id = id_of(&message)?;
         let at = Instant::now();
         *self.proof.lock() = Some(Proof { at, message });
         Ok(key_id)
     }
 
-    async fn renew(&self, ciphertext: Vec<u8>) -> Result<Vec<u8>, PluginError> {
+    async fn renew(&self, caller: &Presented, ciphertext: Vec<u8>) -> Result<Vec<u8>, Status> {
         let request = v1::ReEncryptRequest {
             ciphertext,
             context: self.context.clone(),
             destination_key: self.key.clone(),
             ..v1::ReEncryptRequest::default()
         };
-        Ok(self.uses.re_encrypt(request).await?.ciphertext)
+        let answer = self.service.re_encrypt(caller.request(request)).await?;
+        Ok(answer.into_inner().ciphertext)
     }
 
-    async fn seal(&self, request_id: Vec<u8>, plaintext: Vec<u8>) -> Result<Vec<u8>, PluginError> {
+    async fn wrap(
+        &self,
+        caller: &Presented,
+        request_id: Vec<u8>,
+        plaintext: Vec<u8>,
+    ) -> Result<Vec<u8>, Status> {
         let bytes = plaintext.len();
         if bytes > PLAINTEXT_BYTES_MAX {
-            return Err(PluginError::PlaintextLength { bytes });
+            return Err(DoorError::PlaintextLength { bytes }.into());
         }
         let request = v1::EncryptRequest {
             request_id,
@@ -123,19 +95,21 @@ impl<U: Uses> Door<U> {
             context: self.context.clone(),
             ..v1::EncryptRequest::default()
         };
-        Ok(self.uses.encrypt(request).await?.ciphertext)
+        let answer = self.service.encrypt(caller.request(request)).await?;
+        Ok(answer.into_inner().ciphertext)
     }
 
     /// Opens a message of any key that the caller may use, because `--key` may have named another key before. The context
     /// keeps messages apart that have nothing to do with Kubernetes.
     async fn open(
         &self,
+        caller: &Presented,
         request_id: Vec<u8>,
         asked: DecryptRequest,
-    ) -> Result<Decrypted, PluginError> {
+    ) -> Result<v1::DecryptResponse, Status> {
         let actual = id_of(&asked.ciphertext)?;
         if actual != asked.key_id {
-            return Err(PluginError::OtherKeyId { actual });
+            return Err(DoorError::OtherKeyId { actual }.into());
         }
         let request = v1::DecryptRequest {
             request_id,
@@ -143,16 +117,20 @@ impl<U: Uses> Door<U> {
             context: self.context.clone(),
             ..v1::DecryptRequest::default()
         };
-        Ok(self.uses.decrypt(request).await?)
+        let answer = self.service.decrypt(caller.request(request)).await?;
+        Ok(answer.into_inner())
     }
 }
 
 #[tonic::async_trait]
-impl<U: Uses> KeyManagementService for Door<U> {
+impl<S: CryptoService> KeyManagementService for Door<S> {
     /// Fails if the key cannot be used. An answer with another `healthz` would not do: if it has a key id, the API server goes
     /// on writing with its seed for as long as it likes.
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let proved = self.prove().await;
+    async fn status(
+        &self,
+        request: Request<StatusRequest>,
+    ) -> Result<Response<StatusResponse>, Status> {
+        let proved = self.prove(&Presented::split(request).0).await;
         let key_id =
             proved.map_err(|error| refuse("prove that the key can be used", &[], error))?;
         Ok(Response::new(StatusResponse {
@@ -166,11 +144,11 @@ impl<U: Uses> KeyManagementService for Door<U> {
         &self,
         request: Request<EncryptRequest>,
     ) -> Result<Response<EncryptResponse>, Status> {
-        let EncryptRequest { plaintext, uid } = request.into_inner();
+        let (caller, EncryptRequest { plaintext, uid }) = Presented::split(request);
         let id = request_id(&uid);
-        let sealed = self.seal(id.clone(), plaintext).await;
-        let sealed = sealed.and_then(|ciphertext| Ok((id_of(&ciphertext)?, ciphertext)));
-        let (key_id, ciphertext) = sealed.map_err(|error| refuse("encrypt", &id, error))?;
+        let wrapped = self.wrap(&caller, id.clone(), plaintext).await;
+        let wrapped = wrapped.and_then(|ciphertext| Ok((id_of(&ciphertext)?, ciphertext)));
+        let (key_id, ciphertext) = wrapped.map_err(|error| refuse("encrypt", &id, error))?;
         Ok(Response::new(EncryptResponse {
             ciphertext,
             key_id,
@@ -182,18 +160,17 @@ impl<U: Uses> KeyManagementService for Door<U> {
         &self,
         request: Request<DecryptRequest>,
     ) -> Result<Response<DecryptResponse>, Status> {
-        let asked = request.into_inner();
+        let (caller, asked) = Presented::split(request);
         let id = request_id(&asked.uid);
-        let opened = self.open(id.clone(), asked).await;
+        let opened = self.open(&caller, id.clone(), asked).await;
         let opened = opened.map_err(|error| refuse("decrypt", &id, error))?;
-        // The transport takes no memory that wipes itself.
-        let plaintext = opened.plaintext.expose().to_vec();
+        let plaintext = opened.plaintext;
         Ok(Response::new(DecryptResponse { plaintext }))
     }
 }
 
-fn id_of(message: &[u8]) -> Result<String, PluginError> {
-    key_id(message).ok_or(PluginError::NotACiphertext)
+fn id_of(message: &[u8]) -> Result<String, Status> {
+    Ok(key_id(message).ok_or(DoorError::NotACiphertext)?)
 }
 
 /// The UUID that the API server gave the request, as a request id of Conclave. Empty if it is no UUID: then the client
@@ -206,10 +183,11 @@ fn request_id(uid: &str) -> Vec<u8> {
     }
 }
 
-fn refuse(action: &str, request_id: &[u8], error: PluginError) -> Status {
+fn refuse(action: &str, request_id: &[u8], error: Status) -> Status {
     tracing::warn!(
         request_id = hex::encode(request_id),
-        "cannot {action}: {error}"
+        "cannot {action}: {}",
+        error.message()
     );
-    error.into()
+    error
 }

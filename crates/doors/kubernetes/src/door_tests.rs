@@ -1,13 +1,16 @@
 //! Tests the door with a cluster that does what the test says.
 
 use crate::api::{DecryptRequest, EncryptRequest, KeyManagementService as _, StatusRequest};
-use crate::door::{Door, Uses};
+use crate::door::Door;
 use crate::limits::{CIPHERTEXT_BYTES_MAX, PLAINTEXT_BYTES_MAX, PROOF_MAX};
-use conclave_client::{CallFailure, ClientError, Context, Decrypted, SecretBytes, v1};
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::{self, use_reply::Result as Answer, use_request::Use};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use tonic::{Code, Request, Status};
+use tonic::codegen::BoxStream;
+use tonic::{Code, Request, Response, Status, Streaming};
 
 const UID: &str = "8f14e45f-ceea-467a-9a36-dedd4bea2543";
 const HEADER_BYTES: usize = 86;
@@ -26,21 +29,16 @@ impl Cluster {
         &self,
         used: &'static str,
         request_id: Vec<u8>,
-        context: &Context,
-    ) -> Result<(), ClientError> {
+        context: &BTreeMap<String, String>,
+    ) -> Result<(), Status> {
         assert_eq!(*context, self::context());
         self.seen.lock().push((used, request_id));
         if !self.refuses.load(Ordering::Relaxed) {
             return Ok(());
         }
-        Err(ClientError::Call(Box::new(CallFailure {
-            code: Code::PermissionDenied,
-            reason: "PERMISSION_DENIED".to_owned(),
-            message: "the caller may not use this key".to_owned(),
-            remedy: "ask an administrator".to_owned(),
-            endpoint: "node1:1".to_owned(),
-            attempts: 1,
-        })))
+        Err(Status::permission_denied(
+            "the caller may not use this key; what to do: ask an administrator",
+        ))
     }
 
     /// A message with a true header, and with its plaintext in clear.
@@ -60,7 +58,7 @@ impl Cluster {
     }
 }
 
-fn context() -> Context {
+fn context() -> BTreeMap<String, String> {
     [("purpose".to_owned(), "test".to_owned())].into()
 }
 
@@ -68,48 +66,73 @@ fn plaintext_of(message: &[u8]) -> Vec<u8> {
     message[HEADER_BYTES..message.len() - 16].to_vec()
 }
 
-impl Uses for Arc<Cluster> {
-    async fn encrypt(
-        &self,
-        request: v1::EncryptRequest,
-    ) -> Result<v1::EncryptResponse, ClientError> {
-        assert_eq!(request.key, "platform/etcd");
-        self.note("encrypt", request.request_id, &request.context)?;
-        Ok(v1::EncryptResponse {
-            ciphertext: self.message(&request.plaintext),
-            ..v1::EncryptResponse::default()
-        })
-    }
+struct Node(Arc<Cluster>);
 
-    async fn decrypt(&self, request: v1::DecryptRequest) -> Result<Decrypted, ClientError> {
-        self.note("decrypt", request.request_id, &request.context)?;
-        Ok(Decrypted {
-            plaintext: SecretBytes::from_vec(plaintext_of(&request.ciphertext)),
-            key: "platform/etcd".to_owned(),
-            version: 1,
-        })
-    }
-
-    async fn re_encrypt(
-        &self,
-        request: v1::ReEncryptRequest,
-    ) -> Result<v1::ReEncryptResponse, ClientError> {
-        assert_eq!(request.destination_key, "platform/etcd");
-        self.note("re-encrypt", request.request_id, &request.context)?;
-        Ok(v1::ReEncryptResponse {
-            ciphertext: self.message(&plaintext_of(&request.ciphertext)),
-            ..v1::ReEncryptResponse::default()
+impl Node {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the door makes three uses")]
+    fn answer(&self, asked: Use) -> Result<Answer, Status> {
+        Ok(match asked {
+            Use::Encrypt(it) => {
+                assert_eq!(it.key, "platform/etcd");
+                self.0.note("encrypt", it.request_id, &it.context)?;
+                Answer::Encrypt(v1::EncryptResponse {
+                    ciphertext: self.0.message(&it.plaintext),
+                    ..Default::default()
+                })
+            }
+            Use::Decrypt(it) => {
+                self.0.note("decrypt", it.request_id, &it.context)?;
+                Answer::Decrypt(v1::DecryptResponse {
+                    plaintext: plaintext_of(&it.ciphertext),
+                    ..Default::default()
+                })
+            }
+            Use::ReEncrypt(it) => {
+                assert_eq!(it.destination_key, "platform/etcd");
+                self.0.note("re-encrypt", it.request_id, &it.context)?;
+                Answer::ReEncrypt(v1::ReEncryptResponse {
+                    ciphertext: self.0.message(&plaintext_of(&it.ciphertext)),
+                    ..Default::default()
+                })
+            }
+            other => panic!("{other:?}"),
         })
     }
 }
 
-fn door() -> (Arc<Cluster>, Door<Arc<Cluster>>) {
+macro_rules! calls {
+    ($($call:ident: $Call:ident($Request:ident) -> $Response:ident;)+) => {
+        #[tonic::async_trait]
+        impl CryptoService for Node {
+            $(async fn $call(&self, it: Request<v1::$Request>) -> Result<Response<v1::$Response>, Status> {
+                let Answer::$Call(answer) = self.answer(Use::$Call(it.into_inner()))? else {
+                    panic!("the answer of another use");
+                };
+                Ok(Response::new(answer))
+            })+
+
+            type SessionStream = BoxStream<v1::UseReply>;
+
+            async fn session(&self, _: Request<Streaming<v1::UseRequest>>) -> Result<Response<Self::SessionStream>, Status> {
+                panic!("the door opens no session");
+            }
+        }
+    };
+}
+
+conclave_proto::for_each_use!(calls);
+
+fn door() -> (Arc<Cluster>, Door<Node>) {
     let cluster = Arc::new(Cluster::default());
-    let door = Door::new(Arc::clone(&cluster), "platform/etcd".to_owned(), context());
+    let door = Door::new(
+        Node(Arc::clone(&cluster)),
+        "platform/etcd".to_owned(),
+        context(),
+    );
     (cluster, door)
 }
 
-async fn status(door: &Door<Arc<Cluster>>) -> Result<String, Status> {
+async fn status(door: &Door<Node>) -> Result<String, Status> {
     let answer = door
         .status(Request::new(StatusRequest {}))
         .await?
@@ -130,25 +153,25 @@ fn encrypt(plaintext: Vec<u8>) -> Request<EncryptRequest> {
 #[tokio::test]
 async fn what_was_encrypted_is_decrypted_under_the_ids_of_the_api_server() {
     let (cluster, door) = door();
-    let sealed = door
+    let wrapped = door
         .encrypt(encrypt(b"seed".to_vec()))
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(sealed.key_id, key_id(1));
-    assert!(sealed.annotations.is_empty());
+    assert_eq!(wrapped.key_id, key_id(1));
+    assert!(wrapped.annotations.is_empty());
     let asked = |uid: &str, key_id: &str| {
         Request::new(DecryptRequest {
-            ciphertext: sealed.ciphertext.clone(),
+            ciphertext: wrapped.ciphertext.clone(),
             uid: uid.to_owned(),
             key_id: key_id.to_owned(),
             ..DecryptRequest::default()
         })
     };
-    let opened = door.decrypt(asked(UID, &sealed.key_id)).await.unwrap();
+    let opened = door.decrypt(asked(UID, &wrapped.key_id)).await.unwrap();
     assert_eq!(opened.into_inner().plaintext, b"seed");
     // No UUID: the client chooses an id.
-    door.decrypt(asked("seven", &sealed.key_id)).await.unwrap();
+    door.decrypt(asked("seven", &wrapped.key_id)).await.unwrap();
     let id = hex::decode(UID.replace('-', "")).unwrap();
     let expected = [
         ("encrypt", id.clone()),
@@ -166,8 +189,8 @@ async fn what_was_encrypted_is_decrypted_under_the_ids_of_the_api_server() {
 async fn kubernetes_can_store_every_ciphertext() {
     let (cluster, door) = door();
     let longest = vec![1; PLAINTEXT_BYTES_MAX];
-    let sealed = door.encrypt(encrypt(longest)).await.unwrap().into_inner();
-    assert_eq!(sealed.ciphertext.len(), CIPHERTEXT_BYTES_MAX);
+    let wrapped = door.encrypt(encrypt(longest)).await.unwrap().into_inner();
+    assert_eq!(wrapped.ciphertext.len(), CIPHERTEXT_BYTES_MAX);
     let longer = vec![1; PLAINTEXT_BYTES_MAX + 1];
     let refused = door.encrypt(encrypt(longer)).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);

@@ -1,7 +1,8 @@
 //! The gRPC code of each error.
 
-use super::{ERROR_DOMAIN, ServiceError};
+use super::ServiceError;
 use conclave_core::{Denial, Refusal};
+use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};

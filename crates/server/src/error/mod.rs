@@ -15,9 +15,6 @@ use std::fmt::Display;
 use thiserror::Error;
 use tonic::Code;
 
-/// The domain of our reasons in `google.rpc.ErrorInfo`.
-pub const ERROR_DOMAIN: &str = "conclave.v1";
-
 /// Why a call fails. The text says what was wrong and what to do about it, and never holds a secret.
 #[derive(Clone, Debug, Error)]
 pub enum ServiceError {

@@ -14,6 +14,7 @@ mod custodians;
 mod data_key_pairs;
 mod data_keys;
 mod destruction;
+mod doors;
 mod finding;
 mod history;
 mod imports;

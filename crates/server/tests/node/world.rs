@@ -152,7 +152,8 @@ impl World {
             storage: Arc::new(self.storage.clone()),
             hsm: self.front.clone(),
         };
-        self.node = Some(Node::start(env, config(self.id, self.nodes)).await.unwrap());
+        let node = Node::start_with_doors(env, config(self.id, self.nodes), crate::doors::doors);
+        self.node = Some(node.await.unwrap());
         let mut custody = self.custody("admin");
         eventually("the cluster is formed", async || {
             let cancel = wire::CancelRequest {

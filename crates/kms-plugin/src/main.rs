@@ -1,23 +1,19 @@
 //! `conclave-kms-plugin`: encrypts the Secrets of a Kubernetes cluster with a key in Conclave. An API server calls it by the
 //! protocol KMS v2, over a unix socket.
 
-mod api;
 mod cli;
-mod door;
-#[cfg(test)]
-mod door_tests;
 mod error;
-mod key_id;
 mod limits;
 mod socket;
 
-use api::KeyManagementServiceServer;
 use clap::Parser as _;
 use cli::Cli;
-use conclave_client::{Client, ClientConfig, harden_process};
-use door::Door;
+use conclave_client::{Client, ClientConfig, Presented, Services, harden_process};
+use conclave_door_kubernetes::Door;
+use conclave_door_kubernetes::api::KeyManagementServiceServer;
+use conclave_door_kubernetes::limits::REQUEST_BYTES_MAX;
 use error::PluginError;
-use limits::{ATTEMPT_MAX, REQUEST_BYTES_MAX, REQUESTS_MAX, STOP_MAX, USE_MAX};
+use limits::{ATTEMPT_MAX, REQUESTS_MAX, STOP_MAX, USE_MAX};
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
@@ -41,9 +37,8 @@ fn main() -> ExitCode {
     match runtime.block_on(run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let text = format!("error: {error}\nwhat to do: {}", error.remedy());
             // There is nowhere left to say that standard error is closed.
-            drop(writeln!(io::stderr(), "{text}"));
+            drop(writeln!(io::stderr(), "error: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -53,9 +48,9 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
     let mut config = ClientConfig::from_environment()?.with_deadline(USE_MAX);
     config.attempt = ATTEMPT_MAX;
     let context = cli.context.into_iter().collect();
-    let door = Door::new(Client::connect(config)?, cli.key, context);
+    let door = Door::new(Services(Client::connect(config)?), cli.key, context);
     if cli.check {
-        let key_id = door.prove().await?;
+        let key_id = door.prove(&Presented::default()).await?;
         drop(writeln!(io::stdout(), "{key_id}"));
         return Ok(());
     }
@@ -63,7 +58,7 @@ async fn run(cli: Cli) -> Result<(), PluginError> {
 }
 
 /// Serves until a signal ends the process.
-async fn serve(door: Door<Client>, path: &Path) -> Result<(), PluginError> {
+async fn serve(door: Door<Services>, path: &Path) -> Result<(), PluginError> {
     let listener = socket::listen(path)?;
     let door = Arc::new(door);
     let service = KeyManagementServiceServer::from_arc(Arc::clone(&door))
@@ -89,12 +84,11 @@ async fn serve(door: Door<Client>, path: &Path) -> Result<(), PluginError> {
 }
 
 /// Says in the log whether the key can be used. The plugin serves in any case, because the cluster may start later.
-async fn announce(door: &Door<Client>, path: &Path) {
-    match door.prove().await {
+async fn announce(door: &Door<Services>, path: &Path) {
+    match door.prove(&Presented::default()).await {
         Ok(key_id) => tracing::info!(key_id, "serves at {}", path.display()),
         Err(error) => {
-            let remedy = error.remedy();
-            tracing::warn!("the key cannot be used yet: {error}; what to do: {remedy}");
+            tracing::warn!("the key cannot be used yet: {}", error.message());
         }
     }
 }
