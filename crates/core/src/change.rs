@@ -307,7 +307,7 @@ impl Change {
     }
 
     /// The level that the cluster must have for this change.
-    pub(crate) fn since(&self) -> Level {
+    pub fn since(&self) -> Level {
         self.describe().since
     }
 

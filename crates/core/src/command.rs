@@ -63,7 +63,11 @@ impl Command {
     pub fn since(&self) -> Level {
         match &self.body {
             Body::Write(write) | Body::Refused { first: write, .. } => write.change.since(),
-            Body::Form { .. } | Body::Uses(_) | Body::Tick | Body::Compare => Level::FIRST,
+            Body::Uses(batch) => {
+                let levels = batch.records.iter().map(|it| it.operation.since());
+                levels.max().unwrap_or_default()
+            }
+            Body::Form { .. } | Body::Tick | Body::Compare => Level::FIRST,
         }
     }
 }

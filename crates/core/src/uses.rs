@@ -6,92 +6,67 @@ use crate::codec::{self, Later};
 use crate::context::EncryptionContext;
 use crate::data_key::DataKeyUse;
 use crate::ids::{AuditSequence, KeyId, RequestId, Revision, VersionNumber};
+use crate::level::Level;
 use crate::names::{KeyName, PrincipalName};
 use serde::{Deserialize, Serialize};
 
-/// An operation that touches key material, or the HSM's random generator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Operation {
-    Encrypt,
-    Decrypt,
-    GenerateDataKey,
-    /// Decrypts and encrypts inside the node.
-    ReEncrypt,
-    GenerateRandom,
-    GenerateMac,
-    VerifyMac,
-    Sign,
-    Verify,
-    DecryptDataKey,
-    ExportKey,
-    AsymmetricDecrypt,
-    Decapsulate,
-    DeriveSharedSecret,
-    /// Makes a key pair for use outside the cluster.
-    GenerateDataKeyPair,
+macro_rules! operations {
+    ($($operation:ident, $since:literal, $purpose:expr;)+) => {
+        /// An operation that touches key material, or the HSM's random generator. Stored by its place in this list, so new
+        /// operations come last.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Operation {
+            $($operation,)+
+        }
+
+        impl Operation {
+            fn row(self) -> (&'static str, u32, Option<Purpose>) {
+                match self {
+                    $(Self::$operation => (stringify!($operation), $since, $purpose),)+
+                }
+            }
+        }
+    };
+}
+
+// The name in the audit log, the level of the cluster that brought the operation, and the purpose of its keys.
+operations! {
+    Encrypt,             1, Some(Purpose::Encrypt);
+    Decrypt,             1, Some(Purpose::Encrypt);
+    GenerateDataKey,     1, Some(Purpose::Encrypt);
+    ReEncrypt,           1, Some(Purpose::Encrypt);
+    GenerateRandom,      1, None;
+    GenerateMac,         1, Some(Purpose::Mac);
+    VerifyMac,           1, Some(Purpose::Mac);
+    Sign,                1, Some(Purpose::Sign);
+    Verify,              1, Some(Purpose::Sign);
+    DecryptDataKey,      1, Some(Purpose::Encrypt);
+    ExportKey,           1, None;
+    AsymmetricDecrypt,   1, Some(Purpose::AsymmetricDecrypt);
+    Decapsulate,         1, Some(Purpose::AsymmetricDecrypt);
+    DeriveSharedSecret,  1, Some(Purpose::Agree);
+    GenerateDataKeyPair, 1, Some(Purpose::Encrypt);
 }
 
 impl Operation {
-    /// The name in the audit log.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Encrypt => "Encrypt",
-            Self::Decrypt => "Decrypt",
-            Self::GenerateDataKey => "GenerateDataKey",
-            Self::ReEncrypt => "ReEncrypt",
-            Self::GenerateRandom => "GenerateRandom",
-            Self::GenerateMac => "GenerateMac",
-            Self::VerifyMac => "VerifyMac",
-            Self::Sign => "Sign",
-            Self::Verify => "Verify",
-            Self::DecryptDataKey => "DecryptDataKey",
-            Self::ExportKey => "ExportKey",
-            Self::AsymmetricDecrypt => "AsymmetricDecrypt",
-            Self::Decapsulate => "Decapsulate",
-            Self::DeriveSharedSecret => "DeriveSharedSecret",
-            Self::GenerateDataKeyPair => "GenerateDataKeyPair",
-        }
+        self.row().0
     }
 
-    /// The purpose that the key must have. `None` if every purpose is allowed, or no key is needed.
+    pub fn since(self) -> Level {
+        Level::new(self.row().1).expect("levels begin at 1")
+    }
+
+    /// `None` if every purpose is allowed, or no key is needed.
     pub fn purpose(self) -> Option<Purpose> {
-        match self {
-            Self::Encrypt
-            | Self::Decrypt
-            | Self::GenerateDataKey
-            | Self::GenerateDataKeyPair
-            | Self::ReEncrypt
-            | Self::DecryptDataKey => Some(Purpose::Encrypt),
-            Self::GenerateMac | Self::VerifyMac => Some(Purpose::Mac),
-            Self::Sign | Self::Verify => Some(Purpose::Sign),
-            Self::AsymmetricDecrypt | Self::Decapsulate => Some(Purpose::AsymmetricDecrypt),
-            Self::DeriveSharedSecret => Some(Purpose::Agree),
-            Self::GenerateRandom | Self::ExportKey => None,
-        }
+        self.row().2
     }
 
     /// Whether keys of this algorithm allow the operation. The purpose alone does not decide: decryption and decapsulation
     /// have the same purpose, but need different keys.
     pub fn takes(self, algorithm: Algorithm) -> bool {
         let decapsulates = algorithm.mechanism() == Mechanism::Receive(ReceivingKind::MlKem768);
-        let opens = match self {
-            Self::AsymmetricDecrypt => !decapsulates,
-            Self::Decapsulate => decapsulates,
-            Self::Encrypt
-            | Self::Decrypt
-            | Self::GenerateDataKey
-            | Self::GenerateDataKeyPair
-            | Self::ReEncrypt
-            | Self::DecryptDataKey
-            | Self::ExportKey
-            | Self::GenerateRandom
-            | Self::GenerateMac
-            | Self::VerifyMac
-            | Self::Sign
-            | Self::Verify
-            | Self::DeriveSharedSecret => true,
-        };
-        opens && self.purpose() == Some(algorithm.purpose())
+        decapsulates == (self == Self::Decapsulate) && self.purpose() == Some(algorithm.purpose())
     }
 }
 

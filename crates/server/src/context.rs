@@ -237,7 +237,7 @@ impl NodeContext {
             self.step_in(caller)?;
             let replica = self.replica.get()?;
             // Without an audit record, because some nodes may not be able to read the change.
-            replica.with_state(|state| state.check_level(change))?;
+            replica.with_state(|state| state.check_level(change.since()))?;
             let checked = replica
                 .with_state(|state| state.check_write(&caller.principal, caller.request, change));
             let refusal = match checked {

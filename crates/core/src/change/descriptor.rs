@@ -73,7 +73,12 @@ impl<'a> Descriptor<'a> {
 
     pub(crate) fn created(self, spec: &KeySpec) -> Self {
         let created = Some(spec.into());
-        Self { created, ..self }
+        let since = self.since.max(spec.algorithm.since());
+        Self {
+            created,
+            since,
+            ..self
+        }
     }
 
     pub(crate) fn not_remembered(self) -> Self {

@@ -2,7 +2,6 @@
 
 use super::State;
 use super::writes::Answer;
-use crate::change::Change;
 use crate::level::Level;
 use crate::outcome::{Refusal, Written};
 
@@ -11,10 +10,10 @@ impl State {
         self.level
     }
 
-    /// Refuses a change that needs a higher level. Such a change must not get into the log, not even as the record of a refusal,
+    /// Refuses a change or a use that needs a higher level. It must not get into the log, not even as the record of a refusal,
     /// because some nodes may not be able to read it.
-    pub fn check_level(&self, change: &Change) -> Result<(), Refusal> {
-        let (needs, level) = (change.since(), self.level);
+    pub fn check_level(&self, needs: Level) -> Result<(), Refusal> {
+        let level = self.level;
         if needs > level {
             return Err(Refusal::AboveLevel { needs, level });
         }

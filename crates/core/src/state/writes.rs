@@ -92,7 +92,7 @@ impl State {
         let mut note = self.note(&write.change);
         let answer = self
             .authorise(place, &write.actor, &write.change)
-            .and_then(|()| self.check_level(&write.change))
+            .and_then(|()| self.check_level(write.change.since()))
             .and_then(|()| self.check_own_name(&write.change))
             .and_then(|()| self.carry_out(place, write, &mut note));
         // The record of a time correction already has the new time.

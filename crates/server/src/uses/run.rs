@@ -9,7 +9,7 @@ use crate::material::Unsealed;
 use crate::pipeline::{Judged, Refused};
 use async_trait::async_trait;
 use conclave_core::{
-    DataKeyUse, EncryptionContext, KeyName, Later, Operation, State, UseRecord, UseRefusal,
+    DataKeyUse, EncryptionContext, KeyName, Later, Level, Operation, State, UseRecord, UseRefusal,
     UsedKey, Verdict,
 };
 use conclave_env::Env;
@@ -202,6 +202,12 @@ impl NodeContext {
         caller: &Caller,
         mut it: U,
     ) -> Result<(Results<U::Made>, U::Permit), ServiceError> {
+        let needs = it.operation().since();
+        if needs > Level::FIRST {
+            self.replica
+                .get()?
+                .with_state(|state| state.check_level(needs))?;
+        }
         let mut has_caught_up = false;
         for _ in 0..DECISIONS_MAX {
             self.step_in(caller)?;
