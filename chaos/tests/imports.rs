@@ -214,7 +214,7 @@ async fn what_the_hsm_cannot_do_is_said(hand: &Hand<'_>) -> Result<()> {
         let line = format!("import-job create demo --protection hsm --method {method}");
         let refused = hand.run(&line).await?;
         ensure!(refused.code == Some(1), "{refused:?}");
-        let hint = "choose RSA-OAEP-3072-SHA-1-AES-256 or RSA-OAEP-4096-SHA-1-AES-256";
+        let hint = "choose rsa3072-sha1 or rsa4096-sha1";
         ensure!(refused.stderr.contains(hint), "{refused:?}");
         let reason = hand.refused(&line).await?;
         ensure!(reason == "HSM_NOT_OFFERED", "{reason}");
@@ -228,7 +228,7 @@ async fn what_the_hsm_cannot_do_is_said(hand: &Hand<'_>) -> Result<()> {
 async fn by_python_and_sha_1(hand: &Hand<'_>, other: &Hand<'_>) -> Result<()> {
     let line = "import-job create demo --protection hsm --out @job.pem";
     let job = hand.must(line).await?;
-    ensure!(job["method"] == "RSA_OAEP_3072_SHA1_AES_256", "{job}");
+    ensure!(job["method"] == "rsa3072-sha1", "{job}");
     ensure!(job["protection"] == "HSM", "{job}");
     let job = job["import_job_id"].as_str().context("an id")?.to_owned();
     let import = |name: &str, wrapped: &str| {

@@ -133,8 +133,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         },
         It::NotOffered { .. } => It::MethodNotOffered {
             hsm: "SoftHSM, token conclave-2".to_owned(),
-            method: "RSA-OAEP-3072-SHA-256-AES-256",
-            instead: "it has RSA-OAEP-3072-SHA-1-AES-256".to_owned(),
+            method: "rsa3072",
+            instead: "it has rsa3072-sha1".to_owned(),
         },
         It::MethodNotOffered { hsm, .. } => It::LabelNotOffered { hsm: hsm.clone() },
         It::LabelNotOffered { hsm } => It::NotImported {

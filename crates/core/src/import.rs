@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// (`CKM_RSA_AES_KEY_WRAP`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImportMethod {
-    RsaOaep3072Sha256Aes256,
+    RsaOaep3072Sha256Aes256 = 1,
     RsaOaep4096Sha256Aes256,
     RsaOaep3072Sha1Aes256,
     RsaOaep4096Sha1Aes256,
@@ -29,11 +29,20 @@ impl ImportMethod {
     /// The name that is bound into the wrapped private key and shown to users.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::RsaOaep3072Sha256Aes256 => "RSA-OAEP-3072-SHA-256-AES-256",
-            Self::RsaOaep4096Sha256Aes256 => "RSA-OAEP-4096-SHA-256-AES-256",
-            Self::RsaOaep3072Sha1Aes256 => "RSA-OAEP-3072-SHA-1-AES-256",
-            Self::RsaOaep4096Sha1Aes256 => "RSA-OAEP-4096-SHA-1-AES-256",
+            Self::RsaOaep3072Sha256Aes256 => "rsa3072",
+            Self::RsaOaep4096Sha256Aes256 => "rsa4096",
+            Self::RsaOaep3072Sha1Aes256 => "rsa3072-sha1",
+            Self::RsaOaep4096Sha1Aes256 => "rsa4096-sha1",
         }
+    }
+
+    /// The number in the API.
+    pub fn number(self) -> i32 {
+        self as i32
+    }
+
+    pub fn from_number(number: i32) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.number() == number)
     }
 
     /// The size and hash of the job's RSA key.

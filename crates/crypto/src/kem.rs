@@ -8,6 +8,7 @@ use crate::error::CryptoError;
 use crate::public_key::{PublicKey, PublicKind};
 use crate::secret::{PrivateMaterial, Secret, SecretBytes};
 use aws_lc_rs::kem::{self, AlgorithmId, Ciphertext, ML_KEM_768};
+use conclave_core::Algorithm;
 use ml_kem::{B32, EncodedSizeUser, KemCore, MlKem768};
 use zeroize::Zeroize;
 
@@ -15,13 +16,11 @@ pub const SEED_BYTES: usize = 64;
 pub const CIPHERTEXT_BYTES: usize = 1088;
 pub const SECRET_BYTES: usize = 32;
 
-const KIND: &str = "ML-KEM-768";
-
 /// `seed` must be 64 fresh random bytes. The same seed makes the same key. The caller must wipe `seed`.
 pub fn generate(seed: &[u8]) -> Result<PrivateMaterial, CryptoError> {
     if seed.len() != SEED_BYTES {
         return Err(CryptoError::SeedLength {
-            kind: KIND,
+            kind: Algorithm::MlKem768.as_str(),
             expected: SEED_BYTES,
             actual: seed.len(),
         });
@@ -37,7 +36,9 @@ pub struct DecapsulationKey {
 
 impl DecapsulationKey {
     pub fn new(material: &PrivateMaterial) -> Result<Self, CryptoError> {
-        let damaged = CryptoError::PrivateKey { kind: KIND };
+        let damaged = CryptoError::PrivateKey {
+            kind: Algorithm::MlKem768.as_str(),
+        };
         let (expanded, public) = expand(material.expose()).ok_or_else(|| damaged.clone())?;
         let key = kem::DecapsulationKey::new(&ML_KEM_768, expanded.expose());
         Ok(Self {
@@ -54,7 +55,7 @@ impl DecapsulationKey {
     pub fn decapsulate(&self, ciphertext: &[u8]) -> Result<Secret<SECRET_BYTES>, CryptoError> {
         if ciphertext.len() != CIPHERTEXT_BYTES {
             return Err(CryptoError::CiphertextLength {
-                kind: KIND,
+                kind: Algorithm::MlKem768.as_str(),
                 expected: CIPHERTEXT_BYTES,
                 actual: ciphertext.len(),
             });
@@ -72,13 +73,15 @@ impl EncapsulationKey {
     pub fn new(public: &PublicKey) -> Result<Self, CryptoError> {
         if public.kind() != PublicKind::MlKem768 {
             return Err(CryptoError::OtherKind {
-                expected: KIND,
+                expected: Algorithm::MlKem768.as_str(),
                 actual: public.kind().name(),
             });
         }
         kem::EncapsulationKey::new(&ML_KEM_768, public.raw())
             .map(Self)
-            .map_err(|_| CryptoError::PublicValue { kind: KIND })
+            .map_err(|_| CryptoError::PublicValue {
+                kind: Algorithm::MlKem768.as_str(),
+            })
     }
 
     pub fn encapsulate(&self) -> Result<(Vec<u8>, Secret<SECRET_BYTES>), CryptoError> {

@@ -14,6 +14,7 @@ use aws_lc_rs::rsa::{
     OAEP_SHA1_MGF1SHA1, OAEP_SHA256_MGF1SHA256, OaepAlgorithm, OaepPrivateDecryptingKey,
     OaepPublicEncryptingKey, PrivateDecryptingKey, PublicEncryptingKey,
 };
+use conclave_core::algorithm::ReceivingKind;
 pub use conclave_core::algorithm::{OaepHash, RsaSize};
 
 pub fn plaintext_bytes_max(size: RsaSize, hash: OaepHash) -> usize {
@@ -45,7 +46,7 @@ pub struct DecryptingKey {
 
 impl DecryptingKey {
     pub fn new(size: RsaSize, material: &PrivateMaterial) -> Result<Self, CryptoError> {
-        let (_, public) = rsa::parse(size, material)?;
+        let (_, public) = rsa::parse(size.name(), size, material)?;
         let damaged = CryptoError::PrivateKey { kind: size.name() };
         let key = PrivateDecryptingKey::from_pkcs8(material.expose());
         let key = OaepPrivateDecryptingKey::new(key.map_err(|_| damaged.clone())?);
@@ -87,7 +88,7 @@ impl DecryptingKey {
         let expected = self.size.bytes();
         if ciphertext.len() != expected {
             return Err(CryptoError::CiphertextLength {
-                kind: self.size.name(),
+                kind: ReceivingKind::Oaep(self.size, self.hash).name(),
                 expected,
                 actual: ciphertext.len(),
             });

@@ -22,10 +22,10 @@ pub(crate) fn generate(size: RsaSize) -> Result<PrivateMaterial, CryptoError> {
 
 /// Checks that the material is a consistent key of `size`, in exactly the encoding that [`generate`] uses.
 pub(crate) fn parse(
+    kind: &'static str,
     size: RsaSize,
     material: &PrivateMaterial,
 ) -> Result<(KeyPair, PublicKey), CryptoError> {
-    let kind = size.name();
     let damaged = CryptoError::PrivateKey { kind };
     let pair = KeyPair::from_pkcs8(material.expose()).map_err(|_| damaged.clone())?;
     let again = encode(&pair).ok_or_else(|| damaged.clone())?;

@@ -1,6 +1,8 @@
 //! What carries out an algorithm: the kinds of keys in software and in an HSM, with their sizes and hashes. The packages
 //! for cryptography and for HSMs use these kinds too.
 
+use super::Algorithm;
+
 /// What carries out an algorithm in software.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
@@ -12,6 +14,14 @@ pub enum Mechanism {
     Mac(Hash),
     Sign(SigningKind),
     Receive(ReceivingKind),
+}
+
+impl Mechanism {
+    /// The name of the algorithm, for error messages.
+    pub fn name(self) -> &'static str {
+        let row = Algorithm::ALL.iter().find(|it| it.mechanism() == self);
+        row.expect("each mechanism has its algorithm").as_str()
+    }
 }
 
 /// For signatures, HMAC, and everything else that is not OAEP.
@@ -122,15 +132,7 @@ impl SigningKind {
 
     /// For error messages.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Ed25519 => "Ed25519",
-            Self::EcdsaP256 => "ECDSA P-256",
-            Self::EcdsaP384 => "ECDSA P-384",
-            Self::Rsa2048 => "RSA-2048",
-            Self::Rsa3072 => "RSA-3072",
-            Self::Rsa4096 => "RSA-4096",
-            Self::MlDsa65 => "ML-DSA-65",
-        }
+        Mechanism::Sign(self).name()
     }
 
     /// The length of the seed of a new key. `None` for RSA, whose primes the library draws.
@@ -159,6 +161,11 @@ pub enum ReceivingKind {
 }
 
 impl ReceivingKind {
+    /// For error messages.
+    pub fn name(self) -> &'static str {
+        Mechanism::Receive(self).name()
+    }
+
     /// The signing key with the same private key, if other systems read it as PKCS#8.
     pub fn as_signing(self) -> Option<SigningKind> {
         match self {
@@ -184,10 +191,7 @@ impl AgreementKind {
 
     /// For error messages.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::X25519 => "X25519",
-            Self::EcdhP256 => "ECDH P-256",
-        }
+        ReceivingKind::Agree(self).name()
     }
 }
 
@@ -289,6 +293,31 @@ impl HsmKeyKind {
             | Self::RsaSign(_)
             | Self::RsaDecrypt(..)
             | Self::RsaUnwrap(..) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// HSMs are probed, and keys are tested, along these lists.
+    #[test]
+    fn the_lists_of_kinds_follow_the_table() {
+        for algorithm in Algorithm::ALL {
+            let mechanism = algorithm.mechanism();
+            assert_eq!(mechanism.name(), algorithm.as_str());
+            assert!(
+                algorithm
+                    .hsm_kind()
+                    .is_none_or(|it| HsmKeyKind::ALL.contains(&it))
+            );
+            if let Mechanism::Sign(kind) = mechanism {
+                assert!(SigningKind::ALL.contains(&kind));
+            }
+            if let Mechanism::Receive(ReceivingKind::Agree(kind)) = mechanism {
+                assert!(AgreementKind::ALL.contains(&kind));
+            }
         }
     }
 }

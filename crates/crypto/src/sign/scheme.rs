@@ -50,11 +50,11 @@ impl Scheme {
     /// For error messages.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Ed25519 => "Ed25519",
-            Self::Ecdsa(_) => "ECDSA",
-            Self::RsaPkcs1(_) => "RSA PKCS#1 v1.5",
-            Self::RsaPss(_) => "RSA PSS",
-            Self::MlDsa65 => "ML-DSA-65",
+            Self::Ed25519 => "ed25519",
+            Self::Ecdsa(_) => "ecdsa",
+            Self::RsaPkcs1(_) => "rsa-pkcs1",
+            Self::RsaPss(_) => "rsa-pss",
+            Self::MlDsa65 => "ml-dsa-65",
         }
     }
 

@@ -38,7 +38,7 @@ impl SigningKey {
         let (pair, public) = match Family::from(kind) {
             Family::Ed25519 => ed25519(kind, material)?,
             Family::Ecdsa(curve) => ecdsa_pair(kind, material, curve)?,
-            Family::Rsa(size) => rsa_pair(size, material)?,
+            Family::Rsa(size) => rsa_pair(kind, size, material)?,
             Family::MlDsa65 => ml_dsa(kind, material)?,
         };
         Ok(Self { kind, pair, public })
@@ -109,8 +109,12 @@ fn ecdsa_pair(
     Ok((Pair::Ecdsa(pair, curve.hash), public))
 }
 
-fn rsa_pair(size: RsaSize, material: &PrivateMaterial) -> Result<(Pair, PublicKey), CryptoError> {
-    let (pair, public) = rsa::parse(size, material)?;
+fn rsa_pair(
+    kind: SigningKind,
+    size: RsaSize,
+    material: &PrivateMaterial,
+) -> Result<(Pair, PublicKey), CryptoError> {
+    let (pair, public) = rsa::parse(kind.name(), size, material)?;
     Ok((Pair::Rsa(pair, size), public))
 }
 

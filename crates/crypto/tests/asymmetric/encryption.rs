@@ -54,7 +54,7 @@ fn changed_ciphertexts_do_not_open() {
         assert_eq!(refused, Some(CryptoError::DoesNotOpen), "byte {at}");
     }
     for actual in [0, 1, 255, 257, 384] {
-        let (kind, expected) = ("RSA-2048", 256);
+        let (kind, expected) = ("rsa-oaep-2048", 256);
         let refused = CryptoError::CiphertextLength {
             kind,
             expected,
@@ -136,7 +136,7 @@ fn encapsulated_secrets_come_back() {
 fn other_lengths_and_kinds_are_refused() {
     let key = decapsulation(&[7; 64]);
     for actual in [0, 1087, 1089] {
-        let (kind, expected) = ("ML-KEM-768", kem::CIPHERTEXT_BYTES);
+        let (kind, expected) = ("ml-kem-768", kem::CIPHERTEXT_BYTES);
         let refused = CryptoError::CiphertextLength {
             kind,
             expected,

@@ -119,7 +119,7 @@ impl Ready<'_> {
         if actual == expected {
             return Ok(());
         }
-        let kind = size.name();
+        let kind = self.version.algorithm.as_str();
         Err(ServiceError::Ciphertext(CryptoError::CiphertextLength {
             kind,
             expected,

@@ -29,23 +29,8 @@ fn keyring(text: &str) -> Result<KeyringName, ServiceError> {
 }
 
 fn method(value: i32) -> Result<Option<ImportMethod>, ServiceError> {
-    let known = wire::ImportMethod::try_from(value).map_err(|_| convert::unknown("method"))?;
-    Ok(match known {
-        wire::ImportMethod::Unspecified => None,
-        wire::ImportMethod::RsaOaep3072Sha256Aes256 => Some(ImportMethod::RsaOaep3072Sha256Aes256),
-        wire::ImportMethod::RsaOaep4096Sha256Aes256 => Some(ImportMethod::RsaOaep4096Sha256Aes256),
-        wire::ImportMethod::RsaOaep3072Sha1Aes256 => Some(ImportMethod::RsaOaep3072Sha1Aes256),
-        wire::ImportMethod::RsaOaep4096Sha1Aes256 => Some(ImportMethod::RsaOaep4096Sha1Aes256),
-    })
-}
-
-fn wire_method(method: ImportMethod) -> wire::ImportMethod {
-    match method {
-        ImportMethod::RsaOaep3072Sha256Aes256 => wire::ImportMethod::RsaOaep3072Sha256Aes256,
-        ImportMethod::RsaOaep4096Sha256Aes256 => wire::ImportMethod::RsaOaep4096Sha256Aes256,
-        ImportMethod::RsaOaep3072Sha1Aes256 => wire::ImportMethod::RsaOaep3072Sha1Aes256,
-        ImportMethod::RsaOaep4096Sha1Aes256 => wire::ImportMethod::RsaOaep4096Sha1Aes256,
-    }
+    let known = || ImportMethod::from_number(value).ok_or_else(|| convert::unknown("method"));
+    (value != 0).then(known).transpose()
 }
 
 fn lifetime(asked: Option<prost_types::Duration>) -> Result<ImportLife, ServiceError> {
@@ -70,7 +55,7 @@ fn wire_job(
     Ok(wire::ImportJob {
         import_job_id: id.as_bytes().to_vec(),
         keyring: job.keyring.to_string(),
-        method: wire_method(job.method).into(),
+        method: job.method.number(),
         protection: convert::wire_protection(job.protection).into(),
         public_key_der: public.spki(),
         public_key_pem: public.pem(),

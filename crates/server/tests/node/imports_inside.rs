@@ -189,7 +189,7 @@ async fn what_an_hsm_cannot_do_is_said_when_the_job_is_made() {
     ] {
         let refused = job(&world, Protection::Hsm, method).await.unwrap_err();
         assert_eq!(refusal(&refused), failed("HSM_NOT_OFFERED"));
-        let hint = "choose RSA-OAEP-3072-SHA-256-AES-256, or protection SOFTWARE";
+        let hint = "choose rsa3072, or protection SOFTWARE";
         assert!(refused.message().contains(hint), "{refused}");
         job(&world, Protection::Software, method).await.unwrap();
     }

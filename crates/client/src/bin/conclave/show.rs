@@ -4,7 +4,7 @@ mod keys;
 
 use conclave_client::store::v1::{CreatedKey, PersonalData};
 use conclave_client::{store, v1};
-use conclave_core::{Algorithm, RotationPeriod};
+use conclave_core::{Algorithm, ImportMethod, RotationPeriod};
 pub(crate) use keys::{key_json, key_text, public_key_json, rewrap_progress};
 use prost_types::Timestamp;
 use serde_json::{Value, json};
@@ -48,6 +48,10 @@ pub(crate) fn algorithm(value: i32) -> String {
     }
 }
 
+fn import_method(value: i32) -> &'static str {
+    ImportMethod::from_number(value).map_or("unknown", ImportMethod::as_str)
+}
+
 pub(crate) fn seal(value: i32) -> String {
     bare(value, "SEAL_STATE_", v1::SealState::as_str_name).to_lowercase()
 }
@@ -80,7 +84,7 @@ fn each_pair<'a>(
 
 /// An import job, and the key to wrap with.
 pub(crate) fn import_job_text(it: &v1::ImportJob) -> String {
-    let method = bare(it.method, "IMPORT_METHOD_", v1::ImportMethod::as_str_name);
+    let method = import_method(it.method);
     let mut lines = vec![
         format!("id:          {}", hex::encode(&it.import_job_id)),
         format!("keyring:     {}", it.keyring),
@@ -100,7 +104,7 @@ pub(crate) fn import_job_json(it: &v1::ImportJob) -> Value {
     json!({
         "import_job_id": hex::encode(&it.import_job_id),
         "keyring": it.keyring,
-        "method": bare(it.method, "IMPORT_METHOD_", v1::ImportMethod::as_str_name),
+        "method": import_method(it.method),
         "protection": protection(it.protection),
         "public_key_pem": it.public_key_pem,
         "created_at": time(it.created_at.as_ref()),

@@ -9,10 +9,12 @@ use crate::output::Output;
 use crate::parse::{Identifier, Protection, identifier, key_name, keyring, lifetime, pair};
 use crate::session::Session;
 use crate::{files, show, table};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
 use conclave_client::{Client, v1};
+use conclave_core::ImportMethod;
 use conclave_crypto::oaep::EncryptingKey;
-use conclave_crypto::{KeyMaterial, OaepHash, PrivateMaterial, PublicKey, RsaSize, rsa_aes};
+use conclave_crypto::{KeyMaterial, OaepHash, PrivateMaterial, PublicKey, rsa_aes};
 use conclave_env::Entropy as _;
 use conclave_env::os::OsEntropy;
 use rustls_pki_types::pem::PemObject as _;
@@ -23,41 +25,21 @@ use std::path::{Path, PathBuf};
 use tokio::io::AsyncWriteExt as _;
 use zeroize::Zeroizing;
 
-/// How material is wrapped on its way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Method {
-    /// RSA of 3072 bits, OAEP with SHA-256
-    Rsa3072,
-    /// RSA of 4096 bits, OAEP with SHA-256
-    Rsa4096,
-    /// RSA of 3072 bits, OAEP with SHA-1: for HSMs that know no other hash
-    #[value(name = "rsa3072-sha1")]
-    Rsa3072Sha1,
-    /// RSA of 4096 bits, OAEP with SHA-1
-    #[value(name = "rsa4096-sha1")]
-    Rsa4096Sha1,
-}
-
-impl Method {
-    fn wire(self) -> v1::ImportMethod {
-        match self {
-            Self::Rsa3072 => v1::ImportMethod::RsaOaep3072Sha256Aes256,
-            Self::Rsa4096 => v1::ImportMethod::RsaOaep4096Sha256Aes256,
-            Self::Rsa3072Sha1 => v1::ImportMethod::RsaOaep3072Sha1Aes256,
-            Self::Rsa4096Sha1 => v1::ImportMethod::RsaOaep4096Sha1Aes256,
-        }
-    }
-}
-
-/// The RSA size and hash of a method; `None` if this program does not know the method.
-fn parts(method: v1::ImportMethod) -> Option<(RsaSize, OaepHash)> {
-    match method {
-        v1::ImportMethod::Unspecified => None,
-        v1::ImportMethod::RsaOaep3072Sha256Aes256 => Some((RsaSize::Bits3072, OaepHash::Sha256)),
-        v1::ImportMethod::RsaOaep4096Sha256Aes256 => Some((RsaSize::Bits4096, OaepHash::Sha256)),
-        v1::ImportMethod::RsaOaep3072Sha1Aes256 => Some((RsaSize::Bits3072, OaepHash::Sha1)),
-        v1::ImportMethod::RsaOaep4096Sha1Aes256 => Some((RsaSize::Bits4096, OaepHash::Sha1)),
-    }
+fn method() -> impl TypedValueParser<Value = ImportMethod> {
+    let values = ImportMethod::ALL.map(|it| {
+        let (size, hash) = it.rsa();
+        let hash = match hash {
+            OaepHash::Sha256 => "SHA-256",
+            OaepHash::Sha1 => "SHA-1: for HSMs that know no other hash",
+        };
+        let help = format!("RSA of {} bits, OAEP with {hash}", size.bits());
+        PossibleValue::new(it.as_str()).help(help)
+    });
+    PossibleValuesParser::new(values).try_map(|name| {
+        let mut all = ImportMethod::ALL.into_iter();
+        all.find(|it| it.as_str() == name)
+            .ok_or("this is not a method")
+    })
 }
 
 #[derive(Debug, Subcommand)]
@@ -73,8 +55,8 @@ Examples:
         #[arg(value_parser = keyring)]
         keyring: String,
         /// How the material will be wrapped [default: rsa3072, or what the HSM has]
-        #[arg(long, value_enum)]
-        method: Option<Method>,
+        #[arg(long, value_parser = method())]
+        method: Option<ImportMethod>,
         /// The protection of the imported key; with hsm, the material is in clear only inside HSMs
         #[arg(long, value_enum, default_value = "software")]
         protection: Protection,
@@ -120,8 +102,8 @@ Examples:
         #[arg(long, value_name = "FILE")]
         material: PathBuf,
         /// The job's method; the public key does not show it [default: with SHA-256]
-        #[arg(long, value_enum)]
-        method: Option<Method>,
+        #[arg(long, value_parser = method())]
+        method: Option<ImportMethod>,
         /// Where to write it [default: standard output]
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
@@ -216,11 +198,11 @@ fn wrap(
 /// Wraps material with a job's public key, without the cluster.
 fn wrap_offline(
     path: &Path,
-    method: Option<Method>,
+    method: Option<ImportMethod>,
     material: &PrivateMaterial,
 ) -> Result<Vec<u8>, CliError> {
     let public = public_key(path)?;
-    let Some((size, hash)) = method.and_then(|method| parts(method.wire())) else {
+    let Some((size, hash)) = method.map(ImportMethod::rsa) else {
         return wrap(&public, OaepHash::default(), path, material);
     };
     if public.kind().rsa_size() != Some(size) {
@@ -250,7 +232,7 @@ pub(crate) async fn run(command: ImportJobCommand, session: &Session) -> Result<
         } => {
             let request = v1::CreateImportJobRequest {
                 keyring,
-                method: method.map_or(0, |method| method.wire().into()),
+                method: method.map_or(0, ImportMethod::number),
                 protection: v1::Protection::from(protection).into(),
                 lifetime: Some(lifetime),
                 ..v1::CreateImportJobRequest::default()
@@ -332,7 +314,9 @@ pub(crate) async fn import(client: &Client, args: ImportArgs) -> Result<v1::Key,
                 expected: "wrapped by this job: this program does not know the job's method",
             };
             let public = PublicKey::from_spki(&job.public_key_der).map_err(|_| unknown())?;
-            let (_, hash) = parts(job.method()).ok_or_else(unknown)?;
+            let (_, hash) = ImportMethod::from_number(job.method)
+                .ok_or_else(unknown)?
+                .rsa();
             (job.import_job_id, wrap(&public, hash, &path, &material)?)
         }
         (None, Some(path), Some(job)) => (job.0, files::read(&path, MATERIAL_BYTES_MAX)?.to_vec()),

@@ -80,7 +80,7 @@ async fn message(signed: &Signed, session: &Session) -> Result<Result<Vec<u8>, V
     }
     let message = read(
         signed.input.as_deref(),
-        "with an ECDSA or RSA key, give the message's digest with --digest; Ed25519 and ML-DSA keys cannot sign larger messages",
+        "with an ECDSA or RSA key, give the message's digest with --digest; ed25519 and ml-dsa-65 cannot sign larger messages",
         session,
     )
     .await?;
