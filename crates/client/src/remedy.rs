@@ -35,7 +35,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
             "see your roles with `conclave access whoami`, and ask an administrator of the keyring"
         }
         "CIPHERTEXT_INVALID" => {
-            "check that the ciphertext is whole, and that --context (or --label and --version) is what it was encrypted with"
+            "check that the ciphertext is whole, and that --context (or --oaep-label and --version) is what it was encrypted with"
         }
         "PUBLIC_KEY_INVALID" => {
             "give the peer's public key of the same curve as the key: see `conclave key get`"

@@ -43,7 +43,7 @@ unary! { KeyServiceClient<_>:
     /// Sets what happens to a key's registered data keys after a rotation.
     set_rewrap_policy = set_rewrap_policy(SetRewrapPolicyRequest) -> Key;
     /// Re-wraps a key's registered data keys under its primary version.
-    rewrap_data_keys = rewrap_data_keys(RewrapDataKeysRequest) -> Key;
+    request_rewrap = request_rewrap(RequestRewrapRequest) -> Key;
     /// The metadata of a registered data key.
     get_data_key = get_data_key(GetDataKeyRequest) -> DataKey;
     /// One page of the registered data keys of a key, in the order of their ids.

@@ -336,7 +336,7 @@ impl State {
     ) -> Answer {
         let from = self.schedule_destruction(place, name, version, after, unused_for_ms)?;
         let insisted = if unused_for_ms.is_none() {
-            ", however it was used"
+            ", forced"
         } else {
             ""
         };

@@ -317,11 +317,7 @@ fn what_was_used_lately_is_not_destroyed() {
     let mut insisted = cluster.clone();
     insisted.must("root", asked(None));
     let last = insisted.leaves().pop().expect("there are records");
-    assert!(
-        last.detail.ends_with("in 1d, however it was used"),
-        "{}",
-        last.detail
-    );
+    assert!(last.detail.ends_with("in 1d, forced"), "{}", last.detail);
     cluster.time += 1;
     cluster.must("root", destroy("a/k", None, 1));
 }

@@ -80,7 +80,7 @@ impl KeyApi {
     pub(super) async fn request_rewrap(
         &self,
         caller: &Caller,
-        asked: wire::RewrapDataKeysRequest,
+        asked: wire::RequestRewrapRequest,
     ) -> Result<wire::Key, ServiceError> {
         let name = convert::key_name(&asked.name)?;
         let change = Change::RequestRewrap { name };

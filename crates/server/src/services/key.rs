@@ -364,9 +364,9 @@ impl KeyService for KeyApi {
         written!(self, request, set_rewrap_policy)
     }
 
-    async fn rewrap_data_keys(
+    async fn request_rewrap(
         &self,
-        request: Request<wire::RewrapDataKeysRequest>,
+        request: Request<wire::RequestRewrapRequest>,
     ) -> Result<Response<wire::Key>, Status> {
         written!(self, request, request_rewrap)
     }

@@ -327,11 +327,11 @@ async fn a_policy_by_hand_waits_to_be_asked() {
             .collect::<Vec<_>>()
     };
     assert_eq!(states(&waiting), [wire::KeyState::Active; 2]);
-    let request = wire::RewrapDataKeysRequest {
+    let request = wire::RequestRewrapRequest {
         name: KEY.to_owned(),
-        ..wire::RewrapDataKeysRequest::default()
+        ..wire::RequestRewrapRequest::default()
     };
-    let asked = world.keys("admin").rewrap_data_keys(request).await;
+    let asked = world.keys("admin").request_rewrap(request).await;
     assert_eq!(asked.unwrap().into_inner().data_keys_to_rewrap, 1);
     eventually("the version left behind is deactivated", async || {
         states(&world.key(KEY).await) == [wire::KeyState::Deactivated, wire::KeyState::Active]

@@ -159,7 +159,7 @@ mod tests {
         "conclave key create a/b --algorithm ml-kem-768",
         "conclave key create a/b --algorithm x25519",
         "conclave key create a/b --algorithm ecdh-p256",
-        "conclave asymmetric-decrypt a/b --version 2 --label order-17 --in f --out g",
+        "conclave asymmetric-decrypt a/b --version 2 --oaep-label order-17 --in f --out g",
         "conclave decapsulate a/b --version 1 --in f --out g",
         "conclave agree a/b --version 1 --peer f --out g",
         "conclave random 32",

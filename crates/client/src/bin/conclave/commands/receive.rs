@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 const DECRYPT_HELP: &str = "\
 Examples:
   conclave asymmetric-decrypt partners/inbox --in order.enc --out order.txt
-  conclave asymmetric-decrypt partners/inbox --version 1 --label order-17 --in order.enc
+  conclave asymmetric-decrypt partners/inbox --version 1 --oaep-label order-17 --in order.enc
 
 Whoever has the public key encrypts without the cluster, up to 318 bytes under 3072 bits:
   conclave key public partners/inbox --out inbox.pem
@@ -54,7 +54,7 @@ pub(crate) struct AsymmetricDecryptArgs {
     which: Which,
     /// The OAEP label that it was encrypted with [default: none]
     #[arg(long, value_name = "TEXT")]
-    label: Option<String>,
+    oaep_label: Option<String>,
     /// What to read [default: standard input]
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
@@ -105,7 +105,7 @@ pub(crate) async fn decrypt(
         key: args.which.key,
         version: args.which.version.unwrap_or(0),
         ciphertext: read(args.input.as_deref(), session).await?,
-        label: args.label.map(String::into_bytes).unwrap_or_default(),
+        label: args.oaep_label.map(String::into_bytes).unwrap_or_default(),
     };
     let opened = session.client()?.asymmetric_decrypt(request).await?;
     write(out, &opened.plaintext).await

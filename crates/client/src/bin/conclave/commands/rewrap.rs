@@ -64,11 +64,11 @@ pub(crate) async fn run(
     args: RewrapArgs,
     session: &Session,
 ) -> Result<v1::Key, ClientError> {
-    let request = v1::RewrapDataKeysRequest {
+    let request = v1::RequestRewrapRequest {
         request_id: Vec::new(),
         name: args.name.clone(),
     };
-    let mut key = client.rewrap_data_keys(request).await?;
+    let mut key = client.request_rewrap(request).await?;
     let mut said = None;
     while args.wait && key.data_keys_to_rewrap > 0 {
         if said != Some(key.data_keys_to_rewrap) {
