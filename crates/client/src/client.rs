@@ -1,6 +1,6 @@
 //! [`Client`]: calls a cluster, no matter which node answers.
 
-use crate::calls::{Message, Use};
+use crate::calls::{ApiRequest, Use};
 use crate::channel::Node;
 use crate::config::ClientConfig;
 use crate::error::{CallFailure, ClientError};
@@ -124,7 +124,7 @@ impl Client {
         invoke: impl Fn(Channel, Request<M>) -> F,
     ) -> Result<R, ClientError>
     where
-        M: Message,
+        M: ApiRequest,
         F: Future<Output = Result<Response<R>, Status>>,
     {
         message.identify(|| self.request_id().to_vec());

@@ -39,6 +39,10 @@ pub mod store {
 // `for_each_request!(m)` and `for_each_use!(m)` call the macro `m` with all requests, and with what a session carries.
 include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
+// After the lists, because it uses one.
+mod request;
+pub use request::ApiRequest;
+
 /// For gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 

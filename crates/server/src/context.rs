@@ -13,6 +13,7 @@ use conclave_core::{
     RequestId, Scope, Write, Written,
 };
 use conclave_env::{Env, Turns};
+use conclave_proto::ApiRequest;
 use conclave_proto::v1::ReadConsistency;
 use conclave_raft::{Agreement, Replica};
 use std::sync::Arc;
@@ -51,12 +52,14 @@ pub struct NodeContext {
 
 impl NodeContext {
     /// Finds out who calls, and takes a place for the call.
-    pub fn admit<T>(
+    pub fn admit<T: ApiRequest>(
         &self,
         request: &tonic::Request<T>,
-        request_id: &[u8],
     ) -> Result<Caller, ServiceError> {
-        self.admit_one(&Party::of(request)?, &Terms::of(request, request_id))
+        self.admit_one(
+            &Party::of(request)?,
+            &Terms::of(request, request.get_ref().request_id()),
+        )
     }
 
     /// Like [`Self::admit`], for one of the requests on a session.

@@ -5,11 +5,10 @@ mod audit;
 mod cluster;
 mod custody;
 mod keys;
-mod message;
 mod uses;
 
 pub use audit::AuditTail;
-pub(crate) use message::Message;
+pub(crate) use conclave_proto::ApiRequest;
 pub(crate) use uses::Use;
 pub use uses::{DataKey, DataKeyPair, Decrypted, SharedSecret};
 

@@ -1,6 +1,6 @@
 //! `CryptoService`. Secrets in answers are in memory that is wiped after use.
 
-use super::{Message, limited};
+use super::{ApiRequest, limited};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::limits::REQUEST_BYTES_MAX;
@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 /// A use of keys. It can go through a session, or as a single call.
-pub(crate) trait Use: Message + prost::Message {
+pub(crate) trait Use: ApiRequest + prost::Message {
     type Answer;
 
     /// The request for a session.

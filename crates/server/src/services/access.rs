@@ -21,7 +21,7 @@ impl AccessService for AccessApi {
         &self,
         request: Request<wire::GrantRequest>,
     ) -> Result<Response<wire::GrantResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let grant = convert::grant(request.into_inner().grant)?;
         self.0.write(&caller, Change::Grant(grant)).await?;
         Ok(Response::new(wire::GrantResponse {}))
@@ -31,7 +31,7 @@ impl AccessService for AccessApi {
         &self,
         request: Request<wire::RevokeRequest>,
     ) -> Result<Response<wire::RevokeResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let grant = convert::grant(request.into_inner().grant)?;
         self.0.write(&caller, Change::Revoke(grant)).await?;
         Ok(Response::new(wire::RevokeResponse {}))
@@ -41,7 +41,7 @@ impl AccessService for AccessApi {
         &self,
         request: Request<wire::ListGrantsRequest>,
     ) -> Result<Response<wire::ListGrantsResponse>, Status> {
-        let caller = self.0.admit(&request, &[])?;
+        let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let principal = match asked.principal.as_str() {
             "" => None,
@@ -76,7 +76,7 @@ impl AccessService for AccessApi {
         &self,
         request: Request<wire::WhoAmIRequest>,
     ) -> Result<Response<wire::WhoAmIResponse>, Status> {
-        let caller = self.0.admit(&request, &[])?;
+        let caller = self.0.admit(&request)?;
         let replica = self
             .0
             .read(&caller, wire::ReadConsistency::Linearizable)

@@ -132,7 +132,7 @@ impl AuditService for AuditApi {
         &self,
         request: Request<wire::ListAuditRequest>,
     ) -> Result<Response<wire::ListAuditResponse>, Status> {
-        let caller = self.0.admit(&request, &[])?;
+        let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let limit = convert::page_size(asked.page_size)?;
         let replica = self
@@ -157,7 +157,7 @@ impl AuditService for AuditApi {
         &self,
         request: Request<wire::TailAuditRequest>,
     ) -> Result<Response<Self::TailStream>, Status> {
-        let caller = self.0.admit(&request, &[])?;
+        let caller = self.0.admit(&request)?;
         let certified = Certified::of(&request);
         let asked = request.into_inner();
         let replica = self
@@ -174,7 +174,7 @@ impl AuditService for AuditApi {
         &self,
         request: Request<wire::ProveRecordsRequest>,
     ) -> Result<Response<wire::RecordProofs>, Status> {
-        let caller = self.0.admit(&request, &[])?;
+        let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let records = proofs::records(&asked.sequences)?;
         let replica = self
@@ -190,7 +190,7 @@ impl AuditService for AuditApi {
         &self,
         request: Request<wire::ForgetPersonalDataRequest>,
     ) -> Result<Response<wire::ForgetPersonalDataResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let sequences = request.into_inner().sequences;
         // `apply` checks this, too. But a refusal for a missing role would take the whole list into the log.
         if sequences.len() > FORGOTTEN_RECORDS_MAX {
@@ -207,7 +207,7 @@ impl AuditService for AuditApi {
         &self,
         request: Request<wire::AuditRootRequest>,
     ) -> Result<Response<wire::AuditRoot>, Status> {
-        let caller = self.0.admit(&request, &[])?;
+        let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let replica = self
             .reader(&caller, convert::consistency(asked.consistency)?)

@@ -112,7 +112,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::ClusterStatusRequest>,
     ) -> Result<Response<wire::NodeStatus>, Status> {
-        self.0.admit(&request, &[])?;
+        self.0.admit(&request)?;
         Ok(Response::new(self.status_now()))
     }
 
@@ -120,7 +120,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::CorrectTimeRequest>,
     ) -> Result<Response<wire::CorrectTimeResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         self.0.write(&caller, Change::CorrectTime).await?;
         Ok(Response::new(wire::CorrectTimeResponse {}))
     }
@@ -129,7 +129,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::LevelRequest>,
     ) -> Result<Response<wire::LevelResponse>, Status> {
-        self.0.admit(&request, &[])?;
+        self.0.admit(&request)?;
         let replica = self.0.replica.get()?;
         let nodes = replica.levels().into_iter().map(|(id, supports)| {
             let member = self.0.config.members.get(&id);
@@ -149,7 +149,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::RaiseLevelRequest>,
     ) -> Result<Response<wire::RaiseLevelResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         // `apply` refuses 0 like the first level: it is never the next one.
         let to = Level::new(request.get_ref().level).unwrap_or_default();
         let change = Change::RaiseLevel { to };
@@ -164,7 +164,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::MembersRequest>,
     ) -> Result<Response<wire::MembersResponse>, Status> {
-        self.0.admit(&request, &[])?;
+        self.0.admit(&request)?;
         let config = &self.0.config;
         let leader = self
             .0

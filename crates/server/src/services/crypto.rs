@@ -32,7 +32,7 @@ macro_rules! calls {
                 &self,
                 request: Request<wire::$Request>,
             ) -> Result<Response<wire::$Response>, Status> {
-                let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+                let caller = self.0.admit(&request)?;
                 let answer = CryptoApi::$call(self, &caller, request.into_inner()).await?;
                 Ok(Response::new(answer))
             })+

@@ -109,7 +109,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::JoinRequest>,
     ) -> Result<Response<wire::JoinResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         custody::join(&self.0, &caller, request.into_inner().recipient).await?;
         Ok(Response::new(wire::JoinResponse {}))
     }
@@ -118,7 +118,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::InitRequest>,
     ) -> Result<Response<wire::InitResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let threshold = u8::try_from(asked.threshold)
             .map_err(|_| ServiceError::invalid("threshold", "2 to the number of custodians"))?;
@@ -147,7 +147,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::ConfirmRequest>,
     ) -> Result<Response<wire::ConfirmResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let set = SetId::from_slice(&asked.set_id);
         let set = set.ok_or_else(|| ServiceError::invalid("set_id", "must have 16 bytes"))?;
@@ -163,7 +163,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::SubmitShareRequest>,
     ) -> Result<Response<wire::SubmitShareResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let share = take_share(&mut request.into_inner());
         let context = self.0.clone();
         to_its_end(async move { custody::submit(&context, &caller, share).await }).await?;
@@ -176,7 +176,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::CancelRequest>,
     ) -> Result<Response<wire::CancelResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let (context, attempt) = (self.0.clone(), request.into_inner().attempt_id);
         to_its_end(async move { custody::cancel(&context, &caller, &attempt).await }).await?;
         Ok(Response::new(wire::CancelResponse {
@@ -188,7 +188,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::SealRequest>,
     ) -> Result<Response<wire::SealResponse>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
+        let caller = self.0.admit(&request)?;
         let reason = request.into_inner().reason;
         if reason.len() > REASON_BYTES_MAX || reason.chars().any(char::is_control) {
             let rule = format!("at most {REASON_BYTES_MAX} bytes without control characters");
@@ -205,7 +205,7 @@ impl CustodyService for CustodyApi {
         &self,
         request: Request<wire::CustodyStatusRequest>,
     ) -> Result<Response<wire::CustodyStatus>, Status> {
-        self.0.admit(&request, &[])?;
+        self.0.admit(&request)?;
         Ok(Response::new(self.status_now()))
     }
 }

@@ -81,11 +81,10 @@ impl KeyApi {
 
     async fn transition(
         &self,
-        request: Request<wire::TransitionRequest>,
+        caller: &Caller,
+        asked: wire::TransitionRequest,
         transition: Transition,
-    ) -> Result<Response<wire::Key>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
-        let asked = request.into_inner();
+    ) -> Result<wire::Key, ServiceError> {
         let name = convert::key_name(&asked.name)?;
         let version = convert::version(asked.version);
         let change = Change::Transition {
@@ -93,8 +92,7 @@ impl KeyApi {
             version,
             transition,
         };
-        let written = self.0.write(&caller, change).await?;
-        Ok(Response::new(self.key_of(written)?))
+        self.key_of(self.0.write(caller, change).await?)
     }
 
     async fn set_rotation(
@@ -195,249 +193,51 @@ impl KeyApi {
     }
 }
 
-/// Handles a call that writes, with its request id.
-macro_rules! written {
-    ($self:ident, $request:ident, $work:ident) => {{
-        let caller = $self.0.admit(&$request, &$request.get_ref().request_id)?;
-        let answer = $self.$work(&caller, $request.into_inner()).await?;
-        Ok(Response::new(answer))
-    }};
+/// Each row is a call, and the method of [`KeyApi`] that answers an admitted caller.
+macro_rules! calls {
+    ($($call:ident($Request:ident) -> $Response:ident = $work:ident $(($more:expr))?;)+) => {
+        #[tonic::async_trait]
+        impl KeyService for KeyApi {
+            $(async fn $call(
+                &self,
+                request: Request<wire::$Request>,
+            ) -> Result<Response<wire::$Response>, Status> {
+                let caller = self.0.admit(&request)?;
+                let answer = KeyApi::$work(self, &caller, request.into_inner() $(, $more)?).await?;
+                Ok(Response::new(answer))
+            })+
+        }
+    };
 }
 
-/// Handles a call that reads.
-macro_rules! read {
-    ($self:ident, $request:ident, $work:ident) => {{
-        let caller = $self.0.admit(&$request, &[])?;
-        let answer = $self.$work(&caller, $request.into_inner()).await?;
-        Ok(Response::new(answer))
-    }};
-}
-
-#[tonic::async_trait]
-impl KeyService for KeyApi {
-    async fn create_key(
-        &self,
-        request: Request<wire::CreateKeyRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
-        Ok(Response::new(
-            self.create(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn get_key(
-        &self,
-        request: Request<wire::GetKeyRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        let caller = self.0.admit(&request, &[])?;
-        Ok(Response::new(
-            self.get(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn list_keys(
-        &self,
-        request: Request<wire::ListKeysRequest>,
-    ) -> Result<Response<wire::ListKeysResponse>, Status> {
-        let caller = self.0.admit(&request, &[])?;
-        Ok(Response::new(
-            self.list(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn get_public_key(
-        &self,
-        request: Request<wire::GetPublicKeyRequest>,
-    ) -> Result<Response<wire::PublicKey>, Status> {
-        let caller = self.0.admit(&request, &[])?;
-        Ok(Response::new(
-            self.public_key(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn rotate_key(
-        &self,
-        request: Request<wire::RotateKeyRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
-        Ok(Response::new(
-            self.rotate(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn activate_key(
-        &self,
-        request: Request<wire::TransitionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        self.transition(request, Transition::Activate).await
-    }
-
-    async fn suspend_key(
-        &self,
-        request: Request<wire::TransitionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        self.transition(request, Transition::Suspend).await
-    }
-
-    async fn resume_key(
-        &self,
-        request: Request<wire::TransitionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        self.transition(request, Transition::Resume).await
-    }
-
-    async fn deactivate_key(
-        &self,
-        request: Request<wire::TransitionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        self.transition(request, Transition::Deactivate).await
-    }
-
-    async fn mark_key_compromised(
-        &self,
-        request: Request<wire::TransitionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        self.transition(request, Transition::MarkCompromised).await
-    }
-
-    async fn set_key_rotation(
-        &self,
-        request: Request<wire::SetKeyRotationRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
-        Ok(Response::new(
-            self.set_rotation(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn schedule_key_destruction(
-        &self,
-        request: Request<wire::ScheduleKeyDestructionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        let caller = self.0.admit(&request, &request.get_ref().request_id)?;
-        Ok(Response::new(
-            self.schedule_destruction(&caller, request.into_inner())
-                .await?,
-        ))
-    }
-
-    async fn cancel_key_destruction(
-        &self,
-        request: Request<wire::TransitionRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        self.transition(request, Transition::CancelDestruction)
-            .await
-    }
-
-    async fn create_import_job(
-        &self,
-        request: Request<wire::CreateImportJobRequest>,
-    ) -> Result<Response<wire::ImportJob>, Status> {
-        written!(self, request, new_import_job)
-    }
-
-    async fn get_import_job(
-        &self,
-        request: Request<wire::GetImportJobRequest>,
-    ) -> Result<Response<wire::ImportJob>, Status> {
-        read!(self, request, import_job)
-    }
-
-    async fn list_import_jobs(
-        &self,
-        request: Request<wire::ListImportJobsRequest>,
-    ) -> Result<Response<wire::ListImportJobsResponse>, Status> {
-        read!(self, request, import_jobs)
-    }
-
-    async fn import_key(
-        &self,
-        request: Request<wire::ImportKeyRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        written!(self, request, import)
-    }
-
-    async fn set_rewrap_policy(
-        &self,
-        request: Request<wire::SetRewrapPolicyRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        written!(self, request, set_rewrap_policy)
-    }
-
-    async fn request_rewrap(
-        &self,
-        request: Request<wire::RequestRewrapRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        written!(self, request, request_rewrap)
-    }
-
-    async fn get_data_key(
-        &self,
-        request: Request<wire::GetDataKeyRequest>,
-    ) -> Result<Response<wire::DataKey>, Status> {
-        read!(self, request, data_key)
-    }
-
-    async fn list_data_keys(
-        &self,
-        request: Request<wire::ListDataKeysRequest>,
-    ) -> Result<Response<wire::ListDataKeysResponse>, Status> {
-        read!(self, request, list_data_keys)
-    }
-
-    async fn delete_data_key(
-        &self,
-        request: Request<wire::DeleteDataKeyRequest>,
-    ) -> Result<Response<wire::DeleteDataKeyResponse>, Status> {
-        written!(self, request, delete_data_key)
-    }
-
-    async fn update_key_labels(
-        &self,
-        request: Request<wire::UpdateKeyLabelsRequest>,
-    ) -> Result<Response<wire::Key>, Status> {
-        written!(self, request, update_labels)
-    }
-
-    async fn create_alias(
-        &self,
-        request: Request<wire::CreateAliasRequest>,
-    ) -> Result<Response<wire::Alias>, Status> {
-        written!(self, request, make_alias)
-    }
-
-    async fn update_alias(
-        &self,
-        request: Request<wire::UpdateAliasRequest>,
-    ) -> Result<Response<wire::UpdateAliasResponse>, Status> {
-        written!(self, request, move_alias)
-    }
-
-    async fn delete_alias(
-        &self,
-        request: Request<wire::DeleteAliasRequest>,
-    ) -> Result<Response<wire::DeleteAliasResponse>, Status> {
-        written!(self, request, remove_alias)
-    }
-
-    async fn list_aliases(
-        &self,
-        request: Request<wire::ListAliasesRequest>,
-    ) -> Result<Response<wire::ListAliasesResponse>, Status> {
-        read!(self, request, aliases)
-    }
-
-    async fn get_key_history(
-        &self,
-        request: Request<wire::GetKeyHistoryRequest>,
-    ) -> Result<Response<wire::GetKeyHistoryResponse>, Status> {
-        read!(self, request, history)
-    }
-
-    async fn get_destruction_certificate(
-        &self,
-        request: Request<wire::GetDestructionCertificateRequest>,
-    ) -> Result<Response<wire::DestructionCertificate>, Status> {
-        read!(self, request, destruction_certificate)
-    }
+calls! {
+    create_key(CreateKeyRequest)                                  -> Key                    = create;
+    get_key(GetKeyRequest)                                        -> Key                    = get;
+    list_keys(ListKeysRequest)                                    -> ListKeysResponse       = list;
+    get_public_key(GetPublicKeyRequest)                           -> PublicKey              = public_key;
+    rotate_key(RotateKeyRequest)                                  -> Key                    = rotate;
+    activate_key(TransitionRequest)                               -> Key                    = transition(Transition::Activate);
+    suspend_key(TransitionRequest)                                -> Key                    = transition(Transition::Suspend);
+    resume_key(TransitionRequest)                                 -> Key                    = transition(Transition::Resume);
+    deactivate_key(TransitionRequest)                             -> Key                    = transition(Transition::Deactivate);
+    mark_key_compromised(TransitionRequest)                       -> Key                    = transition(Transition::MarkCompromised);
+    set_key_rotation(SetKeyRotationRequest)                       -> Key                    = set_rotation;
+    schedule_key_destruction(ScheduleKeyDestructionRequest)       -> Key                    = schedule_destruction;
+    cancel_key_destruction(TransitionRequest)                     -> Key                    = transition(Transition::CancelDestruction);
+    create_import_job(CreateImportJobRequest)                     -> ImportJob              = new_import_job;
+    get_import_job(GetImportJobRequest)                           -> ImportJob              = import_job;
+    list_import_jobs(ListImportJobsRequest)                       -> ListImportJobsResponse = import_jobs;
+    import_key(ImportKeyRequest)                                  -> Key                    = import;
+    set_rewrap_policy(SetRewrapPolicyRequest)                     -> Key                    = set_rewrap_policy;
+    request_rewrap(RequestRewrapRequest)                          -> Key                    = request_rewrap;
+    get_data_key(GetDataKeyRequest)                               -> DataKey                = data_key;
+    list_data_keys(ListDataKeysRequest)                           -> ListDataKeysResponse   = list_data_keys;
+    delete_data_key(DeleteDataKeyRequest)                         -> DeleteDataKeyResponse  = delete_data_key;
+    update_key_labels(UpdateKeyLabelsRequest)                     -> Key                    = update_labels;
+    create_alias(CreateAliasRequest)                              -> Alias                  = make_alias;
+    update_alias(UpdateAliasRequest)                              -> UpdateAliasResponse    = move_alias;
+    delete_alias(DeleteAliasRequest)                              -> DeleteAliasResponse    = remove_alias;
+    list_aliases(ListAliasesRequest)                              -> ListAliasesResponse    = aliases;
+    get_key_history(GetKeyHistoryRequest)                         -> GetKeyHistoryResponse  = history;
+    get_destruction_certificate(GetDestructionCertificateRequest) -> DestructionCertificate = destruction_certificate;
 }
