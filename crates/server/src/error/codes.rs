@@ -1,53 +1,73 @@
-//! The gRPC code of each error.
+//! The gRPC code and the reason of each error.
 
 use super::ServiceError;
-use conclave_core::{Denial, Refusal};
+use conclave_core::{Denial, Refusal, UseRefusal};
 use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 impl ServiceError {
-    /// The canonical code.
     pub fn code(&self) -> Code {
+        self.row().0
+    }
+
+    /// Stable: programs depend on it.
+    pub fn reason(&self) -> &'static str {
+        self.row().1
+    }
+
+    /// The reason for the audit log, if a use that fails like this is recorded.
+    pub fn use_refusal(&self) -> Option<UseRefusal> {
+        self.row().2
+    }
+
+    #[rustfmt::skip]
+    #[expect(clippy::match_same_arms, clippy::enum_glob_use, reason = "one short row for each error")]
+    fn row(&self) -> (Code, &'static str, Option<UseRefusal>) {
+        use Code::*;
+        use UseRefusal as Use;
         match self {
-            Self::Invalid { .. }
-            | Self::PageToken(_)
-            | Self::Ciphertext(_)
-            | Self::MacInvalid { .. }
-            | Self::SignatureInvalid { .. }
-            | Self::ContextMismatch(_)
-            | Self::WrappedKeyInvalid { .. }
-            | Self::DoesNotOpen { .. }
-            | Self::PublicKeyInvalid(_)
-            | Self::KeyMismatch { .. } => Code::InvalidArgument,
-            Self::Denied(denial) => denial_code(denial),
-            Self::Forbidden { .. } => Code::PermissionDenied,
-            Self::CertificateEnded { .. } => Code::Unauthenticated,
-            Self::Refused(refusal) => refusal_code(refusal),
-            Self::UnknownKeyId | Self::UnknownDataKey(_) => Code::NotFound,
-            Self::Tampered { .. } => Code::DataLoss,
-            Self::Share(problem) => problem.code(),
-            Self::NotSealed { .. }
-            | Self::NoCustody
-            | Self::NotOffered { .. }
-            | Self::NotDestroyed(_)
-            | Self::LevelNotSupported { .. }
-            | Self::MethodNotOffered { .. }
-            | Self::LabelNotOffered { .. }
-            | Self::NotImported { .. } => Code::FailedPrecondition,
-            Self::Sealed { .. }
-            | Self::StateDiffers { .. }
-            | Self::NoQuorum { .. }
-            | Self::Unknown { .. }
-            | Self::Storage { .. }
-            | Self::Hsm(_)
-            | Self::KeyNotMade(_)
-            | Self::Stopping
-            | Self::Outdated => Code::Unavailable,
-            Self::Deadline { .. } => Code::DeadlineExceeded,
-            Self::Overloaded { .. } => Code::ResourceExhausted,
-            Self::Contended => Code::Aborted,
+            Self::Denied(it) => (denial_code(it), it.refusal().as_str(), Some(it.refusal())),
+            Self::Refused(it @ Refusal::KeyringFull { .. }) => (refusal_code(it), it.reason(), Some(Use::LimitReached)),
+            Self::Refused(it) => (refusal_code(it), it.reason(), None),
+            Self::Share(it) => (it.code(), it.reason(), None),
+
+            Self::Invalid { .. }           => (InvalidArgument,    "INVALID_REQUEST",         None),
+            Self::PageToken(_)             => (InvalidArgument,    "PAGE_TOKEN_INVALID",      None),
+            Self::Forbidden { .. }         => (PermissionDenied,   "PERMISSION_DENIED",       None),
+            Self::CertificateEnded { .. }  => (Unauthenticated,    "CERTIFICATE_ENDED",       None),
+            Self::Ciphertext(_)            => (InvalidArgument,    "CIPHERTEXT_INVALID",      Some(Use::CiphertextInvalid)),
+            Self::DoesNotOpen { .. }       => (InvalidArgument,    "CIPHERTEXT_INVALID",      Some(Use::CiphertextInvalid)),
+            Self::PublicKeyInvalid(_)      => (InvalidArgument,    "PUBLIC_KEY_INVALID",      Some(Use::PublicKeyInvalid)),
+            Self::MacInvalid { .. }        => (InvalidArgument,    "MAC_INVALID",             Some(Use::MacInvalid)),
+            Self::SignatureInvalid { .. }  => (InvalidArgument,    "SIGNATURE_INVALID",       Some(Use::SignatureInvalid)),
+            Self::KeyMismatch { .. }       => (InvalidArgument,    "KEY_MISMATCH",            Some(Use::KeyMismatch)),
+            Self::UnknownKeyId             => (NotFound,           "KEY_NOT_FOUND",           Some(Use::KeyNotFound)),
+            Self::UnknownDataKey(_)        => (NotFound,           "DATA_KEY_NOT_FOUND",      None),
+            Self::WrappedKeyInvalid { .. } => (InvalidArgument,    "WRAPPED_KEY_INVALID",     None),
+            Self::ContextMismatch(_)       => (InvalidArgument,    "CONTEXT_MISMATCH",        Some(Use::ContextMismatch)),
+            Self::Tampered { .. }          => (DataLoss,           "MATERIAL_TAMPERED",       Some(Use::MaterialTampered)),
+            Self::Sealed { .. }            => (Unavailable,        "NODE_SEALED",             None),
+            Self::NotSealed { .. }         => (FailedPrecondition, "NODE_UNSEALED",           None),
+            Self::StateDiffers { .. }      => (Unavailable,        "STATE_DIFFERS",           None),
+            Self::NoCustody                => (FailedPrecondition, "CUSTODY_NOT_INITIALIZED", None),
+            Self::NoQuorum { .. }          => (Unavailable,        "NO_QUORUM",               None),
+            Self::Unknown { .. }           => (Unavailable,        "OUTCOME_UNKNOWN",         None),
+            Self::Storage { .. }           => (Unavailable,        "STORAGE_FAILED",          None),
+            Self::Hsm(_)                   => (Unavailable,        "HSM_FAILED",              None),
+            Self::Deadline { .. }          => (DeadlineExceeded,   "DEADLINE_EXCEEDED",       None),
+            Self::Overloaded { .. }        => (ResourceExhausted,  "OVERLOADED",              None),
+            Self::KeyNotMade(_)            => (Unavailable,        "CRYPTO_FAILED",           None),
+            Self::Contended                => (Aborted,            "CONTENDED",               None),
+            Self::NotOffered { .. }        => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
+            Self::MethodNotOffered { .. }  => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
+            Self::LabelNotOffered { .. }   => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
+            Self::NotImported { .. }       => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
+            Self::NotDestroyed(_)          => (FailedPrecondition, "NOT_DESTROYED",           None),
+            Self::LevelNotSupported { .. } => (FailedPrecondition, "LEVEL_NOT_SUPPORTED",     None),
+            Self::Stopping                 => (Unavailable,        "NODE_STOPPING",           None),
+            Self::Outdated                 => (Unavailable,        "NODE_OUTDATED",           None),
         }
     }
 }
