@@ -1,6 +1,7 @@
 //! Generates the messages and services of `/proto`, and what else its descriptors say: which fields `Debug` hides and
 //! `Zeroize` wipes (those with the option `debug_redact`), which requests have an id, and what a session carries.
 
+use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
 use protox::Compiler;
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use std::collections::BTreeSet;
@@ -87,13 +88,13 @@ fn wipe(messages: impl Iterator<Item = MessageDescriptor>, module: &str) -> Stri
     let messages = messages.filter(|it| !it.is_map_entry());
     let code = messages.map(|message| {
         let name = message.name();
-        let inside = format!("{module}::{}", snake_case(name));
+        let inside = format!("{module}::{}", name.to_snake_case());
         let wiped = message.fields().filter(holds_secret).map(|field| {
             let Some(oneof) = field.containing_oneof() else {
                 return format!("self.r#{}.zeroize();", field.name());
             };
-            let (variant, oneof) = (camel_case(field.name()), oneof.name());
-            let variant = format!("{inside}::{}::{variant}", camel_case(oneof));
+            let (variant, oneof) = (field.name().to_upper_camel_case(), oneof.name());
+            let variant = format!("{inside}::{}::{variant}", oneof.to_upper_camel_case());
             format!("if let Some({variant}(it)) = &mut self.r#{oneof} {{ it.zeroize(); }}\n")
         });
         let wiped: String = wiped.collect();
@@ -137,25 +138,9 @@ fn uses(pool: &DescriptorPool) -> BTreeSet<String> {
             && let Kind::Message(answer) = answer.kind()
         {
             let (call, request, answer) = (asked.name(), request.name(), answer.name());
-            let variant = camel_case(call);
+            let variant = call.to_upper_camel_case();
             rows.insert(format!("{call}: {variant}({request}) -> {answer};"));
         }
     }
     rows
-}
-
-fn camel_case(name: &str) -> String {
-    let words = name.split('_');
-    words.map(|it| it[..1].to_uppercase() + &it[1..]).collect()
-}
-
-fn snake_case(name: &str) -> String {
-    let mut snake = String::new();
-    for letter in name.chars() {
-        if letter.is_uppercase() && !snake.is_empty() {
-            snake.push('_');
-        }
-        snake.push(letter.to_ascii_lowercase());
-    }
-    snake
 }

@@ -131,13 +131,6 @@ pub fn prk_hsm_message(salt: &[u8; 32]) -> Vec<u8> {
     [HSM_PRK_LABEL, salt].concat()
 }
 
-/// For suite 2: makes the pseudorandom key from the HSM's answer. This leaves a copy on the stack. To avoid the copy,
-/// let the HSM write into [`MessagePrk::from_fn`] or a [`Secret`].
-pub fn prk_from_hsm(out: [u8; 32]) -> MessagePrk {
-    let out = zeroize::Zeroizing::new(out);
-    MessagePrk::from_fn(|prk| prk.copy_from_slice(out.as_slice()))
-}
-
 /// Encrypts messages under one version and context.
 pub struct Sealing {
     suite: Suite,

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
-use conclave_crypto::message::{open, prk_from_hsm, prk_hsm_message, prk_software, seal};
+use conclave_crypto::message::{open, prk_hsm_message, prk_software, seal};
 use conclave_crypto::{CryptoError, Header, KeyMaterial, MessagePrk, OVERHEAD_BYTES, Suite};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -159,7 +159,7 @@ proptest! {
         aad in vec(any::<u8>(), 0..200), plaintext in vec(any::<u8>(), 0..2_000),
     ) {
         let (id, version) = (KeyId(id), VersionNumber(version));
-        let prk = prk_from_hsm(key);
+        let prk = MessagePrk::from_slice(&key).unwrap();
         let blob = seal(&prk, suite, id, version, &salt, &context, &aad, &plaintext).unwrap();
         prop_assert_eq!(blob.len(), plaintext.len() + OVERHEAD_BYTES);
         let header = Header::parse(&blob).unwrap();

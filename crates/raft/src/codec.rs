@@ -51,18 +51,11 @@ pub(crate) fn decode_payload<T: DeserializeOwned>(
 mod tests {
     use super::*;
     use crate::types::{Entry, LogId, MemberNode, Opaque, Payload, Proposal, Vote};
+    use hex::encode as hex;
     use openraft::vote::RaftLeaderId;
     use std::collections::{BTreeMap, BTreeSet};
 
     type Leader = openraft::type_config::alias::LeaderIdOf<crate::types::Types>;
-
-    fn hex(bytes: &[u8]) -> String {
-        use std::fmt::Write;
-        bytes.iter().fold(String::new(), |mut text, byte| {
-            write!(text, "{byte:02x}").unwrap();
-            text
-        })
-    }
 
     fn log_id(term: u64, node: u64, index: u64) -> LogId {
         LogId::new(Leader::new(term, node).to_committed(), index)
@@ -75,12 +68,12 @@ mod tests {
             log_id: log_id(3, 2, 300),
             payload: Payload::Normal(Proposal(Opaque::from(vec![1, 2, 3]))),
         };
-        assert_eq!(hex(&encode(&normal)), "010302ac020103010203");
+        assert_eq!(hex(encode(&normal)), "010302ac020103010203");
         let blank = Entry {
             log_id: log_id(1, 1, 1),
             payload: Payload::Blank,
         };
-        assert_eq!(hex(&encode(&blank)), "0101010100");
+        assert_eq!(hex(encode(&blank)), "0101010100");
         let node = MemberNode {
             name: "n1".into(),
             api: "a:1".into(),
@@ -94,12 +87,12 @@ mod tests {
             payload: Payload::Membership(membership),
         };
         assert_eq!(
-            hex(&encode(&member)),
+            hex(encode(&member)),
             "01000000020101010101026e3103613a3103703a31"
         );
-        assert_eq!(hex(&encode(&Vote::new_committed(3, 2))), "01030201");
+        assert_eq!(hex(encode(&Vote::new_committed(3, 2))), "01030201");
         for bytes in [encode(&normal), encode(&blank), encode(&member)] {
-            assert_eq!(hex(&encode(&decode::<Entry>(&bytes).unwrap())), hex(&bytes));
+            assert_eq!(hex(encode(&decode::<Entry>(&bytes).unwrap())), hex(&bytes));
         }
     }
 

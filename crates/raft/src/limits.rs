@@ -47,8 +47,6 @@ pub const SNAPSHOT_QUIESCE_MAX: Duration = Duration::from_secs(5);
 
 /// Limit for each stream to the leader.
 pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1024;
-/// Limit for each peer connection. The server of the peer port uses this.
-pub const PEER_STREAMS_MAX: u32 = 256;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long opening a stream to the leader may take.
 pub const STREAM_OPEN_MAX: Duration = Duration::from_secs(1);

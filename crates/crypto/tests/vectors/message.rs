@@ -2,7 +2,7 @@
 
 use super::{array, bytes};
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
-use conclave_crypto::message::{open, prk_from_hsm, prk_hsm_message, prk_software, seal};
+use conclave_crypto::message::{open, prk_hsm_message, prk_software, seal};
 use conclave_crypto::{CryptoError, Header, KeyMaterial, MessagePrk, Suite};
 use ring::{aead, hkdf, hmac};
 use serde::Serialize;
@@ -86,12 +86,7 @@ fn prk(material: &[u8], suite: Suite, salt: &[u8; 32]) -> MessagePrk {
         }
         Suite::Aes256GcmHsm => {
             let key = hmac::Key::new(hmac::HMAC_SHA256, material);
-            prk_from_hsm(
-                hmac::sign(&key, &prk_hsm_message(salt))
-                    .as_ref()
-                    .try_into()
-                    .unwrap(),
-            )
+            MessagePrk::from_slice(hmac::sign(&key, &prk_hsm_message(salt)).as_ref()).unwrap()
         }
     }
 }

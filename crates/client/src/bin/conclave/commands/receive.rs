@@ -7,11 +7,11 @@ use crate::files;
 use crate::limits::{ASYMMETRIC_CIPHERTEXT_BYTES_MAX, PEER_FILE_BYTES_MAX};
 use crate::parse::key_name;
 use crate::session::Session;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use conclave_client::v1;
 use conclave_crypto::SecretBytes;
+use rustls_pki_types::SubjectPublicKeyInfoDer;
+use rustls_pki_types::pem::PemObject as _;
 use std::path::{Path, PathBuf};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -169,12 +169,7 @@ fn public_key(file: &[u8]) -> Option<Vec<u8>> {
     if file.first() == Some(&SEQUENCE) {
         return Some(file.to_vec());
     }
-    let text = std::str::from_utf8(file).ok()?;
-    let (_, rest) = text.split_once("-----BEGIN PUBLIC KEY-----")?;
-    let (body, _) = rest.split_once("-----END PUBLIC KEY-----")?;
-    STANDARD
-        .decode(body.split_whitespace().collect::<String>())
-        .ok()
+    Some(SubjectPublicKeyInfoDer::from_pem_slice(file).ok()?.to_vec())
 }
 
 #[cfg(test)]
