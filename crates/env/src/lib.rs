@@ -1,12 +1,11 @@
 //! The node's only access to the outside: wall clock, entropy, network, storage and HSM.
 //!
 //! All other crates use the traits of [`Env`], so the simulated code is the code that ships (docs/adr/0004).
-//! `os` has the real adapters, `mem` the simulated ones, and `contract` the tests that both pass. Monotonic
+//! `os` has the real adapters, `mem` the simulated ones, and `conclave-contract` the tests that both pass. Monotonic
 //! time is not here: it is tokio's, which the simulator drives.
 
 mod checkpoint;
 pub mod clock;
-pub mod contract;
 pub mod entropy;
 pub mod hsm;
 pub mod limits;

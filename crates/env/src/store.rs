@@ -1,7 +1,7 @@
 //! The interface to the node's databases: ordered tables on a disk that can fail.
 //!
 //! A store sits *below* the Raft log and the state machine (docs/adr/0004). Both implementations pass the same tests,
-//! `contract::store`.
+//! `conclave_contract::store_contract`.
 
 use std::ops::Bound;
 use thiserror::Error;

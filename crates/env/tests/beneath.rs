@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 #![cfg(feature = "rocksdb")]
 
-use conclave_env::contract::{checkpoint, checkpoint_contract, settle, store_contract, sync};
+use conclave_contract::{checkpoint, checkpoint_contract, settle, store_contract, sync};
 use conclave_env::mem::{Beneath as _, Cut, Loss, MemStorage};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Batch, Database, Storage, Store};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use conclave_env::contract::{
+use conclave_contract::{
     checkpoint, checkpoint_contract, erasure_contract, hsm_contract, store_contract, sync,
 };
 use conclave_env::hsm::SignatureScheme;

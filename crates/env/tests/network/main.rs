@@ -7,8 +7,8 @@ mod credentials;
 mod signatures;
 
 use authority::{Authority, Issued, uri};
+use conclave_contract::{Ends, network_contract};
 use conclave_core::NodeId;
-use conclave_env::contract::{Ends, network_contract};
 use conclave_env::limits::HANDSHAKES_MAX;
 use conclave_env::os::{TlsError, TlsNetwork};
 use conclave_env::{Audience, Expect, Network, RemoteIdentity};

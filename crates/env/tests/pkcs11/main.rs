@@ -7,7 +7,7 @@ mod certificates;
 mod objects;
 
 use crate::objects::look;
-use conclave_env::contract::hsm_contract;
+use conclave_contract::hsm_contract;
 use conclave_env::hsm::{Hash, OaepHash, RsaSize, SignatureScheme};
 use conclave_env::limits::{KEK_BYTES, KEY_BYTES};
 use conclave_env::mem::MemHsm;

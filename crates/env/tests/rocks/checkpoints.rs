@@ -1,7 +1,7 @@
 //! Checkpoints, and what a broken disk makes of them.
 
 use crate::{DATABASE, batch, wal, written};
-use conclave_env::contract::checkpoint;
+use conclave_contract::checkpoint;
 use conclave_env::os::RocksStorage;
 use conclave_env::store::Checkpoint;
 use conclave_env::{Storage as _, StoreError};

@@ -5,7 +5,7 @@
 
 mod checkpoints;
 
-use conclave_env::contract::{checkpoint_contract, erasure_contract, settle, store_contract, sync};
+use conclave_contract::{checkpoint_contract, erasure_contract, settle, store_contract, sync};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Batch, Database, Storage, StoreError};
 use rocksdb::{DB, Options};

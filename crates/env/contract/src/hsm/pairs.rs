@@ -5,9 +5,9 @@
 
 use super::outside::{Of, input, key_bits, verifies};
 use super::{import, wrap_key};
-use crate::hsm::{Hash, RsaSize, SignatureScheme};
-use crate::limits::KEK_BYTES;
-use crate::{Hsm, HsmError, HsmKey, HsmKeyKind};
+use conclave_env::hsm::{Hash, RsaSize, SignatureScheme};
+use conclave_env::limits::KEK_BYTES;
+use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

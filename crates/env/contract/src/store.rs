@@ -1,7 +1,7 @@
 //! The test suite for the rows of every [`Store`], and functions that wait for a store's answers. Other tests use these functions
 //! too.
 
-use crate::store::{Batch, Checkpoint, Database, Row, Storage, Store, StoreError};
+use conclave_env::store::{Batch, Checkpoint, Database, Row, Storage, Store, StoreError};
 use std::ops::Bound;
 use std::sync::Arc;
 

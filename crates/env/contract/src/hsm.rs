@@ -5,9 +5,9 @@ mod known;
 mod outside;
 mod pairs;
 
-use crate::limits::{KEK_BYTES, KEY_BYTES};
-use crate::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use aes_kw::{KeyInit, KwpAes256};
+use conclave_env::limits::{KEK_BYTES, KEY_BYTES};
+use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

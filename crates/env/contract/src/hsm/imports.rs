@@ -3,8 +3,8 @@
 use super::import;
 use super::outside::{key_bits, wrap_for};
 use super::pairs::{RSA_2048, assert_not_for_this, assert_refused, is_like, serves};
-use crate::hsm::{Hash, OaepHash, RsaSize};
-use crate::{Hsm, HsmError, HsmKey, HsmKeyKind};
+use conclave_env::hsm::{Hash, OaepHash, RsaSize};
+use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use ring::hmac;
 use ring::signature::RsaKeyPair;
 
@@ -43,7 +43,7 @@ impl Way<'_> {
         &self,
         wrapped: &[u8],
         kind: HsmKeyKind,
-    ) -> Result<crate::hsm::Imported, HsmError> {
+    ) -> Result<conclave_env::hsm::Imported, HsmError> {
         let (transport, under) = (self.transport, self.under);
         self.hsm
             .import_wrapped(transport, under, wrapped, kind)

@@ -1,9 +1,9 @@
 //! What everybody can do with a public key: prepare the input for a signature, verify signatures, and encrypt. The tests of modules
 //! use this.
 
-use crate::HsmKeyKind;
-use crate::hsm::{Hash, OaepHash, SignatureScheme};
 use aes_kw::{KeyInit, KwpAes256};
+use conclave_env::HsmKeyKind;
+use conclave_env::hsm::{Hash, OaepHash, SignatureScheme};
 use ring::digest;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::num_bigint::BigUint;

@@ -1,7 +1,7 @@
 //! The test suite for [`Store::erase`]. It searches the disk for erased rows.
 
 use super::store::{DATABASE, checkpoint, erase, open, put, rows, settle, sync};
-use crate::store::{Batch, Storage, Store};
+use conclave_env::store::{Batch, Storage, Store};
 use std::sync::Arc;
 
 /// The bytes to search for. They are as long as wrapped material, and no compression would hide them.

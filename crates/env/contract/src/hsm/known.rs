@@ -3,8 +3,8 @@
 use super::outside::{encrypt_oaep, input};
 use super::pairs::{MESSAGE, RSA_2048, RSA_2048_OAEP, assert_refused, useless_for_all_others};
 use super::{import, wrap_key};
-use crate::hsm::{Hash, OaepHash, RsaSize, SignatureScheme};
-use crate::{Hsm, HsmError, HsmKey, HsmKeyKind};
+use conclave_env::hsm::{Hash, OaepHash, RsaSize, SignatureScheme};
+use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
 const RSA_2048_PLAINTEXT: &[u8] = b"a secret to be read";
