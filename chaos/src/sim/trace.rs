@@ -1,6 +1,7 @@
 //! What happened in a run, line by line. The trace is printed if asked for, and hashed so that two runs can be
 //! compared.
 
+use conclave_core::AuditRecord;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use std::collections::VecDeque;
@@ -63,4 +64,25 @@ impl Trace {
             let _ = out.flush();
         }
     }
+}
+
+pub(super) fn describe(record: &AuditRecord) -> String {
+    let outcome = if record.reason.is_empty() {
+        "allowed"
+    } else {
+        &record.reason
+    };
+    format!(
+        "record {} {} {} {} by {:?} at node {}, request {} attempt {}, {} times: {outcome} {}",
+        record.sequence,
+        record.operation,
+        record.key,
+        record.version,
+        record.principal,
+        record.node_id,
+        hex::encode(&record.request_id),
+        record.attempt,
+        record.count,
+        record.detail
+    )
 }

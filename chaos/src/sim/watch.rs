@@ -2,7 +2,7 @@
 
 use super::ledger::{Ledger, Shadow, short_hash};
 use super::machine::Machine;
-use super::trace::Trace;
+use super::trace::{Trace, describe};
 use crate::calls::worker::CANARY;
 use crate::invariants::Violation;
 use crate::invariants::inside::commits_are_on_a_quorum;
@@ -14,7 +14,7 @@ use crate::invariants::inside::{
     broken, disks_are_alike, lives_begin_durable, secrets_stay_inside, states_are_equal,
     states_load_as_saved, votes_are_on_a_quorum,
 };
-use conclave_core::{AuditRecord, NodeId, Table};
+use conclave_core::{NodeId, Table};
 use conclave_env::mem::Written;
 use conclave_env::store::Write;
 use conclave_raft::inspect::{
@@ -405,27 +405,6 @@ impl Watch {
         }
         Ok(())
     }
-}
-
-fn describe(record: &AuditRecord) -> String {
-    let outcome = if record.reason.is_empty() {
-        "allowed"
-    } else {
-        &record.reason
-    };
-    format!(
-        "record {} {} {} {} by {:?} at node {}, request {} attempt {}, {} times: {outcome} {}",
-        record.sequence,
-        record.operation,
-        record.key,
-        record.version,
-        record.principal,
-        record.node_id,
-        hex::encode(&record.request_id),
-        record.attempt,
-        record.count,
-        record.detail
-    )
 }
 
 /// The rows from which the node would load its state.

@@ -8,6 +8,7 @@
 //! §6.4; openraft's storage contract for what must be durable when.
 
 mod agreement;
+mod audit;
 mod beside;
 mod codec;
 mod config;

@@ -15,10 +15,7 @@ use crate::slot::StoreSlot;
 use crate::status::{self, ReplicaStatus, Role};
 use crate::time::AgreedTime;
 use crate::types::{LogId, Raft, Runtime};
-use conclave_core::history::Erasure;
-use conclave_core::{
-    AuditSequence, Command, KeyId, Level, LogIndex, NodeId, Outcome, State, Table, TimeMs, audit,
-};
+use conclave_core::{Command, Level, LogIndex, NodeId, Outcome, State, TimeMs};
 use conclave_env::Env;
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
 use openraft::async_runtime::WatchReceiver;
@@ -257,51 +254,6 @@ impl Replica {
 
     pub async fn wait_applied(&self, index: LogIndex, deadline: Instant) -> Result<(), ReadError> {
         self.0.wait_applied(index, deadline).await
-    }
-
-    /// Returns the records as they are stored.
-    pub fn audit_records(
-        &self,
-        start: AuditSequence,
-        limit: usize,
-    ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
-        Ok(self.0.machine.audit_rows(Table::Audit, start, limit)?)
-    }
-
-    /// Returns the personal data of records as it is stored, beginning with record `start`. Records without personal data are
-    /// left out.
-    pub fn personal_data(
-        &self,
-        start: AuditSequence,
-        limit: usize,
-    ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
-        let table = Table::PersonalData;
-        Ok(self.0.machine.audit_rows(table, start, limit)?)
-    }
-
-    /// Proves that a record is among the first `size` records of the audit log (RFC 6962 section 2.1.1). The lowest sibling comes
-    /// first. Panics if the record is not among them.
-    pub fn inclusion_path(
-        &self,
-        record: AuditSequence,
-        size: u64,
-    ) -> Result<Vec<audit::Hash>, RaftError> {
-        Ok(self.0.machine.inclusion_path(record, size)?)
-    }
-
-    /// All audit records of a key from `start` on, except those of uses.
-    pub fn key_history(
-        &self,
-        key: KeyId,
-        start: AuditSequence,
-        limit: usize,
-    ) -> Result<Vec<AuditSequence>, RaftError> {
-        Ok(self.0.machine.key_history(key, start, limit)?)
-    }
-
-    /// Erasures that nodes have reported in the audit log, from the record `start` on.
-    pub fn erasures(&self, start: AuditSequence, limit: usize) -> Result<Vec<Erasure>, RaftError> {
-        Ok(self.0.machine.erasures(start, limit)?)
     }
 
     pub fn status(&self) -> ReplicaStatus {

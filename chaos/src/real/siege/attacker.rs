@@ -1,7 +1,7 @@
 //! The attacker's process, which attacks and counts the outcomes.
 
 use super::budget::Budget;
-use super::{Attack, Target, calls, certificates, frames, heavy, peers};
+use super::{Attack, Target, calls, certificates, frames, heavy, peers, streams};
 use crate::real::Refusal;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -116,15 +116,15 @@ pub async fn attack(target: &Target, attack: Attack, length: Duration) -> Result
         Attack::SilentPeers => frames::hold(it, &target.peer, b"").await?,
         Attack::HalfTls => frames::hold(it, &target.api, frames::HALF_GREETING).await?,
         Attack::HalfHttp2 => frames::half_header(it).await?,
-        Attack::RapidResets => frames::rapid_resets(it).await?,
+        Attack::RapidResets => streams::rapid_resets(it).await?,
         Attack::Continuations => frames::continuations(it).await?,
-        Attack::IdleStreams => frames::idle_streams(it).await?,
-        Attack::SlowReaders => frames::unread_lists(it, frames::CONNECTIONS).await?,
-        Attack::HeavyLists => frames::unread_lists(it, 0).await?,
-        Attack::UnreadReplies => frames::unread_replies(it).await?,
-        Attack::RestingSessions => frames::resting_sessions(it).await?,
-        Attack::LargeBodies => frames::large_bodies(it).await?,
-        Attack::TinyItems => frames::tiny_items(it).await?,
+        Attack::IdleStreams => streams::idle_streams(it).await?,
+        Attack::SlowReaders => streams::unread_lists(it, streams::CONNECTIONS).await?,
+        Attack::HeavyLists => streams::unread_lists(it, 0).await?,
+        Attack::UnreadReplies => streams::unread_replies(it).await?,
+        Attack::RestingSessions => streams::resting_sessions(it).await?,
+        Attack::LargeBodies => streams::large_bodies(it).await?,
+        Attack::TinyItems => streams::tiny_items(it).await?,
         Attack::RefusedUses => calls::refused_uses(it).await?,
         Attack::RefusedWrites => calls::refused_writes(it).await?,
         Attack::RsaKeys => calls::rsa_keys(it).await?,

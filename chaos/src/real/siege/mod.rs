@@ -14,6 +14,7 @@ mod heavy;
 mod nodes;
 mod peers;
 mod report;
+mod streams;
 mod target;
 
 pub use attack::Attack;

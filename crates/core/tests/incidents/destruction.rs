@@ -3,16 +3,16 @@
 use crate::cluster::{
     Cluster, batch, create, destroy, grant, key, ring, transition, use_record, who, wrapped,
 };
+use crate::erasure::erased;
 use conclave_core::{
-    Actor, Body, Change, Denial, Destroyed, Direction, KeyId, KeyState, Later, LogIndex, NodeId,
-    Operation, Outcome, Refusal, RequestId, Revision, Role, TimeMs, Transition, VersionNumber,
-    Write, Written, limits,
+    Body, Change, Denial, Destroyed, Direction, KeyId, KeyState, Operation, Outcome, Refusal,
+    Revision, Role, TimeMs, Transition, VersionNumber, Written, limits,
 };
 
-const DAY: u64 = 86_400_000;
+pub(crate) const DAY: u64 = 86_400_000;
 
 /// A cluster with the key `a/k` in the state DEACTIVATED, which `ann` may use.
-fn deactivated() -> Cluster {
+pub(crate) fn deactivated() -> Cluster {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
     cluster.must("root", create("a/k", 1, None));
@@ -42,31 +42,6 @@ fn use_it(cluster: &mut Cluster, sequence: u64, count: u32) -> Outcome {
     record.key = Some(used);
     record.count = count;
     cluster.apply(batch(1, sequence, vec![record]))
-}
-
-fn erased(cluster: &mut Cluster, node: u64, through: u64) -> Result<Written, Refusal> {
-    cluster.index += 1;
-    let write = Write {
-        request: RequestId([9; 16]),
-        attempt: 0,
-        actor: Actor::Node,
-        source: String::new(),
-        change: Change::Erased {
-            through: Revision(through),
-        },
-        later: Later::default(),
-    };
-    let command = conclave_core::Command {
-        node: NodeId(node),
-        time: TimeMs(cluster.time),
-        seed: [0; 32],
-        body: Body::Write(write),
-    };
-    let outcome = cluster.state.apply(LogIndex(cluster.index), command);
-    let Outcome::Written(answer) = outcome else {
-        panic!("a write is answered as a write: {outcome:?}");
-    };
-    answer
 }
 
 #[test]
@@ -322,48 +297,6 @@ fn what_was_used_lately_is_not_destroyed() {
     cluster.must("root", destroy("a/k", None, 1));
 }
 
-/// The log says which nodes have erased destroyed material. Each node reports only for itself, and no more than was destroyed.
-#[test]
-fn erasure_is_told_by_each_node_of_itself() {
-    let mut cluster = deactivated();
-    assert_eq!(
-        erased(&mut cluster, 1, 1),
-        Err(Refusal::Conflict),
-        "nothing was destroyed"
-    );
-    cluster.must("root", destroy("a/k", None, 1));
-    cluster.time += DAY;
-    cluster.apply(Body::Tick);
-    let destroyed = cluster.index;
-    let by_hand = Change::Erased {
-        through: Revision(destroyed),
-    };
-    let answer = cluster.write("root", by_hand);
-    assert!(matches!(answer, Err(Refusal::PermissionDenied(_))));
-    let due = |cluster: &Cluster| [1, 2].map(|node| cluster.state.erasure_due(NodeId(node)));
-    let all = Some(Revision(destroyed));
-    assert_eq!(due(&cluster), [all, all]);
-    assert_eq!(
-        erased(&mut cluster, 1, destroyed + 1),
-        Err(Refusal::Conflict)
-    );
-    assert_eq!(erased(&mut cluster, 1, destroyed), Ok(Written::Done));
-    assert_eq!(
-        erased(&mut cluster, 1, destroyed),
-        Err(Refusal::Conflict),
-        "once"
-    );
-    assert_eq!(due(&cluster), [None, all]);
-    let has = |node| cluster.state.has_erased(NodeId(node), Revision(destroyed));
-    assert_eq!([has(1), has(2)], [true, false]);
-    let last = cluster.leaves().pop().expect("there are records");
-    assert_eq!(
-        (last.operation.as_str(), last.node_id),
-        ("EraseKeyMaterial", 1)
-    );
-    assert_eq!(last.detail, format!("destroyed up to revision {destroyed}"));
-}
-
 /// All versions of a key were destroyed before the key itself. So the end of the key leaves no material to erase, but nodes report
 /// the erasure all the same. They must still be able to start again.
 #[test]
@@ -379,41 +312,6 @@ fn a_key_that_outlives_its_versions_is_destroyed_and_loaded() {
     let destroyed = cluster.state.destroyed();
     assert_eq!(destroyed, Revision(cluster.index));
     assert_eq!(erased(&mut cluster, 1, destroyed.0), Ok(Written::Done));
-    assert_eq!(cluster.reloaded(), cluster.state);
-}
-
-/// Each destruction makes each node rewrite its files and take a new snapshot. With a destruction every second, a node with many
-/// keys would never have a snapshot, and its log would fill its disk.
-#[test]
-fn nodes_have_time_to_erase_what_was_destroyed() {
-    let mut cluster = deactivated();
-    let asked = cluster.time;
-    for n in 0..200 {
-        cluster.time = asked + n * 1_000;
-        let name = format!("b/{n}");
-        let id = u8::try_from(n + 10).expect("few");
-        cluster.must("root", create(&name, id, Some(u64::MAX)));
-        cluster.must("root", destroy(&name, None, 1));
-    }
-    let mut rounds = Vec::new();
-    for second in 0..1_300 {
-        cluster.time = asked + DAY + second * 1_000;
-        let before = cluster.state.destroyed();
-        if cluster.state.is_due(TimeMs(cluster.time)) {
-            cluster.apply(Body::Tick);
-        }
-        if cluster.state.destroyed() > before {
-            rounds.push(second);
-        }
-    }
-    assert!(rounds.into_iter().eq((0..=60).chain([600])));
-    let waits = |state| state == KeyState::DestroyScheduled;
-    assert!(
-        cluster
-            .state
-            .keys("", None)
-            .all(|key| !waits(key.info.state))
-    );
     assert_eq!(cluster.reloaded(), cluster.state);
 }
 

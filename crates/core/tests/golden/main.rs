@@ -1,0 +1,178 @@
+//! Tests that everything that is stored or sent keeps its bytes. In a rolling upgrade, new nodes read what older nodes wrote.
+//!
+//! Set `CONCLAVE_REWRITE_GOLDEN=1` to write the files again. Never do this for a format that was released.
+
+mod commands;
+mod refusals;
+mod values;
+
+use crate::commands::commands;
+use crate::refusals::{finding_refusals, full_keyrings, refusals};
+use conclave_core::{
+    AuditOutcome, AuditRecord, AuditSequence, Command, CreatedKey, LogIndex, Outcome, State, Table,
+    Verdict, Written,
+};
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+/// Checks that a file has exactly the `written` records, and returns the bytes of its records. Each line has a name and the bytes.
+fn golden(file: &str, written: &[(String, Vec<u8>)]) -> Vec<Vec<u8>> {
+    // Relative to the package, where tests run, because a test that was built in one clone may run in another.
+    let path = PathBuf::from("tests/golden").join(file);
+    let lines = written
+        .iter()
+        .map(|(name, bytes)| format!("{name} {}\n", hex::encode(bytes)));
+    if std::env::var("CONCLAVE_REWRITE_GOLDEN").is_ok_and(|it| it == "1") {
+        std::fs::write(&path, lines.clone().collect::<String>()).expect("the tree is writable");
+    }
+    let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+    assert_eq!(text.lines().count(), written.len(), "records in {file}");
+    let read = text.lines().zip(lines).map(|(golden, written)| {
+        assert_eq!(written.trim_end(), golden, "{file}");
+        let (_, bytes) = golden.split_once(' ').expect("a name and bytes");
+        hex::decode(bytes).expect("golden files are hexadecimal")
+    });
+    read.collect()
+}
+
+#[test]
+fn commands_are_read_and_written_as_before() {
+    let all = commands();
+    let written = all
+        .iter()
+        .map(|(name, command)| ((*name).to_owned(), command.encode()));
+    let read = golden("commands.txt", &written.collect::<Vec<_>>());
+    for (bytes, (name, command)) in read.into_iter().zip(all) {
+        assert_eq!(Command::decode(&bytes), Ok(command), "{name}");
+    }
+}
+
+#[test]
+fn outcomes_are_read_and_written_as_before() {
+    let mut state = State::new();
+    let (mut key, mut alias) = (None, None);
+    for (index, (_, command)) in (1..).zip(commands()) {
+        match state.apply(LogIndex(index), command) {
+            Outcome::Written(Ok(Written::Key(view))) => key = Some(view),
+            Outcome::Written(Ok(Written::Alias(view))) => alias = Some(view),
+            Outcome::None
+            | Outcome::Written(_)
+            | Outcome::Verdicts(_)
+            | Outcome::BatchRefused
+            | Outcome::Compared(_) => {}
+        }
+    }
+    let key = key.expect("keys were created");
+    let alias = alias.expect("aliases were set");
+    let verdicts = vec![Verdict::Recorded(AuditSequence(300)), Verdict::Retry];
+    let mut all = vec![
+        ("none".to_owned(), Outcome::None),
+        ("done".to_owned(), Outcome::Written(Ok(Written::Done))),
+        ("key".to_owned(), Outcome::Written(Ok(Written::Key(key)))),
+        (
+            "alias".to_owned(),
+            Outcome::Written(Ok(Written::Alias(alias))),
+        ),
+        ("verdicts".to_owned(), Outcome::Verdicts(verdicts)),
+        ("batch-refused".to_owned(), Outcome::BatchRefused),
+        ("compared".to_owned(), Outcome::Compared(LogIndex(300))),
+    ];
+    for (n, refusal) in refusals()
+        .into_iter()
+        .chain(finding_refusals())
+        .chain(full_keyrings())
+        .enumerate()
+    {
+        let reason = refusal.reason().to_lowercase().replace('_', "-");
+        all.push((
+            format!("refusal-{n:02}-{reason}"),
+            Outcome::Written(Err(refusal)),
+        ));
+    }
+    let written = all
+        .iter()
+        .map(|(name, outcome)| (name.clone(), outcome.encode()));
+    let read = golden("outcomes.txt", &written.collect::<Vec<_>>());
+    for (bytes, (name, outcome)) in read.into_iter().zip(all) {
+        assert_eq!(Outcome::decode(&bytes), Ok(outcome), "{name}");
+    }
+}
+
+/// All rows that the commands above leave. Each line has the table, and the name and the value of the row.
+#[test]
+fn rows_are_read_and_written_as_before() {
+    let mut state = State::new();
+    let mut rows = BTreeMap::new();
+    for (index, (_, command)) in (1..).zip(commands()) {
+        state.apply(LogIndex(index), command);
+    }
+    for change in state.take_changes() {
+        let key = (change.table, change.key);
+        match change.value {
+            Some(value) => rows.insert(key, value),
+            None => rows.remove(&key),
+        };
+    }
+    let tables: BTreeSet<Table> = rows.keys().map(|(table, _)| *table).collect();
+    // The first root of a subtree is stored with 256 records. Another test covers its row.
+    let all = Table::ALL.into_iter();
+    let all = all.filter(|table| *table != Table::AuditTree).collect();
+    assert_eq!(tables, all, "a row of each table");
+    let written = rows.iter().map(|((table, key), value)| {
+        let length = u32::try_from(key.len()).expect("short").to_be_bytes();
+        let row = [&length, key.as_slice(), value].concat();
+        (table.name().to_owned(), row)
+    });
+    let read = golden("rows.txt", &written.collect::<Vec<_>>());
+    let read = read.iter().zip(rows.keys()).map(|(bytes, (table, _))| {
+        let (length, rest) = bytes.split_at(4);
+        let length = u32::from_be_bytes(length.try_into().expect("four bytes"));
+        let (key, value) = rest.split_at(length as usize);
+        (*table, key.to_vec(), value.to_vec())
+    });
+    assert_eq!(State::load(read).expect("the rows fit"), state);
+}
+
+#[test]
+fn audit_record_is_read_and_written_as_before() {
+    let record = AuditRecord {
+        sequence: 41,
+        time_ms: 1_700_000_000_000,
+        node_id: 2,
+        request_id: vec![9; 16],
+        attempt: 1,
+        principal: "ann".to_owned(),
+        authentication: "mtls".to_owned(),
+        operation: "ReEncrypt".to_owned(),
+        key: "payments/card-pan".to_owned(),
+        key_id: vec![7; 16],
+        version: 1,
+        count: 3,
+        outcome: AuditOutcome::Denied.into(),
+        reason: "KEY_STATE".to_owned(),
+        key_revision: 3,
+        access_revision: 1,
+        detail: "ACTIVE -> SUSPENDED".to_owned(),
+        destination_key: "payments/next".to_owned(),
+        destination_version: 2,
+        data_key_id: vec![6; 16],
+        alias: "payments/pan".to_owned(),
+        destination_alias: "payments/new".to_owned(),
+        destruction_revision: 77,
+        aad_replaced: true,
+        credential_id: vec![5; 32],
+        created_key: Some(CreatedKey {
+            algorithm: "aes-256-gcm".to_owned(),
+            protection: "SOFTWARE".to_owned(),
+            rotation_period_ms: 90 * 86_400_000,
+            exportable: true,
+        }),
+        exported_to: vec![8; 32],
+        personal_data_hash: vec![4; 32],
+        forgotten_records: vec![1, 300],
+    };
+    let written = [("record".to_owned(), record.encode_to_vec())];
+    let bytes = golden("audit.txt", &written).remove(0);
+    assert_eq!(AuditRecord::decode(bytes.as_slice()), Ok(record));
+}

@@ -1,0 +1,14 @@
+//! Tries what has been exploited in systems like this one. Each test has the name of its class of incidents.
+
+mod access;
+mod aliases;
+mod ceremony;
+mod cluster;
+mod destruction;
+mod erasure;
+mod expiry;
+mod imports;
+mod log;
+mod names;
+mod personal_data;
+mod purposes;

@@ -1,0 +1,53 @@
+//! Reads the audit log and its indexes from this node's disk.
+
+use crate::error::RaftError;
+use crate::replica::Replica;
+use conclave_core::history::Erasure;
+use conclave_core::{AuditSequence, KeyId, Table, audit};
+
+impl Replica {
+    /// Returns the records as they are stored.
+    pub fn audit_records(
+        &self,
+        start: AuditSequence,
+        limit: usize,
+    ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
+        Ok(self.core().machine.audit_rows(Table::Audit, start, limit)?)
+    }
+
+    /// Returns the personal data of records as it is stored, beginning with record `start`. Records without personal data are
+    /// left out.
+    pub fn personal_data(
+        &self,
+        start: AuditSequence,
+        limit: usize,
+    ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
+        let table = Table::PersonalData;
+        Ok(self.core().machine.audit_rows(table, start, limit)?)
+    }
+
+    /// Proves that a record is among the first `size` records of the audit log (RFC 6962 section 2.1.1). The lowest sibling comes
+    /// first. Panics if the record is not among them.
+    pub fn inclusion_path(
+        &self,
+        record: AuditSequence,
+        size: u64,
+    ) -> Result<Vec<audit::Hash>, RaftError> {
+        Ok(self.core().machine.inclusion_path(record, size)?)
+    }
+
+    /// All audit records of a key from `start` on, except those of uses.
+    pub fn key_history(
+        &self,
+        key: KeyId,
+        start: AuditSequence,
+        limit: usize,
+    ) -> Result<Vec<AuditSequence>, RaftError> {
+        Ok(self.core().machine.key_history(key, start, limit)?)
+    }
+
+    /// Erasures that nodes have reported in the audit log, from the record `start` on.
+    pub fn erasures(&self, start: AuditSequence, limit: usize) -> Result<Vec<Erasure>, RaftError> {
+        Ok(self.core().machine.erasures(start, limit)?)
+    }
+}
