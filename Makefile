@@ -20,6 +20,7 @@ help: ## Shows this.
 	@echo "Conclave. Targets:"
 	@sed -nE 's/^([a-z]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
 	@echo "  HSM=software        with make up: no PKCS#11 module, keys in process memory"
+	@echo "  FIPS=yes            with make up or make build: on the FIPS module (docs/fips.md)"
 
 up: ## Installs what is missing, builds, starts three nodes, holds the ceremony, shows a key at work.
 	@cluster/dev/prerequisites.sh up
@@ -41,7 +42,7 @@ prerequisites: ## Installs what building and testing need.
 build: ## Builds the programs.
 	@[[ -x $(CARGO_TARGET_DIR)/release/conclaved ]] || \
 		echo "conclave: the first build compiles RocksDB: about 20 minutes on two cores, 5 on sixteen"
-	cargo build $(PROGRAMS)
+	cargo build $(PROGRAMS) $(if $(filter yes,$(FIPS)),--features fips)
 
 test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	cargo build --release --locked --workspace --bins --examples

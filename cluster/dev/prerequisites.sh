@@ -70,6 +70,11 @@ find_missing() {
     if [[ $purpose == test || ${HSM:-pkcs11} != software ]]; then
         has_softhsm || packages+=(softhsm2)
     fi
+    if [[ ${FIPS:-} == yes ]]; then
+        has cmake || packages+=(cmake)
+        has go || packages+=(golang-go)
+        has perl || packages+=(perl)
+    fi
     if [[ $purpose == test ]]; then
         find_python cryptography >/dev/null || packages+=(python3 python3-cryptography)
         find_python grpc >/dev/null || packages+=(python3 python3-grpcio)

@@ -141,7 +141,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             hsm: hsm.clone(),
             algorithm: Algorithm::Ed25519.as_str(),
         },
-        It::NotImported { .. } => It::NotDestroyed(format!("key {key}")),
+        It::NotImported { .. } => It::NotApproved(Algorithm::X25519.as_str()),
+        It::NotApproved(_) => It::NotDestroyed(format!("key {key}")),
         It::NotDestroyed(_) => It::LevelNotSupported {
             level: Level::FIRST.next(),
             lagging: "node 3 supports level 1 and must be upgraded first".to_owned(),

@@ -55,6 +55,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         "HSM_NOT_OFFERED" => {
             "see docs/algorithms.md for what HSMs have, or use --protection software"
         }
+        "ALGORITHM_NOT_APPROVED" => "see docs/fips.md for the algorithms that you can use instead",
         "KEY_IN_USE" => {
             "see with `conclave key get` and `conclave audit list` who uses it; --force destroys \
              the key anyway"

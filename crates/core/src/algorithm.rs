@@ -14,6 +14,7 @@ use std::fmt;
 struct Row {
     number: i32,
     since: u32,
+    is_approved: bool,
     name: &'static str,
     help: &'static str,
     mechanism: Mechanism,
@@ -23,7 +24,7 @@ struct Row {
 macro_rules! algorithms {
     ($(
         #[doc = $help:literal]
-        $variant:ident, $number:literal, $since:literal, $name:literal, $mechanism:expr, $hsm_kind:expr;
+        $variant:ident, $number:literal, $since:literal, $name:literal, $is_approved:literal, $mechanism:expr, $hsm_kind:expr;
     )*) => {
         /// Stored by its place in this list, so new algorithms come last.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +41,7 @@ macro_rules! algorithms {
                         number: $number,
                         since: $since,
                         name: $name,
+                        is_approved: $is_approved,
                         help: $help,
                         mechanism: $mechanism,
                         hsm_kind: $hsm_kind,
@@ -58,52 +60,52 @@ use ReceivingKind::{Agree, MlKem768, Oaep};
 use RsaSize::{Bits2048, Bits3072, Bits4096};
 
 // The comment is the help of the command line. Then come the number in the API (proto/conclave/v1/key.proto), the level of
-// the cluster that brought the algorithm, the name, what carries the algorithm out, and the kind of HSM key. Without such a kind,
-// the algorithm has protection SOFTWARE only. The name is bound into wrapped material, so it can never change.
+// the cluster that brought the algorithm, the name, whether FIPS 140-3 approves it, what carries it out, and the kind of HSM key.
+// Without such a kind, the algorithm has protection SOFTWARE only. The name is bound into wrapped material, so it can never change.
 algorithms! {
     /// Encrypt and decrypt
     // The HSM derives the keys of messages by HMAC (docs/adr/0003).
-    Aes256Gcm,         1, 1, "aes-256-gcm",         Aes256Gcm,                       Some(HsmKeyKind::Mac);
+    Aes256Gcm,         1, 1, "aes-256-gcm",         true,  Aes256Gcm,                       Some(HsmKeyKind::Mac);
     /// Encrypt and decrypt
-    ChaCha20Poly1305,  2, 1, "chacha20-poly1305",   ChaCha20Poly1305,                None;
+    ChaCha20Poly1305,  2, 1, "chacha20-poly1305",   false, ChaCha20Poly1305,                None;
     /// Make and verify message authentication codes of 32 bytes
-    HmacSha256,        3, 1, "hmac-sha-256",        Mac(Hash::Sha256),               Some(HsmKeyKind::Mac);
+    HmacSha256,        3, 1, "hmac-sha-256",        true,  Mac(Hash::Sha256),               Some(HsmKeyKind::Mac);
     /// Make and verify message authentication codes of 48 bytes
-    HmacSha384,        4, 1, "hmac-sha-384",        Mac(Hash::Sha384),               Some(HsmKeyKind::MacSha384);
+    HmacSha384,        4, 1, "hmac-sha-384",        true,  Mac(Hash::Sha384),               Some(HsmKeyKind::MacSha384);
     /// Make and verify message authentication codes of 64 bytes
-    HmacSha512,        5, 1, "hmac-sha-512",        Mac(Hash::Sha512),               Some(HsmKeyKind::MacSha512);
+    HmacSha512,        5, 1, "hmac-sha-512",        true,  Mac(Hash::Sha512),               Some(HsmKeyKind::MacSha512);
     /// Sign and verify; short and quick
-    Ed25519,           6, 1, "ed25519",             Sign(SigningKind::Ed25519),      Some(HsmKeyKind::Ed25519);
+    Ed25519,           6, 1, "ed25519",             true,  Sign(SigningKind::Ed25519),      Some(HsmKeyKind::Ed25519);
     /// Sign and verify, with SHA-256
-    EcdsaP256,         7, 1, "ecdsa-p256",          Sign(SigningKind::EcdsaP256),    Some(HsmKeyKind::EcdsaP256);
+    EcdsaP256,         7, 1, "ecdsa-p256",          true,  Sign(SigningKind::EcdsaP256),    Some(HsmKeyKind::EcdsaP256);
     /// Sign and verify, with SHA-384
-    EcdsaP384,         8, 1, "ecdsa-p384",          Sign(SigningKind::EcdsaP384),    Some(HsmKeyKind::EcdsaP384);
+    EcdsaP384,         8, 1, "ecdsa-p384",          true,  Sign(SigningKind::EcdsaP384),    Some(HsmKeyKind::EcdsaP384);
     /// Sign and verify, PKCS#1 v1.5 or PSS
-    Rsa2048,           9, 1, "rsa-2048",            Sign(SigningKind::Rsa2048),      Some(RsaSign(Bits2048));
+    Rsa2048,           9, 1, "rsa-2048",            true,  Sign(SigningKind::Rsa2048),      Some(RsaSign(Bits2048));
     /// The same, longer
-    Rsa3072,          10, 1, "rsa-3072",            Sign(SigningKind::Rsa3072),      Some(RsaSign(Bits3072));
+    Rsa3072,          10, 1, "rsa-3072",            true,  Sign(SigningKind::Rsa3072),      Some(RsaSign(Bits3072));
     /// The same, longest
-    Rsa4096,          11, 1, "rsa-4096",            Sign(SigningKind::Rsa4096),      Some(RsaSign(Bits4096));
+    Rsa4096,          11, 1, "rsa-4096",            true,  Sign(SigningKind::Rsa4096),      Some(RsaSign(Bits4096));
     /// Sign and verify; quantum computers cannot forge these signatures
-    MlDsa65,          12, 1, "ml-dsa-65",           Sign(SigningKind::MlDsa65),      None;
+    MlDsa65,          12, 1, "ml-dsa-65",           true,  Sign(SigningKind::MlDsa65),      None;
     /// Decrypt what others encrypt with the public key
-    RsaOaep2048,      13, 1, "rsa-oaep-2048",       Receive(Oaep(Bits2048, Sha256)), Some(RsaDecrypt(Bits2048, Sha256));
+    RsaOaep2048,      13, 1, "rsa-oaep-2048",       true,  Receive(Oaep(Bits2048, Sha256)), Some(RsaDecrypt(Bits2048, Sha256));
     /// The same, longer
-    RsaOaep3072,      14, 1, "rsa-oaep-3072",       Receive(Oaep(Bits3072, Sha256)), Some(RsaDecrypt(Bits3072, Sha256));
+    RsaOaep3072,      14, 1, "rsa-oaep-3072",       true,  Receive(Oaep(Bits3072, Sha256)), Some(RsaDecrypt(Bits3072, Sha256));
     /// The same, longest
-    RsaOaep4096,      15, 1, "rsa-oaep-4096",       Receive(Oaep(Bits4096, Sha256)), Some(RsaDecrypt(Bits4096, Sha256));
+    RsaOaep4096,      15, 1, "rsa-oaep-4096",       true,  Receive(Oaep(Bits4096, Sha256)), Some(RsaDecrypt(Bits4096, Sha256));
     /// Open secrets that others encapsulate with the public key; quantum computers cannot open them
-    MlKem768,         16, 1, "ml-kem-768",          Receive(MlKem768),               None;
+    MlKem768,         16, 1, "ml-kem-768",          true,  Receive(MlKem768),               None;
     /// Agree on secrets with the owners of other keys
-    X25519,           17, 1, "x25519",              Receive(Agree(X25519)),          None;
+    X25519,           17, 1, "x25519",              false, Receive(Agree(X25519)),          None;
     /// The same on P-256
-    EcdhP256,         18, 1, "ecdh-p256",           Receive(Agree(EcdhP256)),        Some(HsmKeyKind::EcdhP256);
+    EcdhP256,         18, 1, "ecdh-p256",           true,  Receive(Agree(EcdhP256)),        Some(HsmKeyKind::EcdhP256);
     /// Decrypt what others encrypt, with SHA-1: for HSMs and partners that have nothing else
-    RsaOaep2048Sha1,  19, 1, "rsa-oaep-2048-sha-1", Receive(Oaep(Bits2048, Sha1)),   Some(RsaDecrypt(Bits2048, Sha1));
+    RsaOaep2048Sha1,  19, 1, "rsa-oaep-2048-sha-1", true,  Receive(Oaep(Bits2048, Sha1)),   Some(RsaDecrypt(Bits2048, Sha1));
     /// The same, longer
-    RsaOaep3072Sha1,  20, 1, "rsa-oaep-3072-sha-1", Receive(Oaep(Bits3072, Sha1)),   Some(RsaDecrypt(Bits3072, Sha1));
+    RsaOaep3072Sha1,  20, 1, "rsa-oaep-3072-sha-1", true,  Receive(Oaep(Bits3072, Sha1)),   Some(RsaDecrypt(Bits3072, Sha1));
     /// The same, longest
-    RsaOaep4096Sha1,  21, 1, "rsa-oaep-4096-sha-1", Receive(Oaep(Bits4096, Sha1)),   Some(RsaDecrypt(Bits4096, Sha1));
+    RsaOaep4096Sha1,  21, 1, "rsa-oaep-4096-sha-1", true,  Receive(Oaep(Bits4096, Sha1)),   Some(RsaDecrypt(Bits4096, Sha1));
 }
 
 impl Algorithm {
@@ -138,6 +140,11 @@ impl Algorithm {
             None => " (at protection software only)",
         };
         format!("{text}{limit}")
+    }
+
+    /// Whether FIPS 140-3 approves the algorithm (NIST SP 800-140C and SP 800-140D).
+    pub fn is_approved(self) -> bool {
+        self.row().is_approved
     }
 
     pub fn mechanism(self) -> Mechanism {

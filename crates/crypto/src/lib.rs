@@ -19,6 +19,10 @@
     )
 )]
 
+// Both libraries have the same interface, so this puts every use of `ring` on the FIPS module (docs/fips.md).
+#[cfg(feature = "fips")]
+extern crate aws_lc_rs as ring;
+
 pub mod age_file;
 pub mod agree;
 pub mod audit;
@@ -56,3 +60,17 @@ pub use share::{Share, ShareSet};
 pub use share_file::ShareFile;
 pub use stream::{StreamHeader, StreamOpener, StreamSealer};
 pub use wrap::{Binding, KekBinding};
+
+/// Whether this program runs on the FIPS module. The module itself answers, not the options of the build.
+pub fn is_fips() -> bool {
+    aws_lc_rs::try_fips_mode().is_ok()
+}
+
+/// The version of the programs. It says whether they run on the FIPS module.
+pub fn version() -> &'static str {
+    if is_fips() {
+        concat!(env!("CARGO_PKG_VERSION"), "+fips")
+    } else {
+        env!("CARGO_PKG_VERSION")
+    }
+}

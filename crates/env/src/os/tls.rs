@@ -10,6 +10,10 @@ use conclave_core::TimeMs;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
+#[cfg(feature = "fips")]
+use rustls::crypto::default_fips_provider as default_provider;
+#[cfg(not(feature = "fips"))]
+use rustls::crypto::ring::default_provider;
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
@@ -171,7 +175,7 @@ impl TlsFiles {
 impl Tls {
     pub(super) fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         let stamps = files.stamps();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(default_provider());
         let own = Arc::new(Own::load(files, &provider)?);
         let trust = Trust::load(files, &provider)?;
         Self::new(own, trust, stamps, provider)
@@ -180,7 +184,7 @@ impl Tls {
     /// The same settings with the current revocation lists, whatever is wrong with the other files. `None` if nothing is new, or
     /// the lists cannot be used.
     pub(super) fn with_new_lists(&self, files: &TlsFiles) -> Option<Self> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(default_provider());
         let trust = self.trust.with_new_lists(files, &provider)?;
         Self::new(self.own.clone(), trust, self.stamps.clone(), provider).ok()
     }

@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 /// Runs until SIGTERM or SIGINT, then stops in order within 10 seconds. The configuration file is
 /// described in docs/configuration.md.
 #[derive(Parser)]
-#[command(name = "conclaved", version, after_help = EXAMPLES)]
+#[command(name = "conclaved", version = conclave_crypto::version(), after_help = EXAMPLES)]
 struct Arguments {
     /// The node's configuration file (TOML).
     #[arg(long, value_name = "FILE", global = true, required = false)]

@@ -23,9 +23,12 @@ impl ServiceError {
     }
 
     #[rustfmt::skip]
-    #[expect(clippy::match_same_arms, clippy::enum_glob_use, reason = "one short row for each error")]
+    #[expect(clippy::match_same_arms, reason = "one short row for each error")]
     fn row(&self) -> (Code, &'static str, Option<UseRefusal>) {
-        use Code::*;
+        use Code::{
+            Aborted, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied,
+            ResourceExhausted, Unauthenticated, Unavailable,
+        };
         use UseRefusal as Use;
         match self {
             Self::Denied(it) => (denial_code(it), it.refusal().as_str(), Some(it.refusal())),
@@ -64,6 +67,7 @@ impl ServiceError {
             Self::MethodNotOffered { .. }  => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
             Self::LabelNotOffered { .. }   => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
             Self::NotImported { .. }       => (FailedPrecondition, "HSM_NOT_OFFERED",         None),
+            Self::NotApproved(_)           => (FailedPrecondition, "ALGORITHM_NOT_APPROVED",  None),
             Self::NotDestroyed(_)          => (FailedPrecondition, "NOT_DESTROYED",           None),
             Self::LevelNotSupported { .. } => (FailedPrecondition, "LEVEL_NOT_SUPPORTED",     None),
             Self::Stopping                 => (Unavailable,        "NODE_STOPPING",           None),

@@ -138,6 +138,10 @@ pub enum ServiceError {
         hsm: String,
         algorithm: &'static str,
     },
+    #[error(
+        "this node is built for FIPS 140-3, which does not approve {0}: choose another algorithm"
+    )]
+    NotApproved(&'static str),
     #[error("{0} is not destroyed: there is nothing to certify yet")]
     NotDestroyed(String),
     #[error("the HSM of this node ({hsm}) cannot import keys by {method}: {instead}")]

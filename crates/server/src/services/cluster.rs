@@ -32,7 +32,7 @@ impl ClusterApi {
         let common = wire::NodeStatus {
             cluster_id: config.cluster.as_bytes().to_vec(),
             node_id: config.node.0,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: conclave_crypto::version().to_owned(),
             hsm: context.env.hsm.description(),
             uptime_ms: u64::try_from(context.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             uses_total: context.pipeline.recorded(),

@@ -46,7 +46,7 @@ pub(super) fn labels(pairs: BTreeMap<String, String>) -> Result<Labels, ServiceE
 pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, ServiceError> {
     Ok(KeySpec {
         name: key_name(&asked.name)?,
-        algorithm: algorithm(asked.algorithm)?,
+        algorithm: approved(algorithm(asked.algorithm)?, conclave_crypto::is_fips())?,
         protection: protection(asked.protection)?,
         labels: labels(asked.labels)?,
         pre_active: asked.pre_active || asked.activate_at.is_some(),
@@ -56,6 +56,14 @@ pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, Service
         exportable: asked.exportable,
         later: Later::default(),
     })
+}
+
+/// `apply` does not check this, because nodes with and without the FIPS module must get the same state.
+fn approved(algorithm: Algorithm, is_fips: bool) -> Result<Algorithm, ServiceError> {
+    if is_fips && !algorithm.is_approved() {
+        return Err(ServiceError::NotApproved(algorithm.as_str()));
+    }
+    Ok(algorithm)
 }
 
 pub(super) fn data_key_id(bytes: &[u8]) -> Result<DataKeyId, ServiceError> {
@@ -340,6 +348,19 @@ pub(super) fn wire_grant(it: &Grant) -> wire::Grant {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_fips_refuses_algorithms() {
+        let refused = |is_fips| -> Vec<_> {
+            let all = Algorithm::ALL.iter();
+            all.filter(|it| approved(**it, is_fips).is_err())
+                .map(|it| it.as_str())
+                .collect()
+        };
+        assert_eq!(refused(true), ["chacha20-poly1305", "x25519"]);
+        assert!(refused(false).is_empty());
+        assert_eq!(conclave_crypto::is_fips(), cfg!(feature = "fips"));
+    }
 
     #[test]
     fn algorithms_have_the_numbers_and_names_of_the_api() {

@@ -33,7 +33,7 @@ was asked for.";
 
 /// The command line.
 #[derive(Debug, Parser)]
-#[command(name = "conclave", version, about = ABOUT, after_help = EXAMPLES, max_term_width = 100)]
+#[command(name = "conclave", version = conclave_crypto::version(), about = ABOUT, after_help = EXAMPLES, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
