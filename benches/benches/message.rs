@@ -16,15 +16,15 @@ fn messages(c: &mut Criterion) {
     let mut group = c.benchmark_group("message");
     for size in SIZES_BYTES {
         let plaintext = vec![3; size];
-        let seal = || {
+        let encrypt = || {
             let prk = message::prk_software(&material, &salt);
             let suite = Suite::Aes256GcmHkdf;
-            message::seal(&prk, suite, id, version, &salt, &context, b"", &plaintext)
+            message::encrypt(&prk, suite, id, version, &salt, &context, b"", &plaintext)
                 .expect("within the limits")
         };
-        let blob = seal();
+        let blob = encrypt();
         group.throughput(Throughput::Bytes(u64::try_from(size).expect("small")));
-        group.bench_function(BenchmarkId::new("seal", size), |b| b.iter(seal));
+        group.bench_function(BenchmarkId::new("encrypt", size), |b| b.iter(encrypt));
         group.bench_function(BenchmarkId::new("open", size), |b| {
             b.iter(|| {
                 let prk = message::prk_software(&material, &salt);
@@ -33,7 +33,7 @@ fn messages(c: &mut Criterion) {
                     .len()
             });
         });
-        group.bench_function(BenchmarkId::new("limit: ring seal", size), |b| {
+        group.bench_function(BenchmarkId::new("limit: ring encrypt", size), |b| {
             let key = aead::UnboundKey::new(&aead::AES_256_GCM, &[7; 32]).expect("32 bytes");
             let key = aead::LessSafeKey::new(key);
             b.iter(|| {
@@ -59,7 +59,7 @@ fn derivation(c: &mut Criterion) {
     let (salt, id, version) = ([9; 32], KeyId([1; 16]), VersionNumber(1));
     let prk = message::prk_software(&other, &salt);
     let suite = Suite::Aes256GcmHkdf;
-    let blob = message::seal(&prk, suite, id, version, &salt, &context, b"", &[3; 32])
+    let blob = message::encrypt(&prk, suite, id, version, &salt, &context, b"", &[3; 32])
         .expect("within the limits");
     let mut group = c.benchmark_group("derive");
     group.bench_function("extract", |b| {

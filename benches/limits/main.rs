@@ -4,9 +4,9 @@
 mod cpu;
 mod disk;
 mod echo;
+mod encrypt;
 mod meter;
 mod report;
-mod seal;
 mod token;
 
 use anyhow::Result;
@@ -43,7 +43,7 @@ enum Kind {
     /// Bare tonic over TLS.
     Echo,
     /// Bare AES-256-GCM, and whole messages.
-    Seal,
+    Encrypt,
     /// Bare PKCS#11 on a SoftHSM token.
     Token,
     /// Bare append and fdatasync.
@@ -66,8 +66,8 @@ fn measure(arguments: &Arguments, seat: Option<&Seat>) -> Result<()> {
     if arguments.wants(Kind::Echo) {
         echo::measure(window, &mut report)?;
     }
-    if arguments.wants(Kind::Seal) {
-        seal::measure(window, &mut report)?;
+    if arguments.wants(Kind::Encrypt) {
+        encrypt::measure(window, &mut report)?;
     }
     if let Some(seat) = seat {
         token::measure(seat, usize::from(arguments.sessions), window, &mut report)?;

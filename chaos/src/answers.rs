@@ -1,6 +1,6 @@
 //! Turns answers of the client library into answers of the history, for simulated and real clusters.
 
-use crate::history::{Answer, KeySeen, Sealed};
+use crate::history::{Answer, Encrypted, KeySeen};
 use crate::named::keyring_of;
 use conclave_client::{ClientError, v1};
 use conclave_core::KeyState;
@@ -93,16 +93,16 @@ fn item_failure(error: &v1::ItemError) -> Answer {
 }
 
 /// If one item fails, `Err` is the answer to record for the whole batch: all items have the same key and version.
-pub fn batch_sealed(
+pub fn batch_encrypted(
     answer: Result<v1::BatchEncryptResponse, ClientError>,
     plaintexts: &[Vec<u8>],
-) -> Result<Vec<Sealed>, Answer> {
+) -> Result<Vec<Encrypted>, Answer> {
     use v1::batch_encrypt_response::result::Result as Item;
     let results = answer.map_err(|error| failure(&error))?.results;
-    let mut sealed = Vec::new();
+    let mut encrypted = Vec::new();
     for (result, plaintext) in results.into_iter().zip(plaintexts) {
         match result.result {
-            Some(Item::Ok(it)) => sealed.push(Sealed {
+            Some(Item::Ok(it)) => encrypted.push(Encrypted {
                 key: it.key,
                 version: it.version,
                 plaintext: plaintext.clone(),
@@ -112,7 +112,7 @@ pub fn batch_sealed(
             None => return Err(Answer::Unknown("NO_RESULT".to_owned())),
         }
     }
-    Ok(sealed)
+    Ok(encrypted)
 }
 
 pub fn batch_opened(answer: Result<v1::BatchDecryptResponse, ClientError>) -> Answer {

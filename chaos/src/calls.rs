@@ -7,7 +7,7 @@ mod uses;
 pub(crate) mod worker;
 
 use crate::answers;
-use crate::history::{Answer, Asked, CallId, DataKey, Proof, Recorder, Right, Sealed};
+use crate::history::{Answer, Asked, CallId, DataKey, Encrypted, Proof, Recorder, Right};
 use crate::named::material_of;
 use conclave_client::{Client, v1};
 use conclave_core::{Role, Transition};
@@ -53,14 +53,14 @@ fn period(every_ms: u64) -> prost_types::Duration {
 
 /// Results that the recorder stores, so that later calls can refer to them.
 enum Given {
-    Sealed(Vec<Sealed>),
+    Encrypted(Vec<Encrypted>),
     Proved(Proof),
     Registered(DataKey),
 }
 
-impl From<Vec<Sealed>> for Given {
-    fn from(sealed: Vec<Sealed>) -> Self {
-        Self::Sealed(sealed)
+impl From<Vec<Encrypted>> for Given {
+    fn from(encrypted: Vec<Encrypted>) -> Self {
+        Self::Encrypted(encrypted)
     }
 }
 
@@ -87,7 +87,9 @@ impl Caller {
             .begin((self.now)(), &self.principal, &request, asked.clone());
         match self.answer(&request, &asked).await {
             Ok(answer) => self.recorder.end((self.now)(), call, answer),
-            Err(Given::Sealed(sealed)) => self.recorder.end_sealed((self.now)(), call, sealed),
+            Err(Given::Encrypted(encrypted)) => {
+                self.recorder.end_encrypted((self.now)(), call, encrypted);
+            }
             Err(Given::Proved(proof)) => self.recorder.end_proved((self.now)(), call, proof),
             Err(Given::Registered(it)) => self.recorder.end_registered((self.now)(), call, it),
         }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use asked::Asked;
-pub use recorder::{Listener, Recorder, Sealed};
+pub use recorder::{Encrypted, Listener, Recorder};
 
 /// When a call began or ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +79,7 @@ pub enum Answer {
     /// A write that succeeded and returns nothing.
     Done,
     /// In the order of the plaintexts.
-    Sealed(Vec<MessageId>),
+    Encrypted(Vec<MessageId>),
     /// In the order of the messages. One item can be refused alone, with a reason.
     Opened(Vec<Result<Vec<u8>, String>>),
     Proved(ProofId),
@@ -203,7 +203,7 @@ impl Answer {
                 let opened = items.iter().filter(|item| item.is_ok()).count();
                 format!("opened {opened} of {}", items.len())
             }
-            Self::Sealed(given) => format!("sealed {}", given.len()),
+            Self::Encrypted(given) => format!("encrypted {}", given.len()),
             Self::Random(_) => "random bytes".to_owned(),
             Self::Secret { version, .. } => format!("a secret of version {version}"),
             Self::Root { size, .. } => format!("root of {size}"),

@@ -34,7 +34,7 @@ struct Plugin {
 }
 
 /// What Kubernetes stores beside the data.
-struct Sealed {
+struct Encrypted {
     ciphertext: String,
     key_id: String,
 }
@@ -90,27 +90,27 @@ impl Plugin {
         Ok(serde_json::from_slice(&ran.stdout)?)
     }
 
-    async fn encrypt(&self) -> Result<Sealed> {
+    async fn encrypt(&self) -> Result<Encrypted> {
         let fields = json!({"plaintext": BASE64_STANDARD.encode(SEED), "uid": UIDS[0]});
         let answer = self.call("Encrypt", fields).await?;
         let text = |name: &str| {
             let text = answer[name].as_str().map(str::to_owned);
             text.with_context(|| format!("no {name} in {answer}"))
         };
-        Ok(Sealed {
+        Ok(Encrypted {
             ciphertext: text("ciphertext")?,
             key_id: text("keyId")?,
         })
     }
 
-    async fn decrypt(&self, sealed: &Sealed) -> Result<Value> {
-        let Sealed { ciphertext, key_id } = sealed;
+    async fn decrypt(&self, encrypted: &Encrypted) -> Result<Value> {
+        let Encrypted { ciphertext, key_id } = encrypted;
         let fields = json!({"ciphertext": ciphertext, "keyId": key_id, "uid": UIDS[1]});
         self.call("Decrypt", fields).await
     }
 
-    async fn opens(&self, sealed: &Sealed) -> Result<()> {
-        let answer = self.decrypt(sealed).await?;
+    async fn opens(&self, encrypted: &Encrypted) -> Result<()> {
+        let answer = self.decrypt(encrypted).await?;
         let expected = json!({"plaintext": BASE64_STANDARD.encode(SEED)});
         ensure!(answer == expected, "{answer}");
         Ok(())

@@ -59,12 +59,12 @@ async fn works_everywhere(cluster: &Cluster) -> Result<()> {
             aad: b"aad".to_vec(),
             ..requests::encrypt(name, b"in clear")
         };
-        let sealed = cluster.client_at("app", 1)?.encrypt(request).await?;
+        let encrypted = cluster.client_at("app", 1)?.encrypt(request).await?;
         for id in [3, 2, 1] {
             let request = v1::DecryptRequest {
                 context: context.clone(),
                 aad: b"aad".to_vec(),
-                ..requests::decrypt(&sealed.ciphertext)
+                ..requests::decrypt(&encrypted.ciphertext)
             };
             let opened = cluster.client_at("app", id)?.decrypt(request).await?;
             ensure!(
@@ -133,7 +133,7 @@ async fn every_operation_works_on_another_node_than_the_one_before() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_bad_item_does_not_spoil_a_batch() -> Result<()> {
-    use batch_encrypt_response::result::Result as Sealed;
+    use batch_encrypt_response::result::Result as Encrypted;
     let cluster = Cluster::start(Options::default()).await?;
     cluster
         .client_at("admin", 1)?
@@ -157,8 +157,8 @@ async fn one_bad_item_does_not_spoil_a_batch() -> Result<()> {
     let mut blobs = Vec::new();
     for (place, result) in answer.results.into_iter().enumerate() {
         match result.result.context("an item has a result")? {
-            Sealed::Ok(sealed) => blobs.push(sealed.ciphertext),
-            Sealed::Error(error) => {
+            Encrypted::Ok(encrypted) => blobs.push(encrypted.ciphertext),
+            Encrypted::Error(error) => {
                 ensure!(
                     place == 1 && error.code == i32::from(Code::InvalidArgument),
                     "{error:?}"
@@ -223,16 +223,16 @@ async fn a_key_that_is_not_active_protects_nothing() -> Result<()> {
     let refused = refusal(app.encrypt(requests::encrypt(key, b"x")).await)?;
     refused.must_be(Code::FailedPrecondition, "KEY_STATE", "PRE_ACTIVE")?;
     admin.activate_key(requests::transition(key)).await?;
-    let sealed = app.encrypt(requests::encrypt(key, b"x")).await?.ciphertext;
+    let encrypted = app.encrypt(requests::encrypt(key, b"x")).await?.ciphertext;
     admin.suspend_key(requests::transition(key)).await?;
     let refused = refusal(app.encrypt(requests::encrypt(key, b"x")).await)?;
     refused.must_be(Code::FailedPrecondition, "KEY_STATE", "SUSPENDED")?;
     // What was protected before can still be read.
-    app.decrypt(requests::decrypt(&sealed)).await?;
+    app.decrypt(requests::decrypt(&encrypted)).await?;
     admin.resume_key(requests::transition(key)).await?;
     app.encrypt(requests::encrypt(key, b"x")).await?;
     admin.deactivate_key(requests::transition(key)).await?;
-    let refused = refusal(app.decrypt(requests::decrypt(&sealed)).await)?;
+    let refused = refusal(app.decrypt(requests::decrypt(&encrypted)).await)?;
     refused.must_be(Code::FailedPrecondition, "KEY_STATE", "DEACTIVATED")?;
     let refused = refusal(admin.resume_key(requests::transition(key)).await)?;
     refused.must_be(Code::FailedPrecondition, "KEY_STATE", "DEACTIVATED")?;
@@ -346,9 +346,9 @@ async fn a_large_file_passes_through_two_nodes_in_little_memory() -> Result<()> 
         .create_key(requests::create_key("demo/large"))
         .await?;
     let dir = cluster.layout().dir().to_owned();
-    let [clear, sealed, opened] = ["clear", "sealed", "opened"].map(|name| dir.join(name));
-    let paths = [&clear, &sealed, &opened].map(|path| path.display().to_string());
-    let [clear_arg, sealed_arg, opened_arg] = paths.each_ref().map(String::as_str);
+    let [clear, encrypted, opened] = ["clear", "encrypted", "opened"].map(|name| dir.join(name));
+    let paths = [&clear, &encrypted, &opened].map(|path| path.display().to_string());
+    let [clear_arg, encrypted_arg, opened_arg] = paths.each_ref().map(String::as_str);
     let size = env::var(LARGE_MIB).map_or(Ok(1024), |text| text.parse::<u64>())?;
     write_pattern(&clear, size)?;
     let arguments = [
@@ -357,25 +357,25 @@ async fn a_large_file_passes_through_two_nodes_in_little_memory() -> Result<()> 
         "--in",
         clear_arg,
         "--out",
-        sealed_arg,
+        encrypted_arg,
     ];
-    let sealing = cluster
+    let encrypting = cluster
         .cli("app", &[1])?
         .run(&arguments)
         .await?
         .must_succeed()?;
     ensure!(
-        fs::metadata(&sealed)?.len() > size << 20,
+        fs::metadata(&encrypted)?.len() > size << 20,
         "the ciphertext is too short"
     );
-    let arguments = ["decrypt", "--in", sealed_arg, "--out", opened_arg];
+    let arguments = ["decrypt", "--in", encrypted_arg, "--out", opened_arg];
     let opening = cluster
         .cli("app", &[3])?
         .run(&arguments)
         .await?
         .must_succeed()?;
     must_be_equal(&clear, &opened)?;
-    for (what, ran) in [("encrypt", sealing), ("decrypt", opening)] {
+    for (what, ran) in [("encrypt", encrypting), ("decrypt", opening)] {
         eprintln!(
             "{what} of {size} MiB took at most {} KiB of memory",
             ran.peak_bytes >> 10

@@ -3,7 +3,7 @@
 use super::plan::{Operation, Plan};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::batch_decrypt_response::result::Result as Opened;
-use conclave_client::v1::batch_encrypt_response::result::Result as Sealed;
+use conclave_client::v1::batch_encrypt_response::result::Result as Encrypted;
 use conclave_client::{Client, ClientError, v1};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::Code;
@@ -164,7 +164,7 @@ impl Work {
 
     async fn encrypt(&self, client: &Client) -> Result<u64, Failure> {
         let answer = client.encrypt(self.encrypt_request()).await?;
-        self.check_sealed(&answer).map(|()| 1)
+        self.check_encrypted(&answer).map(|()| 1)
     }
 
     async fn decrypt(&self, client: &Client, turn: u64) -> Result<u64, Failure> {
@@ -237,8 +237,8 @@ impl Work {
         self.check_count(answer.results.len())?;
         for item in answer.results {
             match item.result {
-                Some(Sealed::Ok(sealed)) => self.check_sealed(&sealed)?,
-                Some(Sealed::Error(error)) => return Err(refused(error)),
+                Some(Encrypted::Ok(encrypted)) => self.check_encrypted(&encrypted)?,
+                Some(Encrypted::Error(error)) => return Err(refused(error)),
                 None => return Err(wrong("an item has no result")),
             }
         }
@@ -281,7 +281,7 @@ impl Work {
         }
     }
 
-    fn check_sealed(&self, answer: &v1::EncryptResponse) -> Result<(), Failure> {
+    fn check_encrypted(&self, answer: &v1::EncryptResponse) -> Result<(), Failure> {
         if answer.ciphertext.len() > self.plaintext.len() {
             Ok(())
         } else {

@@ -2,7 +2,7 @@
 
 use super::Caller;
 use crate::answers;
-use crate::history::{Answer, MessageId, Sealed};
+use crate::history::{Answer, Encrypted, MessageId};
 use conclave_client::v1;
 
 impl Caller {
@@ -12,7 +12,7 @@ impl Caller {
         key: &str,
         version: Option<u32>,
         plaintexts: &[Vec<u8>],
-    ) -> Result<Answer, Vec<Sealed>> {
+    ) -> Result<Answer, Vec<Encrypted>> {
         let context = answers::context_of(key);
         let (request_id, key) = (request.to_vec(), key.to_owned());
         let version = version.unwrap_or(0);
@@ -29,8 +29,8 @@ impl Caller {
                 items: plaintexts.iter().map(item).collect(),
             };
             let answer = self.client.batch_encrypt(request).await;
-            return match answers::batch_sealed(answer, plaintexts) {
-                Ok(sealed) => Err(sealed),
+            return match answers::batch_encrypted(answer, plaintexts) {
+                Ok(encrypted) => Err(encrypted),
                 Err(answer) => Ok(answer),
             };
         };
@@ -43,7 +43,7 @@ impl Caller {
             aad: Vec::new(),
         };
         match self.client.encrypt(request).await {
-            Ok(answer) => Err(vec![Sealed {
+            Ok(answer) => Err(vec![Encrypted {
                 key: answer.key,
                 version: answer.version,
                 plaintext: plaintext.clone(),
@@ -53,7 +53,11 @@ impl Caller {
         }
     }
 
-    pub(super) async fn data_key(&self, request: &[u8], key: &str) -> Result<Answer, Vec<Sealed>> {
+    pub(super) async fn data_key(
+        &self,
+        request: &[u8],
+        key: &str,
+    ) -> Result<Answer, Vec<Encrypted>> {
         let request = v1::GenerateDataKeyRequest {
             request_id: request.to_vec(),
             key: key.to_owned(),
@@ -61,7 +65,7 @@ impl Caller {
             ..v1::GenerateDataKeyRequest::default()
         };
         match self.client.generate_data_key(request).await {
-            Ok(given) => Err(vec![Sealed {
+            Ok(given) => Err(vec![Encrypted {
                 key: given.key,
                 version: given.version,
                 plaintext: given.plaintext.expose().to_vec(),
@@ -82,7 +86,7 @@ impl Caller {
         &self,
         request: &[u8],
         message: MessageId,
-    ) -> Result<Answer, Vec<Sealed>> {
+    ) -> Result<Answer, Vec<Encrypted>> {
         let (key, plaintext, ciphertext) = self.message(message);
         let request = v1::ReEncryptRequest {
             request_id: request.to_vec(),
@@ -91,7 +95,7 @@ impl Caller {
             ..v1::ReEncryptRequest::default()
         };
         match self.client.re_encrypt(request).await {
-            Ok(answer) => Err(vec![Sealed {
+            Ok(answer) => Err(vec![Encrypted {
                 key: answer.key,
                 version: answer.version,
                 plaintext,

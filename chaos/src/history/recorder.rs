@@ -64,20 +64,20 @@ impl Recorder {
         history.calls[call.0].ended = Some((moment, answer));
     }
 
-    pub fn end_sealed(&self, at: Duration, call: CallId, given: Vec<Sealed>) {
+    pub fn end_encrypted(&self, at: Duration, call: CallId, given: Vec<Encrypted>) {
         let mut history = self.history.lock();
         let moment = history.moment(at);
         let first = history.messages.len();
-        let messages = given.into_iter().map(|sealed| Message {
-            key: sealed.key,
-            version: sealed.version,
-            plaintext: sealed.plaintext,
-            ciphertext: sealed.ciphertext,
+        let messages = given.into_iter().map(|encrypted| Message {
+            key: encrypted.key,
+            version: encrypted.version,
+            plaintext: encrypted.plaintext,
+            ciphertext: encrypted.ciphertext,
             given: moment,
         });
         history.messages.extend(messages);
         let ids = (first..history.messages.len()).map(MessageId).collect();
-        let answer = Answer::Sealed(ids);
+        let answer = Answer::Encrypted(ids);
         self.tell(at, || format!("call {} ends: {}", call.0, answer.brief()));
         history.calls[call.0].ended = Some((moment, answer));
     }
@@ -114,7 +114,7 @@ impl Recorder {
     }
 }
 
-pub struct Sealed {
+pub struct Encrypted {
     pub key: String,
     pub version: u32,
     pub plaintext: Vec<u8>,

@@ -67,12 +67,12 @@ fn wanted(call: &Call, history: &History) -> Vec<(String, Option<u32>, Option<u6
             Asked::Encrypt {
                 key, plaintexts, ..
             },
-            Answer::Sealed(given),
+            Answer::Encrypted(given),
         ) => {
             let version = given.first().map(|id| history.messages[id.0].version);
             vec![(key.clone(), version, u64::try_from(plaintexts.len()).ok())]
         }
-        (Asked::DataKey { key }, Answer::Sealed(given)) => {
+        (Asked::DataKey { key }, Answer::Encrypted(given)) => {
             let version = given.first().map(|id| history.messages[id.0].version);
             vec![(key.clone(), version, Some(1))]
         }

@@ -146,7 +146,7 @@ fn cut(steps: &mut Vec<Step<'_>>) {
 /// For each key of a call: its name, the version that the answer names, and the version of a re-encrypted message.
 fn touched<'a>(call: &'a Call, history: &'a History) -> Vec<(&'a str, Option<u32>, Option<u32>)> {
     let given = |answer: Option<&Answer>| match answer {
-        Some(Answer::Sealed(given)) => given.first().map(|id| history.messages[id.0].version),
+        Some(Answer::Encrypted(given)) => given.first().map(|id| history.messages[id.0].version),
         _ => None,
     };
     let denied =
@@ -269,7 +269,7 @@ fn search(steps: &[Step<'_>]) -> Option<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Recorder, Sealed};
+    use crate::history::{Encrypted, Recorder};
     use conclave_core::{AuditOutcome, KeyState};
     use std::time::Duration;
 
@@ -312,8 +312,8 @@ mod tests {
         }
     }
 
-    fn sealed() -> Vec<Sealed> {
-        vec![Sealed {
+    fn encrypted() -> Vec<Encrypted> {
+        vec![Encrypted {
             key: "a/b".to_owned(),
             version: 1,
             plaintext: vec![1],
@@ -332,7 +332,7 @@ mod tests {
         };
         recorder.end(Duration::ZERO, call, Answer::Key(suspended));
         let call = recorder.begin(Duration::ZERO, "app", &[3], encrypt());
-        recorder.end_sealed(Duration::ZERO, call, sealed());
+        recorder.end_encrypted(Duration::ZERO, call, encrypted());
         assert_eq!(judge(&recorder).len(), 1);
     }
 
@@ -388,14 +388,14 @@ mod tests {
         created(&recorder);
         let suspending = recorder.begin(Duration::ZERO, "ops", &[2], suspend());
         let call = recorder.begin(Duration::ZERO, "app", &[3], encrypt());
-        recorder.end_sealed(Duration::ZERO, call, sealed());
+        recorder.end_encrypted(Duration::ZERO, call, encrypted());
         recorder.end(
             Duration::ZERO,
             suspending,
             Answer::Unknown("NO_QUORUM".to_owned()),
         );
         let call = recorder.begin(Duration::ZERO, "app", &[4], encrypt());
-        recorder.end_sealed(Duration::ZERO, call, sealed());
+        recorder.end_encrypted(Duration::ZERO, call, encrypted());
         let call = recorder.begin(Duration::ZERO, "app", &[5], encrypt());
         recorder.end(
             Duration::ZERO,
@@ -404,7 +404,7 @@ mod tests {
         );
         assert_eq!(judge(&recorder), Vec::<String>::new());
         let call = recorder.begin(Duration::ZERO, "app", &[6], encrypt());
-        recorder.end_sealed(Duration::ZERO, call, sealed());
+        recorder.end_encrypted(Duration::ZERO, call, encrypted());
         assert_eq!(judge(&recorder).len(), 1, "nobody resumed it");
     }
 }

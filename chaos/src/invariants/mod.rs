@@ -10,7 +10,7 @@ mod histories_linearize;
 pub mod inside;
 mod keys_wait_for_custodians;
 mod log_is_in_order;
-mod messages_open_as_sealed;
+mod messages_open_as_encrypted;
 mod nothing_was_done;
 mod proofs_verify;
 mod reads_are_linearizable;
@@ -56,7 +56,7 @@ pub const OUTSIDE: [Invariant; 17] = [
     histories_linearize::INVARIANT,
     keys_wait_for_custodians::INVARIANT,
     log_is_in_order::INVARIANT,
-    messages_open_as_sealed::INVARIANT,
+    messages_open_as_encrypted::INVARIANT,
     nothing_was_done::INVARIANT,
     proofs_verify::INVARIANT,
     reads_are_linearizable::INVARIANT,

@@ -195,10 +195,10 @@ impl Worker {
         let plaintext = format!("{} {number}", self.prefix).into_bytes();
         let mut request = requests::encrypt(&self.key, &plaintext);
         request.request_id.clone_from(&request_id);
-        let Ok(sealed) = self.app.encrypt(request).await else {
+        let Ok(encrypted) = self.app.encrypt(request).await else {
             return false;
         };
-        let message = (request_id, plaintext, sealed.ciphertext);
+        let message = (request_id, plaintext, encrypted.ciphertext);
         lock(&self.notes).acknowledged.messages.push(message);
         true
     }

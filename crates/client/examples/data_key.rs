@@ -13,7 +13,7 @@ use std::process::ExitCode;
 const KEY: &str = "programs/files";
 
 /// What stands on the disk.
-struct Sealed {
+struct Encrypted {
     data_key_id: Vec<u8>,
     ciphertext: Vec<u8>,
 }
@@ -28,8 +28,12 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let mut out = io::stdout();
     support::create_once(&client, KEY, v1::Algorithm::Aes256Gcm).await?;
 
-    let sealed = seal(&client, b"the minutes of the board").await?;
-    writeln!(out, "the ciphertext has {} bytes", sealed.ciphertext.len())?;
+    let encrypted = encrypt(&client, b"the minutes of the board").await?;
+    writeln!(
+        out,
+        "the ciphertext has {} bytes",
+        encrypted.ciphertext.len()
+    )?;
 
     let rotate = v1::RotateKeyRequest {
         name: KEY.to_owned(),
@@ -37,12 +41,12 @@ async fn run() -> Result<(), Box<dyn Error>> {
     };
     client.rotate_key(rotate).await?;
 
-    let opened = open(&client, sealed).await?;
+    let opened = open(&client, encrypted).await?;
     writeln!(out, "after a rotation: {}", String::from_utf8(opened)?)?;
     Ok(())
 }
 
-async fn seal(client: &Client, plaintext: &[u8]) -> Result<Sealed, Box<dyn Error>> {
+async fn encrypt(client: &Client, plaintext: &[u8]) -> Result<Encrypted, Box<dyn Error>> {
     let request = v1::GenerateDataKeyRequest {
         key: KEY.to_owned(),
         context: context(),
@@ -58,15 +62,15 @@ async fn seal(client: &Client, plaintext: &[u8]) -> Result<Sealed, Box<dyn Error
         &mut ciphertext,
     );
     done.map_err(|_| "the text is too long")?;
-    Ok(Sealed {
+    Ok(Encrypted {
         data_key_id: data_key.id.ok_or("the data key is not registered")?,
         ciphertext,
     })
 }
 
-async fn open(client: &Client, mut sealed: Sealed) -> Result<Vec<u8>, Box<dyn Error>> {
+async fn open(client: &Client, mut encrypted: Encrypted) -> Result<Vec<u8>, Box<dyn Error>> {
     let request = v1::DecryptDataKeyRequest {
-        data_key_id: sealed.data_key_id,
+        data_key_id: encrypted.data_key_id,
         context: context(),
         ..v1::DecryptDataKeyRequest::default()
     };
@@ -74,7 +78,7 @@ async fn open(client: &Client, mut sealed: Sealed) -> Result<Vec<u8>, Box<dyn Er
     let opened = aead(data_key.plaintext.expose())?.open_in_place(
         nonce(),
         Aad::empty(),
-        &mut sealed.ciphertext,
+        &mut encrypted.ciphertext,
     );
     let opened = opened.map_err(|_| "the file was changed")?;
     Ok(opened.to_vec())

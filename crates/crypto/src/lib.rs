@@ -58,7 +58,7 @@ pub use secret::{
 };
 pub use share::{Share, ShareSet};
 pub use share_file::ShareFile;
-pub use stream::{StreamHeader, StreamOpener, StreamSealer};
+pub use stream::{StreamEncrypter, StreamHeader, StreamOpener};
 pub use wrap::{Binding, KekBinding};
 
 /// Whether this program runs on the FIPS module. The module itself answers, not the options of the build.

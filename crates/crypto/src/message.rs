@@ -132,14 +132,14 @@ pub fn prk_hsm_message(salt: &[u8; 32]) -> Vec<u8> {
 }
 
 /// Encrypts messages under one version and context.
-pub struct Sealing {
+pub struct Encrypting {
     suite: Suite,
     key_id: KeyId,
     version: VersionNumber,
     context: [u8; 32],
 }
 
-impl Sealing {
+impl Encrypting {
     pub fn new(
         suite: Suite,
         key_id: KeyId,
@@ -158,7 +158,7 @@ impl Sealing {
     }
 
     /// `salt` must be 32 fresh random bytes, the same that `prk` was made with.
-    pub fn seal(
+    pub fn encrypt(
         &self,
         prk: &MessagePrk,
         salt: &[u8; 32],
@@ -192,12 +192,12 @@ impl Sealing {
     }
 }
 
-/// Like [`Sealing::seal`], for a single message.
+/// Like [`Encrypting::encrypt`], for a single message.
 #[expect(
     clippy::too_many_arguments,
     reason = "all of them are bound into the message"
 )]
-pub fn seal(
+pub fn encrypt(
     prk: &MessagePrk,
     suite: Suite,
     key_id: KeyId,
@@ -207,7 +207,7 @@ pub fn seal(
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Vec<u8>, CryptoError> {
-    Sealing::new(suite, key_id, version, context)?.seal(prk, salt, aad, plaintext)
+    Encrypting::new(suite, key_id, version, context)?.encrypt(prk, salt, aad, plaintext)
 }
 
 /// Compares the commitment first, in constant time, so the message opens under no other key.

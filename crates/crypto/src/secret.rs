@@ -171,7 +171,7 @@ mod tests {
     use crate::share::Share;
     use crate::share_file::ShareFile;
     use crate::sign::SigningKey;
-    use crate::stream::{StreamOpener, StreamSealer};
+    use crate::stream::{StreamEncrypter, StreamOpener};
     use static_assertions::{assert_impl_all, assert_not_impl_any};
     use std::fmt::{Debug, Display};
     use zeroize::ZeroizeOnDrop;
@@ -205,7 +205,7 @@ mod tests {
         DecryptingKey,
         Share,
         ShareFile,
-        StreamSealer,
+        StreamEncrypter,
         StreamOpener,
     );
     // The types inside wipe themselves.

@@ -14,7 +14,7 @@ use ring::aead;
 
 /// The last chunk may have less plaintext.
 pub const CHUNK_BYTES: usize = 64 * 1024;
-pub const SEALED_CHUNK_BYTES: usize = CHUNK_BYTES + TAG_BYTES;
+pub const ENCRYPTED_CHUNK_BYTES: usize = CHUNK_BYTES + TAG_BYTES;
 pub const MAGIC: &[u8; 8] = b"CONCLAVE";
 
 const TAG_BYTES: usize = 16;
@@ -111,16 +111,16 @@ impl StreamHeader {
 }
 
 /// Encrypts chunks in order.
-pub struct StreamSealer(Chunks);
+pub struct StreamEncrypter(Chunks);
 
-impl StreamSealer {
+impl StreamEncrypter {
     pub fn new(data_key: &DataKey, header: &StreamHeader) -> Self {
         Self(Chunks::new(data_key, header))
     }
 
     /// All chunks but the last must have [`CHUNK_BYTES`] of plaintext. The last must have at least one byte, unless it
     /// is the only one.
-    pub fn seal_chunk(&mut self, plaintext: &[u8], last: bool) -> Result<Vec<u8>, CryptoError> {
+    pub fn encrypt_chunk(&mut self, plaintext: &[u8], last: bool) -> Result<Vec<u8>, CryptoError> {
         self.0.check(plaintext.len(), last)?;
         // Reserves the whole length at once: a vector that grows would leave plaintext behind in freed memory.
         let mut chunk = Vec::with_capacity(plaintext.len().saturating_add(TAG_BYTES));
@@ -278,14 +278,18 @@ mod tests {
 
     #[test]
     fn a_stream_has_its_limit() {
-        let mut sealer = StreamSealer(Chunks {
+        let mut encrypter = StreamEncrypter(Chunks {
             next: STREAM_CHUNKS_MAX - 1,
             ..chunks()
         });
-        assert!(sealer.seal_chunk(&vec![0; CHUNK_BYTES], false).is_ok());
+        assert!(
+            encrypter
+                .encrypt_chunk(&vec![0; CHUNK_BYTES], false)
+                .is_ok()
+        );
         let refusal = Err(CryptoError::StreamTooLong {
             max: STREAM_CHUNKS_MAX,
         });
-        assert_eq!(sealer.seal_chunk(&[1], true), refusal);
+        assert_eq!(encrypter.encrypt_chunk(&[1], true), refusal);
     }
 }

@@ -95,7 +95,7 @@ pub fn wrap_material(
     binding: &Binding<'_>,
     material: &KeyMaterial,
 ) -> Vec<u8> {
-    seal(kek.expose(), nonce, &binding.wrapping(), material.expose())
+    encrypt(kek.expose(), nonce, &binding.wrapping(), material.expose())
 }
 
 /// Like [`wrap_material`], for material of any length.
@@ -105,7 +105,7 @@ pub fn wrap_private(
     binding: &Binding<'_>,
     material: &PrivateMaterial,
 ) -> Vec<u8> {
-    seal(kek.expose(), nonce, &binding.wrapping(), material.expose())
+    encrypt(kek.expose(), nonce, &binding.wrapping(), material.expose())
 }
 
 pub fn unwrap_material(
@@ -140,7 +140,7 @@ pub fn wrap_hsm_kek(
     kek: &Secret<HSM_KEK_BYTES>,
 ) -> Vec<u8> {
     let wrapper = root::hsm_kek_wrapper(root);
-    seal(wrapper.expose(), nonce, &binding.wrapping(), kek.expose())
+    encrypt(wrapper.expose(), nonce, &binding.wrapping(), kek.expose())
 }
 
 pub fn unwrap_hsm_kek(
@@ -178,14 +178,14 @@ pub fn verify_tag(
     }
 }
 
-fn seal(
+fn encrypt(
     kek: &[u8; 32],
     nonce: [u8; aead::NONCE_LEN],
     associated_data: &[u8],
     material: &[u8],
 ) -> Vec<u8> {
     let mut body = Zeroizing::new(material.to_vec());
-    let tag = sealing_key(kek)
+    let tag = encrypting_key(kek)
         .seal_in_place_separate_tag(
             aead::Nonce::assume_unique_for_key(nonce),
             aead::Aad::from(associated_data),
@@ -206,7 +206,7 @@ fn open(
     }
     let (nonce, body) = rest.split_first_chunk().ok_or(CryptoError::TamperedWrap)?;
     let mut body = SecretBytes::from_vec(body.to_vec());
-    let opened = sealing_key(kek)
+    let opened = encrypting_key(kek)
         .open_in_place(
             aead::Nonce::assume_unique_for_key(*nonce),
             aead::Aad::from(associated_data),
@@ -218,7 +218,7 @@ fn open(
     Ok(body)
 }
 
-fn sealing_key(kek: &[u8; 32]) -> aead::LessSafeKey {
+fn encrypting_key(kek: &[u8; 32]) -> aead::LessSafeKey {
     let key = aead::UnboundKey::new(&aead::AES_256_GCM, kek);
     aead::LessSafeKey::new(key.expect("32 bytes are an AES-256 key"))
 }

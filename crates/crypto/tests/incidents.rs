@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
 use conclave_core::{EncryptionContext, Generation, KeyId, SetId, VersionNumber};
-use conclave_crypto::message::{open, prk_software, seal};
+use conclave_crypto::message::{encrypt, open, prk_software};
 use conclave_crypto::share::{combine, split};
 use conclave_crypto::wrap::{unwrap_material, wrap_material};
 use conclave_crypto::{
@@ -74,7 +74,7 @@ fn secrets_in_debug_output_and_errors() {
     let (context, version) = (EncryptionContext::default(), VersionNumber(1));
     let suite = Suite::Aes256GcmHkdf;
     let text = CANARY.as_bytes();
-    let blob = seal(
+    let blob = encrypt(
         &prk,
         suite,
         KeyId([1; 16]),
@@ -103,7 +103,7 @@ fn two_names_one_identity() {
         " caf\u{e9}",
     ];
     for one in twins {
-        let blob = seal(&prk, suite, id, version, &[1; 32], &context(one), b"", b"x").unwrap();
+        let blob = encrypt(&prk, suite, id, version, &[1; 32], &context(one), b"", b"x").unwrap();
         for other in twins {
             let opened = open(&prk, &blob, &context(other), b"");
             assert_eq!(opened.is_ok(), one == other, "{one:?} {other:?}");

@@ -1,8 +1,8 @@
-//! Tests the message format through the public API: what was sealed opens, and nothing else does.
+//! Tests the message format through the public API: what was encrypted opens, and nothing else does.
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
-use conclave_crypto::message::{open, prk_hsm_message, prk_software, seal};
+use conclave_crypto::message::{encrypt, open, prk_hsm_message, prk_software};
 use conclave_crypto::{CryptoError, Header, KeyMaterial, MessagePrk, OVERHEAD_BYTES, Suite};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -22,9 +22,9 @@ fn prk(byte: u8) -> MessagePrk {
     prk_software(&KeyMaterial::from_fn(|out| out.fill(byte)), &[byte; 32])
 }
 
-fn sealed() -> Vec<u8> {
+fn encrypted() -> Vec<u8> {
     let (id, version) = (KeyId([2; 16]), VersionNumber(3));
-    seal(
+    encrypt(
         &prk(1),
         SUITE,
         id,
@@ -43,7 +43,7 @@ fn opens(prk: &MessagePrk, blob: &[u8], pairs: &[(&str, &str)], aad: &[u8]) -> b
 
 #[test]
 fn every_changed_bit_is_found() {
-    let blob = sealed();
+    let blob = encrypted();
     assert!(opens(&prk(1), &blob, &[("a", "b")], b"aad"));
     for at in 0..blob.len() * 8 {
         let mut changed = blob.clone();
@@ -55,7 +55,7 @@ fn every_changed_bit_is_found() {
 
 #[test]
 fn every_cut_and_every_extension_is_found() {
-    let blob = sealed();
+    let blob = encrypted();
     for len in 0..blob.len() {
         let refused = open(&prk(1), &blob[..len], &context(&[("a", "b")]), b"aad")
             .err()
@@ -81,7 +81,7 @@ fn every_cut_and_every_extension_is_found() {
 
 #[test]
 fn another_key_context_or_aad_does_not_open() {
-    let blob = sealed();
+    let blob = encrypted();
     assert!(!opens(&prk(2), &blob, &[("a", "b")], b"aad"));
     for pairs in [
         &[][..],
@@ -103,22 +103,22 @@ fn a_foreign_blob_is_named_as_such() {
         Header::parse(b"{\"json\": 1}"),
         Err(CryptoError::UnknownFormat(b'{'))
     );
-    let mut blob = sealed();
+    let mut blob = encrypted();
     blob[1] = 4;
     assert_eq!(Header::parse(&blob), Err(CryptoError::UnknownSuite(4)));
     blob[1] = 0;
     assert_eq!(Header::parse(&blob), Err(CryptoError::UnknownSuite(0)));
-    let mut blob = sealed();
+    let mut blob = encrypted();
     blob[18..22].fill(0);
     assert_eq!(Header::parse(&blob), Err(CryptoError::NoVersion));
 }
 
 #[test]
 fn a_plaintext_twice_makes_two_blobs_that_share_nothing_but_key_and_version() {
-    let seal = |salt| {
+    let encrypt = |salt| {
         let prk = prk_software(&KeyMaterial::from_fn(|out| out.fill(9)), &salt);
         let (id, version) = (KeyId([2; 16]), VersionNumber(3));
-        seal(
+        encrypt(
             &prk,
             SUITE,
             id,
@@ -130,7 +130,7 @@ fn a_plaintext_twice_makes_two_blobs_that_share_nothing_but_key_and_version() {
         )
         .unwrap()
     };
-    let (one, other) = (seal([1; 32]), seal([2; 32]));
+    let (one, other) = (encrypt([1; 32]), encrypt([2; 32]));
     assert_eq!(one[..22], other[..22]);
     assert_ne!(one[54..86], other[54..86], "commitments");
     assert_ne!(one[86..], other[86..], "ciphertexts");
@@ -152,7 +152,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn what_was_sealed_opens(
+    fn what_was_encrypted_opens(
         key: [u8; 32], salt: [u8; 32], id: [u8; 16], version in 1u32..,
         suite in prop::sample::select(&[SUITE, Suite::Aes256GcmHsm, Suite::ChaCha20Poly1305Hkdf]),
         context in any_context(),
@@ -160,7 +160,7 @@ proptest! {
     ) {
         let (id, version) = (KeyId(id), VersionNumber(version));
         let prk = MessagePrk::from_slice(&key).unwrap();
-        let blob = seal(&prk, suite, id, version, &salt, &context, &aad, &plaintext).unwrap();
+        let blob = encrypt(&prk, suite, id, version, &salt, &context, &aad, &plaintext).unwrap();
         prop_assert_eq!(blob.len(), plaintext.len() + OVERHEAD_BYTES);
         let header = Header::parse(&blob).unwrap();
         prop_assert_eq!((header.suite, header.key_id, header.version), (suite, id, version));
@@ -175,7 +175,7 @@ proptest! {
     ) {
         prop_assume!(one != other);
         let (id, version) = (KeyId([2; 16]), VersionNumber(3));
-        let blob = seal(&prk(1), SUITE, id, version, &[1; 32], &one, b"", b"text").unwrap();
+        let blob = encrypt(&prk(1), SUITE, id, version, &[1; 32], &one, b"", b"text").unwrap();
         prop_assert_eq!(open(&prk(1), &blob, &other, b"").err(), Some(CryptoError::DoesNotOpen));
     }
 

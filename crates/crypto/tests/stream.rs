@@ -2,8 +2,8 @@
 //! extended gives the right error.
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
-use conclave_crypto::stream::{CHUNK_BYTES, SEALED_CHUNK_BYTES};
-use conclave_crypto::{CryptoError, DataKey, StreamHeader, StreamOpener, StreamSealer};
+use conclave_crypto::stream::{CHUNK_BYTES, ENCRYPTED_CHUNK_BYTES};
+use conclave_crypto::{CryptoError, DataKey, StreamEncrypter, StreamHeader, StreamOpener};
 use proptest::prelude::*;
 
 fn data_key(byte: u8) -> DataKey {
@@ -18,15 +18,15 @@ fn plaintext(len: usize) -> Vec<u8> {
     (0..len).map(|i| u8::try_from(i % 251).unwrap()).collect()
 }
 
-fn seal(plaintext: &[u8]) -> Vec<Vec<u8>> {
-    let mut sealer = StreamSealer::new(&data_key(1), &header());
+fn encrypt(plaintext: &[u8]) -> Vec<Vec<u8>> {
+    let mut encrypter = StreamEncrypter::new(&data_key(1), &header());
     let mut chunks: Vec<_> = plaintext.chunks(CHUNK_BYTES).collect();
     let last = chunks.pop().unwrap_or_default();
     let mut stream: Vec<_> = chunks
         .into_iter()
-        .map(|chunk| sealer.seal_chunk(chunk, false).unwrap())
+        .map(|chunk| encrypter.encrypt_chunk(chunk, false).unwrap())
         .collect();
-    stream.push(sealer.seal_chunk(last, true).unwrap());
+    stream.push(encrypter.encrypt_chunk(last, true).unwrap());
     stream
 }
 
@@ -36,7 +36,7 @@ fn open(bytes: &[u8], key: &DataKey, header: &StreamHeader) -> Result<Vec<u8>, C
     let mut out = Vec::new();
     let mut rest = bytes;
     while !rest.is_empty() {
-        let (chunk, behind) = rest.split_at(rest.len().min(SEALED_CHUNK_BYTES));
+        let (chunk, behind) = rest.split_at(rest.len().min(ENCRYPTED_CHUNK_BYTES));
         out.extend_from_slice(opener.open_chunk(chunk, behind.is_empty())?.expose());
         rest = behind;
     }
@@ -58,18 +58,18 @@ fn whole_streams_open_at_every_border() {
         3 * CHUNK_BYTES,
         200_000,
     ] {
-        let sealed = seal(&plaintext(len));
-        assert_eq!(sealed.len(), len.div_ceil(CHUNK_BYTES).max(1));
-        assert_eq!(open_chunks(&sealed), Ok(plaintext(len)), "{len}");
+        let encrypted = encrypt(&plaintext(len));
+        assert_eq!(encrypted.len(), len.div_ceil(CHUNK_BYTES).max(1));
+        assert_eq!(open_chunks(&encrypted), Ok(plaintext(len)), "{len}");
     }
 }
 
 #[test]
 fn a_stream_cut_at_a_chunk_is_truncated() {
-    let sealed = seal(&plaintext(3 * CHUNK_BYTES + 9));
-    for chunks in 0..sealed.len() {
+    let encrypted = encrypt(&plaintext(3 * CHUNK_BYTES + 9));
+    for chunks in 0..encrypted.len() {
         assert_eq!(
-            open_chunks(&sealed[..chunks]),
+            open_chunks(&encrypted[..chunks]),
             Err(CryptoError::StreamTruncated),
             "{chunks}"
         );
@@ -78,10 +78,10 @@ fn a_stream_cut_at_a_chunk_is_truncated() {
 
 #[test]
 fn a_stream_cut_within_a_chunk_does_not_open() {
-    let bytes = seal(&plaintext(CHUNK_BYTES + 40)).concat();
+    let bytes = encrypt(&plaintext(CHUNK_BYTES + 40)).concat();
     for len in (1..bytes.len())
         .step_by(4_099)
-        .chain(SEALED_CHUNK_BYTES + 1..bytes.len())
+        .chain(ENCRYPTED_CHUNK_BYTES + 1..bytes.len())
     {
         assert!(
             open(&bytes[..len], &data_key(1), &header()).is_err(),
@@ -92,9 +92,14 @@ fn a_stream_cut_within_a_chunk_does_not_open() {
 
 #[test]
 fn chunks_can_be_neither_moved_nor_repeated_nor_dropped() {
-    let sealed = seal(&plaintext(4 * CHUNK_BYTES));
+    let encrypted = encrypt(&plaintext(4 * CHUNK_BYTES));
     let pick = |order: &[usize]| {
-        open_chunks(&order.iter().map(|i| sealed[*i].clone()).collect::<Vec<_>>())
+        open_chunks(
+            &order
+                .iter()
+                .map(|i| encrypted[*i].clone())
+                .collect::<Vec<_>>(),
+        )
     };
     assert_eq!(pick(&[0, 1, 2, 3]), Ok(plaintext(4 * CHUNK_BYTES)));
     for order in [
@@ -112,18 +117,18 @@ fn chunks_can_be_neither_moved_nor_repeated_nor_dropped() {
 
 #[test]
 fn what_is_appended_is_found() {
-    let sealed = seal(&plaintext(CHUNK_BYTES));
-    let longer = [sealed.concat(), vec![0; 100]].concat();
+    let encrypted = encrypt(&plaintext(CHUNK_BYTES));
+    let longer = [encrypted.concat(), vec![0; 100]].concat();
     assert_eq!(
         open(&longer, &data_key(1), &header()),
         Err(CryptoError::StreamTrailing)
     );
-    let other = [sealed.concat(), seal(b"other").concat()].concat();
+    let other = [encrypted.concat(), encrypt(b"other").concat()].concat();
     assert_eq!(
         open(&other, &data_key(1), &header()),
         Err(CryptoError::StreamTrailing)
     );
-    let short = [seal(b"short").concat(), vec![0; 100]].concat();
+    let short = [encrypt(b"short").concat(), vec![0; 100]].concat();
     assert_eq!(
         open(&short, &data_key(1), &header()),
         Err(CryptoError::DoesNotOpen)
@@ -132,8 +137,8 @@ fn what_is_appended_is_found() {
 
 #[test]
 fn every_changed_byte_is_found_in_header_and_chunk() {
-    let sealed = seal(b"a short text");
-    let whole = [header().encode(), sealed.concat()].concat();
+    let encrypted = encrypt(b"a short text");
+    let whole = [header().encode(), encrypted.concat()].concat();
     let open_whole = |bytes: &[u8]| {
         let (header, chunks) = StreamHeader::parse(bytes)?;
         open(chunks, &data_key(1), &header)
@@ -145,7 +150,7 @@ fn every_changed_byte_is_found_in_header_and_chunk() {
         assert!(open_whole(&changed).is_err(), "byte {at}");
         assert!(open_whole(&whole[..at]).is_err(), "cut to {at}");
     }
-    assert!(open(&sealed.concat(), &data_key(2), &header()).is_err());
+    assert!(open(&encrypted.concat(), &data_key(2), &header()).is_err());
 }
 
 #[test]
@@ -181,24 +186,28 @@ fn headers_are_read_by_their_prefix() {
 }
 
 #[test]
-fn a_sealer_makes_only_what_an_opener_takes() {
-    let mut sealer = StreamSealer::new(&data_key(1), &header());
+fn an_encrypter_makes_only_what_an_opener_takes() {
+    let mut encrypter = StreamEncrypter::new(&data_key(1), &header());
     let refused = |actual| {
         Err(CryptoError::ChunkLength {
             chunk: CHUNK_BYTES,
             actual,
         })
     };
-    assert_eq!(sealer.seal_chunk(b"short", false), refused(5));
+    assert_eq!(encrypter.encrypt_chunk(b"short", false), refused(5));
     assert_eq!(
-        sealer.seal_chunk(&plaintext(CHUNK_BYTES + 1), true),
+        encrypter.encrypt_chunk(&plaintext(CHUNK_BYTES + 1), true),
         refused(CHUNK_BYTES + 1)
     );
-    assert!(sealer.seal_chunk(&plaintext(CHUNK_BYTES), false).is_ok());
-    assert_eq!(sealer.seal_chunk(b"", true), refused(0));
-    assert!(sealer.seal_chunk(b"end", true).is_ok());
+    assert!(
+        encrypter
+            .encrypt_chunk(&plaintext(CHUNK_BYTES), false)
+            .is_ok()
+    );
+    assert_eq!(encrypter.encrypt_chunk(b"", true), refused(0));
+    assert!(encrypter.encrypt_chunk(b"end", true).is_ok());
     assert_eq!(
-        sealer.seal_chunk(b"more", true),
+        encrypter.encrypt_chunk(b"more", true),
         Err(CryptoError::StreamEnded)
     );
 }
@@ -210,7 +219,7 @@ proptest! {
     fn any_length_comes_back_and_any_flip_does_not(
         len in 0usize..3 * CHUNK_BYTES, at: prop::sample::Index, bit in 0u8..8,
     ) {
-        let mut bytes = seal(&plaintext(len)).concat();
+        let mut bytes = encrypt(&plaintext(len)).concat();
         prop_assert_eq!(open(&bytes, &data_key(1), &header()), Ok(plaintext(len)));
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;

@@ -144,7 +144,7 @@ impl Probe {
         calls.push(self.guest.call(self.encrypt("after, late")).await);
         let answer = |call: CallId| self.recorder.look(|it| it.calls[call.0].answer().cloned());
         let answers = calls.into_iter().map(answer);
-        let carried_out = answers.filter(|it| matches!(it, Some(Answer::Sealed(_)) | None));
+        let carried_out = answers.filter(|it| matches!(it, Some(Answer::Encrypted(_)) | None));
         carried_out
             .map(|answer| format!("a use of {} after it was forbidden: {answer:?}", self.key))
             .collect()

@@ -4,8 +4,8 @@
 //! data key, and the client encrypts the chunks itself.
 
 mod chunks;
+mod encrypt;
 mod open;
-mod seal;
 #[cfg(test)]
 mod tests;
 

@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::limits::{CHUNKS_READ_AHEAD, SINGLE_CIPHERTEXT_BYTES_MAX};
 use crate::v1;
-use conclave_crypto::stream::SEALED_CHUNK_BYTES;
+use conclave_crypto::stream::ENCRYPTED_CHUNK_BYTES;
 use conclave_crypto::{CryptoError, DataKey, StreamHeader, StreamOpener};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
@@ -99,7 +99,7 @@ impl Client {
         let data_key = DataKey::from_slice(wrapped.plaintext.expose())
             .map_err(|_| ClientError::NotACiphertext { why })?;
         let mut opener = StreamOpener::new(&data_key, header);
-        let mut chunks = ChunkReader::new(reader, SEALED_CHUNK_BYTES, CHUNKS_READ_AHEAD, &[]);
+        let mut chunks = ChunkReader::new(reader, ENCRYPTED_CHUNK_BYTES, CHUNKS_READ_AHEAD, &[]);
         let mut offset_bytes = bytes(header.encode().len());
         let mut plaintext_bytes = 0;
         loop {

@@ -4,7 +4,7 @@ use super::{Context, StreamSummary};
 use crate::limits::SINGLE_PLAINTEXT_BYTES_MAX;
 use crate::testing::TestCluster;
 use crate::{Client, ClientError};
-use conclave_crypto::stream::{CHUNK_BYTES, MAGIC, SEALED_CHUNK_BYTES};
+use conclave_crypto::stream::{CHUNK_BYTES, ENCRYPTED_CHUNK_BYTES, MAGIC};
 use std::time::Duration;
 
 /// Magic, format, length, the test cluster's two bytes of wrapped key, salt.
@@ -24,7 +24,7 @@ fn plaintext(len: usize) -> Vec<u8> {
     (0..251).cycle().take(len).collect()
 }
 
-async fn seal(client: &Client, plaintext: &[u8]) -> Vec<u8> {
+async fn encrypt(client: &Client, plaintext: &[u8]) -> Vec<u8> {
     let mut ciphertext = Vec::new();
     let summary = client
         .encrypt_stream("a/b", &context(), plaintext, &mut ciphertext)
@@ -65,7 +65,7 @@ async fn any_size_comes_back() {
         40 * chunk + 7,
     ] {
         let plaintext = plaintext(len);
-        let ciphertext = seal(&client, &plaintext).await;
+        let ciphertext = encrypt(&client, &plaintext).await;
         assert_eq!(ciphertext.starts_with(MAGIC), len > one, "{len}");
         let (opened, done) = open(&client, &ciphertext).await;
         done.unwrap();
@@ -77,8 +77,8 @@ async fn any_size_comes_back() {
 async fn every_truncation_is_found_and_what_came_out_is_authentic() {
     let client = client();
     let plaintext = plaintext(2 * CHUNK_BYTES + 5);
-    let ciphertext = seal(&client, &plaintext).await;
-    let chunks = HEADER_BYTES + SEALED_CHUNK_BYTES;
+    let ciphertext = encrypt(&client, &plaintext).await;
+    let chunks = HEADER_BYTES + ENCRYPTED_CHUNK_BYTES;
     for len in [
         8,
         HEADER_BYTES - 1,
@@ -88,7 +88,7 @@ async fn every_truncation_is_found_and_what_came_out_is_authentic() {
         chunks,
         chunks + 1,
         chunks + 16,
-        chunks + SEALED_CHUNK_BYTES,
+        chunks + ENCRYPTED_CHUNK_BYTES,
         ciphertext.len() - 1,
     ] {
         let (opened, done) = open(&client, &ciphertext[..len]).await;
@@ -108,13 +108,13 @@ async fn every_truncation_is_found_and_what_came_out_is_authentic() {
 async fn every_change_is_found_before_its_chunk_comes_out() {
     let client = client();
     let plaintext = plaintext(3 * CHUNK_BYTES);
-    let ciphertext = seal(&client, &plaintext).await;
+    let ciphertext = encrypt(&client, &plaintext).await;
     for at in (0..HEADER_BYTES).chain((HEADER_BYTES..ciphertext.len()).step_by(9_973)) {
         let mut changed = ciphertext.clone();
         changed[at] ^= 0x40;
         let (opened, done) = open(&client, &changed).await;
         assert!(done.is_err(), "byte {at}");
-        let before = at.saturating_sub(HEADER_BYTES) / SEALED_CHUNK_BYTES * CHUNK_BYTES;
+        let before = at.saturating_sub(HEADER_BYTES) / ENCRYPTED_CHUNK_BYTES * CHUNK_BYTES;
         assert!(
             opened.len() <= before && plaintext.starts_with(&opened),
             "byte {at}"
@@ -126,9 +126,9 @@ async fn every_change_is_found_before_its_chunk_comes_out() {
 async fn moved_repeated_and_appended_chunks_are_found() {
     let client = client();
     let plaintext = plaintext(3 * CHUNK_BYTES + 9);
-    let ciphertext = seal(&client, &plaintext).await;
+    let ciphertext = encrypt(&client, &plaintext).await;
     let (header, body) = ciphertext.split_at(HEADER_BYTES);
-    let chunks: Vec<&[u8]> = body.chunks(SEALED_CHUNK_BYTES).collect();
+    let chunks: Vec<&[u8]> = body.chunks(ENCRYPTED_CHUNK_BYTES).collect();
     for order in [
         vec![1, 0, 2, 3],
         vec![0, 0, 1, 2, 3],
@@ -148,7 +148,7 @@ async fn moved_repeated_and_appended_chunks_are_found() {
 async fn another_context_or_key_opens_nothing() {
     let client = client();
     for len in [10, SINGLE_PLAINTEXT_BYTES_MAX + 1] {
-        let ciphertext = seal(&client, &plaintext(len)).await;
+        let ciphertext = encrypt(&client, &plaintext(len)).await;
         let mut out = Vec::new();
         let none = Context::new();
         let done = client

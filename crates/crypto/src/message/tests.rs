@@ -15,7 +15,7 @@ struct Gcm {
 
 impl Gcm {
     /// Returns ciphertext and tag separately.
-    fn seal(&self, aad: &[u8], plaintext: &[u8]) -> (Vec<u8>, u128) {
+    fn encrypt(&self, aad: &[u8], plaintext: &[u8]) -> (Vec<u8>, u128) {
         let mut body = plaintext.to_vec();
         let aad = aead::Aad::from(aad);
         let tag =
@@ -39,10 +39,10 @@ impl Gcm {
 
     /// Returns the tag of a ciphertext of one block.
     fn tag(&self, aad: &[u8], block: u128) -> u128 {
-        let (key_stream, _) = self.seal(aad, &[0; 16]);
+        let (key_stream, _) = self.encrypt(aad, &[0; 16]);
         let key_stream = u128::from_be_bytes(key_stream.try_into().unwrap());
-        let (sealed, tag) = self.seal(aad, &(key_stream ^ block).to_be_bytes());
-        assert_eq!(sealed, block.to_be_bytes());
+        let (encrypted, tag) = self.encrypt(aad, &(key_stream ^ block).to_be_bytes());
+        assert_eq!(encrypted, block.to_be_bytes());
         tag
     }
 
@@ -51,7 +51,7 @@ impl Gcm {
     fn hash_key(&self) -> u128 {
         let lengths = 128_u128 << 64;
         multiply(
-            self.seal(&[0; 16], b"").1 ^ self.seal(b"", b"").1,
+            self.encrypt(&[0; 16], b"").1 ^ self.encrypt(b"", b"").1,
             invert(lengths),
         )
     }
@@ -140,9 +140,9 @@ fn commitments_depend_on_all_that_the_key_is_derived_for() {
 #[test]
 fn version_0_and_what_is_too_large_are_refused() {
     let context = EncryptionContext::default();
-    let seal = |version, aad: &[u8], plaintext: &[u8]| {
+    let encrypt = |version, aad: &[u8], plaintext: &[u8]| {
         let version = VersionNumber(version);
-        seal(
+        encrypt(
             &prk(1),
             SUITE,
             ID,
@@ -153,14 +153,14 @@ fn version_0_and_what_is_too_large_are_refused() {
             plaintext,
         )
     };
-    assert_eq!(seal(0, b"", b""), Err(CryptoError::NoVersion));
+    assert_eq!(encrypt(0, b"", b""), Err(CryptoError::NoVersion));
     let large = vec![0; PLAINTEXT_BYTES_MAX + 1];
     assert!(matches!(
-        seal(1, b"", &large),
+        encrypt(1, b"", &large),
         Err(CryptoError::TooLarge { .. })
     ));
     assert!(matches!(
-        seal(1, &large, b""),
+        encrypt(1, &large, b""),
         Err(CryptoError::TooLarge { .. })
     ));
 }

@@ -129,12 +129,12 @@ fn material_of_any_length_unwraps_in_its_place_only() {
 #[test]
 fn other_lengths_are_refused_though_they_authenticate() {
     let place = BINDING.wrapping();
-    let empty = seal(kek(9).expose(), [4; 12], &place, &[]);
+    let empty = encrypt(kek(9).expose(), [4; 12], &place, &[]);
     let tampered = Some(CryptoError::TamperedWrap);
     assert_eq!(unwrap_private(&kek(9), &BINDING, &empty).err(), tampered);
-    let long = seal(kek(9).expose(), [4; 12], &place, &[5; 33]);
+    let long = encrypt(kek(9).expose(), [4; 12], &place, &[5; 33]);
     assert_eq!(unwrap_material(&kek(9), &BINDING, &long).err(), tampered);
-    let large = seal(
+    let large = encrypt(
         kek(9).expose(),
         [4; 12],
         &place,

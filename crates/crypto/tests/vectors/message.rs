@@ -2,7 +2,7 @@
 
 use super::{array, bytes};
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
-use conclave_crypto::message::{open, prk_hsm_message, prk_software, seal};
+use conclave_crypto::message::{encrypt, open, prk_hsm_message, prk_software};
 use conclave_crypto::{CryptoError, Header, KeyMaterial, MessagePrk, Suite};
 use ring::{aead, hkdf, hmac};
 use serde::Serialize;
@@ -112,7 +112,7 @@ fn good(
     let context = pairs(context);
     let bound = EncryptionContext::new(context.clone()).unwrap();
     let version = VersionNumber(version);
-    let blob = seal(&prk, suite, id, version, &salt, &bound, aad, plaintext).unwrap();
+    let blob = encrypt(&prk, suite, id, version, &salt, &bound, aad, plaintext).unwrap();
     Vector {
         name: name.to_owned(),
         opens: true,

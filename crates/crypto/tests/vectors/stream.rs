@@ -1,8 +1,8 @@
 //! The vectors of `docs/format/vectors/stream-v1.json`. The plaintexts follow a rule, which keeps the file small.
 
 use super::{array, bytes};
-use conclave_crypto::stream::{CHUNK_BYTES, SEALED_CHUNK_BYTES};
-use conclave_crypto::{CryptoError, DataKey, StreamHeader, StreamOpener, StreamSealer};
+use conclave_crypto::stream::{CHUNK_BYTES, ENCRYPTED_CHUNK_BYTES};
+use conclave_crypto::{CryptoError, DataKey, StreamEncrypter, StreamHeader, StreamOpener};
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
 
@@ -42,7 +42,7 @@ impl Vectors {
                 "{}",
                 vector.name
             );
-            let chunks: Vec<_> = chunks.chunks(SEALED_CHUNK_BYTES).collect();
+            let chunks: Vec<_> = chunks.chunks(ENCRYPTED_CHUNK_BYTES).collect();
             for order in &vector.broken_orders {
                 let broken: Vec<_> = order.iter().map(|at| chunks[*at]).collect();
                 assert!(
@@ -56,9 +56,9 @@ impl Vectors {
 
 fn open(key: &DataKey, header: &StreamHeader, chunks: &[u8]) -> Result<Vec<u8>, CryptoError> {
     let mut opener = StreamOpener::new(key, header);
-    let count = chunks.len().div_ceil(SEALED_CHUNK_BYTES);
+    let count = chunks.len().div_ceil(ENCRYPTED_CHUNK_BYTES);
     let mut out = Vec::new();
-    for (at, chunk) in chunks.chunks(SEALED_CHUNK_BYTES).enumerate() {
+    for (at, chunk) in chunks.chunks(ENCRYPTED_CHUNK_BYTES).enumerate() {
         out.extend_from_slice(opener.open_chunk(chunk, at + 1 == count)?.expose());
     }
     opener.finish().map(|()| out)
@@ -73,13 +73,13 @@ fn vector(name: &'static str, plaintext_bytes: usize, broken_orders: &[&[usize]]
     let wrapped = bytes(&format!("{name}/wrapped"), 134);
     let salt: [u8; 32] = array(&format!("{name}/stream salt"));
     let header = StreamHeader::new(wrapped.clone(), salt).unwrap();
-    let mut sealer = StreamSealer::new(&DataKey::from_slice(&data_key).unwrap(), &header);
+    let mut encrypter = StreamEncrypter::new(&DataKey::from_slice(&data_key).unwrap(), &header);
     let plaintext = plaintext(plaintext_bytes);
     let count = plaintext_bytes.div_ceil(CHUNK_BYTES).max(1);
     let mut whole = header.encode();
     for at in 0..count {
         let end = plaintext_bytes.min((at + 1) * CHUNK_BYTES);
-        let chunk = sealer.seal_chunk(&plaintext[at * CHUNK_BYTES..end], at + 1 == count);
+        let chunk = encrypter.encrypt_chunk(&plaintext[at * CHUNK_BYTES..end], at + 1 == count);
         whole.extend(chunk.unwrap());
     }
     Vector {

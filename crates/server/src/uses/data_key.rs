@@ -78,13 +78,13 @@ impl Use for DrawDataKey<'_> {
             bytes: plaintext.expose(),
             aad: self.aad,
         };
-        let sealed = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
+        let encrypted = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
         let Some((id, labels)) = &self.register else {
-            return Ok(vec![Ok((plaintext, sealed))]);
+            return Ok(vec![Ok((plaintext, encrypted))]);
         };
         self.done = Some(DataKeyUse::Register(NewDataKey {
             id: *id,
-            wrapped: sealed.into(),
+            wrapped: encrypted.into(),
             labels: labels.clone(),
             later: Later::default(),
         }));
@@ -209,6 +209,6 @@ pub(crate) async fn rewrap(
         bytes: plaintext.expose(),
         aad: &[],
     };
-    let sealed = encrypt_one(entropy, unsealed, to, &data_key.context, item).await?;
-    Ok(sealed.into())
+    let encrypted = encrypt_one(entropy, unsealed, to, &data_key.context, item).await?;
+    Ok(encrypted.into())
 }

@@ -58,7 +58,7 @@ impl Use for DrawPair<'_> {
             bytes: pair.0.expose(),
             aad: self.aad,
         };
-        let sealed = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
-        Ok(vec![Ok((pair.clone(), sealed))])
+        let encrypted = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
+        Ok(vec![Ok((pair.clone(), encrypted))])
     }
 }

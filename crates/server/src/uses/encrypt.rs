@@ -8,7 +8,7 @@ use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Direction, EncryptionContext, Operation, State, UseRecord};
 use conclave_crypto::MessagePrk;
-use conclave_crypto::message::{self, Sealing};
+use conclave_crypto::message::{self, Encrypting};
 use conclave_env::{Entropy, Env};
 
 #[derive(Clone, Copy)]
@@ -68,26 +68,26 @@ pub(super) async fn encrypt_all(
     }
     let refused = |e| ServiceError::invalid("plaintext", e);
     let version = unsealed.ready(chosen.version_ref()).await?;
-    let sealing = Sealing::new(version.suite()?, chosen.id, chosen.number, context);
-    let sealing = sealing.map_err(refused)?;
+    let encrypting = Encrypting::new(version.suite()?, chosen.id, chosen.number, context);
+    let encrypting = encrypting.map_err(refused)?;
     // Drawn together, because each draw is a call into the kernel.
     let mut salts = vec![0; 32 * items.len()];
     entropy.fill(&mut salts);
     let salted: Vec<_> = items.iter().zip(salts.as_chunks::<32>().0).collect();
-    let seal = |prk: &MessagePrk, item: &Plaintext<'_>, salt: &[u8; 32]| {
-        let blob = sealing.seal(prk, salt, item.aad, item.bytes);
+    let encrypt = |prk: &MessagePrk, item: &Plaintext<'_>, salt: &[u8; 32]| {
+        let blob = encrypting.encrypt(prk, salt, item.aad, item.bytes);
         blob.map_err(refused)
     };
     if let Some(material) = version.material() {
-        let seal = |(item, salt): &(&Plaintext<'_>, &[u8; 32])| {
-            seal(&message::prk_software(material, salt), item, salt)
+        let encrypt = |(item, salt): &(&Plaintext<'_>, &[u8; 32])| {
+            encrypt(&message::prk_software(material, salt), item, salt)
         };
-        return parallel::each(&chosen.asker, &salted, seal).await;
+        return parallel::each(&chosen.asker, &salted, encrypt).await;
     }
     let prks = version.message_prks(salted.iter().map(|(_, salt)| **salt).collect());
     let prks = prks.await.into_iter().zip(salted);
     Ok(prks
-        .map(|(prk, (item, salt))| seal(&prk?, item, salt))
+        .map(|(prk, (item, salt))| encrypt(&prk?, item, salt))
         .collect())
 }
 
@@ -98,6 +98,6 @@ pub(super) async fn encrypt_one(
     context: &EncryptionContext,
     item: Plaintext<'_>,
 ) -> Result<Vec<u8>, ServiceError> {
-    let mut sealed = encrypt_all(entropy, unsealed, chosen, context, &[item]).await?;
-    sealed.pop().expect(ONE_EACH)
+    let mut encrypted = encrypt_all(entropy, unsealed, chosen, context, &[item]).await?;
+    encrypted.pop().expect(ONE_EACH)
 }

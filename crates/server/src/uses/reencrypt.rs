@@ -65,16 +65,16 @@ impl Use for ReEncrypt<'_> {
             decide(state, caller, self.operation(), direction, name, version)
         };
         let opens = decide(Direction::Process, name, Some(version)).noted_in(&mut record.key);
-        let seals = decide(Direction::Protect, self.to.unwrap_or(name), None);
-        let seals = seals.noted_in(&mut record.destination);
-        Ok((opens?, seals?))
+        let encrypts = decide(Direction::Protect, self.to.unwrap_or(name), None);
+        let encrypts = encrypts.noted_in(&mut record.destination);
+        Ok((opens?, encrypts?))
     }
 
     async fn compute(
         &mut self,
         env: &Env,
         unsealed: &Unsealed,
-        (opens, seals): &Self::Permit,
+        (opens, encrypts): &Self::Permit,
     ) -> Result<Results<Vec<u8>>, ServiceError> {
         let messages: Vec<_> = self.items.iter().map(|item| item.message).collect();
         let opened = open_all(unsealed, opens, self.context, &messages).await;
@@ -86,15 +86,16 @@ impl Use for ReEncrypt<'_> {
             })
         });
         let plaintexts: Vec<_> = plaintexts.collect();
-        let sealed = encrypt_all(
+        let encrypted = encrypt_all(
             &*env.entropy,
             unsealed,
-            seals,
+            encrypts,
             self.new_context,
             &plaintexts,
         );
-        let mut sealed = sealed.await?.into_iter();
-        let mut seal = |opened: Result<_, _>| opened.and_then(|_| sealed.next().expect(ONE_EACH));
-        Ok(opened.into_iter().map(&mut seal).collect())
+        let mut encrypted = encrypted.await?.into_iter();
+        let mut encrypt =
+            |opened: Result<_, _>| opened.and_then(|_| encrypted.next().expect(ONE_EACH));
+        Ok(opened.into_iter().map(&mut encrypt).collect())
     }
 }

@@ -1,4 +1,4 @@
-//! A message or a registered data key opens as the plaintext that was sealed, or not at all. A caller who may open it
+//! A message or a registered data key opens as the plaintext that was encrypted, or not at all. A caller who may open it
 //! is never told that it is damaged (P2).
 
 use super::Invariant;
@@ -6,7 +6,7 @@ use crate::evidence::Evidence;
 use crate::history::{Answer, Asked, MessageId};
 
 pub(super) const INVARIANT: Invariant = Invariant {
-    name: "messages_open_as_sealed",
+    name: "messages_open_as_encrypted",
     promise: "P2",
     check,
 };

@@ -18,7 +18,7 @@ const CALLS_AT_ONCE: u32 = 64;
 pub(crate) fn measure(length: Duration, report: &mut Report) -> Result<()> {
     for size in SIZES_BYTES {
         let worker = move |window: &Window| bare(size, window);
-        let name = format!("ring AES-256-GCM seal, {size} B");
+        let name = format!("ring AES-256-GCM encrypt, {size} B");
         report.add(&on_threads(name, length, vec![worker])?)?;
     }
     let given = |window: &Window| whole(window, |_| ());
@@ -41,7 +41,7 @@ fn repeat(window: &Window, mut call: impl FnMut() -> Result<()>) -> Result<Tally
     Ok(tally)
 }
 
-/// Seals under one key, in place: no derivation and no allocation.
+/// Encrypts under one key, in place: no derivation and no allocation.
 fn bare(size: usize, window: &Window) -> Result<Tally> {
     let key = aead::UnboundKey::new(&aead::AES_256_GCM, &[7; 32]).expect("32 bytes");
     let key = aead::LessSafeKey::new(key);
@@ -67,8 +67,9 @@ fn whole(window: &Window, draw: impl Fn(&mut [u8])) -> Result<Tally> {
         draw(&mut salt);
         let prk = message::prk_software(&material, &salt);
         let plaintext = black_box(&plaintext);
-        let sealed = message::seal(&prk, suite, id, version, &salt, &context, b"", plaintext)?;
-        black_box(sealed);
+        let encrypted =
+            message::encrypt(&prk, suite, id, version, &salt, &context, b"", plaintext)?;
+        black_box(encrypted);
         Ok(())
     })
 }

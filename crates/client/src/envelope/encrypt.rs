@@ -7,7 +7,7 @@ use crate::error::ClientError;
 use crate::limits::{CHUNKS_READ_AHEAD, SINGLE_PLAINTEXT_BYTES_MAX};
 use crate::v1;
 use conclave_crypto::stream::CHUNK_BYTES;
-use conclave_crypto::{DataKey, StreamHeader, StreamSealer};
+use conclave_crypto::{DataKey, StreamEncrypter, StreamHeader};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use zeroize::Zeroizing;
 
@@ -88,13 +88,13 @@ impl Client {
         let header =
             StreamHeader::new(drawn.ciphertext, self.random()).map_err(ClientError::Crypto)?;
         writer.write_all(&header.encode()).await.map_err(writing)?;
-        let mut sealer = StreamSealer::new(&data_key, &header);
+        let mut encrypter = StreamEncrypter::new(&data_key, &header);
         let mut plaintext_bytes = 0;
         loop {
             let (chunk, last) = chunks.next().await.map_err(reading)?;
             plaintext_bytes += bytes(chunk.len());
-            let chunk = sealer
-                .seal_chunk(chunk, last)
+            let chunk = encrypter
+                .encrypt_chunk(chunk, last)
                 .map_err(ClientError::Crypto)?;
             writer.write_all(&chunk).await.map_err(writing)?;
             if last {
