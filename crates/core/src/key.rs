@@ -106,6 +106,7 @@ pub struct Usage {
     pub count: u64,
     /// Meaningless if `count` is 0.
     pub last: TimeMs,
+    pub later: Later<()>,
 }
 
 impl Usage {

@@ -2,6 +2,7 @@
 //! once.
 
 use super::State;
+use crate::codec::Later;
 use crate::ids::NodeId;
 use crate::limits::{BATCHES_PER_NODE_MAX, RETIRED_INCARNATIONS_MAX};
 use crate::uses::{BatchId, Verdict};
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 pub(super) struct AppliedBatch {
     pub(super) digest: [u8; 16],
     pub(super) verdicts: Vec<Verdict>,
+    later: Later<()>,
 }
 
 /// The processes of a node. Only batches of the current process count.
@@ -20,6 +22,7 @@ pub(super) struct Incarnations {
     pub(super) current: u64,
     /// The oldest first.
     pub(super) retired: Vec<u64>,
+    later: Later<()>,
 }
 
 /// The latest batches of a node's current process.
@@ -59,7 +62,9 @@ impl BatchMemory {
 
     /// A node has one process at a time. A batch of a new process ends the earlier process.
     fn change_incarnation(&mut self, next: u64) -> Vec<BatchId> {
-        let Incarnations { current, retired } = &mut self.incarnations;
+        let Incarnations {
+            current, retired, ..
+        } = &mut self.incarnations;
         retired.push(std::mem::replace(current, next));
         if retired.len() > RETIRED_INCARNATIONS_MAX {
             retired.remove(0);
@@ -86,7 +91,11 @@ impl State {
             forgotten = memory.change_incarnation(id.incarnation);
         }
         let verdicts = verdicts.to_vec();
-        let batch = AppliedBatch { digest, verdicts };
+        let batch = AppliedBatch {
+            digest,
+            verdicts,
+            later: Later::default(),
+        };
         memory.applied.insert(id, batch.clone());
         if memory.applied.len() > BATCHES_PER_NODE_MAX {
             forgotten.extend(memory.applied.pop_first().map(|(oldest, _)| oldest));

@@ -60,7 +60,7 @@ impl State {
             }
         }
         for (node, through) in &self.erased {
-            rows.add(Table::Erased, &node.0.to_be_bytes(), through);
+            rows.add(Table::Erased, &node.0.to_be_bytes(), &(through, Later(())));
         }
         for (id, data_key) in self.data_keys.by_id() {
             rows.add(Table::DataKeys, id.as_bytes(), data_key);
@@ -82,10 +82,14 @@ impl State {
             rows.add(Table::Grants, grant, &Later(()));
         }
         for (keyring, changed) in self.access.keyrings() {
-            rows.add(Table::GrantsChanged, keyring.as_str().as_bytes(), &changed);
+            rows.add(
+                Table::GrantsChanged,
+                keyring.as_str().as_bytes(),
+                &(changed, Later(())),
+            );
         }
         for (name, recipient) in &self.joined {
-            rows.add(Table::Custody, &joined_row(name), recipient);
+            rows.add(Table::Custody, &joined_row(name), &(recipient, Later(())));
         }
         if let Some(custody) = &self.custody {
             rows.add(Table::Custody, CUSTODY_ROW, custody);

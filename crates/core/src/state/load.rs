@@ -106,6 +106,11 @@ fn parse<T: DeserializeOwned>(table: Table, key: &[u8], value: &[u8]) -> Result<
     codec::decode(value).map_err(|e: DecodeError| corrupt(table, key, &e.to_string()))
 }
 
+/// Reads a row that has only one field so far.
+fn parse_one<T: DeserializeOwned>(table: Table, key: &[u8], value: &[u8]) -> Result<T, CorruptRow> {
+    parse(table, key, value).map(|(field, Later(()))| field)
+}
+
 impl Loader {
     fn row(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), CorruptRow> {
         let bad_name = || corrupt(table, key, "the row's name is malformed");
@@ -135,7 +140,8 @@ impl Loader {
             }
             Table::Erased => {
                 let [node] = numbers(key).ok_or_else(bad_name)?;
-                self.erased.insert(NodeId(node), parse(table, key, value)?);
+                self.erased
+                    .insert(NodeId(node), parse_one(table, key, value)?);
             }
             Table::DataKeys => {
                 let id = DataKeyId::from_slice(key).ok_or_else(bad_name)?;
@@ -157,7 +163,7 @@ impl Loader {
             Table::GrantsChanged => {
                 let name = text(key).and_then(|name| KeyringName::new(name).ok());
                 self.grants_changed
-                    .insert(name.ok_or_else(bad_name)?, parse(table, key, value)?);
+                    .insert(name.ok_or_else(bad_name)?, parse_one(table, key, value)?);
             }
             Table::Custody if key == CUSTODY_ROW => {
                 self.custody = Some(parse(table, key, value)?);
@@ -166,7 +172,7 @@ impl Loader {
                 let name = key.strip_prefix(JOINED_ROW).and_then(text);
                 let name = name.and_then(|name| PrincipalName::new(name).ok());
                 self.joined
-                    .insert(name.ok_or_else(bad_name)?, parse(table, key, value)?);
+                    .insert(name.ok_or_else(bad_name)?, parse_one(table, key, value)?);
             }
             Table::Requests => {
                 let [number] = numbers(key).ok_or_else(bad_name)?;

@@ -197,7 +197,7 @@ impl State {
     }
 
     pub(super) fn save_erased(&mut self, node: NodeId, through: Revision) {
-        self.save(Table::Erased, node.0.to_be_bytes(), &through);
+        self.save(Table::Erased, node.0.to_be_bytes(), &(through, Later(())));
     }
 
     pub(super) fn save_data_key(&mut self, id: DataKeyId, it: &DataKey) {
@@ -261,7 +261,7 @@ impl State {
         let Scope::Keyring(name) = scope else { return };
         let row = name.as_str().as_bytes();
         match self.access.on(name) {
-            Some(grants) => self.save(Table::GrantsChanged, row, &grants.changed),
+            Some(grants) => self.save(Table::GrantsChanged, row, &(grants.changed, Later(()))),
             None => self.remove(Table::GrantsChanged, row),
         }
     }
@@ -273,7 +273,7 @@ impl State {
     }
 
     pub(super) fn save_joined(&mut self, name: &PrincipalName, recipient: &str) {
-        self.save(Table::Custody, joined_row(name), &recipient);
+        self.save(Table::Custody, joined_row(name), &(recipient, Later(())));
     }
 
     pub(super) fn save_request(&mut self, number: u64, it: &Remembered) {

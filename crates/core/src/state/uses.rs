@@ -86,6 +86,7 @@ impl State {
         version.usage = Usage {
             count: version.usage.count.saturating_add(count.into()),
             last: place.time,
+            ..version.usage
         };
         Some((id, number))
     }
