@@ -72,8 +72,8 @@ fn index_of(log_id: Option<&LogId>) -> LogIndex {
 impl StateMachine {
     /// Fails with [`RaftError::TooOld`] if the state has a higher level than `newest`.
     pub(crate) fn load(slot: Arc<StoreSlot>, newest: Level) -> Result<Self, RaftError> {
-        let place = rows::load_place(&*slot)?;
         let state = rows::load_state(&*slot, newest)?;
+        let place = rows::load_place(&*slot)?;
         let held = Held::find(&slot, place.applied.as_ref())?;
         let applied = watch::Sender::new(index_of(place.applied.as_ref()));
         let machine = Machine {
@@ -149,6 +149,18 @@ impl StateMachine {
     /// the checkpoint does not match `meta`, or has another history than this node.
     pub(crate) fn examine(&self, name: &str, meta: &SnapshotMeta) -> Result<Loaded, StoreError> {
         self.0.examine(name, meta)
+    }
+
+    /// Says so if this version is too old for a checkpoint.
+    pub(crate) fn too_old_for(&self, name: &str) -> Option<TooOld> {
+        let rows = self
+            .0
+            .slot
+            .with_foreign(|store| store.open_checkpoint(name));
+        match rows::check_level(&*rows.ok()?, self.0.newest) {
+            Err(RaftError::TooOld(why)) => Some(why),
+            Ok(()) | Err(_) => None,
+        }
     }
 
     /// Erases destroyed material from the files of the state and from the snapshots. There must be a snapshot that has
@@ -261,24 +273,11 @@ struct Readable {
 }
 
 impl Readable {
-    /// Whether the digest of the state is taken after this entry.
-    fn is_comparison(&self) -> bool {
-        matches!(&self.content, Content::Command(command) if command.body == Body::Compare)
+    /// After a comparison, the digest of the state is taken. After a raise of the level, this version may be too old to read the
+    /// next entry, and must say so first.
+    fn ends_group(&self) -> bool {
+        matches!(&self.content, Content::Command(it) if it.body == Body::Compare || it.raises_to().is_some())
     }
-}
-
-/// Splits the entries into groups. A group ends where the digest of the state is taken.
-fn split(entries: Vec<Readable>) -> Vec<Vec<Readable>> {
-    let mut groups = vec![Vec::new()];
-    for entry in entries {
-        let ends = entry.is_comparison();
-        groups.last_mut().expect("there is one").push(entry);
-        if ends {
-            groups.push(Vec::new());
-        }
-    }
-    groups.retain(|group| !group.is_empty());
-    groups
 }
 
 enum Content {
@@ -321,11 +320,16 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut groups = entries.ready_chunks(APPLY_ENTRIES_MAX);
-        while let Some(group) = groups.next().await {
-            let group = group.into_iter().map(|entry| read(entry?));
-            for group in split(group.collect::<io::Result<_>>()?) {
-                self.apply_group(group)?;
+        let mut chunks = entries.ready_chunks(APPLY_ENTRIES_MAX);
+        while let Some(chunk) = chunks.next().await {
+            let (count, mut group) = (chunk.len(), Vec::new());
+            for (number, entry) in (1..).zip(chunk) {
+                let entry = read(entry?)?;
+                let ends = entry.ends_group() || number == count;
+                group.push(entry);
+                if ends {
+                    self.apply_group(std::mem::take(&mut group))?;
+                }
             }
         }
         Ok(())

@@ -70,13 +70,15 @@ impl Doubts {
         committed: Option<LogId>,
     ) -> Result<(), Status> {
         let refuse = |why| self.refuse(from, Status::invalid_argument(why));
-        let raised = check_entries(request, committed).map_err(refuse)?;
-        if request.entries.is_empty() {
-            return Ok(());
+        let raised = check_entries(request, committed, self.newest).map_err(refuse)?;
+        if !request.entries.is_empty() {
+            self.note_too_old(raised);
         }
-        let checked = raised.map_or(Ok(()), |level| TooOld::check(level, self.newest));
-        *self.too_old.lock() = checked.err();
-        checked.map_err(|why| refuse(why.to_string()))
+        raised.map_or(Ok(()), |why| Err(refuse(why.to_string())))
+    }
+
+    pub(super) fn note_too_old(&self, why: Option<TooOld>) {
+        *self.too_old.lock() = why;
     }
 
     /// Refuses a snapshot that cannot end with `last`. The highest possible index grows with time, like the highest possible term.
@@ -129,11 +131,12 @@ fn is_possible(id: &LogId, leader: &Vote, committed: Option<LogId>) -> bool {
     id.leader_id <= leader.leader_id.to_committed() && committed.is_none_or(agrees)
 }
 
-/// Returns the highest level to which the entries raise the cluster.
+/// Stops at a raise above the level `newest`, because this version may not be able to read the entries behind it.
 fn check_entries(
     request: &AppendEntriesRequest<Types>,
     committed: Option<LogId>,
-) -> Result<Option<Level>, String> {
+    newest: Level,
+) -> Result<Option<TooOld>, String> {
     let AppendEntriesRequest {
         vote,
         prev_log_id,
@@ -143,21 +146,25 @@ fn check_entries(
     if !vote.committed {
         return Err("entries of a node that does not lead".to_owned());
     }
-    let (mut last, mut raised) = (*prev_log_id, None);
+    let mut last = *prev_log_id;
     for entry in entries {
         let id = entry.log_id;
         let next = last.map_or(Some(0), |last| last.index.checked_add(1));
         if Some(id.index) != next || Some(id) <= last {
             return Err(format!("entry {id} does not follow the one before it"));
         }
-        raised = raised.max(check_entry(entry)?);
+        if let Some(level) = check_entry(entry)?
+            && let Err(why) = TooOld::check(level, newest)
+        {
+            return Ok(Some(why));
+        }
         last = Some(id);
     }
     let ids = entries.iter().map(|entry| &entry.log_id);
     let mut ids = ids.chain(prev_log_id).chain(leader_commit);
     match ids.find(|id| !is_possible(id, vote, committed)) {
         Some(id) => Err(format!("no log of this leader has entry {id}")),
-        None => Ok(raised),
+        None => Ok(None),
     }
 }
 
@@ -179,7 +186,7 @@ fn check_entry(Entry { log_id, payload }: &Entry) -> Result<Option<Level>, Strin
 mod tests {
     use super::*;
     use crate::types::{Opaque, Proposal};
-    use conclave_core::{Body, TimeMs};
+    use conclave_core::{Actor, Body, Change, Later, RequestId, TimeMs, Write};
     use conclave_env::mem::MemClock;
 
     type Leader = openraft::type_config::alias::LeaderIdOf<Types>;
@@ -235,7 +242,9 @@ mod tests {
     #[test]
     fn a_leaders_entries_follow_each_other() {
         let committed = Some(id(4, 8));
-        let check = |entries: &[(u64, u64)]| check_entries(&request(entries), committed).is_ok();
+        let check = |entries: &[(u64, u64)]| {
+            check_entries(&request(entries), committed, Level::FIRST).is_ok()
+        };
         assert!(check(&[]) && check(&[(4, 11), (4, 12), (5, 13)]));
         for wrong in [
             &[(5, 12)][..],
@@ -249,10 +258,10 @@ mod tests {
         }
         let mut last = request(&[(5, 0)]);
         last.prev_log_id = Some(id(4, u64::MAX));
-        assert!(check_entries(&last, None).is_err());
+        assert!(check_entries(&last, None, Level::FIRST).is_err());
         let mut candidate = request(&[]);
         candidate.vote.committed = false;
-        assert!(check_entries(&candidate, None).is_err());
+        assert!(check_entries(&candidate, None, Level::FIRST).is_err());
     }
 
     #[test]
@@ -265,9 +274,32 @@ mod tests {
             (Some(id(3, 9)), false),
             (Some(id(3, 8)), true),
         ] {
-            let checked = check_entries(&request(&[]), committed);
+            let checked = check_entries(&request(&[]), committed, Level::FIRST);
             assert_eq!(checked.is_ok(), is_right, "{committed:?}: {checked:?}");
         }
+    }
+
+    #[test]
+    fn a_node_is_too_old_before_it_meets_what_it_cannot_read() {
+        let mut request = request(&[(5, 11), (5, 12)]);
+        let raise = Body::Write(Write {
+            request: RequestId([1; 16]),
+            attempt: 0,
+            actor: Actor::Node,
+            source: String::new(),
+            change: Change::RaiseLevel {
+                to: Level::FIRST.next(),
+            },
+            later: Later::default(),
+        });
+        let commands = [Command::new(NodeId(3), raise).encode(), vec![0xff; 8]];
+        for (entry, command) in request.entries.iter_mut().zip(commands) {
+            entry.payload = Payload::Normal(Proposal(Opaque::from(command)));
+        }
+        assert!(matches!(
+            check_entries(&request, None, Level::FIRST),
+            Ok(Some(_))
+        ));
     }
 
     #[test]
@@ -275,7 +307,7 @@ mod tests {
         let with = |payload| {
             let mut request = request(&[(5, 11)]);
             request.entries[0].payload = payload;
-            check_entries(&request, None)
+            check_entries(&request, None, Level::FIRST)
         };
         assert_eq!(with(tick()), Ok(None));
         assert_eq!(with(Payload::Blank), Ok(None));

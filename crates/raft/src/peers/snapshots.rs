@@ -266,6 +266,8 @@ impl PeerApi {
         let loaded = match self.examine(offer).await {
             Ok(loaded) => loaded,
             Err(error) => {
+                let too_old = beside(|| self.0.machine.too_old_for(&offer.checkpoint.name));
+                self.0.doubts.note_too_old(too_old);
                 self.forget(offer)?;
                 tracing::error!(%error, leader = offer.frame.source, "a snapshot is refused");
                 return Err(storage(&self.blame(error)));

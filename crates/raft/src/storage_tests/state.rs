@@ -340,12 +340,22 @@ async fn a_raise_above_the_own_level_is_not_applied() {
         },
         later: Later::default(),
     });
-    for (index, body, is_applied) in [(0, form, true), (1, raise, false)] {
-        let command = Command::new(NodeId(1), body).encode();
-        let entries = stream::iter([Ok((entry(1, index, command), None))]);
-        let applied = machine.apply(entries).await;
-        assert_eq!(applied.is_ok(), is_applied, "{applied:?}");
-    }
+    let command = |index, body| {
+        Ok((
+            entry(1, index, Command::new(NodeId(1), body).encode()),
+            None,
+        ))
+    };
+    machine
+        .apply(stream::iter([command(0, form)]))
+        .await
+        .unwrap();
+    let of_next_level = Ok((entry(1, 2, vec![0xff; 8]), None));
+    let refused = machine
+        .apply(stream::iter([command(1, raise), of_next_level]))
+        .await;
+    let why = refused.unwrap_err().to_string();
+    assert!(why.contains("the cluster is at level 2"), "{why}");
     assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(1, 0)));
     drop(machine);
     let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();

@@ -1,7 +1,7 @@
 //! Tests the level of the cluster with nodes that support different levels (docs/adr/0024).
 
-use crate::support::{Cluster, by, form, grant, is_done};
-use conclave_core::{Body, Change, Command, Level, NodeId, State};
+use crate::support::{Cluster, by, form, grant, is_done, soon};
+use conclave_core::{Body, Change, Command, Level, NodeId, Revision, State};
 use conclave_env::StoreError;
 use conclave_raft::{ProposeError, RaftError, Replica};
 use std::collections::BTreeMap;
@@ -112,6 +112,20 @@ async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
         .await;
     assert!(fault.contains("upgrade this node"), "{fault}");
     assert_eq!(cluster.level(away), OLD);
+
+    // It says the same when it gets a snapshot instead of the entries.
+    cluster.stop(away).await;
+    cluster.converge().await;
+    let raised = Revision(cluster.replica(here).status().applied);
+    for node in cluster.nodes.values() {
+        let deadline = soon();
+        while node.replica.erase(raised).await.is_err() {
+            assert!(Instant::now() < deadline, "the log is not purged");
+        }
+    }
+    cluster.run(away).await;
+    let again = cluster.eventually("it says why again", |it| it.replica(away).level_fault());
+    assert_eq!(again.await, fault);
 
     // It goes on after an upgrade.
     cluster.upgrade(away, new).await;
