@@ -109,6 +109,8 @@ impl Ledger {
         if let (Some(Outcome::Written(Ok(_))), Some(command)) = (&outcome, &command) {
             self.materials.extend(material(command));
         }
+        #[cfg(feature = "next-level")]
+        super::upgrade::check_old_nodes_can_read(&self.reference, command.as_deref())?;
         let changes = self.reference.take_changes();
         self.follow_personal_data(index, command.as_ref(), &changes);
         let leaves = changes.into_iter();

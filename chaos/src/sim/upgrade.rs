@@ -75,3 +75,29 @@ pub(super) fn note(context: &conclave_server::NodeContext, name: conclave_core::
         drop(replica.propose(&command, deadline).await);
     });
 }
+
+/// Old nodes of the simulator are the same program, and can read everything. This refuses what a real old node could not read. It
+/// does not ask `Command::since`, because that is the code under test.
+#[cfg(feature = "next-level")]
+pub(super) fn check_old_nodes_can_read(
+    state: &conclave_core::State,
+    command: Option<&[u8]>,
+) -> Result<(), String> {
+    use conclave_core::{Body, Change, Command, Later};
+    if state.level() >= NEXT_LEVEL {
+        return Ok(());
+    }
+    let body = command.and_then(|it| Some(Command::decode(it).ok()?.body));
+    if let Some(Body::Write(write) | Body::Refused { first: write, .. }) = body
+        && matches!(write.change, Change::SetNote(_))
+    {
+        return Err("old nodes do not know this command".to_owned());
+    }
+    match state
+        .keys("", None)
+        .find(|it| it.info.later != Later::default())
+    {
+        Some(key) => Err(format!("old nodes cannot read key {}", key.info.name)),
+        None => Ok(()),
+    }
+}
