@@ -41,7 +41,7 @@ prerequisites: ## Installs what building and testing need.
 
 build: ## Builds the programs.
 	@[[ -x $(CARGO_TARGET_DIR)/release/conclaved ]] || \
-		echo "conclave: the first build compiles RocksDB: about 20 minutes on two cores, 5 on sixteen"
+		echo "conclave: the first build compiles RocksDB: about 25 minutes on two cores"
 	cargo build $(PROGRAMS) $(if $(filter yes,$(FIPS)),--features fips)
 
 test: prerequisites ## Runs every test, with real processes and SoftHSM.
