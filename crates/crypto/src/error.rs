@@ -83,8 +83,9 @@ pub enum CryptoError {
     )]
     PrivateKey { kind: &'static str },
     #[error(
-        "this is not a supported public key: give a SubjectPublicKeyInfo in DER of Ed25519, \
-         X25519, P-256 or P-384 (point uncompressed), RSA, ML-DSA-65 or ML-KEM-768"
+        "this is not a supported public key: give a SubjectPublicKeyInfo in DER, with an uncompressed \
+         point, of one of these kinds: {}",
+        crate::PublicKind::ALL.map(crate::PublicKind::name).join(", ")
     )]
     PublicKey,
     #[error(

@@ -54,7 +54,7 @@ impl PublicKey {
         self.kind
     }
 
-    /// The key without its frame. For RSA, the modulus, big-endian. For P-256 and P-384, the uncompressed point, which
+    /// The key without its frame. For RSA, the modulus, big-endian. For the curves of NIST, the uncompressed point, which
     /// begins with the byte 4. For others, the encoding of their standard.
     pub fn raw(&self) -> &[u8] {
         &self.raw

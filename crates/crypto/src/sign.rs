@@ -5,7 +5,7 @@
 //! | kind | stored | source |
 //! |---|---|---|
 //! | Ed25519 | seed, 32 bytes | RFC 8032 |
-//! | ECDSA P-256, P-384 | scalar, 32 or 48 bytes, big-endian | SEC 1 |
+//! | ECDSA | scalar, as long as the curve's order, big-endian | SEC 1 |
 //! | ML-DSA-65 | seed ξ, 32 bytes | FIPS 204 |
 //! | RSA | PKCS#8 version 1 in DER | RFC 5208, RFC 8017 |
 //!

@@ -135,6 +135,13 @@ impl SigningKind {
         Mechanism::Sign(self).name()
     }
 
+    /// Whether verifying a signature takes about a millisecond or more.
+    pub fn verifies_long(self) -> bool {
+        matches!(self, Self::EcdsaP384 | Self::MlDsa65)
+    }
+
+    pub const SEED_BYTES_MAX: usize = 64;
+
     /// The length of the seed of a new key. `None` for RSA, whose primes the library draws.
     pub fn seed_bytes(self) -> Option<usize> {
         match self {
@@ -314,6 +321,7 @@ mod tests {
             );
             if let Mechanism::Sign(kind) = mechanism {
                 assert!(SigningKind::ALL.contains(&kind));
+                assert!(kind.seed_bytes() <= Some(SigningKind::SEED_BYTES_MAX));
             }
             if let Mechanism::Receive(ReceivingKind::Agree(kind)) = mechanism {
                 assert!(AgreementKind::ALL.contains(&kind));

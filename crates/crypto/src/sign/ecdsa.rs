@@ -6,8 +6,9 @@ use crate::error::CryptoError;
 
 const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
-/// DER needs several bytes for a length from 128 on. Signatures of P-256 and P-384 are shorter.
+/// DER needs several bytes for a length from 128 on. No signature reaches 256 bytes.
 const LONG_LENGTH: u8 = 0x80;
+const ONE_LENGTH_BYTE: u8 = 0x81;
 const DER: CryptoError = CryptoError::SignatureForm { form: "DER" };
 const RAW: CryptoError = CryptoError::SignatureForm {
     form: "r and s of the order's length each",
@@ -57,9 +58,13 @@ fn width(kind: SigningKind) -> Result<usize, CryptoError> {
 /// Returns the contents of the first element, and the bytes after it.
 fn element(tag: u8, input: &[u8]) -> Option<(&[u8], &[u8])> {
     match input {
-        [first, len, rest @ ..] if *first == tag && *len < LONG_LENGTH => {
-            rest.split_at_checked(usize::from(*len))
-        }
+        [first, len @ 0..=0x7f, rest @ ..]
+        | [
+            first,
+            ONE_LENGTH_BYTE,
+            len @ LONG_LENGTH..=u8::MAX,
+            rest @ ..,
+        ] if *first == tag => rest.split_at_checked(usize::from(*len)),
         _ => None,
     }
 }
@@ -83,8 +88,24 @@ fn integer(number: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn framed(tag: u8, contents: &[u8]) -> Option<Vec<u8>> {
-    let len = u8::try_from(contents.len())
-        .ok()
-        .filter(|len| *len < LONG_LENGTH)?;
+    let len = u8::try_from(contents.len()).ok()?;
+    if len >= LONG_LENGTH {
+        return Some([&[tag, ONE_LENGTH_BYTE, len], contents].concat());
+    }
     Some([&[tag, len], contents].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_length_has_one_form() {
+        for length in [0, 127, 128, 255] {
+            let contents = vec![7; length];
+            let der = framed(SEQUENCE, &contents).unwrap();
+            assert_eq!(element(SEQUENCE, &der), Some((&contents[..], &[][..])));
+        }
+        assert_eq!(element(SEQUENCE, &[SEQUENCE, ONE_LENGTH_BYTE, 1, 7]), None);
+    }
 }

@@ -10,7 +10,7 @@ use conclave_core::algorithm::{Hash, SigningKind};
 pub enum Scheme {
     /// Pure Ed25519 (RFC 8032).
     Ed25519,
-    /// The curve decides the hash: SHA-256 for P-256, SHA-384 for P-384.
+    /// The curve decides the hash.
     Ecdsa(EcdsaForm),
     /// RSASSA-PKCS1-v1_5 (RFC 8017).
     RsaPkcs1(Hash),

@@ -30,7 +30,8 @@ pub(super) async fn generate(
     let private = match kind.seed_bytes() {
         None => parallel::aside(|| sign::generate_rsa(kind)).map_err(failed)?,
         Some(bytes) => loop {
-            let seed: Secret<64> = random(env, b"conclave/1/signing-key").await?;
+            let seed: Secret<{ SigningKind::SEED_BYTES_MAX }> =
+                random(env, b"conclave/1/signing-key").await?;
             let seed = seed.expose().get(..bytes).unwrap_or_default();
             match sign::generate(kind, seed) {
                 // Not a valid scalar of the curve: this happens once in 2^32 draws.
@@ -91,10 +92,8 @@ impl Ready<'_> {
         !quick.contains(&self.version.algorithm)
     }
 
-    /// Whether verifying a signature takes about a millisecond or more.
     pub(super) fn verifies_long(&self) -> bool {
-        let long = [Algorithm::EcdsaP384, Algorithm::MlDsa65];
-        long.contains(&self.version.algorithm)
+        signing_kind(self.version.algorithm).is_some_and(SigningKind::verifies_long)
     }
 
     #[expect(
