@@ -84,7 +84,7 @@ pub fn done<T>(answer: &Result<T, ClientError>) -> Answer {
     }
 }
 
-fn item_failure(error: &v1::ItemError) -> Answer {
+pub fn item_failure(error: &v1::ItemError) -> Answer {
     if is_final(Code::from(error.code), &error.reason) {
         Answer::Refused(error.reason.clone())
     } else {

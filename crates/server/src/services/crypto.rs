@@ -94,3 +94,11 @@ fn check_size(field: &'static str, bytes: &[u8]) -> Result<(), ServiceError> {
     );
     Err(ServiceError::invalid(field, rule))
 }
+
+fn check_bytes(field: &'static str, bytes: &[u8], max: usize) -> Result<(), ServiceError> {
+    if bytes.len() <= max {
+        return Ok(());
+    }
+    let rule = format!("at most {max} bytes, {} were given", bytes.len());
+    Err(ServiceError::invalid(field, rule))
+}

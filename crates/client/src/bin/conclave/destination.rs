@@ -47,13 +47,17 @@ impl Destination {
         })
     }
 
-    /// The path for messages.
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
     pub(crate) fn writer(&mut self) -> &mut (impl AsyncWrite + use<>) {
         &mut self.writer
+    }
+
+    /// Writes the whole output at once.
+    pub(crate) async fn put(mut self, bytes: &[u8]) -> Result<(), CliError> {
+        match self.writer.write_all(bytes).await {
+            Ok(()) => self.finish().await,
+            Err(error) if self.pending.is_none() => Err(CliError::stdout(error)),
+            Err(error) => Err(CliError::file("write", &self.path)(error)),
+        }
     }
 
     /// Call this after the last byte: the file then appears.

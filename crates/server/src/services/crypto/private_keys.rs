@@ -1,6 +1,6 @@
 //! Uses of private keys on input that others made with the public half, and exports.
 
-use super::{CryptoApi, named};
+use super::{CryptoApi, check_bytes, named};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{OAEP_LABEL_BYTES_MAX, PEER_PUBLIC_KEY_BYTES_MAX};
@@ -10,14 +10,6 @@ use conclave_core::sha256;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{PublicKey, SecretBytes};
 use conclave_proto::v1::{self as wire, export_key_request::To};
-
-fn check_bytes(field: &'static str, bytes: &[u8], max: usize) -> Result<(), ServiceError> {
-    if bytes.len() <= max {
-        return Ok(());
-    }
-    let rule = format!("at most {max} bytes, {} were given", bytes.len());
-    Err(ServiceError::invalid(field, rule))
-}
 
 impl CryptoApi {
     pub(super) async fn asymmetric_decrypt(

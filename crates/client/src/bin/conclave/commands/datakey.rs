@@ -17,7 +17,6 @@ use conclave_core::Algorithm;
 use conclave_crypto::PublicKey;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncWriteExt as _;
 use zeroize::Zeroizing;
 
 #[derive(Debug, Subcommand)]
@@ -239,16 +238,14 @@ async fn generate_pair(args: PairArgs, session: &Session) -> Result<(), CliError
 }
 
 async fn decrypt(args: DecryptArgs, session: &Session) -> Result<(), CliError> {
-    let mut out = Destination::open(args.out.as_deref(), false)?;
+    let out = Destination::open(args.out.as_deref(), false)?;
     let request = v1::DecryptDataKeyRequest {
         request_id: Vec::new(),
         data_key_id: args.id.0,
         context: context(args.context)?,
     };
     let opened = session.client()?.decrypt_data_key(request).await?;
-    let written = out.writer().write_all(opened.plaintext.expose()).await;
-    written.map_err(CliError::file("write", out.path()))?;
-    out.finish().await
+    out.put(opened.plaintext.expose()).await
 }
 
 async fn list(args: ListArgs, session: &Session) -> Result<(), CliError> {

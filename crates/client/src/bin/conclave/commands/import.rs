@@ -22,7 +22,6 @@ use rustls_pki_types::{PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncWriteExt as _;
 use zeroize::Zeroizing;
 
 fn method() -> impl TypedValueParser<Value = ImportMethod> {
@@ -215,10 +214,8 @@ fn wrap_offline(
 }
 
 async fn write(out: Option<&Path>, bytes: &[u8]) -> Result<(), CliError> {
-    let mut out = Destination::open(out, false)?;
-    let written = out.writer().write_all(bytes).await;
-    written.map_err(CliError::file("write", out.path()))?;
-    out.finish().await
+    let out = Destination::open(out, false)?;
+    out.put(bytes).await
 }
 
 pub(crate) async fn run(command: ImportJobCommand, session: &Session) -> Result<(), CliError> {

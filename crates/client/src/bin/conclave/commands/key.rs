@@ -12,7 +12,6 @@ use conclave_client::{Client, v1};
 use conclave_core::Algorithm;
 use prost_types::{Duration, Timestamp};
 use std::path::PathBuf;
-use tokio::io::AsyncWriteExt as _;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
@@ -383,8 +382,6 @@ async fn public(client: &Client, args: PublicArgs, session: &Session) -> Result<
     if args.out.is_none() && args.format != PublicFormat::Der {
         return output::bytes(&bytes);
     }
-    let mut out = Destination::open(args.out.as_deref(), false)?;
-    let written = out.writer().write_all(&bytes).await;
-    written.map_err(CliError::file("write", out.path()))?;
-    out.finish().await
+    let out = Destination::open(args.out.as_deref(), false)?;
+    out.put(&bytes).await
 }

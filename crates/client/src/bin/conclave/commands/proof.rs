@@ -13,7 +13,6 @@ use conclave_client::{ClientError, v1};
 use conclave_crypto::CryptoError;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncWriteExt as _;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProveArgs {
@@ -83,10 +82,8 @@ async fn write(proofs: v1::RecordProofs, to: Option<&Path>) -> Result<(), CliErr
     };
     let proofs = RecordProof::of(proofs).ok_or(nonsense)?;
     let texts: Vec<_> = proofs.iter().map(ToString::to_string).collect();
-    let mut out = Destination::open(to, false)?;
-    let written = out.writer().write_all(texts.join("\n").as_bytes()).await;
-    written.map_err(CliError::file("write", out.path()))?;
-    out.finish().await
+    let out = Destination::open(to, false)?;
+    out.put(texts.join("\n").as_bytes()).await
 }
 
 pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {

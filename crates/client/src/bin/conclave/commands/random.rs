@@ -7,7 +7,6 @@ use clap::Args;
 use conclave_client::v1;
 use serde_json::json;
 use std::path::PathBuf;
-use tokio::io::AsyncWriteExt as _;
 use zeroize::Zeroizing;
 
 const HELP: &str = "\
@@ -38,8 +37,6 @@ pub(crate) async fn run(args: &RandomArgs, session: &Session) -> Result<(), CliE
             .output
             .print(|| hex.to_string(), || json!({ "random": *hex }));
     };
-    let mut destination = Destination::open(Some(path), false)?;
-    let written = destination.writer().write_all(&random).await;
-    written.map_err(CliError::file("write", path))?;
-    destination.finish().await
+    let destination = Destination::open(Some(path), false)?;
+    destination.put(&random).await
 }

@@ -9,11 +9,10 @@ use crate::parse::key_name;
 use crate::session::Session;
 use clap::Args;
 use conclave_client::v1;
-use conclave_crypto::SecretBytes;
 use rustls_pki_types::SubjectPublicKeyInfoDer;
 use rustls_pki_types::pem::PemObject as _;
 use std::path::{Path, PathBuf};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 
 const DECRYPT_HELP: &str = "\
 Examples:
@@ -108,7 +107,7 @@ pub(crate) async fn decrypt(
         label: args.oaep_label.map(String::into_bytes).unwrap_or_default(),
     };
     let opened = session.client()?.asymmetric_decrypt(request).await?;
-    write(out, &opened.plaintext).await
+    out.put(opened.plaintext.expose()).await
 }
 
 pub(crate) async fn decapsulate(args: DecapsulateArgs, session: &Session) -> Result<(), CliError> {
@@ -120,7 +119,7 @@ pub(crate) async fn decapsulate(args: DecapsulateArgs, session: &Session) -> Res
         ciphertext: read(args.input.as_deref(), session).await?,
     };
     let opened = session.client()?.decapsulate(request).await?;
-    write(out, &opened.secret).await
+    out.put(opened.secret.expose()).await
 }
 
 pub(crate) async fn agree(args: AgreeArgs, session: &Session) -> Result<(), CliError> {
@@ -137,7 +136,7 @@ pub(crate) async fn agree(args: AgreeArgs, session: &Session) -> Result<(), CliE
         peer_public_key,
     };
     let agreed = session.client()?.derive_shared_secret(request).await?;
-    write(out, &agreed.secret).await
+    out.put(agreed.secret.expose()).await
 }
 
 async fn read(path: Option<&Path>, session: &Session) -> Result<Vec<u8>, CliError> {
@@ -155,12 +154,6 @@ async fn read(path: Option<&Path>, session: &Session) -> Result<Vec<u8>, CliErro
         return Err(CliError::TooLarge { path, max: limit });
     }
     Ok(bytes)
-}
-
-async fn write(mut out: Destination, secret: &SecretBytes) -> Result<(), CliError> {
-    let written = out.writer().write_all(secret.expose()).await;
-    written.map_err(CliError::file("write", out.path()))?;
-    out.finish().await
 }
 
 /// Reads a public key as DER. The node checks the key itself.

@@ -11,7 +11,7 @@ use conclave_client::limits::SINGLE_CIPHERTEXT_BYTES_MAX;
 use conclave_client::v1;
 use conclave_crypto::StreamHeader;
 use std::path::{Path, PathBuf};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 
 const HELP: &str = "\
 Examples:
@@ -49,7 +49,7 @@ pub(crate) struct ReencryptArgs {
 pub(crate) async fn run(args: ReencryptArgs, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let replace_context = !args.to_context.is_empty();
-    let mut destination = Destination::open(args.out.as_deref(), args.base64)?;
+    let destination = Destination::open(args.out.as_deref(), args.base64)?;
     let request = v1::ReEncryptRequest {
         ciphertext: read(args.input.as_deref(), args.base64, session).await?,
         context: context(args.context)?,
@@ -59,9 +59,7 @@ pub(crate) async fn run(args: ReencryptArgs, session: &Session) -> Result<(), Cl
         ..v1::ReEncryptRequest::default()
     };
     let answer = client.re_encrypt(request).await?;
-    let written = destination.writer().write_all(&answer.ciphertext).await;
-    written.map_err(CliError::stdout)?;
-    destination.finish().await
+    destination.put(&answer.ciphertext).await
 }
 
 async fn read(path: Option<&Path>, base64: bool, session: &Session) -> Result<Vec<u8>, CliError> {

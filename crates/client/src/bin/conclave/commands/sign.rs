@@ -10,7 +10,6 @@ use clap::Args;
 use conclave_client::v1;
 use serde_json::json;
 use std::path::PathBuf;
-use tokio::io::AsyncWriteExt as _;
 
 const SIGN_HELP: &str = "\
 Examples:
@@ -106,10 +105,8 @@ pub(crate) async fn sign(args: SignArgs, session: &Session) -> Result<(), CliErr
     let (version, hex) = (made.version, hex::encode(&made.signature));
     let scheme = show::scheme(made.scheme);
     if let Some(path) = &args.out {
-        let mut out = Destination::open(Some(path), false)?;
-        let written = out.writer().write_all(&made.signature).await;
-        written.map_err(CliError::file("write", path))?;
-        out.finish().await?;
+        let out = Destination::open(Some(path), false)?;
+        out.put(&made.signature).await?;
         return session.output.print(
             || {
                 format!(
