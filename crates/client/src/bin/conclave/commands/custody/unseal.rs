@@ -178,6 +178,7 @@ mod tests {
     #[test]
     fn a_share_that_a_node_lacks_is_a_failure() {
         assert!(judge(&answers()[..3]).is_ok());
+        assert!(judge(&answers()[3..]).is_err());
         let error = judge(&answers()).unwrap_err();
         assert_eq!(error.exit_code(), 1);
         let expected = "the share does not count on node4, node5";
