@@ -397,7 +397,7 @@ async fn the_command_line_opens_and_agrees() -> Result<()> {
     ensure!(fs::read(&out)? == MESSAGE);
     let refused = app.run(&open[..4]).await?;
     ensure!(
-        refused.code == Some(1) && refused.stderr.contains("--oaep-label"),
+        refused.code == Some(1) && refused.stderr.contains("OAEP label"),
         "{refused:?}"
     );
 

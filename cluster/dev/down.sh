@@ -43,4 +43,4 @@ for node in ${left[@]+"${left[@]}"}; do
     say "node $node did not stop within $stop_deadline_s s: see $(node_dir "$node")/log, or kill -9 $(node_pid "$node")" >&2
 done
 ((${#left[@]} == 0)) || exit 1
-say "stopped: node ${asked[*]}. make up starts them again; make clean deletes their data"
+say "stopped: node ${asked[*]}"

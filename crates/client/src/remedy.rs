@@ -32,10 +32,10 @@ fn of_keys(reason: &str) -> Option<&'static str> {
              same files by itself"
         }
         "PERMISSION_DENIED" => {
-            "see your roles with `conclave access whoami`, and ask an administrator of the keyring"
+            "see your roles with `conclave access whoami`, and ask an administrator"
         }
         "CIPHERTEXT_INVALID" => {
-            "check that the ciphertext is whole, and that --context (or --oaep-label and --version) is what it was encrypted with"
+            "check that the ciphertext is whole, and that you give the context that it was encrypted with (for a public key: the version and the OAEP label)"
         }
         "PUBLIC_KEY_INVALID" => {
             "give the peer's public key of the same curve as the key: see `conclave key get`"
@@ -85,12 +85,12 @@ fn of_imports(reason: &str) -> Option<&'static str> {
             "make another import job and wrap the key with its public key, or let `conclave key import --material` do both"
         }
         "IMPORT_JOB_PROTECTION" => {
-            "make an import job of the key's protection: `conclave import-job create KEYRING --protection hsm`"
+            "give the same --protection to `conclave key import` and to `conclave import-job create`"
         }
         "IMPORT_JOB_KEYRING" => "make an import job for the keyring of the key",
         "WRAPPED_KEY_INVALID" => {
-            "see `conclave import-job wrap --help` for the material to wrap, and check that it was \
-             wrapped with the public key of this import job"
+            "check --algorithm, and that the material has the form that `conclave import-job wrap \
+             --help` names; if you wrapped it yourself, check the job's public key and --method"
         }
         _ => return None,
     })
@@ -155,8 +155,8 @@ fn of_nodes(reason: &str) -> Option<&'static str> {
 fn by_code(code: Code) -> &'static str {
     match code {
         Code::Unavailable | Code::Unknown | Code::Cancelled => {
-            "check the addresses, that the nodes run, and that --ca, --cert and --cert-key belong \
-             to this cluster"
+            "check the addresses, that the nodes run, and that your certificate and its authority \
+             belong to this cluster"
         }
         Code::DeadlineExceeded => {
             "see with `conclave status` which nodes answer; a longer --timeout may help"

@@ -244,7 +244,7 @@ fn a_stranger_is_told_so_at_once() {
             "{said}"
         );
         assert!(
-            said.contains("certificate") && said.contains("--ca"),
+            said.contains("certificate") && said.contains("its authority"),
             "{said}"
         );
         assert!(begun.elapsed() < Duration::from_secs(5), "{said}");

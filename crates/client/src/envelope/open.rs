@@ -66,7 +66,7 @@ impl Client {
         if ciphertext.is_empty() {
             return Err(ClientError::NotACiphertext { why: "it is empty" });
         }
-        if is_text(ciphertext[0]) {
+        if is_text(&ciphertext) {
             return Err(ClientError::NotACiphertext { why: "it is text" });
         }
         if ciphertext.len() > SINGLE_CIPHERTEXT_BYTES_MAX {
@@ -161,8 +161,8 @@ async fn read_header(
 
 /// Whether the input looks like text, for example base64. The first byte of a message is its format, a
 /// small number.
-fn is_text(first: u8) -> bool {
-    first.is_ascii_graphic()
+fn is_text(input: &[u8]) -> bool {
+    input.first().is_some_and(u8::is_ascii_graphic) && input.iter().take(16).all(u8::is_ascii)
 }
 
 /// If the last chunk does not open, it was either cut or changed: there is no way to know which.

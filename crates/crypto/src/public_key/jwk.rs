@@ -14,13 +14,13 @@ pub(super) fn text(kind: PublicKind, raw: &[u8]) -> Result<String, CryptoError> 
     let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
     Ok(match Layout::of(kind).form {
         Form::EdwardsPoint | Form::MontgomeryPoint => {
-            let (curve, x) = (kind.name(), encode(raw));
+            let (curve, x) = (kind.standard_name(), encode(raw));
             format!(r#"{{"crv":"{curve}","kty":"OKP","x":"{x}"}}"#)
         }
         Form::NistPoint(_) => {
             let (_, point) = raw.split_first().expect("a point is not empty");
             let (x, y) = point.split_at(point.len() / 2);
-            let (curve, x, y) = (kind.name(), encode(x), encode(y));
+            let (curve, x, y) = (kind.standard_name(), encode(x), encode(y));
             format!(r#"{{"crv":"{curve}","kty":"EC","x":"{x}","y":"{y}"}}"#)
         }
         Form::Modulus => {
@@ -28,7 +28,7 @@ pub(super) fn text(kind: PublicKind, raw: &[u8]) -> Result<String, CryptoError> 
             format!(r#"{{"e":"{RSA_EXPONENT}","kty":"RSA","n":"{n}"}}"#)
         }
         Form::MlDsa => {
-            let (algorithm, public) = (kind.name(), encode(raw));
+            let (algorithm, public) = (kind.standard_name(), encode(raw));
             format!(r#"{{"alg":"{algorithm}","kty":"AKP","pub":"{public}"}}"#)
         }
         Form::MlKem => return Err(CryptoError::NoJwk { kind: kind.name() }),

@@ -3,7 +3,7 @@
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, EcdsaVerificationAlgorithm,
 };
-use conclave_core::algorithm::{AgreementKind, RsaSize};
+use conclave_core::algorithm::{AgreementKind, Algorithm, RsaSize};
 
 /// The kind does not show the purpose: a P-256 key can be for signatures or for agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,8 +40,16 @@ impl PublicKind {
         Self::MlKem768,
     ];
 
-    /// For error messages. JSON Web Keys contain this name too.
+    /// For error messages. A kind that only one algorithm has is called like this algorithm.
     pub fn name(self) -> &'static str {
+        let name = self.standard_name();
+        let mut algorithms = Algorithm::ALL.iter().map(|it| it.as_str());
+        let same = algorithms.find(|it| it.eq_ignore_ascii_case(name) && self.rsa_size().is_none());
+        same.unwrap_or(name)
+    }
+
+    /// The name in JSON Web Keys.
+    pub(super) fn standard_name(self) -> &'static str {
         match self {
             Self::Ed25519 => "Ed25519",
             Self::X25519 => "X25519",

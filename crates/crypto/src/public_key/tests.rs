@@ -126,7 +126,7 @@ fn points_off_the_curve_are_refused() {
 fn points_of_ed25519_are_on_the_curve_canonical_and_of_high_order() {
     let refused = |raw: &str| {
         let raw = hex::decode(raw).unwrap();
-        let kind = "Ed25519";
+        let kind = "ed25519";
         assert_eq!(
             PublicKey::from_raw(PublicKind::Ed25519, &raw),
             Err(CryptoError::PublicValue { kind }),

@@ -59,7 +59,7 @@ fn points_of_low_order_are_refused() {
         "eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
     ] {
         let peer = PublicKey::from_raw(PublicKind::X25519, &hex::decode(low).unwrap()).unwrap();
-        let kind = "X25519";
+        let kind = "x25519";
         assert_eq!(
             own.agree(&peer).err(),
             Some(CryptoError::PublicValue { kind })

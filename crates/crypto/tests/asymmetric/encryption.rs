@@ -158,7 +158,7 @@ fn other_lengths_and_kinds_are_refused() {
     assert!(matches!(refused, Some(CryptoError::OtherKind { .. })));
     let refused = DecryptingKey::new(RsaSize::Bits3072, &rsa_material(RsaSize::Bits2048)).err();
     assert!(matches!(refused, Some(CryptoError::PrivateKey { .. })));
-    let kind = "ML-KEM-768";
+    let kind = "ml-kem-768";
     assert_eq!(key.public_key().jwk(), Err(CryptoError::NoJwk { kind }));
 }
 

@@ -130,7 +130,7 @@ fn ml_kem_768_encapsulation_keys() {
     let (mut accepted, mut refused) = (0, 0);
     for test in tests {
         let key = PublicKey::from_raw(PublicKind::MlKem768, &test.encaps_key.unwrap());
-        let kind = "ML-KEM-768";
+        let kind = "ml-kem-768";
         match (test.result, key) {
             (TestResult::Valid, Ok(key)) => {
                 let key = kem::EncapsulationKey::new(&key).ok().unwrap();

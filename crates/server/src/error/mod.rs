@@ -71,7 +71,7 @@ pub enum ServiceError {
     UnknownKeyId,
     #[error(
         "the wrapped key cannot be unwrapped, or is not a key for {algorithm}: wrap {takes} with \
-         the public key of this import job, as `conclave key import` does"
+         the public key of this import job"
     )]
     WrappedKeyInvalid {
         algorithm: &'static str,

@@ -134,7 +134,7 @@ mod tests {
         "conclave key rewrap a/b --wait",
         "conclave key create a/b --exportable",
         "conclave import-job create a --method rsa4096 --lifetime 30m --out f",
-        "conclave import-job create a --method rsa3072-sha1 --protection hsm",
+        "conclave import-job create a --method rsa3072-sha1 --protection HSM",
         "conclave import-job wrap --method rsa4096-sha1 --public-key f --material g",
         "conclave key import a/b --material f --protection hsm",
         "conclave key create a/b --algorithm rsa-oaep-2048-sha-1 --protection hsm",

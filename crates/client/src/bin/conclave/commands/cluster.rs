@@ -89,7 +89,13 @@ fn level_text(answer: &v1::LevelResponse) -> String {
 
 async fn raise_level(session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
-    let level = client.level(v1::LevelRequest {}).await?.level + 1;
+    let v1::LevelResponse { level, nodes } = client.level(v1::LevelRequest {}).await?;
+    if nodes.iter().all(|node| node.supports == level) {
+        let text =
+            || format!("there is nothing to raise: no node supports more than level {level}");
+        return session.output.print(text, || json!({ "level": level }));
+    }
+    let level = level + 1;
     let request = v1::RaiseLevelRequest {
         level,
         ..v1::RaiseLevelRequest::default()

@@ -20,16 +20,16 @@ pub(crate) struct ListArgs {
     #[arg(long = "label", value_name = "NAME[=VALUE]", value_parser = label_filter)]
     labels: Vec<v1::LabelFilter>,
     /// Only keys in this state
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     state: Option<State>,
     /// Only keys for this purpose
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     purpose: Option<Purpose>,
     /// Only keys of this algorithm
     #[arg(long, value_parser = algorithm())]
     algorithm: Option<Algorithm>,
     /// Only keys of this protection
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     protection: Option<Protection>,
 }
 

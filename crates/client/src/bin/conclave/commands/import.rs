@@ -57,7 +57,7 @@ Examples:
         #[arg(long, value_parser = method())]
         method: Option<ImportMethod>,
         /// The protection of the imported key; with hsm, the material is in clear only inside HSMs
-        #[arg(long, value_enum, default_value = "software")]
+        #[arg(long, value_enum, ignore_case = true, default_value = "software")]
         protection: Protection,
         /// How long it can be used, 10 minutes to 7 days, as in 30m, 24h or 3d
         #[arg(long, value_name = "PERIOD", value_parser = lifetime, default_value = "24h")]

@@ -175,7 +175,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_parser = algorithm(), default_value = "aes-256-gcm")]
     algorithm: Algorithm,
     /// Where key material may be in clear
-    #[arg(long, value_enum, default_value = "software")]
+    #[arg(long, value_enum, ignore_case = true, default_value = "software")]
     protection: Protection,
     /// A label; repeat it for several
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = pair)]
