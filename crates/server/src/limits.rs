@@ -13,6 +13,8 @@ pub const REQUEST_BYTES_MAX: usize = 20 * 1024 * 1024;
 pub const SMALL_REQUEST_BYTES_MAX: usize = 4 * PLAINTEXT_BYTES_MAX;
 /// For requests with many numbers: room for the numbers of [`PROOFS_MAX`] records.
 pub const NUMBERS_BYTES_MAX: usize = 4 * 1024;
+/// For a request to forget personal data: 1,000 numbers of ten bytes at most.
+pub const FORGET_BYTES_MAX: usize = 16 * 1024;
 /// Fields of one request, without the fields of its items: room for the largest batch with the largest context.
 pub const FIELDS_MAX: usize = 2 * BATCH_ITEMS_MAX;
 /// A decoded field takes about this much memory, even if it is empty.

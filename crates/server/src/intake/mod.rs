@@ -9,8 +9,8 @@ use crate::callers::{Party, Portion, give_way};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
-    FIELD_BYTES, FIELDS_MAX, MESSAGE_TIME_MAX, NUMBERS_BYTES_MAX, REQUEST_BYTES_MAX,
-    SMALL_REQUEST_BYTES_MAX,
+    FIELD_BYTES, FIELDS_MAX, FORGET_BYTES_MAX, MESSAGE_TIME_MAX, NUMBERS_BYTES_MAX,
+    REQUEST_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
 };
 use answers::counted;
 pub(crate) use answers::unread;
@@ -141,8 +141,9 @@ fn is_stream(method: &str) -> bool {
 fn bytes_max(method: &str) -> usize {
     match method {
         "Init" => REQUEST_BYTES_MAX,
-        // Its numbers take up to eight times as much memory once they are decoded.
+        // Their numbers take up to eight times as much memory once they are decoded.
         "ProveRecords" => NUMBERS_BYTES_MAX,
+        "ForgetPersonalData" => FORGET_BYTES_MAX,
         _ if method.starts_with("Batch") => REQUEST_BYTES_MAX,
         _ => SMALL_REQUEST_BYTES_MAX,
     }
@@ -358,7 +359,7 @@ fn count_fields(mut message: &[u8], is_nested: bool, count: &mut usize) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prost_types::field_descriptor_proto::Label;
+    use prost_types::field_descriptor_proto::{Label, Type};
     use prost_types::{DescriptorProto, FileDescriptorSet};
     use std::collections::BTreeMap;
 
@@ -401,6 +402,15 @@ mod tests {
             let counted = if is_nested(method.name()) { 2 } else { 1 };
             let lists = lists_below(counted, method.input_type(), &all);
             assert!(lists.is_empty(), "{}: {lists:?}", method.name());
+            // A packed list counts as one field, so only the length of the request bounds it.
+            let mut fields = all[method.input_type()].field.iter();
+            let is_packed =
+                fields.any(|it| it.label() == Label::Repeated && it.r#type() == Type::Uint64);
+            assert!(
+                !is_packed || bytes_max(method.name()) * 8 <= SMALL_REQUEST_BYTES_MAX,
+                "{}",
+                method.name()
+            );
         }
         assert!(methods > 50, "{methods}");
         let key = lists_below(1, ".conclave.v1.ImportKeyRequest", &all);
