@@ -29,7 +29,7 @@ mod testing;
 
 pub use calls::{AuditTail, DataKey, DataKeyPair, Decrypted, SharedSecret};
 pub use client::Client;
-pub use conclave_crypto::SecretBytes;
+pub use conclave_crypto::{SecretBytes, version};
 pub use conclave_env::os::harden_process;
 pub use conclave_proto::{Presented, store, v1};
 pub use config::ClientConfig;

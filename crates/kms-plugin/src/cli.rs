@@ -16,7 +16,7 @@ keyring of the key.";
 
 /// The command line.
 #[derive(Debug, Parser)]
-#[command(name = "conclave-kms-plugin", version, about = ABOUT, after_help = EXAMPLES)]
+#[command(name = "conclave-kms-plugin", version = conclave_client::version(), about = ABOUT, after_help = EXAMPLES)]
 #[command(max_term_width = 100)]
 pub(crate) struct Cli {
     /// Name or alias of the key, such as platform/etcd

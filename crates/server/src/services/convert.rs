@@ -59,7 +59,7 @@ pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, Service
 }
 
 /// `apply` does not check this, because nodes with and without the FIPS module must get the same state.
-fn approved(algorithm: Algorithm, is_fips: bool) -> Result<Algorithm, ServiceError> {
+pub(super) fn approved(algorithm: Algorithm, is_fips: bool) -> Result<Algorithm, ServiceError> {
     if is_fips && !algorithm.is_approved() {
         return Err(ServiceError::NotApproved(algorithm.as_str()));
     }

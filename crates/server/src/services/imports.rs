@@ -214,6 +214,7 @@ impl KeyApi {
             let replica = context.replica.get()?;
             context.catch_up(&replica, caller.deadline).await?;
             let place = self.place(&target)?;
+            convert::approved(place.bound.algorithm, conclave_crypto::is_fips())?;
             let material = self.material(caller, job, &place, &wrapped).await?;
             match context.write(caller, change(place.target, material)).await {
                 Err(ServiceError::Refused(Refusal::Conflict)) => {}

@@ -94,7 +94,10 @@ impl CryptoApi {
         check_size("aad", &asked.aad)?;
         let draw = DrawPair {
             key: named(&asked.key, 0)?,
-            algorithm: convert::algorithm(asked.algorithm)?,
+            algorithm: convert::approved(
+                convert::algorithm(asked.algorithm)?,
+                conclave_crypto::is_fips(),
+            )?,
             context: &convert::context(asked.context)?,
             aad: &asked.aad,
             pair: None,
