@@ -101,7 +101,8 @@ impl Copy {
         bug.plant(&self.source)?;
         let built = Command::new("cargo")
             .args(["build", "--release", "--locked", "--workspace"])
-            .args(["--bin", "simulate"])
+            // The example selects the same features as `make test`, so that a copied target directory has all dependencies.
+            .args(["--bin", "simulate", "--example", "data_key"])
             .current_dir(&self.source)
             .env("CARGO_TARGET_DIR", &self.target)
             // These would replace the flags in .cargo/config.toml.
