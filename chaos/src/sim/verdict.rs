@@ -10,7 +10,7 @@ use crate::invariants::inside::{broken, destroyed_is_erased, rewraps_come_to_an_
 use crate::invariants::{Violation, judge_evidence};
 use conclave_core::Table;
 use conclave_raft::Agreement;
-use conclave_raft::inspect::STATE_DATABASE;
+use conclave_raft::inspect::{STATE_DATABASE, decode_run};
 use std::time::Duration;
 
 impl Run {
@@ -141,9 +141,12 @@ impl Run {
         let whole = self.machines.iter().filter(|machine| !machine.is_damaged());
         let best = whole.max_by_key(|machine| machine.applied());
         let rows = best.map(|machine| machine.disk.rows(STATE_DATABASE, Table::Audit.name()));
+        let runs = rows.into_iter().flatten().map(|(_, run)| decode_run(&run));
+        let runs: Option<Vec<_>> = runs.collect();
+        let runs = runs.ok_or_else(|| anyhow::anyhow!("a row of the audit log cannot be read"))?;
         let mut applied = self.watch.ledger.entries.iter().peekable();
         let mut leaves = Vec::new();
-        for (sequence, (_, bytes)) in (0_u64..).zip(rows.unwrap_or_default()) {
+        for (sequence, (_, bytes)) in (0_u64..).zip(runs.into_iter().flatten()) {
             while applied
                 .peek()
                 .is_some_and(|entry| entry.audit_size <= sequence)

@@ -11,7 +11,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use thiserror::Error;
 
-pub(crate) const FORMAT: u8 = 3;
+pub(crate) const FORMAT: u8 = 4;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {

@@ -8,6 +8,8 @@ use crate::types::{Entry, LogId, Payload, Vote};
 use bytes::Bytes;
 use conclave_core::{LogIndex, NodeId};
 
+pub use crate::machine::{Run, decode_run, encode_run};
+
 /// The database and the table of the log's entries. The rows are named by big-endian index.
 pub const LOG_TABLE: (&str, &str) = (LOG.name, ENTRIES);
 /// The database of the state. Its tables are those of [`Table`](conclave_core::Table).

@@ -21,6 +21,10 @@ pub const SNAPSHOT_EVERY_BYTES_MIN: u64 = 16 << 20;
 pub const PURGE_EVERY: Duration = Duration::from_secs(1);
 /// Rows read at a time when the state is loaded.
 pub const SCAN_ROWS: usize = 1024;
+/// A row of the audit log ends after this many bytes. Forgetting one record writes its whole row again.
+pub const RUN_BYTES: usize = 8 << 10;
+/// Rows of the audit log read at a time.
+pub const RUNS_AT_ONCE: usize = 8;
 
 /// Limit for each follower.
 pub const APPENDS_IN_FLIGHT_MAX: usize = 64;

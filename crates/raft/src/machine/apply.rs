@@ -4,6 +4,7 @@
 //! match after a crash. Nothing is synced: after a crash, the log replays the lost entries.
 
 use super::rows::{self, Place};
+use super::runs;
 use super::sending::Sending;
 use super::snapshot::{Held, Loaded, SnapshotBuilder, SnapshotData};
 use crate::agreement::Standing;
@@ -25,7 +26,7 @@ use openraft::type_config::alias::SnapshotOf;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Bound;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::watch;
@@ -177,22 +178,7 @@ impl StateMachine {
         start: AuditSequence,
         limit: usize,
     ) -> Result<Vec<(AuditSequence, Vec<u8>)>, StoreError> {
-        let slot = &self.0.slot;
-        let from = start.0.to_be_bytes();
-        let rows = slot.with(|store| {
-            store.scan(
-                table.name(),
-                Bound::Included(&from),
-                Bound::Unbounded,
-                limit,
-            )
-        })?;
-        let row = |(key, value): (Vec<u8>, Vec<u8>)| {
-            let number = <[u8; 8]>::try_from(key.as_slice());
-            let number = number.map_err(|_| slot.corrupt(&"an audit record's row name"))?;
-            Ok((AuditSequence(u64::from_be_bytes(number)), value))
-        };
-        rows.into_iter().map(row).collect()
+        runs::read(&*self.0.slot, table, start, limit)
     }
 
     /// Applies consecutive entries. If this fails, none of them is on the disk.
@@ -234,8 +220,8 @@ impl StateMachine {
                 // Nobody uses this state any more, because the replica stops.
                 return Err(io::Error::other(machine.slot.stop(why)));
             }
-            let batch = rows::batch(state.take_changes(), &next);
-            let written = machine.slot.with(|store| store.write(batch));
+            let batch = rows::batch(&*machine.slot, state.take_changes(), &next);
+            let written = machine.slot.with(|store| store.write(batch?));
             written.map_err(io::Error::other)?;
             *place = next;
             machine

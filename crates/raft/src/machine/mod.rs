@@ -4,11 +4,13 @@ mod apply;
 mod history;
 mod proof;
 mod rows;
+mod runs;
 mod sending;
 mod snapshot;
 
 pub(crate) use apply::StateMachine;
 pub(crate) use rows::STATE;
+pub use runs::{Run, decode_run, encode_run};
 #[cfg(test)]
 pub(crate) use snapshot::Piece;
 pub(crate) use snapshot::{Loaded, SnapshotData, received_name};

@@ -2,6 +2,7 @@
 
 use super::apply::StateMachine;
 use super::rows::corrupt;
+use super::runs;
 use conclave_core::audit::{Hash, Subtree, inclusion_path, leaf_hash, root_over};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::{Rows, StoreError};
@@ -33,31 +34,28 @@ pub(super) fn root_of(rows: &dyn Rows, subtree: Subtree) -> Result<Hash, StoreEr
     Ok(root_over(hashes))
 }
 
+/// Ends at the first leaf that is missing.
 fn leaf_hashes(rows: &dyn Rows, range: Range<u64>) -> Result<Vec<Hash>, StoreError> {
-    let row = |sequence: u64| sequence.to_be_bytes().to_vec();
-    let hash = |leaf: Vec<u8>| Some(leaf_hash(&leaf));
-    hashes(rows, Table::Audit, range, row, hash)
+    let found = runs::read(
+        rows,
+        Table::Audit,
+        AuditSequence(range.start),
+        range.clone().count(),
+    )?;
+    let in_order = found.into_iter().zip(range);
+    let hashes =
+        in_order.map_while(|((record, leaf), at)| (record.0 == at).then(|| leaf_hash(&leaf)));
+    Ok(hashes.collect())
 }
 
+/// Ends at the first row that is missing or is not a hash.
 fn kept_roots(rows: &dyn Rows, level: u32, range: Range<u64>) -> Result<Vec<Hash>, StoreError> {
     let row = |index| Subtree { level, index }.row();
-    let hash = |root| Hash::try_from(root).ok();
-    hashes(rows, Table::AuditTree, range, row, hash)
-}
-
-/// The hashes in a range of rows, up to the first row that is missing or is not a hash.
-fn hashes(
-    rows: &dyn Rows,
-    table: Table,
-    range: Range<u64>,
-    row: impl Fn(u64) -> Vec<u8>,
-    hash: impl Fn(Vec<u8>) -> Option<Hash>,
-) -> Result<Vec<Hash>, StoreError> {
     let (from, to) = (row(range.start), row(range.end));
     let (from, to) = (Bound::Included(&*from), Bound::Excluded(&*to));
-    let count = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
-    let found = rows.scan(table.name(), from, to, count)?;
+    let found = rows.scan(Table::AuditTree.name(), from, to, range.clone().count())?;
     let in_order = found.into_iter().zip(range);
-    let hashes = in_order.map_while(|((key, value), at)| (key == row(at)).then(|| hash(value))?);
+    let hashes = in_order
+        .map_while(|((key, root), at)| Hash::try_from(root).ok().filter(|_| key == row(at)));
     Ok(hashes.collect())
 }

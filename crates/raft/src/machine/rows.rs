@@ -1,5 +1,6 @@
 //! Converts between the state and the rows of the database.
 
+use super::runs::Runs;
 use crate::codec;
 use crate::error::RaftError;
 use crate::level::TooOld;
@@ -29,16 +30,25 @@ pub(super) struct Place {
     later: Later<()>,
 }
 
-pub(super) fn batch(changes: Vec<RowChange>, place: &Place) -> Batch {
+pub(super) fn batch(
+    stored: &dyn Rows,
+    changes: Vec<RowChange>,
+    place: &Place,
+) -> Result<Batch, StoreError> {
     let mut batch = Batch::new();
+    let (mut leaves, mut personal) = (Runs::of(Table::Audit), Runs::of(Table::PersonalData));
     for RowChange { table, key, value } in changes {
         match value {
+            Some(value) if table == Table::Audit => leaves.set(stored, &key, value)?,
+            Some(value) if table == Table::PersonalData => personal.set(stored, &key, value)?,
             Some(value) => batch.put(table.name(), key, value),
             None => batch.delete(table.name(), key),
         }
     }
+    leaves.write(&mut batch);
+    personal.write(&mut batch);
     batch.put(Table::Meta.name(), PLACE_ROW, codec::encode(place));
-    batch
+    Ok(batch)
 }
 
 pub(super) fn load_place(rows: &dyn Rows) -> Result<Place, StoreError> {

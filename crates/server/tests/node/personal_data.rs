@@ -5,6 +5,7 @@ use crate::world::{World, eventually, reason};
 use conclave_core::{Table, sha256};
 use conclave_env::Batch;
 use conclave_proto::v1 as wire;
+use conclave_raft::inspect::{decode_run, encode_run};
 use tonic::{Code, Status};
 
 /// Nothing else on the disk has this text.
@@ -106,9 +107,11 @@ async fn what_was_removed_from_a_disk_does_not_look_forgotten() {
     world.stop().await;
     let (state, table) = (world.open_state(), Table::PersonalData.name());
     let mark = state.read(table, &forgotten.to_be_bytes()).unwrap();
+    let (_, mark) = decode_run(&mark.unwrap()).unwrap().remove(0);
+    let mark = encode_run(&[(conclave_core::AuditSequence(forged), mark)]);
     let mut batch = Batch::new();
     batch.delete(table, removed.to_be_bytes());
-    batch.put(table, forged.to_be_bytes(), mark.unwrap());
+    batch.put(table, forged.to_be_bytes(), mark);
     state.write(batch).unwrap();
     drop(state);
     world.run().await;
