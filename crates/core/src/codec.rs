@@ -29,7 +29,10 @@ pub enum DecodeError {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT]).expect("our types have no shape postcard cannot write")
+    // Counting first is faster than a vector that grows.
+    let mut bytes = vec![0; encoded_bytes(value).saturating_add(1)];
+    postcard::to_slice(&(FORMAT, value), &mut bytes).expect("the bytes were counted");
+    bytes
 }
 
 /// Counts the bytes that [`encode`] makes, without the format byte.

@@ -39,6 +39,10 @@ impl Command {
         self.encode_at(self.time)
     }
 
+    pub fn encoded_bytes(&self) -> usize {
+        codec::encoded_bytes(self).saturating_add(1)
+    }
+
     pub fn encode_at(&self, time: TimeMs) -> Vec<u8> {
         // In postcard, a tuple has the same bytes as a struct with these fields.
         codec::encode(&(self.node, time, self.seed, &self.body))

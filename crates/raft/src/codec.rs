@@ -19,7 +19,7 @@ pub(crate) enum DecodeError {
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT]).expect("our types have no shape postcard cannot write")
+    encode_payload(&(FORMAT, value))
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {

@@ -6,7 +6,7 @@ use crate::peers::Answered;
 use crate::replica::Core;
 use crate::time::TIME_UNKNOWN;
 use crate::types::{Opaque, Proposal};
-use bytes::Bytes;
+
 use conclave_core::{Command, NodeId, Outcome};
 use openraft::errors::{ClientWriteError, RaftError};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -63,17 +63,17 @@ impl Core {
         command: &Command,
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
-        let encoded = Bytes::from(command.encode());
-        if encoded.len() > COMMAND_BYTES_MAX {
+        let bytes = command.encoded_bytes();
+        if bytes > COMMAND_BYTES_MAX {
             return Err(ProposeError::NotProposed {
-                why: too_long(encoded.len()),
+                why: too_long(bytes),
             });
         }
         loop {
             if let Some(fault) = self.fault.get() {
                 return Err(ProposeError::Stopped { fault });
             }
-            let why = match self.propose_once(command, &encoded, deadline).await {
+            let why = match self.propose_once(command, deadline).await {
                 Answered::Outcome(bytes) => {
                     return Outcome::decode(&bytes).map_err(|error| {
                         let why = format!("the outcome cannot be read ({error})");
@@ -93,19 +93,14 @@ impl Core {
         }
     }
 
-    async fn propose_once(
-        &self,
-        command: &Command,
-        encoded: &Bytes,
-        deadline: Instant,
-    ) -> Answered {
+    async fn propose_once(&self, command: &Command, deadline: Instant) -> Answered {
         match self.leader() {
             None => Answered::NotLeader(None),
             Some(leader) if leader == self.config.node => self.commit_here(command, deadline).await,
             Some(leader) => match self.address(leader) {
                 Some(address) => {
                     self.links
-                        .propose(leader, &address, encoded.clone(), deadline)
+                        .propose(leader, &address, command.encode().into(), deadline)
                         .await
                 }
                 None => Answered::NotProposed(format!("leader {leader} has no known address")),

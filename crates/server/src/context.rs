@@ -302,7 +302,7 @@ impl NodeContext {
             principal,
             deadline,
         };
-        let bytes = command.encode().len();
+        let bytes = command.encoded_bytes();
         let turn = self.pipeline.turn(&asker, bytes, WRITE_BYTES_MIN).await?;
         // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
         let replica = self.replica.clone();

@@ -112,7 +112,9 @@ impl UsePipeline {
             principal: Some(record.principal.clone()),
             deadline,
         };
-        let turn = self.turn(&asker, record.encoded_bytes(), 0).await?;
+        // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
+        let bytes = record.encoded_bytes() - record.authentication.id().len();
+        let turn = self.turn(&asker, bytes, 0).await?;
         let (verdict, answer) = oneshot::channel();
         self.waiting
             .try_send(Pending {
