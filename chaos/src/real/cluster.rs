@@ -1,11 +1,12 @@
 //! A cluster of three `conclaved` processes in a temporary directory. All tests with real nodes use it.
 
 use super::ceremony::Ceremony;
-use super::cli::Cli;
+use super::cli::{Cli, Ran};
 use super::layout::{Layout, Options};
 use super::network;
 use super::node::Node;
 use super::poll::until;
+use super::ports;
 use super::requests;
 use anyhow::{Context as _, Result, bail, ensure};
 use conclave_client::v1::{ClusterStatusRequest, NodeStatus, RaftRole, Role, SealState};
@@ -33,6 +34,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(20);
 pub struct Cluster {
     // Nodes come first, so that they are killed before their files are deleted.
     nodes: Vec<Node>,
+    members: Vec<u64>,
     layout: Layout,
     ceremony: Option<Ceremony>,
     networks: Mutex<BTreeMap<String, Arc<TlsNetwork>>>,
@@ -47,6 +49,7 @@ impl Cluster {
         let layout = Layout::create(dir.path(), options)?;
         Ok(Self {
             nodes: NODES.map(|id| layout.node(id)).collect(),
+            members: NODES.collect(),
             layout,
             ceremony: None,
             networks: Mutex::default(),
@@ -97,6 +100,60 @@ impl Cluster {
         Ok(())
     }
 
+    /// The oldest first.
+    pub fn members(&self) -> Vec<u64> {
+        self.members.clone()
+    }
+
+    /// Runs `conclave` with the words of `line`.
+    pub async fn run(&self, principal: &str, line: &str) -> Result<Ran> {
+        let words: Vec<_> = line.split_whitespace().collect();
+        self.cli(principal, &self.members)?.run(&words).await
+    }
+
+    /// Runs `conclave cluster` with `line` and new addresses, and does what the command says to do next. Returns the id of the new
+    /// node when it has caught up. It is sealed.
+    pub async fn add(&mut self, line: &str) -> Result<u64> {
+        let [api, peer] = [ports::draw()?, ports::draw()?].map(|port| format!("127.0.0.1:{port}"));
+        let added = self
+            .run(
+                "admin",
+                &format!("cluster {line} --api {api} --peer {peer} --output json"),
+            )
+            .await?;
+        let added: serde_json::Value = serde_json::from_slice(&added.must_succeed()?.stdout)?;
+        let id = added["node_id"].as_u64().context("an id")?;
+        self.layout
+            .add(id, [api, peer], line.contains("--tiebreaker"))?;
+        std::fs::write(
+            self.layout.node_dir(id).join("join"),
+            added["join_file"].as_str().context("a join file")?,
+        )?;
+        self.nodes.push(self.layout.node(id));
+        self.members.push(id);
+        let request = self.node(id).join()?;
+        if !request.is_empty() {
+            self.layout.pki().node_by_request(id, &request)?;
+        }
+        self.boot(id).await?;
+        self.catches_up(id).await?;
+        Ok(id)
+    }
+
+    /// Waits until a removed node stops by itself.
+    pub async fn leaves(&mut self, id: u64) -> Result<()> {
+        let ended = until(&format!("the end of node {id}"), async || {
+            self.node(id).reap().transpose()
+        })
+        .await??;
+        ensure!(
+            ended.success() && self.node(id).log().contains("was removed"),
+            "node {id}: {ended}"
+        );
+        self.members.retain(|it| *it != id);
+        Ok(())
+    }
+
     pub fn layout(&self) -> &Layout {
         &self.layout
     }
@@ -117,14 +174,15 @@ impl Cluster {
         NODES.filter(move |other| *other != id)
     }
 
-    /// A client that begins at node 1 and turns to the others if it must.
+    /// A client that begins at the oldest member and turns to the others if it must.
     pub fn client(&self, principal: &str) -> Result<Client> {
-        self.client_from(principal, 1)
+        self.client_from(principal, self.members[0])
     }
 
     /// A client that begins at the given node and turns to the others if it must.
     pub fn client_from(&self, principal: &str, first: u64) -> Result<Client> {
-        let ids = std::iter::once(first).chain(Self::others(first));
+        let ids =
+            std::iter::once(first).chain(self.members().into_iter().filter(|id| *id != first));
         let endpoints = ids.map(|id| self.layout.api(id).to_owned()).collect();
         self.connect(principal, endpoints)
     }
@@ -203,7 +261,11 @@ impl Cluster {
     }
 
     async fn current_leader(&self) -> Option<u64> {
-        let statuses = NODES.filter(|id| self.runs(*id)).map(|id| self.status(id));
+        let statuses = self
+            .members()
+            .into_iter()
+            .filter(|id| self.runs(*id))
+            .map(|id| self.status(id));
         let statuses = futures::future::join_all(statuses).await;
         let known: Vec<NodeStatus> = statuses.into_iter().filter_map(Result::ok).collect();
         let latest = known.iter().map(|status| status.term).max()?;

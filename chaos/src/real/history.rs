@@ -1,7 +1,7 @@
 //! Clients that encrypt and create keys while a test disturbs the cluster, and a record of what was acknowledged to
 //! them.
 
-use super::cluster::{Cluster, NODES};
+use super::cluster::Cluster;
 use super::poll::until_in;
 use super::requests;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -33,6 +33,7 @@ struct Notes {
     /// When each successful operation began and ended.
     successes: Vec<(Instant, Instant)>,
     violations: Vec<String>,
+    failures: Vec<String>,
 }
 
 /// Workers that encrypt and create keys through all nodes until [`History::end`].
@@ -61,7 +62,7 @@ impl History {
         let notes = Arc::new(Mutex::new(Notes::default()));
         let (stop, stopping) = watch::channel(false);
         let mut workers = JoinSet::new();
-        for (number, id) in NODES.chain(NODES).enumerate() {
+        for (number, id) in cluster.members().repeat(2).into_iter().enumerate() {
             let worker = Worker {
                 app: cluster.client_from("app", id)?,
                 admin: cluster.client_from("admin", id)?,
@@ -83,6 +84,11 @@ impl History {
         let limit = Duration::from_secs(20);
         let reached = async || (lock(&self.notes).successes.len() >= successes).then_some(());
         until_in(limit, &format!("{successes} operations"), reached).await
+    }
+
+    /// The errors of calls that failed in spite of retries.
+    pub fn failures(&self) -> Vec<String> {
+        lock(&self.notes).failures.clone()
     }
 
     pub fn successes(&self) -> usize {
@@ -179,6 +185,7 @@ impl Worker {
         match self.admin.create_key(requests::create_key(&name)).await {
             Ok(_) => lock(&self.notes).acknowledged.keys.push(name),
             Err(error) => {
+                lock(&self.notes).failures.push(error.to_string());
                 // Nobody else uses this name: if the key exists, an earlier attempt of this request has created it.
                 if error.reason() == "KEY_EXISTS" {
                     let text = format!("the creation of {name} was not repeatable");
@@ -195,7 +202,9 @@ impl Worker {
         let plaintext = format!("{} {number}", self.prefix).into_bytes();
         let mut request = requests::encrypt(&self.key, &plaintext);
         request.request_id.clone_from(&request_id);
-        let Ok(encrypted) = self.app.encrypt(request).await else {
+        let encrypted = self.app.encrypt(request).await;
+        let Ok(encrypted) = encrypted.map_err(|it| lock(&self.notes).failures.push(it.to_string()))
+        else {
             return false;
         };
         let message = (request_id, plaintext, encrypted.ciphertext);

@@ -8,6 +8,7 @@ use super::token::Token;
 use anyhow::{Context as _, Result};
 use conclave_env::Entropy as _;
 use conclave_env::os::OsEntropy;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::Ipv4Addr;
@@ -49,9 +50,9 @@ impl Default for Options {
 pub struct Layout {
     dir: PathBuf,
     cluster_id: [u8; 16],
-    api: Vec<String>,
-    peer: Vec<String>,
-    tokens: Vec<Token>,
+    api: BTreeMap<u64, String>,
+    peer: BTreeMap<u64, String>,
+    tokens: BTreeMap<u64, Token>,
     pki: Pki,
     options: Options,
 }
@@ -63,8 +64,8 @@ impl Layout {
         OsEntropy::new().fill(&mut cluster_id);
         let hosts = options.hosts;
         let host = |id| hosts[place(id)];
-        let address = |id| ports::draw().map(|port| format!("{}:{port}", host(id)));
-        let token = |id| Token::create(&dir.join(format!("token{id}")), &format!("conclave-{id}"));
+        let address = |id| ports::draw().map(|port| (id, format!("{}:{port}", host(id))));
+        let token = |id| Ok((id, new_token(dir, id)?));
         let layout = Self {
             dir: dir.to_owned(),
             cluster_id,
@@ -80,6 +81,31 @@ impl Layout {
             fs::write(layout.config_path(id), layout.config(id)?)?;
         }
         Ok(layout)
+    }
+
+    /// Writes the files of a node that joins. Its key is in its HSM, unless it is a tiebreaker.
+    pub(super) fn add(
+        &mut self,
+        id: u64,
+        [api, peer]: [String; 2],
+        is_tiebreaker: bool,
+    ) -> Result<()> {
+        self.api.insert(id, api);
+        self.peer.insert(id, peer);
+        self.tokens.insert(id, new_token(&self.dir, id)?);
+        fs::create_dir_all(self.node_dir(id))?;
+        let config = self.config(id)?;
+        let config = if is_tiebreaker {
+            self.pki.node(id, Ipv4Addr::LOCALHOST)?;
+            let (before, _) = config.split_once("[hsm]").context("the last section")?;
+            format!("{before}[hsm]\nkind = \"none\"\n")
+        } else {
+            config.replace(
+                &format!("{}/pki/node{id}.key", self.dir.display()),
+                "hsm:tls",
+            )
+        };
+        Ok(fs::write(self.config_path(id), config)?)
     }
 
     pub fn dir(&self) -> &Path {
@@ -105,16 +131,16 @@ impl Layout {
 
     /// A node's address for clients.
     pub fn api(&self, id: u64) -> &str {
-        &self.api[place(id)]
+        &self.api[&id]
     }
 
     /// A node's address for other nodes.
     pub fn peer(&self, id: u64) -> &str {
-        &self.peer[place(id)]
+        &self.peer[&id]
     }
 
     pub fn token(&self, id: u64) -> &Token {
-        &self.tokens[place(id)]
+        &self.tokens[&id]
     }
 
     pub fn pki(&self) -> &Pki {
@@ -152,7 +178,13 @@ impl Layout {
             "[cluster]\nid = \"{}\"\nadmins = [\"admin\"]\n",
             hex::encode(self.cluster_id)
         );
-        for member in NODES {
+        let is_founder = NODES.contains(&id);
+        let own = if is_founder {
+            format!("id = {id}\n")
+        } else {
+            String::new()
+        };
+        for member in NODES.filter(|_| is_founder) {
             let (api, peer) = (self.api(member), self.peer(member));
             write!(
                 text,
@@ -164,7 +196,7 @@ impl Layout {
         let pki = self.dir.join("pki");
         write!(
             text,
-            "[node]\nid = {id}\ndata_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[tls]\n\
+            "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[tls]\n\
              ca = \"{pki}/ca.pem\"\ncert = \"{pki}/node{id}.pem\"\nkey = \"{pki}/node{id}.key\"\n\
              [raft]\nsnapshot_every_entries = {every}\nkeep_log_bytes = {keep}\n",
             pki = pki.display(),
@@ -194,6 +226,10 @@ impl Layout {
         )?;
         Ok(())
     }
+}
+
+fn new_token(dir: &Path, id: u64) -> Result<Token> {
+    Token::create(&dir.join(format!("token{id}")), &format!("conclave-{id}"))
 }
 
 /// Ids begin at 1, places at 0.

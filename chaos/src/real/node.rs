@@ -122,10 +122,19 @@ impl Node {
 
     /// Lets the node's HSM make the key for its certificate, and returns the certificate request.
     pub fn request_certificate(&self) -> Result<String> {
-        let mut command = self.command(Some("certificate-request"))?;
+        self.output_of("certificate-request")
+    }
+
+    /// Uses the file `join` beside the configuration. Returns the certificate request, if the node's key is in its HSM.
+    pub fn join(&self) -> Result<String> {
+        self.output_of("join --file join")
+    }
+
+    fn output_of(&self, task: &str) -> Result<String> {
+        let mut command = self.command(Some(task))?;
         let made = command.stdout(Stdio::piped()).spawn()?.wait_with_output()?;
         if !made.status.success() {
-            bail!("conclaved certificate-request failed: {}", self.log());
+            bail!("conclaved {task} failed: {}", self.log());
         }
         Ok(String::from_utf8(made.stdout)?)
     }

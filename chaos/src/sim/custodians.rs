@@ -134,7 +134,7 @@ impl Custodians {
         if !self.is_settled {
             self.confirm().await;
         }
-        for node in 1..=self.shared.plan.nodes {
+        for node in self.shared.seated().into_keys() {
             let asked = {
                 let mut papers = self.desk.0.lock();
                 let place = papers.seals.iter().position(|it| *it == node);
@@ -146,7 +146,14 @@ impl Custodians {
             match status.state() {
                 SealState::Unsealed if asked.is_some() => self.seal(node).await,
                 SealState::Sealed => self.unseal(node, &status).await,
-                SealState::Unsealed | SealState::Uninitialized | SealState::Unspecified => {}
+                // A careless custodian.
+                SealState::Keyless if self.rng.random_ratio(1, 10) => {
+                    self.unseal(node, &status).await
+                }
+                SealState::Unsealed
+                | SealState::Uninitialized
+                | SealState::Keyless
+                | SealState::Unspecified => {}
             }
         }
     }
@@ -156,7 +163,7 @@ impl Custodians {
     }
 
     fn any_node(&mut self) -> u64 {
-        self.rng.random_range(1..=self.shared.plan.nodes)
+        self.rng.random_range(1..=self.shared.plan.founders)
     }
 
     /// Returns whether all custodians know that they have joined. Some join again with another identity.

@@ -21,7 +21,7 @@ const COPY_EVERY: u64 = 200;
 pub struct Committed {
     /// As stored by the node that applied the entry first.
     pub bytes: Vec<u8>,
-    command: Option<Bytes>,
+    entry: LogEntry,
     /// When the simulator first saw a node that had applied the entry.
     pub applied: Duration,
     /// Records in the audit log after the entry.
@@ -54,10 +54,16 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(*first)
 }
 
-fn apply(state: &mut State, index: u64, command: Option<&Bytes>) -> Option<Outcome> {
-    let command = Command::decode(command?).expect("a committed command was decoded before");
-    let outcome = state.apply(LogIndex(index), command);
-    Some(outcome)
+fn apply(state: &mut State, entry: &LogEntry) -> Option<Outcome> {
+    match &entry.content {
+        LogContent::Blank => {}
+        LogContent::Membership(now) => state.apply_membership(entry.index, entry.leader.1, now),
+        LogContent::Command(command) => {
+            let command = Command::decode(command).expect("a committed command was decoded before");
+            return Some(state.apply(entry.index, command));
+        }
+    }
+    None
 }
 
 /// The key material that an accepted command brought in.
@@ -90,22 +96,19 @@ impl Ledger {
     /// Adds the next entry, and returns the audit records that it makes.
     pub fn push(&mut self, bytes: Vec<u8>, applied: Duration) -> Result<Vec<AuditRecord>, String> {
         let index = self.count();
-        let LogEntry {
-            index: found,
-            content,
-            ..
-        } = log_entry(&bytes)?;
+        let entry = log_entry(&bytes)?;
+        let found = entry.index;
         if found.0 != index {
             return Err(format!("entry {found} is where {index} should be"));
         }
-        let command = match content {
+        let command = match entry.content.clone() {
             LogContent::Command(command) => {
                 self.look_at(&command)?;
                 Some(command)
             }
-            LogContent::Blank | LogContent::Membership => None,
+            LogContent::Blank | LogContent::Membership(_) => None,
         };
-        let outcome = apply(&mut self.reference, index, command.as_ref());
+        let outcome = apply(&mut self.reference, &entry);
         if let (Some(Outcome::Written(Ok(_))), Some(command)) = (&outcome, &command) {
             self.materials.extend(material(command));
         }
@@ -131,7 +134,7 @@ impl Ledger {
         let audit = self.reference.audit();
         self.entries.push(Committed {
             bytes,
-            command,
+            entry,
             applied,
             audit_size: audit.size(),
             audit_root: audit.root(),
@@ -204,6 +207,11 @@ impl Ledger {
                         self.saw("key destroyed after its versions");
                     }
                 }
+                "MemberPromoted" => self.saw("member promoted"),
+                "MemberRemoved" => self.saw("member removed"),
+                "AddMember" if record.detail.contains(": tiebreaker") => {
+                    self.saw("tiebreaker added")
+                }
                 "EraseKeyMaterial" => self.saw("material erased"),
                 "RaiseLevel" if record.outcome() == AuditOutcome::Allowed => {
                     self.saw("level raised");
@@ -239,9 +247,11 @@ impl Ledger {
     }
 
     /// Whether the cluster still has to destroy or erase something, or to rewrap data keys.
-    pub fn awaits_something(&self, nodes: u64) -> bool {
-        let erases = |node| self.reference.erasure_due(NodeId(node)).is_some();
-        if self.reference.all_rewraps_left() > 0 || (1..=nodes).any(erases) {
+    pub fn awaits_something(&self) -> bool {
+        let erases = |node: &NodeId| self.reference.erasure_due(*node).is_some();
+        if self.reference.all_rewraps_left() > 0
+            || self.reference.members().seats().keys().any(erases)
+        {
             return true;
         }
         let waits = |state| state == KeyState::DestroyScheduled;
@@ -283,11 +293,7 @@ impl Shadow {
         }
         while self.count < wanted {
             let place = usize::try_from(self.count).expect("an index fits");
-            apply(
-                &mut self.state,
-                self.count,
-                ledger.entries[place].command.as_ref(),
-            );
+            apply(&mut self.state, &ledger.entries[place].entry);
             self.state.take_changes();
             self.count += 1;
         }

@@ -84,14 +84,20 @@ impl Liar {
     }
 
     async fn lie(&mut self) {
-        let mut nodes: Vec<u64> = (1..=self.shared.plan.nodes).collect();
+        let mut nodes: Vec<_> = self.shared.seated().into_iter().collect();
         nodes.shuffle(&mut self.rng);
-        let [stolen, other, target, ..] = nodes[..] else {
+        let [
+            (_, NodeId(stolen)),
+            (_, NodeId(other)),
+            (machine, NodeId(target)),
+            ..,
+        ] = nodes[..]
+        else {
             return;
         };
         let identity = RemoteIdentity::Node(NodeId(stolen));
         let network = SimNetwork::new(identity, self.shared.wires.clone());
-        let channel = channel(Arc::new(network), &peer(target)).expect("our own addresses");
+        let channel = channel(Arc::new(network), &peer(machine)).expect("our own addresses");
         let mut client = PeerServiceClient::new(channel);
         let (lie, answer) = match self.rng.random_range(0..4) {
             0 => {

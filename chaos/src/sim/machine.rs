@@ -9,6 +9,7 @@ use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Env, RemoteIdentity};
 use conclave_raft::Replica;
+use conclave_server::config::JoinFile;
 use conclave_server::{Config, Node, NodeContext};
 use parking_lot::Mutex;
 use rand::RngCore as _;
@@ -45,14 +46,13 @@ pub(crate) enum Order {
 /// One machine. Clones are the same machine.
 #[derive(Clone)]
 pub(crate) struct Machine {
-    /// The id of the machine's node.
+    /// From 1. Only the first members have this number as the id of their node.
     pub(crate) id: u64,
     pub(crate) disk: MemStorage,
     pub(crate) hsm: Arc<MemHsm>,
     clock: MemClock,
     inner: Arc<Mutex<Inner>>,
     seed: u64,
-    config: Config,
     /// When the node begins to run the next version. `None` if all nodes run the same version.
     upgraded_at: Option<Duration>,
     wires: Wires,
@@ -60,6 +60,10 @@ pub(crate) struct Machine {
 
 #[derive(Default)]
 struct Inner {
+    /// `None` until the operator needs the machine.
+    config: Option<Config>,
+    /// The node has learnt that it was removed, and has stopped for good.
+    is_dismissed: bool,
     lives: u64,
     /// Supported by the version that runs.
     level: Level,
@@ -93,9 +97,13 @@ pub(crate) fn peer(id: u64) -> String {
     format!("{}:{PEER_PORT}", host(id))
 }
 
-fn config(plan: &Plan, id: u64) -> Config {
+fn config(plan: &Plan, id: u64, joining: Option<JoinFile>) -> Config {
     let mut text = format!("[cluster]\nid = \"{CLUSTER}\"\nadmins = [\"admin\"]\n");
-    for node in 1..=plan.nodes {
+    let (founders, id) = match joining {
+        None => (plan.founders, format!("id = {id}")),
+        Some(_) => (0, String::new()),
+    };
+    for node in 1..=founders {
         let host = host(node);
         write!(
             text,
@@ -107,13 +115,13 @@ fn config(plan: &Plan, id: u64) -> Config {
     let raft = &plan.raft;
     write!(
         text,
-        "[node]\nid = {id}\ndata_dir = \"unused\"\n[tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n\
+        "[node]\n{id}\ndata_dir = \"unused\"\n[tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n\
          [hsm]\nkind = \"software\"\n[raft]\nheartbeat_ms = {}\nelection_timeout_min_ms = {}\n\
          election_timeout_max_ms = {}\nsnapshot_every_entries = {}\nkeep_log_bytes = {}\n",
         raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms, raft.snapshot_every, raft.keep
     )
     .expect("a string takes all");
-    let config = Config::parse(&text, Path::new("simulated.toml"));
+    let config = Config::parse_with(&text, Path::new("simulated.toml"), joining);
     Config {
         raise_level_after: plan.raise_level_after,
         ..config.expect("a plan draws a valid configuration")
@@ -138,17 +146,43 @@ impl Machine {
             disk,
             hsm: Arc::new(MemHsm::seeded(hsm_seed)),
             clock: MemClock::new(TimeMs(EPOCH_MS)),
-            inner: Arc::default(),
+            inner: Arc::new(Mutex::new(Inner {
+                config: (id <= plan.founders).then(|| config(plan, id, None)),
+                ..Inner::default()
+            })),
             seed: plan.seed,
-            config: config(plan, id),
+
             upgraded_at: plan.upgrades.get(place).copied(),
             wires: wires.clone(),
         }
     }
 
+    /// The nemesis switches the machine on at its next step.
+    pub(crate) fn join(&self, plan: &Plan, join_file: &str) {
+        let file = JoinFile::parse(join_file, Path::new("join file")).expect("a node wrote it");
+        self.inner.lock().config = Some(config(plan, self.id, Some(file)));
+    }
+
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        self.inner.lock().config.as_ref().map(|it| it.node)
+    }
+
+    /// 0 while the machine has no node.
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.node().unwrap_or_default()
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.node().is_some() && !self.is_dismissed()
+    }
+
+    pub(crate) fn is_dismissed(&self) -> bool {
+        self.inner.lock().is_dismissed
+    }
+
     /// Runs the node from power-on to power failure. If the node refuses to start, it is started again after a pause.
     pub(crate) async fn live(self) {
-        loop {
+        while self.is_in_use() {
             let life = self.begin_life();
             match self.start(life).await {
                 Ok(node) => return self.run(node).await,
@@ -168,7 +202,7 @@ impl Machine {
 
     async fn start(&self, life: u64) -> Result<Node, String> {
         if !self.inner.lock().is_formatted {
-            let formatted = conclave_raft::format(&self.disk, CLUSTER, NodeId(self.id)).await;
+            let formatted = conclave_raft::format(&self.disk, CLUSTER, self.node_id()).await;
             match formatted {
                 // An earlier life formatted the disk, but ended before it could note this.
                 Ok(()) | Err(conclave_raft::RaftError::AlreadyFormatted { .. }) => {
@@ -178,7 +212,7 @@ impl Machine {
             }
         }
         let entropy = rng(self.seed, Stream::Node(self.id, life)).next_u64();
-        let identity = RemoteIdentity::Node(NodeId(self.id));
+        let identity = RemoteIdentity::Node(self.node_id());
         let env = Env {
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::new(MemEntropy::new(entropy)),
@@ -194,7 +228,12 @@ impl Machine {
         self.inner.lock().level = level;
         let config = Config {
             level,
-            ..self.config.clone()
+            ..self
+                .inner
+                .lock()
+                .config
+                .clone()
+                .expect("the machine is in use")
         };
         let started = Node::start(env, config).await;
         started.map_err(|error| error.to_string())
@@ -207,7 +246,15 @@ impl Machine {
             orders,
             replica: None,
         });
-        while let Some(order) = given.recv().await {
+        loop {
+            let order = tokio::select! {
+                biased;
+                order = given.recv() => order.unwrap_or(Order::Stop),
+                _ = node.dismissed() => {
+                    self.inner.lock().is_dismissed = true;
+                    Order::Stop
+                }
+            };
             match order {
                 Order::Transfer => {
                     if let Ok(replica) = node.context().replica.get() {

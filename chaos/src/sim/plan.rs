@@ -5,6 +5,7 @@
 
 use super::faults::FaultKind;
 use super::leap::{A_DAY, HOURS};
+use super::operator::Act;
 use crate::calls::worker::{Kind, kinds};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -42,6 +43,9 @@ pub enum Stream {
     Liar,
     /// Whether and when nodes are upgraded.
     Upgrades,
+    /// How the members are changed.
+    Acts,
+    Operator,
 }
 
 pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
@@ -55,6 +59,8 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Disks => 6,
         Stream::Liar => 7,
         Stream::Upgrades => 8,
+        Stream::Acts => 9,
+        Stream::Operator => 10,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -98,8 +104,12 @@ pub struct Plan {
     pub seed: u64,
     /// Simulated time, including the phase without faults.
     pub length: Duration,
-    /// All nodes are voters.
+    /// All machines, including those for members that come later.
     pub nodes: u64,
+    /// The first members.
+    pub founders: u64,
+    /// What the operator does to the members, in this order.
+    pub acts: Vec<Act>,
     pub tick: Duration,
     /// The greatest latency of a healthy link.
     pub latency_max: Duration,
@@ -177,13 +187,21 @@ impl Plan {
             &[(Disks::Memory, 9), (Disks::RocksDb, 1)],
         );
         let rng = &mut rng(wish.seed, Stream::Plan);
-        let nodes = pick(rng, &[(3, 84), (5, 12), (7, 4)]);
+        let founders = pick(rng, &[(3, 84), (5, 12), (7, 4)]);
+        let acts = draw_acts(wish);
+        let nodes = founders
+            + acts
+                .iter()
+                .map(|it| u64::from(it.needs_machine()))
+                .sum::<u64>();
         let tick = pick(rng, &[(1, 1), (2, 3), (5, 8)]);
         let custodians = rng.random_range(2..=5);
         Self {
             seed: wish.seed,
             length: wish.length,
             nodes,
+            founders,
+            acts,
             tick: Duration::from_millis(tick),
             latency_max: millis(rng, 5..=25),
             raft: RaftTimes::draw(rng),
@@ -235,6 +253,33 @@ fn draw_upgrades(wish: &Wish, nodes: u64) -> Vec<Duration> {
     let phase = wish.length.saturating_sub(HEALING);
     let draw = |_| phase * rng.random_range(5..=85) / 100;
     (0..nodes).map(draw).collect()
+}
+
+/// Members change in half of the seeds. Some of these exchange three voters twice, and then add and remove two.
+fn draw_acts(wish: &Wish) -> Vec<Act> {
+    use Act::{
+        AddLearner, AddVoter, Demote, Promote, Regret, Replace, ReplaceByTiebreaker, Shrink,
+        TransferLeader,
+    };
+    let rng = &mut rng(wish.seed, Stream::Acts);
+    let to_five_and_back: &[Act] = &[AddLearner, AddLearner, Promote, Shrink];
+    let stories: [(&[Act], u32); 7] = [
+        (&[Replace], 4),
+        (&[ReplaceByTiebreaker], 3),
+        (&[Regret], 2),
+        (&[AddLearner], 1),
+        (&[AddVoter, Demote, Promote, Shrink], 2),
+        (to_five_and_back, 1),
+        (&[TransferLeader], 2),
+    ];
+    match rng.random_range(0..10) {
+        0 => [&[Replace; 6], to_five_and_back].concat(),
+        count @ 1..=4 => (0..=count)
+            .flat_map(|_| pick(rng, &stories))
+            .copied()
+            .collect(),
+        _ => Vec::new(),
+    }
 }
 
 impl RaftTimes {

@@ -6,6 +6,7 @@ use super::liar::{Liar, Lies};
 use super::machine::{EPOCH_MS, Machine, host};
 use super::nemesis::{CLOCK_JUMP, Field, Nemesis};
 use super::network::Wires;
+use super::operator::Operator;
 use super::plan::{Disks, HEALING_WORK, Plan, Stream, Wish, rng};
 use super::report::Report;
 use super::scratch::Scratch;
@@ -132,6 +133,7 @@ impl Run {
             plaintexts: Arc::default(),
             clients: Arc::default(),
             lies: Lies::default(),
+            members: Arc::default(),
         };
         let clients: Vec<String> = (0..CLIENT_HOSTS).map(client_host).collect();
         Self {
@@ -167,7 +169,10 @@ impl Run {
         }
         for number in 0..CLIENT_HOSTS {
             let (shared, desk) = (self.shared.clone(), self.desk.clone());
+            let machines = self.machines.clone();
             sim.host(client_host(number), move || {
+                let operator =
+                    (number == 1).then(|| Operator::new(shared.clone(), machines.clone()).run());
                 let (shared, desk) = (shared.clone(), desk.clone());
                 async move {
                     let clients = (0..shared.plan.clients).filter(|it| it % CLIENT_HOSTS == number);
@@ -185,7 +190,8 @@ impl Run {
                     let raiser = futures::future::OptionFuture::from(raiser);
                     let prober = is_first.then(|| Custodians::probe(shared, desk));
                     let prober = futures::future::OptionFuture::from(prober);
-                    futures::join!(workers, custodians, liar, raiser, prober);
+                    let operator = futures::future::OptionFuture::from(operator);
+                    futures::join!(workers, operator, custodians, liar, raiser, prober);
                     Ok(())
                 }
             });
@@ -195,7 +201,7 @@ impl Run {
     /// The end of the run, as far as it is known at `at`.
     fn end(&mut self, at: Duration) -> Duration {
         if at >= self.plan.length && !self.has_epilogue {
-            self.has_epilogue = self.watch.ledger.awaits_something(self.plan.nodes);
+            self.has_epilogue = self.watch.ledger.awaits_something();
         }
         if self.has_epilogue {
             self.plan.length + EPILOGUE
@@ -237,6 +243,10 @@ impl Run {
         self.check_refusals(at)?;
         self.shared.lies.check()?;
         self.watch.look(sim.elapsed(), &self.machines)?;
+        let members = self.watch.ledger.committed().members();
+        if *self.shared.members.lock() != *members {
+            self.shared.members.lock().clone_from(members);
+        }
         let recorded = self.watch.ledger.committed().time();
         let most = self.plan.skew_max.max(CLOCK_JUMP);
         time_is_of_most_clocks::check(recorded, right_time(at + self.ahead(at)), most)
@@ -266,7 +276,7 @@ impl Run {
             // Clocks are wrong by much less than a leap.
             let last = leaps.done().last().map_or(Duration::ZERO, |leap| leap.by);
             let new_time = right_time(leaps.ahead().saturating_sub(last / 2));
-            let mut times = self.machines.iter().filter_map(|it| it.replica()?.time());
+            let mut times = self.members().filter_map(|it| it.replica()?.time());
             times.all(|time| time >= new_time)
         };
         if let Some(leap) = leaps.step(at, may_leap, is_known) {
@@ -315,7 +325,7 @@ impl Run {
         let faults = self.nemesis.counts.iter();
         Report {
             seed: self.plan.seed,
-            nodes: self.plan.nodes,
+            nodes: self.plan.founders,
             simulated_ms: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
             calls,
             acknowledged,
@@ -358,6 +368,13 @@ impl Run {
             seen.insert("run on RocksDB".to_owned(), 1);
         }
         let leaps = u64::try_from(self.shared.leaps.done().len()).unwrap_or(0);
+        seen.insert(
+            "removed node stopped".to_owned(),
+            self.machines
+                .iter()
+                .map(|it| u64::from(it.is_dismissed()))
+                .sum(),
+        );
         seen.insert("leap of all clocks".to_owned(), leaps);
         seen.insert(
             "lie of a peer refused".to_owned(),

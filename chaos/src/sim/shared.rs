@@ -2,14 +2,17 @@
 
 use super::leap::Leaps;
 use super::liar::Lies;
-use super::machine::api;
+use super::machine::{api, host};
 use super::network::{SimNetwork, Wires};
 use super::plan::Plan;
 use crate::history::Recorder;
 use conclave_client::{Client, ClientConfig};
-use conclave_core::PrincipalName;
+use conclave_core::members::Members;
+use conclave_core::{NodeId, PrincipalName};
 use conclave_env::RemoteIdentity;
 use conclave_env::mem::MemEntropy;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) clients: Arc<[AtomicU64; 2]>,
     /// What the thief said in the name of nodes.
     pub(crate) lies: Lies,
+    /// By the committed log.
+    pub(crate) members: Arc<Mutex<Members>>,
 }
 
 /// Simulated time since the run began.
@@ -37,7 +42,21 @@ pub(crate) fn elapsed() -> Duration {
 }
 
 impl Shared {
-    /// A client that knows all nodes. Its first endpoint is node `first + 1`, counted in a circle.
+    /// The machines of the members, with the ids of their nodes.
+    pub(crate) fn seated(&self) -> BTreeMap<u64, NodeId> {
+        let members = self.members.lock();
+        let node = |machine| match members.seats() {
+            seats if seats.is_empty() => (machine <= self.plan.founders).then_some(NodeId(machine)),
+            _ => members
+                .those(|seat| seat.has_joined() && seat.member.name == host(machine))
+                .pop_first(),
+        };
+        (1..=self.plan.nodes)
+            .filter_map(|machine| Some((machine, node(machine)?)))
+            .collect()
+    }
+
+    /// A client that knows the present members. It begins with member `first`, counted from 0 and in a circle.
     pub(crate) fn client(
         &self,
         principal: &str,
@@ -45,9 +64,10 @@ impl Shared {
         entropy: u64,
         deadline: Duration,
     ) -> Client {
-        let nodes = self.plan.nodes;
-        let endpoints = (0..nodes).map(|step| api((first + step) % nodes + 1));
-        self.connect(principal, endpoints.collect(), entropy, deadline)
+        let mut endpoints: Vec<_> = self.seated().into_keys().map(api).collect();
+        let first = usize::try_from(first).unwrap_or(0) % endpoints.len();
+        endpoints.rotate_left(first);
+        self.connect(principal, endpoints, entropy, deadline)
     }
 
     /// A client that knows one node only.
@@ -79,6 +99,8 @@ impl Shared {
         let config = ClientConfig::new(endpoints, Arc::new(network), entropy);
         let config = ClientConfig {
             shares_stream: !is_single,
+            // Saves time in the seeds that keep their members.
+            learns_members: config.learns_members && !self.plan.acts.is_empty(),
             connections,
             ..config
         };

@@ -17,8 +17,7 @@ pub(super) async fn raise_level(shared: Shared) {
     if shared.plan.upgrades.is_empty() || shared.plan.raise_level_after.is_some() {
         return;
     }
-    let entropy = rng(shared.plan.seed, Stream::Upgrades).next_u64();
-    let client = shared.client("admin", 2, entropy, Duration::from_secs(5));
+    let mut entropy = rng(shared.plan.seed, Stream::Upgrades);
     let request = v1::RaiseLevelRequest {
         level: NEXT_LEVEL.number(),
         ..v1::RaiseLevelRequest::default()
@@ -31,6 +30,12 @@ pub(super) async fn raise_level(shared: Shared) {
         let Some(_turn) = shared.leaps.turn() else {
             continue;
         };
+        let client = shared.client(
+            "admin",
+            entropy.next_u32().into(),
+            entropy.next_u64(),
+            Duration::from_secs(5),
+        );
         match client.raise_level(request.clone()).await {
             Ok(_) => return,
             // The answer to an earlier try was lost.

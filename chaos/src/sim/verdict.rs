@@ -6,7 +6,9 @@ use super::run::Run;
 use super::scratch;
 use crate::evidence::{Evidence, Leaf};
 use crate::history::History;
-use crate::invariants::inside::{broken, destroyed_is_erased, rewraps_come_to_an_end};
+use crate::invariants::inside::{
+    broken, destroyed_is_erased, members_change_safely, rewraps_come_to_an_end,
+};
 use crate::invariants::{Violation, judge_evidence};
 use conclave_core::Table;
 use conclave_raft::Agreement;
@@ -23,6 +25,7 @@ impl Run {
         violations.extend(self.check_equal());
         violations.extend(self.check_erased());
         violations.extend(self.check_level());
+        violations.extend(self.check_members().err());
         if self.has_epilogue {
             let committed = self.watch.ledger.committed();
             violations.extend(rewraps_come_to_an_end::check(committed).err());
@@ -32,6 +35,29 @@ impl Run {
             Err(error) => violations.push(broken("log_is_in_order", "P5", error.to_string())),
         }
         violations
+    }
+
+    /// The machines of the present members.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Machine> {
+        let members = self.watch.ledger.committed().members();
+        self.machines
+            .iter()
+            .filter(|it| it.node().is_some_and(|id| !members.is_removed(id)))
+    }
+
+    fn check_members(&self) -> Result<(), Violation> {
+        let damaged: Vec<_> = self
+            .members()
+            .filter(|it| it.is_damaged())
+            .map(Machine::node_id)
+            .collect();
+        let leads = super::watch::leader(&self.machines);
+        let leader = self.machines.iter().find(|it| Some(it.id) == leads);
+        members_change_safely::check_settled(
+            self.watch.ledger.committed().members(),
+            leader.map(Machine::node_id),
+            &damaged,
+        )
     }
 
     /// The time from the end of the last fault until a write and a use that began later were both answered.
@@ -70,7 +96,7 @@ impl Run {
     /// Every undamaged node has applied the whole log, and knows that its state equals that of the others.
     fn check_equal(&self) -> Vec<Violation> {
         let committed = self.watch.ledger.count();
-        let whole = self.machines.iter().filter(|machine| !machine.is_damaged());
+        let whole = self.members().filter(|machine| !machine.is_damaged());
         let problem = |machine: &Machine| match machine.applied() {
             Some(applied) if applied.0 + 1 >= committed => {
                 let agreement = machine.replica()?.agreement();
@@ -106,7 +132,7 @@ impl Run {
     /// After all nodes were upgraded, the administrator could raise the level. A node that is lost for good prevents this.
     fn check_level(&self) -> Option<Violation> {
         let is_possible =
-            !self.plan.upgrades.is_empty() && !self.machines.iter().any(Machine::is_damaged);
+            !self.plan.upgrades.is_empty() && !self.members().any(Machine::is_damaged);
         let level = self.watch.ledger.committed().level();
         (is_possible && level != NEXT_LEVEL).then(|| {
             let problem = format!("the cluster is still at level {level} after all upgrades");
@@ -116,7 +142,7 @@ impl Run {
 
     /// Every undamaged node has erased what was destroyed.
     fn check_erased(&self) -> Vec<Violation> {
-        let whole = self.machines.iter().filter(|machine| !machine.is_damaged());
+        let whole = self.members().filter(|machine| !machine.is_damaged());
         let erased = whole.filter_map(|machine| {
             let beneath = self.scratch.as_ref().map(|it| it.node(machine.id));
             let find = |blob: &[u8]| {
@@ -124,7 +150,7 @@ impl Run {
                 modelled.or_else(|| scratch::find(beneath.as_ref()?, blob))
             };
             let replica = machine.replica()?;
-            let (node, ledger) = (machine.id, &self.watch.ledger);
+            let (node, ledger) = (machine.node_id().0, &self.watch.ledger);
             let (materials, forgotten) = (&ledger.materials, &ledger.forgotten);
             replica
                 .with_state(|state| {
@@ -138,7 +164,7 @@ impl Run {
 
     /// The clients' history, and the audit log of the undamaged node that has applied the most.
     fn evidence(&self) -> anyhow::Result<Evidence> {
-        let whole = self.machines.iter().filter(|machine| !machine.is_damaged());
+        let whole = self.members().filter(|machine| !machine.is_damaged());
         let best = whole.max_by_key(|machine| machine.applied());
         let rows = best.map(|machine| machine.disk.rows(STATE_DATABASE, Table::Audit.name()));
         let runs = rows.into_iter().flatten().map(|(_, run)| decode_run(&run));

@@ -2,6 +2,7 @@
 
 use super::ledger::{Ledger, Shadow, short_hash};
 use super::machine::Machine;
+use super::quorums::{Quorums, durable_vote, holds_durably};
 use super::trace::{Trace, describe};
 use crate::calls::worker::CANARY;
 use crate::invariants::Violation;
@@ -11,15 +12,13 @@ use crate::invariants::inside::leaders_are_complete::LeadersAreComplete;
 use crate::invariants::inside::logs_match::LogsMatch;
 use crate::invariants::inside::node_ids_are_kept::NodeIdsAreKept;
 use crate::invariants::inside::{
-    broken, disks_are_alike, lives_begin_durable, secrets_stay_inside, states_are_equal,
-    states_load_as_saved, votes_are_on_a_quorum,
+    broken, disks_are_alike, lives_begin_durable, members_change_safely, secrets_stay_inside,
+    states_are_equal, states_load_as_saved, votes_are_on_a_quorum,
 };
 use conclave_core::{NodeId, Table};
 use conclave_env::mem::Written;
 use conclave_env::store::Write;
-use conclave_raft::inspect::{
-    LOG_TABLE, META_TABLE, PURGED_ROW, STATE_DATABASE, VOTE_ROW, log_entry, purged_index, vote,
-};
+use conclave_raft::inspect::{LOG_TABLE, META_TABLE, STATE_DATABASE, log_entry};
 use conclave_raft::{Replica, ReplicaStatus, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,6 +32,8 @@ struct Known {
     log: BTreeMap<u64, Vec<u8>>,
     /// The next entry that the node will apply.
     next: u64,
+    /// The last entry that the node has ever stored.
+    reached: u64,
     shadow: Shadow,
     compared: Duration,
     /// Whether the node's rows must be loaded and compared with its state.
@@ -57,6 +58,7 @@ pub(crate) struct Watch {
     complete: LeadersAreComplete,
     logs: LogsMatch,
     ids: NodeIdsAreKept,
+    quorums: Quorums,
     trace: Trace,
 }
 
@@ -84,6 +86,7 @@ impl Watch {
             complete: LeadersAreComplete::default(),
             logs: LogsMatch::default(),
             ids: NodeIdsAreKept::default(),
+            quorums: Quorums::default(),
             trace,
         }
     }
@@ -133,10 +136,12 @@ impl Watch {
                     let entry = log_entry(&value).map_err(unreadable)?;
                     let hash = short_hash(&value);
                     self.logs.written(node, &entry, hash)?;
+                    self.quorums.written(&entry);
                     if let Some(index) = index_of(&key) {
                         let known = self.known(node);
                         known.log.insert(index, value);
                         known.fresh.insert(index);
+                        known.reached = known.reached.max(index);
                     }
                 }
                 Write::DeleteRange { table, from, to } if table == LOG_TABLE.1 => {
@@ -175,9 +180,9 @@ impl Watch {
         if status.role == Role::Leader
             && self
                 .leaders
-                .leads(machine.id, status.term, machine.lives())?
+                .leads(machine.node_id().0, status.term, machine.lives())?
         {
-            self.elected(at, machine.id, &status, machines)?;
+            self.elected(at, machine, &status, machines)?;
         }
         self.note_snapshots(at, machine, &status);
         let applied = replica.applied().borrow().0;
@@ -203,7 +208,7 @@ impl Watch {
         if !begins {
             return Ok(());
         }
-        if self.ledger.has_erased(machine.id) {
+        if self.ledger.has_erased(machine.node_id().0) {
             self.count("start after an erasure");
         }
         let known = self.known(machine.id);
@@ -222,24 +227,34 @@ impl Watch {
     fn elected(
         &mut self,
         at: Duration,
-        node: u64,
+        machine: &Machine,
         status: &ReplicaStatus,
         machines: &[Machine],
     ) -> Result<(), Violation> {
+        let node = machine.id;
         self.trace
             .line(at, &format!("node {node} leads term {}", status.term));
         self.count("leader elected");
-        let leader = (status.term, NodeId(node));
+        let leader = (status.term, machine.node_id());
         let voted = |machine: &&Machine| durable_vote(machine).is_some_and(|vote| vote >= leader);
-        let voters: Vec<u64> = machines.iter().filter(voted).map(|it| it.id).collect();
-        let nodes = u64::try_from(machines.len()).unwrap_or(u64::MAX);
-        votes_are_on_a_quorum::check(node, status.term, &voters, nodes)?;
+        let voters: Vec<_> = machines
+            .iter()
+            .filter(voted)
+            .map(Machine::node_id)
+            .collect();
+        votes_are_on_a_quorum::check(
+            node,
+            status.term,
+            &voters,
+            self.quorums.has(status.committed, &voters),
+        )?;
         let committed = self.ledger.count();
         let pending = self.known(node).log.range(committed..).next().is_some();
         if pending && self.leaders.count() > 1 {
             self.count("leader change during a batch");
         }
-        self.complete.elected((status.term, node), status.last_log)
+        self.complete
+            .elected((status.term, leader.1.0), status.last_log)
     }
 
     /// Traces when a node stops or begins to take part, and why.
@@ -267,6 +282,7 @@ impl Watch {
         let (installed, taken) = (installs > known.installs, status.snapshot > known.snapshot);
         known.installs = installs;
         known.snapshot = status.snapshot;
+        known.reached = known.reached.max(status.snapshot);
         known.reloads |= installed || taken;
         let resumes = machine.disk.resumes();
         let known = self.known(machine.id);
@@ -279,7 +295,7 @@ impl Watch {
             let known = self.known(machine.id);
             known.next = known.next.max(applied);
             self.count("snapshot installed");
-            if self.ledger.has_erased(machine.id) {
+            if self.ledger.has_erased(machine.node_id().0) {
                 self.count("snapshot installed after an erasure");
             }
             let line = format!(
@@ -343,18 +359,39 @@ impl Watch {
         };
         let bytes = bytes.ok_or_else(nowhere)?;
         let holds = |machine: &&Machine| holds_durably(machine, index, &bytes);
-        let holders: Vec<u64> = machines.iter().filter(holds).map(|it| it.id).collect();
-        let count = u64::try_from(machines.len()).unwrap_or(u64::MAX);
-        commits_are_on_a_quorum::check(node, index, &holders, count)?;
+        let holders: Vec<_> = machines
+            .iter()
+            .filter(holds)
+            .map(Machine::node_id)
+            .collect();
+        commits_are_on_a_quorum::check(node, index, &holders, self.quorums.has(index, &holders))?;
         let line = format!(
             "entry {index} {:016x} applied by node {node}",
             short_hash(&bytes)
         );
         self.trace.line(at, &line);
         let unreadable = |error| broken("logs_match", "P2", format!("entry {index}: {error}"));
+        self.quorums
+            .committed(&log_entry(&bytes).map_err(unreadable)?);
         let records = self.ledger.push(bytes, at).map_err(unreadable)?;
         for record in &records {
             self.trace.line(at, &describe(record));
+            let is_promoted = |it: &&Machine| {
+                record.operation == "MemberPromoted"
+                    && record.detail == format!("node {}", it.node_id())
+            };
+            if let Some(machine) = machines.iter().find(is_promoted) {
+                members_change_safely::check_promoted(
+                    machine.node_id(),
+                    self.known(machine.id).reached,
+                )?;
+            }
+            if record.operation == "Unseal" {
+                members_change_safely::check_unsealed(
+                    self.ledger.committed().members(),
+                    NodeId(record.node_id),
+                )?;
+            }
         }
         Ok(())
     }
@@ -416,27 +453,4 @@ fn state_rows(machine: &Machine) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8
         rows.into_iter()
             .map(move |(key, value)| (table, key, value))
     })
-}
-
-/// The vote that would survive a power failure now.
-fn durable_vote(machine: &Machine) -> Option<(u64, NodeId)> {
-    let row = machine
-        .disk
-        .durable_row(META_TABLE.0, META_TABLE.1, VOTE_ROW)?;
-    vote(&row).ok()
-}
-
-/// Whether the entry, or a snapshot that includes it, would survive a power failure now.
-fn holds_durably(machine: &Machine, index: u64, bytes: &[u8]) -> bool {
-    let row = machine
-        .disk
-        .durable_row(LOG_TABLE.0, LOG_TABLE.1, &index.to_be_bytes());
-    if row.is_some_and(|row| row == bytes) {
-        return true;
-    }
-    let purged = machine
-        .disk
-        .durable_row(META_TABLE.0, META_TABLE.1, PURGED_ROW);
-    let purged = purged.and_then(|row| purged_index(&row).ok());
-    purged.is_some_and(|purged| purged.0 >= index)
 }

@@ -1,6 +1,7 @@
 //! One sample of each kind of error that a call can end with. A new kind does not compile until it is added here,
 //! behind another one.
 
+use conclave_core::members::MemberRefusal;
 use conclave_core::outcome::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
     Action, Algorithm, AuditSequence, DataKeyId, Denial, Generation, ImportJobId, KeyName,
@@ -110,7 +111,12 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             fault: "its state is not that of nodes 1, 3".to_owned(),
         },
         It::StateDiffers { .. } => It::NotSealed { node: NODE },
-        It::NotSealed { .. } => It::NoCustody,
+        It::NotSealed { .. } => It::Keyless {
+            node: NODE,
+            why: "the node is a tiebreaker",
+        },
+        It::Keyless { .. } => It::NotLeading(NODE),
+        It::NotLeading(_) => It::NoCustody,
         It::NoCustody => It::NoQuorum { why },
         It::NoQuorum { .. } => It::Unknown { why },
         It::Unknown { .. } => It::Storage {
@@ -276,7 +282,33 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
             record: AuditSequence(9_021),
             size: 9_021,
         },
-        It::RecordNotFound { .. } => return None,
+        It::RecordNotFound { .. } => MemberRefusal::NotFound(NODE).into(),
+        It::Members(it) => after_member_refusal(it)?.into(),
+    })
+}
+
+fn after_member_refusal(it: &MemberRefusal) -> Option<MemberRefusal> {
+    use MemberRefusal as It;
+    Some(match it {
+        It::NotFound(_) => It::Exists(NODE),
+        It::Exists(_) => It::Malformed,
+        It::Malformed => It::TooMany,
+        It::TooMany => It::Leaving(NODE),
+        It::Leaving(_) => It::BeingReplaced {
+            old: NODE,
+            new: NodeId(4_711),
+        },
+        It::BeingReplaced { .. } => It::NotReplaceable,
+        It::NotReplaceable => It::CannotLead(NODE),
+        It::CannotLead(_) => It::LastVoter,
+        It::LastVoter => It::EvenVoters(4),
+        It::EvenVoters(_) => It::SingleVoter,
+        It::SingleVoter => It::NoMajority {
+            answer: 1,
+            voters: 3,
+        },
+        It::NoMajority { .. } => It::Claimed(NODE),
+        It::Claimed(_) => return None,
     })
 }
 

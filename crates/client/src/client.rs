@@ -3,6 +3,7 @@
 use crate::calls::{ApiRequest, Use};
 use crate::channel::Node;
 use crate::config::ClientConfig;
+use crate::discovery::Discovery;
 use crate::error::{CallFailure, ClientError};
 use crate::limits::{ATTEMPTS_MAX, SESSION_REQUEST_BYTES_MAX};
 use crate::pool::Pool;
@@ -24,7 +25,9 @@ pub(crate) const REQUEST_ID_BYTES: usize = 16;
 /// Calls a cluster. Cheap to clone; clones share their connections.
 #[derive(Clone)]
 pub struct Client {
-    pool: Arc<Pool>,
+    /// The nodes of the configuration.
+    pub(crate) given: Arc<Pool>,
+    discovery: Option<Arc<Discovery>>,
     network: Arc<dyn Network>,
     entropy: Arc<dyn Entropy>,
     deadline: Duration,
@@ -49,12 +52,15 @@ impl Client {
             attempt,
             connections,
             shares_stream,
+            learns_members,
         } = config;
         let open =
             |address: &String| Node::new(address, Arc::clone(&network), connections).map(Arc::new);
         let nodes = endpoints.iter().map(open).collect::<Result<_, _>>()?;
+        let given = Arc::new(Pool::new(nodes));
         Ok(Self {
-            pool: Arc::new(Pool::new(nodes)),
+            discovery: learns_members.then(|| Arc::new(Discovery::new(given.clone()))),
+            given,
             network,
             entropy,
             deadline,
@@ -78,21 +84,34 @@ impl Client {
     /// # Errors
     /// [`ClientError::Endpoint`] if that is not an address.
     pub fn node(&self, address: &str) -> Result<Self, ClientError> {
-        let node = if let Some(node) = self.pool.find(address) {
-            node
-        } else {
-            let network = Arc::clone(&self.network);
-            Arc::new(Node::new(address, network, self.connections)?)
-        };
-        Ok(Self {
-            pool: Arc::new(Pool::new(vec![node])),
+        Ok(self.only(Arc::new(Pool::new(vec![self.open(address)?]))))
+    }
+
+    pub(crate) fn only(&self, given: Arc<Pool>) -> Self {
+        Self {
+            given,
+            discovery: None,
             ..self.clone()
-        })
+        }
+    }
+
+    pub(crate) fn open(&self, address: &str) -> Result<Arc<Node>, ClientError> {
+        match self.given.find(address) {
+            Some(node) => Ok(node),
+            None => Node::new(address, Arc::clone(&self.network), self.connections).map(Arc::new),
+        }
+    }
+
+    fn pool(&self) -> Arc<Pool> {
+        match &self.discovery {
+            Some(discovery) => discovery.pool(self),
+            None => self.given.clone(),
+        }
     }
 
     /// The nodes that this client was given.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
-        self.pool.addresses()
+        self.given.addresses()
     }
 
     /// A fresh request id.
@@ -102,7 +121,8 @@ impl Client {
 
     /// Makes the next call begin at another node.
     pub(crate) fn leave_current(&self) {
-        self.pool.leave(self.pool.current());
+        let pool = self.pool();
+        pool.leave(pool.current());
     }
 
     pub(crate) fn random<const N: usize>(&self) -> [u8; N] {
@@ -179,13 +199,14 @@ impl Client {
         F: Future<Output = Result<R, Status>>,
     {
         let end = Instant::now() + self.deadline;
-        let mut place = self.pool.current();
+        let pool = self.pool();
+        let mut place = pool.current();
         let mut hopeless = 0;
         let mut attempt = 0;
         let (mut open, mut told) = (None, None);
         loop {
-            let node = self.pool.node(place);
-            let time = self.attempt_time(end);
+            let node = pool.node(place);
+            let time = self.attempt_time(&pool, end);
             let answer = tokio::time::timeout(time, ask(node, attempt, time)).await;
             let status = match answer {
                 Ok(Ok(answer)) => return Ok(answer),
@@ -195,7 +216,7 @@ impl Client {
             attempt += 1;
             let verdict = judge(&status);
             if verdict != Verdict::Final {
-                place = self.pool.leave(place);
+                place = pool.leave(place);
             }
             hopeless = if verdict == Verdict::OnlyElsewhere {
                 hopeless + 1
@@ -203,9 +224,9 @@ impl Client {
                 0
             };
             let give_up = verdict == Verdict::Final
-                || hopeless >= self.pool.len()
+                || hopeless >= pool.len()
                 || attempt >= ATTEMPTS_MAX
-                || !self.pause_before(attempt, end).await;
+                || !self.pause_before(&pool, attempt, end).await;
             let failure = || CallFailure::from_status(&status, node.address(), attempt);
             if verdict != Verdict::Final && leaves_open(&status) {
                 open = Some(failure());
@@ -226,9 +247,9 @@ impl Client {
     }
 
     /// How long the next attempt may take.
-    fn attempt_time(&self, end: Instant) -> Duration {
+    fn attempt_time(&self, pool: &Pool, end: Instant) -> Duration {
         let rest = end.saturating_duration_since(Instant::now());
-        if self.pool.len() == 1 {
+        if pool.len() == 1 {
             rest
         } else {
             rest.min(self.attempt)
@@ -237,8 +258,8 @@ impl Client {
 
     /// Pauses when every node has been tried; false if the deadline passes before another attempt
     /// could be made.
-    async fn pause_before(&self, attempt: u32, end: Instant) -> bool {
-        let nodes = u32::try_from(self.pool.len()).unwrap_or(u32::MAX);
+    async fn pause_before(&self, pool: &Pool, attempt: u32, end: Instant) -> bool {
+        let nodes = u32::try_from(pool.len()).unwrap_or(u32::MAX);
         if attempt.is_multiple_of(nodes) {
             let [jitter] = self.random();
             let wake = Instant::now() + pause(attempt / nodes, jitter);

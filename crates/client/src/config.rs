@@ -26,6 +26,9 @@ pub struct ClientConfig {
     pub connections: usize,
     /// Whether uses of keys share one stream for each connection. This is many times faster than single calls.
     pub shares_stream: bool,
+    /// Whether the client also calls voters that are not among the endpoints, and drops members that have left. By default it does,
+    /// unless there is only one endpoint: that may be a load balancer, or a node that you chose on purpose.
+    pub learns_members: bool,
 }
 
 impl ClientConfig {
@@ -36,6 +39,7 @@ impl ClientConfig {
         entropy: Arc<dyn Entropy>,
     ) -> Self {
         Self {
+            learns_members: endpoints.len() > 1,
             endpoints,
             network,
             entropy,

@@ -15,6 +15,7 @@ mod client;
 #[cfg(test)]
 mod client_tests;
 mod config;
+mod discovery;
 mod envelope;
 mod error;
 pub mod limits;

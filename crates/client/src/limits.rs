@@ -42,3 +42,5 @@ pub const SINGLE_PLAINTEXT_BYTES_MAX: usize = 32 * 1024;
 pub const SINGLE_CIPHERTEXT_BYTES_MAX: usize = 64 * 1024 + 256;
 /// Chunks that are read at once.
 pub const CHUNKS_READ_AHEAD: usize = 16;
+/// How often a client that makes calls asks for the members of the cluster.
+pub const MEMBERS_INTERVAL: Duration = Duration::from_secs(3);

@@ -7,6 +7,7 @@ pub fn remedy(reason: &str, code: Code) -> &'static str {
     of_keys(reason)
         .or_else(|| of_imports(reason))
         .or_else(|| of_nodes(reason))
+        .or_else(|| of_changes(reason))
         .unwrap_or_else(|| by_code(code))
 }
 
@@ -148,6 +149,19 @@ fn of_nodes(reason: &str) -> Option<&'static str> {
             "name another node; check the memory and the log of the node that failed"
         }
         "OVERLOADED" | "CONTENDED" => "try again in a moment",
+        _ => return None,
+    })
+}
+
+/// Reasons about changes of the cluster itself.
+fn of_changes(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        "MEMBER_NOT_FOUND" | "MEMBER_EXISTS" | "MEMBER_STATE" => {
+            "see the members with `conclave cluster members`, and their condition with `conclave status`"
+        }
+        "MAJORITY_AT_RISK" => {
+            "use `conclave cluster replace`, or change two voters at once (see `conclave cluster add --help`); --force accepts the risk"
+        }
         _ => return None,
     })
 }

@@ -101,6 +101,8 @@ actions! {
     ExportKey,          [Admin],                 Keyring, "export keys of this keyring";
     ReadKey,            [Admin, Operator, User], Keyring, "see keys of this keyring";
     ReadAudit,          [Admin, Operator],       Cluster, "read the audit log";
+    ManageMembers,      [Admin],                 Cluster, "change the members of the cluster";
+    TransferLeader,     [Admin, Operator],       Cluster, "choose the leader";
 }
 
 impl Action {

@@ -18,6 +18,7 @@ use crate::import::ImportMethod;
 use crate::key::{Material, Wrapped};
 use crate::level::Level;
 use crate::lifecycle::Transition;
+use crate::members::MemberChange;
 use crate::names::{KeyName, KeyringName};
 use crate::period::{ImportLife, RotationPeriod, WaitingPeriod};
 use crate::state::describe_labels;
@@ -144,6 +145,7 @@ pub enum Change {
     ForgetPersonalData {
         records: BTreeSet<AuditSequence>,
     },
+    Members(MemberChange),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -297,6 +299,7 @@ impl Change {
                 of("JoinCustody", May::Unseal, cluster).by(By::Anybody).detail(describe_recipient(recipient)),
             Self::ConfirmShare { set, .. } => of("ConfirmShare", May::Unseal, cluster).detail(format!("set {set}")),
             Self::Custody(event) => event.describe(),
+            Self::Members(change) => change.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),

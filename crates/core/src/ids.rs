@@ -112,3 +112,7 @@ id!(
     /// An attempt to unseal a node, drawn by that node.
     AttemptId
 );
+id!(
+    /// The data directory of a node that joins, drawn by that node.
+    DiskId
+);

@@ -33,6 +33,7 @@ pub mod key;
 mod level;
 pub mod lifecycle;
 pub mod limits;
+pub mod members;
 mod names;
 pub mod next_level;
 pub mod outcome;
@@ -53,8 +54,8 @@ pub use custody::{Custodian, Custody, CustodyEvent, Missing, RootWrapped};
 pub use data_key::{DataKey, DataKeyUse, NewDataKey, RewrapPolicy, Rewrapped};
 pub use destruction::{Destroyed, Destruction};
 pub use ids::{
-    AttemptId, AuditSequence, ClusterId, DataKeyId, Generation, ImportJobId, KekNumber, KeyId,
-    LogIndex, NodeId, RequestId, Revision, SetId, TimeMs, VersionNumber,
+    AttemptId, AuditSequence, ClusterId, DataKeyId, DiskId, Generation, ImportJobId, KekNumber,
+    KeyId, LogIndex, NodeId, RequestId, Revision, SetId, TimeMs, VersionNumber,
 };
 pub use import::{ImportJob, ImportMethod};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Material, Usage, VersionView, Versions, Wrapped};

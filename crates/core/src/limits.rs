@@ -81,3 +81,9 @@ pub const KEY_NAME_BYTES_MAX: usize = 255;
 pub const KEY_NAME_SEGMENTS_MAX: usize = 8;
 /// For one segment of a key's name, and for the names of keyrings and principals.
 pub const SEGMENT_BYTES_MAX: usize = 63;
+pub const MEMBERS_MAX: usize = 24;
+pub const VOTERS_MAX: usize = 9;
+/// The ids of removed members are kept for ever.
+pub const REMOVED_MEMBERS_MAX: usize = 100_000;
+/// The longest name in the DNS, and a port.
+pub const ADDRESS_BYTES_MAX: usize = 259;

@@ -9,6 +9,7 @@ use crate::ids::{AuditSequence, DataKeyId, ImportJobId, LogIndex, TimeMs, Versio
 use crate::key::KeyView;
 use crate::level::Level;
 use crate::lifecycle::{KeyState, Transition};
+use crate::members::MemberRefusal;
 use crate::names::{KeyName, KeyringName};
 use crate::period::write_length;
 use crate::uses::Verdict;
@@ -24,7 +25,7 @@ pub enum Outcome {
     /// One verdict for each record of the batch, in the same order.
     Verdicts(Vec<Verdict>),
     /// Nothing was recorded: the batch exceeds a limit, is too old to be remembered, comes from a process that has
-    /// ended, or has the id of another batch.
+    /// ended or from a removed node, or has the id of another batch.
     BatchRefused,
     /// Each node has the digest of its state at this log index.
     Compared(LogIndex),
@@ -233,6 +234,8 @@ pub enum Refusal {
     NotNextLevel { asked: Level, level: Level },
     #[error("the audit log has {size} records, numbered from 0: there is no record {record}")]
     RecordNotFound { record: AuditSequence, size: u64 },
+    #[error(transparent)]
+    Members(#[from] MemberRefusal),
 }
 
 struct Length(u64);
@@ -398,6 +401,7 @@ impl Refusal {
             Self::AboveLevel { .. } => "ABOVE_LEVEL",
             Self::NotNextLevel { .. } => "NOT_NEXT_LEVEL",
             Self::RecordNotFound { .. } => "RECORD_NOT_FOUND",
+            Self::Members(it) => it.reason(),
         }
     }
 }

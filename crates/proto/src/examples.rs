@@ -14,14 +14,17 @@ pub use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
 
 /// The values of fields, by name. `GrantRequest.role` is the field `role` of one message only. Numbers are written in
 /// digits, and commas separate the items of a list. Messages and maps are filled if they have any value here.
-static VALUES: [(&str, &[u8]); 32] = [
+static VALUES: &[(&str, &[u8])] = &[
+    ("AddMemberRequest.name", b"node9"),
     ("GenerateDataKeyPairRequest.algorithm", b"6"),
+    ("api_address", b"kms9:7101"),
     ("ciphertext", &[1; 120]),
     ("cluster_id", &[1; 16]),
     ("custodian", b"custodian-1"),
     ("custodians", b"custodian-1,custodian-2"),
     ("data_key_id", &[1; 16]),
     ("generation", b"1"),
+    ("goal", b"1"),
     ("grant", b"filled"),
     ("import_job_id", &[1; 16]),
     ("items", b"filled"),
@@ -29,6 +32,9 @@ static VALUES: [(&str, &[u8]); 32] = [
     ("level", b"2"),
     ("mac", &[1; 32]),
     ("message", b"x"),
+    ("node_id", b"1"),
+    ("node_ids", b"1"),
+    ("peer_address", b"kms9:7201"),
     ("peer_public_key", &PEER),
     ("plaintext", b"x"),
     ("policy", b"filled"),
@@ -55,7 +61,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     deactivate_old_versions destination_aad destination_context destination_key digest expected_key exportable force \
     from_end label labels lifetime method newest page_size page_token pre_active prefix protection public_key purpose \
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
-    waiting_period without_plaintext without_private_key";
+    learner replaces tiebreaker waiting_period without_plaintext without_private_key";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

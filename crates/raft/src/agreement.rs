@@ -9,14 +9,17 @@ use crate::limits::{
 };
 use crate::replica::Core;
 use conclave_core::audit::Hash;
+use conclave_core::members::is_majority;
 use conclave_core::{Body, Command, LogIndex, NodeId, Outcome};
 use conclave_proto::peer::v1::DigestRequest;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
+
+const ALONE: &str = "its disk says that it is the only member: add a member, or set cluster.may_be_alone if you want only one";
 
 /// What this node knows about the state that it loaded last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -194,15 +197,23 @@ impl Core {
             return Agreement::Open(lags(at));
         };
         places.tried = Some(at);
-        // Uses the configured members, because somebody may have changed the members on the disk.
-        let members = &self.config.members;
-        let others = members.iter().filter(|(id, _)| **id != self.config.node);
+        let (others, voters) = (
+            self.roster.others(),
+            self.roster.members().those(|seat| seat.votes),
+        );
         let mut answers: FuturesUnordered<_> = others
-            .map(|(id, member)| self.ask_for_digest(*id, &member.peer, at))
+            .iter()
+            .map(|(id, address)| self.ask_for_digest(*id, address, at))
             .collect();
         let mut known = BTreeMap::from([(self.config.node, own)]);
         loop {
-            if let Some(agreement) = judge(self.config.node, &known, members.len()) {
+            // Somebody may have changed the members on the disk, too. So this node's own word is not enough.
+            let has_witness =
+                self.config.may_be_alone || known.values().filter(|it| **it == own).count() > 1;
+            let agreement = judge(self.config.node, &known, &voters);
+            if let Some(agreement) =
+                agreement.filter(|it| has_witness || *it != Agreement::Confirmed)
+            {
                 return agreement;
             }
             match answers.next().await {
@@ -213,9 +224,12 @@ impl Core {
                 None => break,
             }
         }
+        if others.is_empty() {
+            return Agreement::Open(ALONE.to_owned());
+        }
         Agreement::Open(format!(
             "no majority of the {} nodes has said that it has the same state: nodes {} have answered",
-            members.len(),
+            voters.len(),
             list(known.keys())
         ))
     }
@@ -256,11 +270,16 @@ impl Core {
     }
 }
 
-/// Judges the state of node `own` by the known digests. `None` while no digest has a majority of all `nodes`.
-fn judge(own: NodeId, known: &BTreeMap<NodeId, Hash>, nodes: usize) -> Option<Agreement> {
+/// Judges the state of node `own` by the known digests. `None` while no digest has a majority of the voters.
+fn judge(
+    own: NodeId,
+    known: &BTreeMap<NodeId, Hash>,
+    voters: &BTreeSet<NodeId>,
+) -> Option<Agreement> {
     let have = |digest: Hash| known.iter().filter(move |(_, it)| **it == digest);
     let mut digests = known.values().copied();
-    let common = digests.find(|it| have(*it).count() > nodes / 2)?;
+    let common =
+        digests.find(|it| is_majority(&have(*it).map(|(node, _)| *node).collect(), voters))?;
     if known.get(&own) == Some(&common) {
         return Some(Agreement::Confirmed);
     }
@@ -280,11 +299,15 @@ fn list<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> String {
 mod tests {
     use super::*;
 
-    fn judged(digests: &[(u64, u8)], nodes: usize) -> Option<Agreement> {
+    fn judged(digests: &[(u64, u8)], nodes: u64) -> Option<Agreement> {
         let known = digests
             .iter()
             .map(|(node, byte)| (NodeId(*node), [*byte; 32]));
-        judge(NodeId(1), &known.collect(), nodes)
+        judge(
+            NodeId(1),
+            &known.collect(),
+            &(1..=nodes).map(NodeId).collect(),
+        )
     }
 
     #[test]
@@ -296,6 +319,7 @@ mod tests {
         assert_eq!(judged(&[(1, 7), (2, 8), (3, 9)], 3), None);
         assert_eq!(judged(&[(1, 7), (2, 8)], 2), None);
         assert_eq!(judged(&[(1, 7), (2, 7), (3, 8), (4, 8)], 4), None);
+        assert_eq!(judged(&[(1, 7), (4, 7)], 3), None, "node 4 has no vote");
         let Some(Agreement::Differs(fault)) = judged(&[(1, 7), (2, 8), (3, 8)], 3) else {
             panic!("two of three have another state");
         };

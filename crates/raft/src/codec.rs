@@ -50,7 +50,8 @@ pub(crate) fn decode_payload<T: DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Entry, LogId, MemberNode, Opaque, Payload, Proposal, Vote};
+    use crate::types::{Entry, LogId, Opaque, Payload, Proposal, Vote};
+    use conclave_core::members::Member;
     use hex::encode as hex;
     use openraft::vote::RaftLeaderId;
     use std::collections::{BTreeMap, BTreeSet};
@@ -74,10 +75,11 @@ mod tests {
             payload: Payload::Blank,
         };
         assert_eq!(hex(encode(&blank)), "0101010100");
-        let node = MemberNode {
+        let node = Member {
             name: "n1".into(),
             api: "a:1".into(),
             peer: "p:1".into(),
+            ..Member::default()
         };
         let membership =
             openraft::Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, node)]))
@@ -88,7 +90,7 @@ mod tests {
         };
         assert_eq!(
             hex(encode(&member)),
-            "01000000020101010101026e3103613a3103703a31"
+            "01000000020101010101026e3103613a3103703a310000"
         );
         assert_eq!(hex(encode(&Vote::new_committed(3, 2))), "01030201");
         for bytes in [encode(&normal), encode(&blank), encode(&member)] {

@@ -2,7 +2,7 @@
 
 use crate::error::RaftError;
 use crate::limits::APPEND_ENTRIES_MAX;
-use crate::types::MemberNode;
+use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId};
 use openraft::{Config, SnapshotPolicy};
 use std::collections::BTreeMap;
@@ -10,15 +10,19 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
-    /// Must be the cluster that the data directory was formatted for.
+    /// The incarnation of the cluster. Must be the one that the data directory was formatted for.
     pub cluster: ClusterId,
     /// Must be the node that the data directory was formatted for.
     pub node: NodeId,
-    /// The first members, including this node. Must be the same on every node.
-    pub members: BTreeMap<NodeId, MemberNode>,
+    /// The members that this node knows at its first start, including itself.
+    pub members: BTreeMap<NodeId, Member>,
     /// Whether this node forms the cluster of `members` at its first start. Only one member may do so: new nodes could otherwise
     /// elect a leader among themselves while another member has the cluster's data.
     pub initialize: bool,
+    /// Whether this node was added to a running cluster.
+    pub joins: bool,
+    /// Whether this node trusts its state without the word of any other node, if the state says that it is the only voter.
+    pub may_be_alone: bool,
     pub heartbeat_ms: u64,
     pub election_timeout_min_ms: u64,
     pub election_timeout_max_ms: u64,

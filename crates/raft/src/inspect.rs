@@ -6,6 +6,7 @@ use crate::log::{ENTRIES, LOG, META};
 use crate::machine::STATE;
 use crate::types::{Entry, LogId, Payload, Vote};
 use bytes::Bytes;
+use conclave_core::members::Membership;
 use conclave_core::{LogIndex, NodeId};
 
 pub use crate::machine::{Run, decode_run, encode_run};
@@ -28,7 +29,7 @@ pub struct LogEntry {
 pub enum LogContent {
     /// The empty first entry of a leader.
     Blank,
-    Membership,
+    Membership(Membership),
     /// An encoded [`Command`](conclave_core::Command).
     Command(Bytes),
 }
@@ -58,7 +59,7 @@ pub fn log_entry(bytes: &[u8]) -> Result<LogEntry, String> {
     let entry: Entry = codec::decode(bytes).map_err(|error| error.to_string())?;
     let content = match entry.payload {
         Payload::Blank => LogContent::Blank,
-        Payload::Membership(_) => LogContent::Membership,
+        Payload::Membership(it) => LogContent::Membership(crate::members::membership(&it)),
         Payload::Normal(proposal) => LogContent::Command(proposal.0.0),
     };
     let leader = entry.log_id.committed_leader_id();

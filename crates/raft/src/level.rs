@@ -2,7 +2,7 @@
 
 use crate::replica::Core;
 use conclave_core::{Command, Level, NodeId, State};
-use parking_lot::Mutex;
+
 use std::collections::BTreeMap;
 use thiserror::Error;
 
@@ -26,28 +26,16 @@ impl TooOld {
     }
 }
 
-/// The highest level that each of the other members supports, as it has said itself.
-#[derive(Default)]
-pub(crate) struct Levels(Mutex<BTreeMap<NodeId, Level>>);
-
-impl Levels {
-    /// `None` if the node did not answer. Then its last answer no longer counts, because it may come back with an older version.
-    pub(crate) fn hear(&self, node: NodeId, level: Option<Level>) {
-        match level {
-            Some(level) => self.0.lock().insert(node, level),
-            None => self.0.lock().remove(&node),
-        };
-    }
-}
-
 impl Core {
     /// `None` for members that do not answer.
     pub(crate) fn levels(&self) -> BTreeMap<NodeId, Option<Level>> {
-        let told = self.levels.0.lock();
-        let own = |id| (id == self.config.node).then_some(self.config.level);
-        let members = self.config.members.keys();
-        members
-            .map(|id| (*id, own(*id).or_else(|| told.get(id).copied())))
+        let others = self
+            .roster
+            .others()
+            .into_iter()
+            .map(|(id, _)| (id, self.roster.level_of(id)));
+        others
+            .chain([(self.config.node, Some(self.config.level))])
             .collect()
     }
 

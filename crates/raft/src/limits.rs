@@ -105,3 +105,16 @@ pub const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 pub const CLOCK_INTERVAL_FIRST: Duration = Duration::from_millis(100);
 /// How long another node may take to tell its time. The answer can be wrong by half of this time.
 pub const CLOCK_ANSWER_MAX: Duration = Duration::from_millis(500);
+/// How often a leader looks whether the members must change.
+pub const STEWARD_INTERVAL: Duration = Duration::from_millis(100);
+/// A node has caught up if it has the entries that the leader had applied this many looks ago.
+pub const CAUGHT_UP_LOOKS: usize = 10;
+/// A node counts for the majority of new voters if the leader has heard from it within this time.
+pub const HEARD_WITHIN: Duration = Duration::from_secs(1);
+/// How long a leader waits for one step of a change of the members, before it looks again.
+pub const MEMBERS_STEP_MAX: Duration = Duration::from_secs(5);
+/// A leaving member gets the log for this time after it has lost its vote. So it can finish its calls, and record that it is sealed.
+pub const FAREWELL: Duration = Duration::from_secs(2);
+/// How long a new node waits for the answer of one member to its claim.
+pub const CLAIM_MAX: Duration = Duration::from_secs(3);
+pub const CLAIM_PAUSE: Duration = Duration::from_millis(200);

@@ -5,10 +5,11 @@ use crate::config::ReplicaConfig;
 use crate::error::{ProposeError, RaftError, ReadError};
 use crate::fault::Fault;
 use crate::identity::{self, Identity};
-use crate::level::Levels;
 use crate::limits::{KEPT_LOG_PARTS, LEADER_PAUSE, MESSAGE_BYTES_MAX};
 use crate::log::{LOG, LogStore};
 use crate::machine::{STATE, StateMachine};
+use crate::members::steward::{Steward, closest};
+use crate::members::{Roster, claim};
 use crate::peers::{Dialer, Doubts, Links, PeerApi, Peers};
 use crate::purge::Purger;
 use crate::slot::StoreSlot;
@@ -22,6 +23,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
@@ -29,7 +31,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// This node's part in the cluster. Clones share it.
 #[derive(Clone)]
-pub struct Replica(Arc<Core>);
+pub struct Replica(pub(crate) Arc<Core>);
 
 /// The part that the clones and the peer port share.
 pub(crate) struct Core {
@@ -42,7 +44,13 @@ pub(crate) struct Core {
     pub(crate) fault: Fault,
     pub(crate) time: Arc<AgreedTime>,
     pub(crate) doubts: Arc<Doubts>,
-    pub(crate) levels: Arc<Levels>,
+    pub(crate) roster: Arc<Roster>,
+    /// Whether the cluster has accepted this data directory. Until then, the node neither stores nor votes.
+    pub(crate) is_seated: AtomicBool,
+    /// When a leader last spoke to this node.
+    pub(crate) led_at: Mutex<Instant>,
+    /// How many bytes of the last snapshot have arrived, and its size.
+    pub(crate) arrival: Mutex<Option<(u64, u64)>>,
     status: Arc<watch::Sender<ReplicaStatus>>,
     /// Tasks that run as long as openraft does. They publish the status, compare clocks and states, and purge the log.
     tasks: Mutex<JoinSet<()>>,
@@ -73,11 +81,32 @@ impl Core {
         self.raft.data_metrics().borrow_watched().local_committed
     }
 
-    /// The address of a member's peer port. This node's configuration counts before the replicated list of members, so that a
-    /// mistake in one node's file does not bind the others, and can be corrected.
+    fn spawn_tasks(self: &Arc<Self>, log: LogStore, on_disk: Option<LogIndex>) {
+        let Self { raft, roster, .. } = &**self;
+        let mut tasks = self.tasks.lock();
+        tasks.spawn(status::publish(
+            raft.metrics(),
+            self.fault.clone(),
+            Arc::clone(&self.status),
+        ));
+        tasks.spawn(Arc::clone(&self.time).keep(Arc::clone(&self.dialer), Arc::clone(roster)));
+        tasks.spawn(
+            Purger::new(
+                raft.clone(),
+                self.machine.clone(),
+                log,
+                self.config.keep_log_bytes,
+            )
+            .run(),
+        );
+        tasks.spawn(Steward::new(raft.clone(), Arc::clone(roster)).run());
+        tasks.spawn(agreement::keep(self, on_disk));
+    }
+
+    /// The address of a member's peer port. The log may know a member that the state does not know yet.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
-        if let Some(member) = self.config.members.get(&node) {
-            return Some(member.peer.clone());
+        if let Some(address) = self.roster.address(node) {
+            return Some(address);
         }
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -137,9 +166,10 @@ impl Replica {
             config.cluster,
             config.node,
         ));
+        let roster = Arc::new(Roster::new(&config, machine.members()));
         let time = Arc::new(AgreedTime::new(
             Arc::clone(&env.clock),
-            config.others().collect(),
+            roster.others().is_empty(),
         ));
         let doubts = Arc::new(Doubts::new(Arc::clone(&time), config.level));
         let peers = Peers {
@@ -151,24 +181,12 @@ impl Replica {
         let raft = start_openraft(&config, peers, log_store.clone(), &fault).await?;
         let now = ReplicaStatus::of(&raft.metrics().borrow_watched(), None);
         let status = Arc::new(watch::Sender::new(now));
-        let purger = Purger::new(
-            raft.clone(),
-            machine.clone(),
-            log_store,
-            config.keep_log_bytes,
-        );
-        let mut tasks = JoinSet::new();
-        tasks.spawn(status::publish(
-            raft.metrics(),
-            fault.clone(),
-            Arc::clone(&status),
-        ));
-        let levels = Arc::new(Levels::default());
-        tasks.spawn(Arc::clone(&time).keep(Arc::clone(&dialer), Arc::clone(&levels)));
-        tasks.spawn(purger.run());
         let core = Arc::new(Core {
             links: Links::new(Arc::clone(&dialer), Arc::clone(&status)),
-            tasks: Mutex::new(tasks),
+            tasks: Mutex::default(),
+            is_seated: AtomicBool::new(false),
+            led_at: Mutex::new(Instant::now()),
+            arrival: Mutex::default(),
             append_gate: RwLock::new(()),
             transfers: watch::Sender::default(),
             erasing: watch::Sender::new(LogIndex(0)),
@@ -180,11 +198,14 @@ impl Replica {
             fault,
             time,
             doubts,
-            levels,
+            roster,
             status,
         });
-        core.tasks.lock().spawn(agreement::keep(&core, on_disk));
+        core.spawn_tasks(log_store, on_disk);
         let replica = Self(core);
+        if let Some(claim) = claim::begin(&replica, &*env.entropy).await? {
+            replica.0.tasks.lock().spawn(claim);
+        }
         if replica.0.config.initialize {
             replica.initialize().await?;
         }
@@ -326,26 +347,16 @@ impl Replica {
     /// If this node leads, hands leadership to `to`, or to the follower with the newest log. This may fail: check the status
     /// afterwards.
     pub async fn transfer_leadership(&self, to: Option<NodeId>) {
-        if let Some(to) = to.map(|node| node.0).or_else(|| self.closest_follower()) {
-            drop(self.0.raft.trigger().transfer_leader(to).await);
+        if let Some(to) = to.or_else(|| self.closest_follower()) {
+            drop(self.0.raft.trigger().transfer_leader(to.0).await);
         }
     }
 
-    fn closest_follower(&self) -> Option<u64> {
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let is_voter = |id: &u64| {
-            metrics
-                .membership_config
-                .membership()
-                .voter_ids()
-                .any(|v| v == *id)
-        };
-        let others = metrics.replication.iter().flatten();
-        let others = others.filter(|(id, _)| **id != self.0.config.node.0 && is_voter(id));
-        others
-            .max_by_key(|(id, matching)| (**matching, **id))
-            .map(|(id, _)| *id)
+    fn closest_follower(&self) -> Option<NodeId> {
+        closest(
+            &self.0.raft.metrics().borrow_watched(),
+            &self.members().may_lead(),
+        )
     }
 
     /// For a peer port that outlives this replica.

@@ -5,22 +5,23 @@
 //! clocks, and reports if its own clock is wrong. Between two rounds, and while too few nodes answer, the monotonic clock
 //! continues the last median.
 
-use crate::level::Levels;
 use crate::limits::{CLOCK_ANSWER_MAX, CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, CLOCK_INTERVAL_FIRST};
+use crate::members::Roster;
 use crate::peers::Dialer;
-use conclave_core::{Level, NodeId, TimeMs};
+use conclave_core::{NodeId, TimeMs};
 use conclave_env::Clock;
-use conclave_proto::peer::v1::ClockRequest;
+use conclave_proto::peer::v1::{ClockReply, ClockRequest};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) struct AgreedTime {
     own: Arc<dyn Clock>,
-    /// The other nodes, and the addresses of their peer ports.
-    others: Vec<(NodeId, String)>,
+    /// Whether no other node votes.
+    is_alone: AtomicBool,
     /// `None` until enough nodes have answered.
     agreed: Mutex<Option<Reading>>,
 }
@@ -61,11 +62,11 @@ fn is_far(difference_ms: i64) -> bool {
 }
 
 impl AgreedTime {
-    pub(crate) fn new(own: Arc<dyn Clock>, others: Vec<(NodeId, String)>) -> Self {
+    pub(crate) fn new(own: Arc<dyn Clock>, is_alone: bool) -> Self {
         let agreed = Mutex::default();
         Self {
             own,
-            others,
+            is_alone: is_alone.into(),
             agreed,
         }
     }
@@ -78,7 +79,7 @@ impl AgreedTime {
     /// too few clocks.
     pub(crate) fn now(&self) -> Option<TimeMs> {
         let own = self.own.now();
-        if self.others.is_empty() {
+        if self.is_alone.load(Ordering::Relaxed) {
             return Some(own);
         }
         let agreed = (*self.agreed.lock())?.at(Instant::now());
@@ -104,14 +105,29 @@ impl AgreedTime {
         })
     }
 
-    /// Compares the clocks regularly. The answers also say which levels the other nodes support.
-    pub(crate) async fn keep(self: Arc<Self>, dialer: Arc<Dialer>, levels: Arc<Levels>) {
+    /// Compares the clocks of the voters regularly. The answers also have news for the roster.
+    pub(crate) async fn keep(self: Arc<Self>, dialer: Arc<Dialer>, roster: Arc<Roster>) {
         let mut was_wrong = false;
         loop {
             let begun = Reading::of(&*self.own);
-            let asked = self.others.iter();
-            let asked = asked.map(|(node, address)| ask(&dialer, &levels, (*node, address), begun));
-            if let Some(ahead_ms) = median(&join_all(asked).await) {
+            let (others, voters) = (roster.others(), roster.members().those(|seat| seat.votes));
+            let asked = others
+                .iter()
+                .map(|(node, address)| ask(&dialer, (*node, address), begun));
+            let answers = join_all(asked).await;
+            let answers = others.iter().map(|(node, _)| *node).zip(answers);
+            roster.hear(
+                answers
+                    .clone()
+                    .filter_map(|(node, it)| Some((node, it?.1)))
+                    .collect(),
+            );
+            let clocks: Vec<_> = answers
+                .filter(|(node, _)| voters.contains(node))
+                .map(|(_, it)| Some(it?.0))
+                .collect();
+            self.is_alone.store(clocks.is_empty(), Ordering::Relaxed);
+            if let Some(ahead_ms) = median(&clocks) {
                 let time = TimeMs(begun.time.0.saturating_add_signed(ahead_ms));
                 *self.agreed.lock() = Some(Reading { time, ..begun });
             }
@@ -141,10 +157,10 @@ pub(crate) const TIME_UNKNOWN: &str = "it does not know the time yet: too few no
 /// How far the clock of another node is ahead of ours, in milliseconds; `None` if it does not answer.
 async fn ask(
     dialer: &Dialer,
-    levels: &Levels,
+
     (node, address): (NodeId, &str),
     ours: Reading,
-) -> Option<i64> {
+) -> Option<(i64, ClockReply)> {
     let request = ClockRequest {
         cluster_id: dialer.cluster.as_bytes().to_vec().into(),
         target: node.0,
@@ -159,10 +175,10 @@ async fn ask(
         }
         Err(_) => None,
     };
-    levels.hear(node, reply.and_then(|it| Level::new(it.level)));
+
     // The best estimate is that the other node read its clock half way between question and answer.
     let read = sent + sent.elapsed() / 2;
-    Some(ahead(TimeMs(reply?.time_ms), ours.at(read)))
+    reply.map(|reply| (ahead(TimeMs(reply.time_ms), ours.at(read)), reply))
 }
 
 /// How far the median of all clocks is ahead of ours. `others` says how far each other clock is ahead. `None` if the result
@@ -220,8 +236,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_own_clock_counts_while_it_is_near() {
         let clock = MemClock::new(TimeMs(1_000_000));
-        let others = vec![(NodeId(2), "b:1".to_owned())];
-        let time = AgreedTime::new(Arc::new(clock.clone()), others);
+        let time = AgreedTime::new(Arc::new(clock.clone()), false);
         assert_eq!(time.now(), None);
         assert_eq!(time.fault().as_deref(), Some(TIME_UNKNOWN));
         *time.agreed.lock() = Some(Reading::of(&clock));
@@ -242,7 +257,7 @@ mod tests {
     #[test]
     fn alone_there_is_nobody_to_ask() {
         let clock = MemClock::new(TimeMs(7));
-        let time = AgreedTime::new(Arc::new(clock), Vec::new());
+        let time = AgreedTime::new(Arc::new(clock), true);
         assert_eq!((time.now(), time.fault()), (Some(TimeMs(7)), None));
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::machine::StateMachine;
 use bytes::Bytes;
+use conclave_core::members::Member;
 use openraft::type_config::alias;
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
@@ -18,7 +19,7 @@ openraft::declare_raft_types!(
     pub(crate) Types:
         D = Proposal,
         R = Answer,
-        Node = MemberNode,
+        Node = Member,
         AsyncRuntime = Runtime,
 );
 
@@ -26,19 +27,10 @@ pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type LogId = alias::LogIdOf<Types>;
 pub(crate) type Entry = alias::EntryOf<Types>;
 pub(crate) type Payload = alias::PayloadOf<Types>;
+pub(crate) type RaftMembership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberNode {
-    /// For people to read.
-    pub name: String,
-    /// Address for clients, `host:port`.
-    pub api: String,
-    /// Address for other nodes, `host:port`.
-    pub peer: String,
-}
 
 /// Bytes that this crate does not decode. Cheap to clone; `Debug` shows only their length.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use conclave_core::{
 };
 use conclave_env::{Env, Turns};
 use conclave_proto::ApiRequest;
-use conclave_proto::v1::ReadConsistency;
+use conclave_proto::v1::{ReadConsistency, SealState};
 use conclave_raft::{Agreement, Replica};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -33,6 +33,8 @@ pub struct NodeContext {
     pub seal: Seal,
     pub started: Instant,
     pub(crate) stopping: watch::Receiver<bool>,
+    /// Why this node is no member.
+    pub(crate) dismissal: watch::Sender<Option<String>>,
     pub(crate) reads: Reads,
     /// Counts each call from its headers to the last byte of its answer, even while nothing happens on it.
     pub(crate) open_calls: Pool,
@@ -193,6 +195,34 @@ impl NodeContext {
                 fault,
             }),
         }
+    }
+
+    /// Why this node must never be unsealed again.
+    pub(crate) fn why_keyless(&self) -> Option<&'static str> {
+        let members = self.replica.any().map(|replica| replica.members());
+        let seat = members
+            .as_ref()
+            .and_then(|it| it.seats().get(&self.config.node));
+        if self.config.this_member().is_tiebreaker || seat.is_some_and(|it| it.member.is_tiebreaker)
+        {
+            return Some("the node is a tiebreaker");
+        }
+        seat?
+            .is_on_its_way_out()
+            .then_some("the node leaves the cluster")
+    }
+
+    pub(crate) fn check_takes_keys(&self) -> Result<(), ServiceError> {
+        let node = self.config.node;
+        self.why_keyless()
+            .map_or(Ok(()), |why| Err(ServiceError::Keyless { node, why }))
+    }
+
+    pub(crate) fn seal_state(&self, has_custody: bool) -> SealState {
+        if self.seal.reason().is_some() && self.why_keyless().is_some() {
+            return SealState::Keyless;
+        }
+        self.seal.state(has_custody)
     }
 
     /// The keys that sign roots of the audit log. A node signs only a log that most nodes have.

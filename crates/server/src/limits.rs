@@ -192,3 +192,7 @@ pub const STORAGE_REST: Duration = Duration::from_secs(5);
 pub const CERTIFICATE_NOTICE: Duration = Duration::from_secs(30 * 86_400);
 pub const CERTIFICATE_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 pub const SHUTDOWN_MAX: Duration = Duration::from_secs(9);
+/// How often a node looks whether it is leaving the cluster.
+pub const LEAVE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a call waits for the leader that it has asked for.
+pub const LEADER_TRANSFER_MAX: Duration = Duration::from_secs(2);

@@ -13,7 +13,7 @@ use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
 use crate::serve::{self, Services};
 use conclave_env::{Audience, Env, Turns};
-use conclave_raft::{MemberNode, RaftError, Replica, ReplicaConfig};
+use conclave_raft::{RaftError, Replica, ReplicaConfig};
 use std::io;
 use std::sync::Arc;
 use thiserror::Error;
@@ -40,20 +40,13 @@ pub struct Node {
 }
 
 pub(crate) fn replica_config(config: &Config, seed: u64) -> ReplicaConfig {
-    let member = |it: &crate::config::Member| MemberNode {
-        name: it.name.clone(),
-        api: it.api.clone(),
-        peer: it.peer.clone(),
-    };
     ReplicaConfig {
-        cluster: config.cluster,
+        cluster: config.incarnation,
         node: config.node,
-        members: config
-            .members
-            .iter()
-            .map(|(id, it)| (*id, member(it)))
-            .collect(),
-        initialize: config.members.keys().next() == Some(&config.node),
+        members: config.members.clone(),
+        initialize: !config.joins && config.members.keys().next() == Some(&config.node),
+        joins: config.joins,
+        may_be_alone: config.may_be_alone,
         heartbeat_ms: config.raft.heartbeat_ms,
         election_timeout_min_ms: config.raft.election_timeout_min_ms,
         election_timeout_max_ms: config.raft.election_timeout_max_ms,
@@ -105,6 +98,7 @@ impl Node {
             refusals: Refusals::new(pipeline.clone(), slot.clone(), config.node),
             pipeline,
             started: Instant::now(),
+            dismissal: watch::Sender::default(),
             stopping: stopping.clone(),
             reads: Reads::new(slot.clone()),
             replica: slot,
@@ -151,6 +145,15 @@ impl Node {
 
     pub fn context(&self) -> &Arc<NodeContext> {
         &self.context
+    }
+
+    /// Waits until this node knows that it is no member, and returns why. The owner must then shut the node down.
+    pub async fn dismissed(&self) -> String {
+        let mut dismissal = self.context.dismissal.subscribe();
+        let why = dismissal.wait_for(Option::is_some).await;
+        why.ok()
+            .and_then(|why| why.clone())
+            .expect("the context has the sender")
     }
 
     /// Stops in order: takes no new calls, finishes those under way, hands over leadership, and syncs the

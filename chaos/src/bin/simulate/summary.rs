@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 39] = [
+const RARE: [&str; 43] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -50,6 +50,10 @@ const RARE: [&str; 39] = [
     "client with single calls",
     "lie of a peer refused",
     "level raised",
+    "member promoted",
+    "member removed",
+    "removed node stopped",
+    "tiebreaker added",
 ];
 
 pub(crate) struct Summary {

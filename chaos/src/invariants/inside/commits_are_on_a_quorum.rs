@@ -3,12 +3,11 @@
 
 use super::broken;
 use crate::invariants::Violation;
+use conclave_core::NodeId;
 
 /// Checks a newly applied entry. `holders` are the nodes that hold it durably.
-pub fn check(node: u64, index: u64, holders: &[u64], nodes: u64) -> Result<(), Violation> {
-    let needed = nodes / 2 + 1;
-    let count = u64::try_from(holders.len()).unwrap_or(u64::MAX);
-    if count >= needed {
+pub fn check(node: u64, index: u64, holders: &[NodeId], is_quorum: bool) -> Result<(), Violation> {
+    if is_quorum {
         return Ok(());
     }
     Err(broken(

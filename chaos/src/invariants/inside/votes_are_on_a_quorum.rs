@@ -3,11 +3,11 @@
 
 use super::broken;
 use crate::invariants::Violation;
+use conclave_core::NodeId;
 
 /// Checks a new leader of `term`. `voters` are the nodes that durably hold a vote for it, or a later vote.
-pub fn check(node: u64, term: u64, voters: &[u64], nodes: u64) -> Result<(), Violation> {
-    let count = u64::try_from(voters.len()).unwrap_or(u64::MAX);
-    if count > nodes / 2 {
+pub fn check(node: u64, term: u64, voters: &[NodeId], is_quorum: bool) -> Result<(), Violation> {
+    if is_quorum {
         return Ok(());
     }
     Err(broken(

@@ -10,7 +10,7 @@ pub(crate) use parts::CLOCK_JUMP;
 use super::custodians::Desk;
 use super::faults::FaultKind;
 use super::links::{LinkFault, Links};
-use super::machine::{Machine, Order};
+use super::machine::{Machine, Order, host};
 use super::network::Wires;
 use super::plan::{Plan, Stream, rng};
 use super::trace::Trace;
@@ -62,6 +62,8 @@ pub(crate) struct Nemesis {
     disk_rng: ChaCha8Rng,
     next: Duration,
     active: Vec<Active>,
+    /// The machines that have a node.
+    in_use: Vec<u64>,
     down: BTreeMap<u64, Down>,
     /// The kind of crash for which a node's disk waits.
     armed: BTreeMap<u64, FaultKind>,
@@ -94,6 +96,7 @@ impl Nemesis {
             disk_rng: rng(plan.seed, Stream::Disk),
             next: plan.faults_from,
             links: Links::new(plan.nodes, others),
+            in_use: (1..=plan.founders).collect(),
             plan,
             active: Vec::new(),
             down: BTreeMap::new(),
@@ -110,6 +113,7 @@ impl Nemesis {
     }
 
     pub(crate) fn step(&mut self, field: &mut Field<'_, '_>) {
+        self.switch_on(field);
         self.end_what_is_over(field, false);
         self.notice_cuts(field);
         self.restart(field, false);
@@ -150,6 +154,26 @@ impl Nemesis {
         self.trace.line(field.at, "all faults end");
     }
 
+    /// Starts the machines of new members.
+    fn switch_on(&mut self, field: &mut Field<'_, '_>) {
+        for machine in field.machines {
+            if !machine.is_in_use() {
+                self.in_use.retain(|id| *id != machine.id);
+            } else if !self.in_use.contains(&machine.id) {
+                self.in_use.push(machine.id);
+                field.sim.bounce(host(machine.id).as_str());
+                self.trace.line(
+                    field.at,
+                    &format!(
+                        "node {} joins with the id {}",
+                        machine.id,
+                        machine.node_id()
+                    ),
+                );
+            }
+        }
+    }
+
     fn draw_kind(&mut self) -> FaultKind {
         let total: u32 = self.plan.faults.iter().map(|(_, weight)| weight).sum();
         let mut at = self.rng.random_range(0..total);
@@ -163,7 +187,8 @@ impl Nemesis {
     }
 
     fn node(&mut self) -> u64 {
-        self.rng.random_range(1..=self.plan.nodes)
+        let count = u64::try_from(self.in_use.len()).expect("few nodes");
+        self.in_use[usize::try_from(self.rng.random_range(1..=count) - 1).expect("few nodes")]
     }
 
     fn millis(&mut self, from: u64, to: u64) -> Duration {

@@ -49,7 +49,12 @@ impl Nemesis {
             let is_formed = |it: &Machine| it.applied().is_some_and(|applied| applied.0 > 0);
             // Raft survives the loss of durable data on a minority of nodes only.
             let damaged = field.machines.iter().filter(|it| it.is_damaged()).count();
-            let most = usize::try_from((self.plan.nodes - 1) / 2).unwrap_or(0);
+            let voters_min = if self.plan.acts.is_empty() {
+                self.plan.founders
+            } else {
+                3
+            };
+            let most = usize::try_from((voters_min - 1) / 2).unwrap_or(0);
             if damaged < most
                 && field.machines.iter().any(is_formed)
                 && let Some(row) = machine.disk.damage(self.disk_rng.next_u64())

@@ -9,6 +9,12 @@ unary! { ClusterServiceClient<_>:
     cluster_status = status(ClusterStatusRequest) -> NodeStatus;
     /// The nodes of the cluster.
     members = members(MembersRequest) -> MembersResponse;
+    /// Gives a new node its id and its join file.
+    add_member = add_member(AddMemberRequest) -> AddMemberResponse;
+    /// Promotes, demotes or removes members. The leader carries this out as soon as it is safe.
+    change_members = change_members(ChangeMembersRequest) -> MembersResponse;
+    /// Makes another voter the leader.
+    transfer_leader = transfer_leader(TransferLeaderRequest) -> MembersResponse;
     /// Sets recorded time back after the clocks of most nodes were ahead.
     correct_time = correct_time(CorrectTimeRequest) -> CorrectTimeResponse;
     /// The level of the cluster, and the highest level that each node supports.

@@ -74,6 +74,20 @@ impl BatchMemory {
 }
 
 impl State {
+    /// For a removed node, whose batches no longer count.
+    pub(super) fn forget_batches(&mut self, node: NodeId) {
+        for id in self
+            .batches
+            .remove(&node)
+            .unwrap_or_default()
+            .applied
+            .into_keys()
+        {
+            self.remove_batch(node, id);
+        }
+        self.remove_incarnations(node);
+    }
+
     pub(super) fn remember_batch(
         &mut self,
         node: NodeId,

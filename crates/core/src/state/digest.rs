@@ -1,11 +1,12 @@
 //! The digest of the state. Nodes compare their digests to find out whether they have the same state (docs/adr/0022).
 
 use super::State;
-use super::rows::{CUSTODY_ROW, META_ROW, Table, batch_row, joined_row, version_row};
+use super::rows::{CUSTODY_ROW, MEMBERS_ROW, META_ROW, Table, batch_row, joined_row, version_row};
 use crate::audit::Hash;
 use crate::codec::{self, Later};
 use crate::key::{Key, Usage};
 use crate::level::Level;
+use crate::members::Members;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
@@ -36,6 +37,9 @@ impl State {
         let keys: Vec<&Key> = keys.collect();
         if self.level > Level::FIRST {
             rows.add_bytes(Table::Meta, Level::ROW, &self.level.to_row());
+        }
+        if self.members != Members::default() {
+            rows.add(Table::Meta, MEMBERS_ROW, &self.members);
         }
         rows.add(Table::Meta, META_ROW, &self.meta());
         for key in &keys {

@@ -3,7 +3,7 @@
 use super::State;
 use super::batches::{AppliedBatch, BatchMemory, Incarnations};
 use super::requests::{Remembered, RequestMemory};
-use super::rows::{CUSTODY_ROW, JOINED_ROW, META_ROW, Meta, Table, version_row};
+use super::rows::{CUSTODY_ROW, JOINED_ROW, MEMBERS_ROW, META_ROW, Meta, Table, version_row};
 use crate::access::{Access, Grant};
 use crate::alias::Alias;
 use crate::codec::{self, DecodeError, Later};
@@ -15,6 +15,7 @@ use crate::import::ImportJob;
 use crate::key::{Key, KeyInfo, Usage, Versions};
 use crate::level::Level;
 use crate::lifecycle::KeyState;
+use crate::members::Members;
 use crate::names::{KeyName, KeyringName, PrincipalName};
 use crate::outcome::SharedThing;
 use crate::uses::BatchId;
@@ -62,6 +63,7 @@ fn corrupt(table: Table, key: &[u8], detail: &str) -> CorruptRow {
 #[derive(Default)]
 struct Loader {
     level: Level,
+    members: Members,
     meta: Option<Meta>,
     infos: BTreeMap<KeyId, KeyInfo>,
     versions: BTreeMap<KeyId, Versions>,
@@ -116,6 +118,7 @@ impl Loader {
         let bad_name = || corrupt(table, key, "the row's name is malformed");
         match table {
             Table::Meta if key == META_ROW => self.meta = Some(parse(table, key, value)?),
+            Table::Meta if key == MEMBERS_ROW => self.members = parse(table, key, value)?,
             Table::Meta if key == Level::ROW => {
                 let level = Level::from_row(value);
                 self.level = level.ok_or_else(|| corrupt(table, key, "it is not a level"))?;
@@ -230,6 +233,7 @@ impl Loader {
         let mut state = State {
             cluster: meta.cluster,
             level: self.level,
+            members: self.members,
             time: meta.time,
             access,
             custody: self.custody,

@@ -20,6 +20,7 @@ mod labels;
 mod level;
 mod list;
 mod load;
+mod members;
 mod requests;
 mod rewrap;
 mod rows;
@@ -46,6 +47,7 @@ use crate::import::ImportJob;
 use crate::key::Key;
 use crate::level::Level;
 use crate::limits::GRANTS_MAX;
+use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
 use crate::outcome::{Outcome, Refusal};
 use aliases::Aliases;
@@ -63,6 +65,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 pub struct State {
     cluster: Option<ClusterId>,
     level: Level,
+    members: Members,
     /// The latest time of all commands. It goes back only if an administrator corrects it.
     time: TimeMs,
     keys: BTreeMap<KeyName, Key>,

@@ -41,7 +41,7 @@ macro_rules! tables {
 }
 
 tables! {
-    /// One row for the level, and one with everything that has no table of its own.
+    /// One row for the level, one for the members, and one with everything that has no table of its own.
     Meta = "meta",
     /// Keys without their versions, by id.
     Keys = "keys",
@@ -121,6 +121,7 @@ pub(super) struct Meta {
 
 /// The state's row in [`Table::Meta`]. The state machine has other rows there.
 pub(super) const META_ROW: &[u8] = b"state";
+pub(super) const MEMBERS_ROW: &[u8] = b"members";
 pub(super) const CUSTODY_ROW: &[u8] = b"custody";
 /// Prefix of the rows of principals who have joined. No name begins with this character.
 pub(super) const JOINED_ROW: &[u8] = b"/";
@@ -174,6 +175,10 @@ impl State {
 
     pub(super) fn save_meta(&mut self) {
         self.save(Table::Meta, META_ROW, &self.meta());
+    }
+
+    pub(super) fn save_members(&mut self) {
+        self.save(Table::Meta, MEMBERS_ROW, &self.members.clone());
     }
 
     pub(super) fn save_level(&mut self) {
@@ -290,6 +295,10 @@ impl State {
 
     pub(super) fn save_incarnations(&mut self, node: NodeId, it: &Incarnations) {
         self.save(Table::Batches, node.0.to_be_bytes(), it);
+    }
+
+    pub(super) fn remove_incarnations(&mut self, node: NodeId) {
+        self.remove(Table::Batches, node.0.to_be_bytes());
     }
 
     pub(super) fn remove_batch(&mut self, node: NodeId, batch: BatchId) {

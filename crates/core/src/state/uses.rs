@@ -18,7 +18,8 @@ type Used = BTreeSet<(KeyId, VersionNumber)>;
 
 impl State {
     pub(super) fn record_uses(&mut self, place: Place, batch: &UseBatch) -> Outcome {
-        if batch.records.len() > RECORDS_PER_BATCH_MAX
+        if self.members.is_removed(place.node)
+            || batch.records.len() > RECORDS_PER_BATCH_MAX
             || batch
                 .records
                 .iter()

@@ -302,6 +302,7 @@ impl State {
             Change::Custody(event) => self.custody_event(event),
             Change::JoinCustody { recipient } => self.join_custody(&write.actor, recipient),
             Change::ConfirmShare { set, proof } => self.confirm_share(&write.actor, *set, proof),
+            Change::Members(change) => self.change_members(place, change, note),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => {
@@ -378,7 +379,8 @@ impl State {
 
 /// Whether all texts of a write are within the limits. Names have their own checks.
 fn is_bounded(write: &Write) -> bool {
-    let too_long = matches!(&write.change, Change::Custody(event) if !event.is_bounded());
+    let too_long = matches!(&write.change, Change::Custody(event) if !event.is_bounded())
+        || matches!(&write.change, Change::Members(change) if !change.is_well_formed());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }
 

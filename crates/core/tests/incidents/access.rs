@@ -79,9 +79,11 @@ fn wrong_permission_checked() {
         | Action::CorrectTime
         | Action::RaiseLevel
         | Action::ForgetPersonalData
+        | Action::ManageMembers
         | Action::ManageAliases => role == Role::Admin,
         Action::RotateKey
         | Action::ChangeState
+        | Action::TransferLeader
         | Action::Seal
         | Action::ReadAudit
         | Action::LabelKey => matches!(role, Role::Admin | Role::Operator),

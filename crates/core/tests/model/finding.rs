@@ -143,6 +143,7 @@ impl Model {
             | Change::CorrectTime
             | Change::RaiseLevel { .. }
             | Change::ForgetPersonalData { .. }
+            | Change::Members(_)
             | Change::Custody(_) => return Ok(()),
         };
         if self.aliases.contains_key(name.as_str()) {

@@ -415,9 +415,11 @@ pub(crate) fn roles(action: Action) -> &'static [Role] {
         | Action::CorrectTime
         | Action::RaiseLevel
         | Action::ForgetPersonalData
+        | Action::ManageMembers
         | Action::ManageAliases => &[Admin],
         Action::RotateKey
         | Action::ChangeState
+        | Action::TransferLeader
         | Action::Seal
         | Action::ReadAudit
         | Action::LabelKey => &[Admin, Operator],

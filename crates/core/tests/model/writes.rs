@@ -134,6 +134,7 @@ impl Model {
             | Change::CorrectTime
             | Change::RaiseLevel { .. }
             | Change::ForgetPersonalData { .. }
+            | Change::Members(_)
             | Change::Custody(CustodyEvent::Resumed) => (&[Admin], None),
             Change::JoinCustody { .. } => return true,
             Change::Custody(_) | Change::ConfirmShare { .. } => {
@@ -234,6 +235,7 @@ impl Model {
             Change::Revoke(grant) => self.revoke(index, grant),
             Change::InitCustody(custody) => self.init_custody(custody),
             Change::Custody(event) => self.custody_event(event),
+            Change::Members(_) => unreachable!("the model does not draw these changes"),
             Change::CorrectTime => self.correct_time(),
             Change::RaiseLevel { to } => {
                 if to.number() != self.raised + 2 {
@@ -355,6 +357,7 @@ fn asked(change: &Change) -> String {
         | Change::CorrectTime
         | Change::RaiseLevel { .. }
         | Change::ForgetPersonalData { .. }
+        | Change::Members(_)
         | Change::Custody(_) => {
             format!("{change:?}")
         }

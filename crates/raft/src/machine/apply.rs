@@ -15,6 +15,7 @@ use crate::limits::{APPLY_ENTRIES_MAX, DIGESTS_KEPT};
 use crate::slot::StoreSlot;
 use crate::types::{Answer, LogId, Opaque, Payload, SnapshotMeta, StoredMembership, Types};
 use conclave_core::audit::Hash;
+use conclave_core::members::Members;
 use conclave_core::{
     AuditSequence, Body, Command, Level, LogIndex, NodeId, Outcome, Revision, State, Table,
 };
@@ -50,6 +51,8 @@ pub(super) struct Machine {
     /// Entries before this one are kept for no follower.
     pub(super) kept: AtomicU64,
     pub(super) applied: watch::Sender<LogIndex>,
+    /// A copy from the state, so that messages of other nodes do not wait while entries are applied.
+    pub(super) members: watch::Sender<Arc<Members>>,
     /// Digests of the state at the last places where nodes compared their states.
     pub(super) digests: watch::Sender<BTreeMap<LogIndex, Hash>>,
     /// Whether the state that was loaded last is the same as the cluster's.
@@ -80,6 +83,7 @@ impl StateMachine {
         let machine = Machine {
             newest,
             slot,
+            members: watch::Sender::new(Arc::new(state.members().clone())),
             state: RwLock::new(state),
             place: Mutex::new(place),
             held: Mutex::new(held),
@@ -117,6 +121,10 @@ impl StateMachine {
 
     pub(crate) fn applied(&self) -> watch::Receiver<LogIndex> {
         self.0.applied.subscribe()
+    }
+
+    pub(crate) fn members(&self) -> watch::Receiver<Arc<Members>> {
+        self.0.members.subscribe()
     }
 
     pub(crate) fn digests(&self) -> watch::Receiver<BTreeMap<LogIndex, Hash>> {
@@ -200,6 +208,12 @@ impl StateMachine {
                 let outcome = match content {
                     Content::Blank => None,
                     Content::Membership(membership) => {
+                        let now = crate::members::membership(membership.membership());
+                        state.apply_membership(
+                            LogIndex(log_id.index),
+                            NodeId(log_id.leader_id.node_id),
+                            &now,
+                        );
                         next.membership = membership;
                         None
                     }
@@ -224,6 +238,7 @@ impl StateMachine {
             let written = machine.slot.with(|store| store.write(batch?));
             written.map_err(io::Error::other)?;
             *place = next;
+            machine.publish_members(&state);
             machine
                 .applied
                 .send_replace(index_of(place.applied.as_ref()));
@@ -239,6 +254,12 @@ impl StateMachine {
 }
 
 impl Machine {
+    pub(super) fn publish_members(&self, state: &State) {
+        if **self.members.borrow() != *state.members() {
+            self.members.send_replace(Arc::new(state.members().clone()));
+        }
+    }
+
     /// Nothing is applied meanwhile, so this is the digest of the state at `at`. Readers are not blocked.
     fn take_digest(&self, at: LogIndex) {
         let digest = beside(|| self.state.read().digest());

@@ -8,6 +8,7 @@ use crate::beside::beside;
 use crate::codec;
 use crate::error::RaftError;
 use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT};
+use crate::members::is_possible;
 use crate::slot::{Awaited, StoreSlot};
 use crate::types::{LogId, SnapshotMeta, Types};
 use conclave_core::{LogIndex, Revision, State, Table};
@@ -288,6 +289,7 @@ impl Machine {
             let mut current = self.state.write();
             *self.place.lock() = place;
             *current = state;
+            self.publish_members(&current);
             // These digests are of the earlier state.
             self.digests.send_modify(BTreeMap::clear);
             self.standing.send_modify(Standing::begin_anew);
@@ -326,10 +328,11 @@ impl Machine {
     /// See [`StateMachine::examine`](super::StateMachine::examine).
     pub(super) fn examine(&self, name: &str, meta: &SnapshotMeta) -> Result<Loaded, StoreError> {
         let (loaded, rows) = self.load(name, meta.last_log_id)?;
-        // A cluster keeps the members that it was formed with.
+        // Only a later entry can have changed the members.
         let known = self.place.lock().membership.clone();
         let members = &loaded.place.membership;
-        let are_ours = known.log_id().is_none() || known == *members;
+        let are_ours = known == *members
+            || (known.log_id() < members.log_id() && is_possible(members.membership()));
         if !are_ours || *members != meta.last_membership {
             return Err(corrupt(&format!("checkpoint {name} names other members")));
         }

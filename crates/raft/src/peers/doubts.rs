@@ -176,9 +176,8 @@ fn check_entry(Entry { log_id, payload }: &Entry) -> Result<Option<Level>, Strin
             Ok(command) => Ok(command.raises_to()),
             Err(error) => Err(format!("entry {log_id} cannot be read: {error}")),
         },
-        // Only the entry that forms the cluster names its members.
-        Payload::Membership(_) if log_id.index == 0 => Ok(None),
-        Payload::Membership(_) => Err(format!("entry {log_id} changes the members")),
+        Payload::Membership(it) if crate::members::is_possible(it) => Ok(None),
+        Payload::Membership(_) => Err(format!("entry {log_id} names impossible members")),
     }
 }
 
@@ -226,7 +225,7 @@ mod tests {
     #[test]
     fn terms_are_bounded_by_the_clock() {
         let clock = MemClock::new(TimeMs(1_000_000));
-        let time = AgreedTime::new(Arc::new(clock.clone()), Vec::new());
+        let time = AgreedTime::new(Arc::new(clock.clone()), true);
         let doubts = Doubts::new(Arc::new(time), Level::NEWEST);
         let is_believed = |term| {
             let vote = Vote::new_committed(term, 3);
@@ -315,6 +314,6 @@ mod tests {
         let why = with(Payload::Normal(garbage)).unwrap_err();
         assert!(why.contains("cannot be read"), "{why}");
         let why = with(Payload::Membership(openraft::Membership::default())).unwrap_err();
-        assert!(why.contains("changes the members"), "{why}");
+        assert!(why.contains("names impossible members"), "{why}");
     }
 }

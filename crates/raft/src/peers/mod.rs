@@ -3,6 +3,7 @@
 mod append;
 mod dialer;
 mod doubts;
+mod gate;
 mod out;
 mod service;
 mod snapshots;

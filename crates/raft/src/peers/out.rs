@@ -4,8 +4,9 @@ use super::{Dialer, Doubts, append, quote, transfer};
 use crate::codec::{DecodeError, FORMAT, decode_payload, encode_payload};
 use crate::limits::BACKOFF;
 use crate::machine::{SnapshotData, StateMachine};
-use crate::types::{MemberNode, Types, Vote};
+use crate::types::{Types, Vote};
 use conclave_core::NodeId;
+use conclave_core::members::Member;
 use conclave_proto::peer::v1::{Frame, Kind};
 use futures::future::{self, BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
@@ -42,7 +43,7 @@ pub(crate) struct Peers {
 impl RaftNetworkFactory<Types> for Peers {
     type Network = Peer;
 
-    async fn new_client(&mut self, target: u64, node: &MemberNode) -> Peer {
+    async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
         let (node, replicated) = (NodeId(target), &node.peer);
         let address = self.addresses.get(&node).unwrap_or(replicated).clone();
         Peer {

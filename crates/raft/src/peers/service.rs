@@ -4,18 +4,20 @@
 //! connection's certificate. A replica that has stopped must neither vote nor count for a quorum. So it answers every call with
 //! `UNAVAILABLE`, which nothing else here uses, and callers open a new connection.
 
+use super::gate::certified;
 use super::quote;
 use super::speaker::Spoken;
-use super::stream::{committed_to_reply, not_leader};
+use super::stream::{Answered, committed_to_reply, not_leader};
 use crate::codec::{FORMAT, decode_payload, encode_payload};
 use crate::limits::{
     APPENDS_IN_FLIGHT_MAX, PROPOSAL_DEADLINE_MAX, PROPOSALS_IN_FLIGHT_MAX, READ_INDEX_MAX,
 };
+use crate::members::claim;
 use crate::read::LeaderRead;
 use crate::replica::Core;
 use crate::types::Types;
 use conclave_core::{Command, LogIndex, NodeId};
-use conclave_env::{Remote, RemoteIdentity};
+
 use conclave_proto::peer::v1::peer_service_server::PeerService;
 use conclave_proto::peer::v1::{
     ClockReply, ClockRequest, DigestReply, DigestRequest, Frame, Kind, ProposeReply,
@@ -25,7 +27,7 @@ use conclave_proto::peer::v1::{
 use futures::StreamExt;
 use futures::future;
 use futures::stream::BoxStream;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -42,29 +44,11 @@ impl PeerApi {
         Self(core)
     }
 
-    /// The node in the caller's certificate. Refuses callers that are not another node of this cluster.
-    pub(super) fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
-        self.is_running()?;
-        let remote = request.extensions().get::<Remote>();
-        let Some(RemoteIdentity::Node(node)) = remote.map(|remote| &remote.identity) else {
-            return Err(Status::permission_denied("only nodes may call here"));
-        };
-        if *node == self.0.config.node {
-            return Err(Status::permission_denied("no node calls itself"));
-        }
-        if self.0.address(*node).is_none() {
-            return Err(Status::permission_denied(format!(
-                "node {node} is not a member"
-            )));
-        }
-        Ok(*node)
-    }
-
     pub(super) fn meant_for_us(&self, cluster: &[u8], target: u64) -> Result<(), Status> {
         let config = &self.0.config;
         if cluster != config.cluster.as_bytes() {
             return Err(Status::failed_precondition(
-                "this node belongs to another cluster",
+                "this node belongs to another cluster, or to another incarnation of this cluster",
             ));
         }
         if target != config.node.0 {
@@ -155,6 +139,9 @@ impl PeerApi {
         };
         let answer = self.0.raft.append_entries(request).await;
         drop(gate);
+        if !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_))) {
+            *self.0.led_at.lock() = Instant::now();
+        }
         self.answer(&frame, answer).map(Response::into_inner)
     }
 
@@ -191,7 +178,16 @@ impl PeerApi {
         };
         self.check_speaker(caller, command.node)?;
         let within = Duration::from_millis(deadline_ms).min(PROPOSAL_DEADLINE_MAX);
-        let committed = self.0.commit_here(&command, Instant::now() + within).await;
+        let deadline = Instant::now() + within;
+        let committed = if claim::is_own(&command) {
+            let command = Command::new(self.0.config.node, command.body);
+            match self.0.propose(&command, deadline).await {
+                Ok(outcome) => Answered::Outcome(outcome.encode().into()),
+                Err(error) => Answered::Unknown(error.to_string()),
+            }
+        } else {
+            self.0.commit_here(&command, deadline).await
+        };
         reply(committed_to_reply(committed))
     }
 }
@@ -234,6 +230,7 @@ impl PeerService for PeerApi {
                 let request: AppendEntriesRequest<Types> = api.parse_own(caller, &frame)?;
                 let committed = api.0.local_committed();
                 api.0.doubts.check_append(caller, &request, committed)?;
+                api.check_keeps_vote(&request)?;
                 waits |= !request.entries.is_empty();
                 Ok((api.clone(), frame, request, waits))
             })
@@ -277,12 +274,19 @@ impl PeerService for PeerApi {
     }
 
     async fn clock(&self, request: Request<ClockRequest>) -> Result<Response<ClockReply>, Status> {
-        self.caller(&request)?;
+        let caller_is_removed = self.0.roster.is_removed(certified(&request)?);
+        if !caller_is_removed {
+            self.caller(&request)?;
+        }
         let ClockRequest { cluster_id, target } = request.into_inner();
         self.meant_for_us(&cluster_id, target)?;
         let time_ms = self.0.time.own().0;
         let level = self.0.config.level.number();
-        Ok(Response::new(ClockReply { time_ms, level }))
+        Ok(Response::new(ClockReply {
+            time_ms,
+            level,
+            caller_is_removed,
+        }))
     }
 
     /// Sealed nodes answer too, because nothing in a digest is secret.

@@ -16,7 +16,7 @@
 //! already applied the destruction.
 //!
 //! A snapshot with another history than ours is refused. Its audit log must begin with all records of this node's audit log, and
-//! its members must be ours.
+//! its members must be ours or later ones.
 
 use super::service::{PeerApi, parse};
 use crate::beside::{aside, beside};
@@ -233,10 +233,19 @@ impl PeerApi {
         };
         let mut receiver = beside(begin).map_err(failed)?;
         machine.receives(LogIndex(offer.last.index));
+        let size = offer
+            .checkpoint
+            .files
+            .iter()
+            .map(|file| file.size)
+            .fold(0, u64::saturating_add);
+        let mut here: u64 = receiver.held().iter().sum();
         news.held(receiver.held()).await;
         while let Some(chunk) = next(chunks).await? {
             self.is_running()?;
             beside(|| receiver.write(&chunk.file, chunk.offset, &chunk.data)).map_err(failed)?;
+            here += u64::try_from(chunk.data.len()).expect("a length fits 64 bits");
+            *self.0.arrival.lock() = Some((here, size));
             news.at_work();
         }
         beside(|| receiver.finish()).map_err(failed)

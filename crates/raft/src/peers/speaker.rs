@@ -34,7 +34,7 @@ impl PeerApi {
     /// Refuses a message of `caller` in the name of another node.
     pub(super) fn check_speaker(&self, caller: NodeId, speaker: NodeId) -> Result<(), Status> {
         if speaker == caller {
-            return Ok(());
+            return self.check_not_removed(caller);
         }
         let why = format!(
             "the certificate is node {caller}'s, and the message is in the name of node {speaker}"

@@ -11,5 +11,6 @@ mod erasure;
 mod impostors;
 mod level;
 mod lies;
+mod members;
 mod peer_port;
 mod support;

@@ -1,8 +1,10 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Hsm, Keys, Log, Member, Raft, Tls, TlsKey};
+use super::{Hsm, JoinFile, Keys, Log, Raft, Tls, TlsKey};
+use conclave_core::limits::VOTERS_MAX;
+use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -25,24 +27,30 @@ pub(super) struct File {
 #[serde(deny_unknown_fields)]
 pub(super) struct FileCluster {
     pub(super) id: String,
+    #[serde(default)]
     pub(super) admins: Vec<String>,
+    #[serde(default)]
     pub(super) members: Vec<FileMember>,
+    #[serde(default)]
+    pub(super) may_be_alone: bool,
     pub(super) raise_level_after_hours: Option<u16>,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FileMember {
     pub(super) id: u64,
     pub(super) name: String,
     pub(super) api: String,
     pub(super) peer: String,
+    #[serde(default)]
+    pub(super) tiebreaker: bool,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FileNode {
-    pub(super) id: u64,
+    pub(super) id: Option<u64>,
     pub(super) data_dir: PathBuf,
     #[serde(default)]
     pub(super) reflection: bool,
@@ -58,11 +66,63 @@ pub(super) fn parse_cluster_id(text: &str) -> Option<ClusterId> {
     ClusterId::from_slice(&hex::decode(text).ok()?)
 }
 
-pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, Member>, String> {
+/// Finds out who this node is: from the configuration if it is one of the first members, otherwise from its join file. An error
+/// names the field.
+pub(super) fn check_place(
+    cluster: ClusterId,
+    node: Option<u64>,
+    listed: Vec<FileMember>,
+    joining: Option<JoinFile>,
+    hsm: &Hsm,
+) -> Result<JoinFile, (&'static str, String)> {
+    let wrong = |field, rule: &str| Err((field, rule.to_owned()));
+    let place = match joining {
+        Some(_) if !listed.is_empty() => {
+            return wrong(
+                "cluster.members",
+                "delete the members: only the first nodes of a cluster list them",
+            );
+        }
+        Some(_) if node.is_some() => {
+            return wrong(
+                "node.id",
+                "delete this line: the cluster gives this node its id",
+            );
+        }
+        Some(it) if it.cluster != cluster => {
+            return wrong(
+                "cluster.id",
+                &format!("the file belongs to cluster {}", it.cluster),
+            );
+        }
+        Some(it) => it,
+        None if listed.is_empty() => {
+            return wrong(
+                "cluster.members",
+                "list the first members of a new cluster, or run `conclaved join` first",
+            );
+        }
+        None => JoinFile {
+            cluster,
+            incarnation: cluster,
+            node: NodeId(node.unwrap_or(0)),
+            members: check_first_members(listed).map_err(|rule| ("cluster.members", rule))?,
+        },
+    };
+    match place.members.get(&place.node) {
+        None => wrong("node.id", "name one of the members' ids"),
+        Some(own) if matches!(hsm, Hsm::None) && !own.is_tiebreaker => {
+            wrong("hsm.kind", "only a tiebreaker can run without an HSM")
+        }
+        Some(_) => Ok(place),
+    }
+}
+
+fn check_first_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, Member>, String> {
     let count = listed.len();
-    if !(1..=9).contains(&count) || count.is_multiple_of(2) {
+    if !(1..=VOTERS_MAX).contains(&count) || count.is_multiple_of(2) {
         return Err(format!(
-            "list an odd number of members, at most 9 ({count} are listed)"
+            "list an odd number of members, at most {VOTERS_MAX} ({count} are listed)"
         ));
     }
     let addresses: BTreeSet<_> = listed
@@ -73,7 +133,19 @@ pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, 
     if addresses.len() != count * 2 {
         return Err("every api and peer address must be different".to_owned());
     }
-    if let Some(bad) = addresses.iter().find(|address| !is_address(address)) {
+    if listed.iter().all(|it| it.tiebreaker) {
+        return Err("at least one member must not be a tiebreaker".to_owned());
+    }
+    check_members(listed)
+}
+
+pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, Member>, String> {
+    let count = listed.len();
+    if let Some(bad) = listed
+        .iter()
+        .flat_map(|m| [&m.api, &m.peer])
+        .find(|address| !is_address(address))
+    {
         return Err(format!(
             "write each address as host:port: {bad:?} does not have this form"
         ));
@@ -85,6 +157,8 @@ pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, 
                 name: m.name,
                 api: m.api,
                 peer: m.peer,
+                is_tiebreaker: m.tiebreaker,
+                ..Member::default()
             },
         )
     };
@@ -93,12 +167,6 @@ pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, 
         return Err("each member needs its own id, from 1 up".to_owned());
     }
     Ok(members)
-}
-
-fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
-    })
 }
 
 pub(super) fn check_raft(raft: &Raft) -> Result<(), String> {
@@ -122,6 +190,7 @@ pub(super) fn check_tls_key(key: &TlsKey, hsm: &Hsm) -> Result<(), String> {
     let rule = match (key, hsm) {
         (TlsKey::Hsm(label), _) if label.is_empty() => "write the key's label after hsm:",
         (TlsKey::File(_), _) | (TlsKey::Hsm(_), Hsm::Pkcs11 { .. }) => return Ok(()),
+        (TlsKey::Hsm(_), Hsm::None) => "name a file: hsm.kind is none",
         (TlsKey::Hsm(_), Hsm::Software) => {
             "name a file: hsm.kind is software, and the software HSM loses its keys when the node \
              stops"
@@ -148,6 +217,6 @@ pub(super) fn locate(hsm: Hsm, base: &Path) -> Hsm {
                 import,
             }
         }
-        Hsm::Software => Hsm::Software,
+        Hsm::Software | Hsm::None => hsm,
     }
 }

@@ -1,7 +1,11 @@
 //! The configuration file of a node, parsed and checked before the node starts (docs/configuration.md).
 
 mod file;
+mod join_file;
 
+pub use join_file::JoinFile;
+
+use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
 use file::File;
 use serde::Deserialize;
@@ -28,14 +32,23 @@ pub enum ConfigError {
         field: &'static str,
         rule: String,
     },
+    #[error("{path} is not a join file as `conclave cluster add` writes it: {why}")]
+    JoinFile { path: PathBuf, why: String },
 }
 
 #[derive(Clone, Debug)]
 pub struct Config {
     pub cluster: ClusterId,
+    /// The same as `cluster`, unless the cluster was restored from a backup.
+    pub incarnation: ClusterId,
     /// Granted admin on everything when the cluster is formed.
     pub admins: Vec<PrincipalName>,
+    /// This node, and the members that it knows at its first start. Later, the members come from the replicated state.
     pub members: BTreeMap<NodeId, Member>,
+    /// Whether this node has its id from a join file. Such a node never forms a cluster.
+    pub joins: bool,
+    /// Whether the node uses keys while it is the only member.
+    pub may_be_alone: bool,
     pub node: NodeId,
     /// The highest level of the cluster that this node supports. Not in the file: only tests change it.
     pub level: Level,
@@ -80,16 +93,6 @@ impl Keys {
     pub(crate) fn rewraps_per_second(&self) -> u32 {
         u32::from(self.rewraps_per_second.max(1))
     }
-}
-
-/// A node's name and addresses. All nodes have them in their configuration.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    pub name: String,
-    /// `host:port` for clients.
-    pub api: String,
-    /// `host:port` for the other nodes.
-    pub peer: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -162,6 +165,8 @@ pub enum Hsm {
     },
     /// The keys are in the node's own process: no hardware protects them.
     Software,
+    /// For a tiebreaker.
+    None,
 }
 
 /// Where the KEKs live while the node is unsealed.
@@ -213,15 +218,24 @@ impl Default for Raft {
 impl Config {
     /// Relative paths in the file are relative to its directory.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
-        Self::parse(&text, path)
+        Self::load_with(path, None)
+    }
+
+    pub fn load_with(path: &Path, joining: Option<JoinFile>) -> Result<Self, ConfigError> {
+        Self::parse_with(&read(path)?, path, joining)
     }
 
     /// `path` is the file that the text came from: errors name it, and relative paths are relative to its directory.
     pub fn parse(text: &str, path: &Path) -> Result<Self, ConfigError> {
+        Self::parse_with(text, path, None)
+    }
+
+    /// Without `joining`, a node whose configuration lists no members reads the join file in its data directory.
+    pub fn parse_with(
+        text: &str,
+        path: &Path,
+        joining: Option<JoinFile>,
+    ) -> Result<Self, ConfigError> {
         let file: File = toml::from_str(text).map_err(|source| ConfigError::Parse {
             path: path.to_owned(),
             source: Box::new(source),
@@ -241,28 +255,40 @@ impl Config {
         let admins: Vec<_> = admins
             .collect::<Result<_, _>>()
             .map_err(|e| wrong("cluster.admins", e.to_string()))?;
-        if admins.is_empty() {
+        let joins = file.cluster.members.is_empty();
+        if admins.is_empty() && !joins {
             let rule = "name at least one principal: a cluster needs an administrator";
             return Err(wrong("cluster.admins", rule.to_owned()));
         }
-        let members = file::check_members(file.cluster.members)
-            .map_err(|rule| wrong("cluster.members", rule))?;
-        let node = NodeId(file.node.id);
-        if !members.contains_key(&node) {
-            return Err(wrong("node.id", "name one of the members' ids".to_owned()));
-        }
+        let base = path.parent().unwrap_or(Path::new("."));
+        let data_dir = base.join(file.node.data_dir);
+        let kept = JoinFile::path_in(&data_dir);
+        let joining = match joining {
+            None if kept.exists() => Some(JoinFile::load(&kept)?),
+            given => given,
+        };
+        let place = file::check_place(id, file.node.id, file.cluster.members, joining, &file.hsm);
+        let JoinFile {
+            incarnation,
+            node,
+            members,
+            ..
+        } = place.map_err(|(field, rule)| wrong(field, rule))?;
         file::check_raft(&file.raft).map_err(|rule| wrong("raft", rule))?;
         file::check_tls_key(&file.tls.key, &file.hsm).map_err(|rule| wrong("tls.key", rule))?;
         let hours = |it: u16| Duration::from_secs(u64::from(it) * 3_600);
-        let base = path.parent().unwrap_or(Path::new("."));
+
         Ok(Self {
             cluster: id,
+            incarnation,
+            joins,
+            may_be_alone: file.cluster.may_be_alone || members.len() == 1,
             admins,
             members,
             node,
             level: Level::NEWEST,
             raise_level_after: file.cluster.raise_level_after_hours.map(hours),
-            data_dir: base.join(file.node.data_dir),
+            data_dir,
             reflection: file.node.reflection,
             connections_max: file.node.connections_max.max(1),
             log: file.log,
@@ -284,6 +310,13 @@ impl Config {
     pub fn this_member(&self) -> &Member {
         self.members.get(&self.node).expect("checked when parsed")
     }
+}
+
+fn read(path: &Path) -> Result<String, ConfigError> {
+    std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ pub(crate) async fn hold_ceremony(
 ) -> Result<Ceremony, ServiceError> {
     let replica = context.replica.get()?;
     check_caller(&replica, caller, Action::InitCustody)?;
+    context.check_takes_keys()?;
     context.check_state(&replica, caller.deadline).await?;
     let _turn = context.seal.turn.lock().await;
     let closings = context.seal.closings().await;

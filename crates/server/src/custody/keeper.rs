@@ -31,6 +31,7 @@ pub(crate) async fn submit(
     let replica = context.replica.get()?;
     context.catch_up(&replica, caller.deadline).await?;
     check_caller(&replica, caller, Action::Unseal)?;
+    context.check_takes_keys()?;
     context.check_state(&replica, caller.deadline).await?;
     let _turn = context.seal.turn.lock().await;
     let closings = context.seal.closings().await;
@@ -344,7 +345,7 @@ pub(crate) async fn seal_by_itself(context: &NodeContext, reason: String) {
     }
 }
 
-pub(super) async fn close(context: &NodeContext, reason: String) {
+pub(crate) async fn close(context: &NodeContext, reason: String) {
     let _closings = shut(context, reason).await;
     clear_hsm(context).await;
 }

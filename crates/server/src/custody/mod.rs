@@ -8,5 +8,7 @@ mod share_check;
 
 pub(crate) use ceremony::hold_ceremony;
 pub(crate) use custodians::{confirm, join};
-pub(crate) use keeper::{cancel, clear_late, resume_from_token, seal, seal_by_itself, submit};
+pub(crate) use keeper::{
+    cancel, clear_late, close, resume_from_token, seal, seal_by_itself, submit,
+};
 pub(crate) use share_check::{SubmittedShare, check_share};

@@ -1,6 +1,7 @@
 //! The gRPC code and the reason of each error.
 
 use super::ServiceError;
+use conclave_core::members::MemberRefusal;
 use conclave_core::{Denial, Refusal, UseRefusal};
 use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
@@ -52,6 +53,8 @@ impl ServiceError {
             Self::ContextMismatch(_)       => (InvalidArgument,    "CONTEXT_MISMATCH",        Some(Use::ContextMismatch)),
             Self::Tampered { .. }          => (DataLoss,           "MATERIAL_TAMPERED",       Some(Use::MaterialTampered)),
             Self::Sealed { .. }            => (Unavailable,        "NODE_SEALED",             None),
+            Self::Keyless { .. }           => (Unavailable,        "NODE_SEALED",             None),
+            Self::NotLeading(_)            => (FailedPrecondition, "MEMBER_STATE",            None),
             Self::NotSealed { .. }         => (FailedPrecondition, "NODE_UNSEALED",           None),
             Self::StateDiffers { .. }      => (Unavailable,        "STATE_DIFFERS",           None),
             Self::NoCustody                => (FailedPrecondition, "CUSTODY_NOT_INITIALIZED", None),
@@ -104,9 +107,24 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::DataKeyNotFound(_)
         | Refusal::ImportJobNotFound(_)
         | Refusal::AliasNotFound(_)
+        | Refusal::Members(MemberRefusal::NotFound(_))
         | Refusal::RecordNotFound { .. } => Code::NotFound,
-        Refusal::KeyExists(_) | Refusal::AliasExists { .. } => Code::AlreadyExists,
-        Refusal::WrongState { .. }
+        Refusal::KeyExists(_)
+        | Refusal::Members(MemberRefusal::Exists(_) | MemberRefusal::Claimed(_))
+        | Refusal::AliasExists { .. } => Code::AlreadyExists,
+        Refusal::NotFormed => Code::Unavailable,
+        Refusal::Conflict => Code::Aborted,
+        Refusal::LimitReached { .. }
+        | Refusal::Members(MemberRefusal::TooMany)
+        | Refusal::KeyringFull { .. } => Code::ResourceExhausted,
+        Refusal::Malformed(_)
+        | Refusal::Members(MemberRefusal::Malformed)
+        | Refusal::StaleSet
+        | Refusal::ShareUnproved
+        | Refusal::RequestReused
+        | Refusal::AliasKeyring { .. } => Code::InvalidArgument,
+        Refusal::Members(_)
+        | Refusal::WrongState { .. }
         | Refusal::NotRotatable { .. }
         | Refusal::RecentlyUsed { .. }
         | Refusal::DataKeysLeft { .. }
@@ -126,13 +144,5 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::AboveLevel { .. }
         | Refusal::NotNextLevel { .. }
         | Refusal::AliasMoved { .. } => Code::FailedPrecondition,
-        Refusal::NotFormed => Code::Unavailable,
-        Refusal::Conflict => Code::Aborted,
-        Refusal::LimitReached { .. } | Refusal::KeyringFull { .. } => Code::ResourceExhausted,
-        Refusal::Malformed(_)
-        | Refusal::StaleSet
-        | Refusal::ShareUnproved
-        | Refusal::RequestReused
-        | Refusal::AliasKeyring { .. } => Code::InvalidArgument,
     }
 }

@@ -99,6 +99,10 @@ pub enum ServiceError {
     Sealed { node: NodeId, reason: String },
     #[error("node {node} is unsealed already")]
     NotSealed { node: NodeId },
+    #[error("node {node} is never unsealed ({why}): choose another node")]
+    Keyless { node: NodeId, why: &'static str },
+    #[error("node {0} has not become the leader: it may be down, or lag behind")]
+    NotLeading(NodeId),
     #[error("node {node} uses no keys: {fault}")]
     StateDiffers { node: NodeId, fault: String },
     #[error("the root key has not been made yet: run `conclave custody init`")]
@@ -190,6 +194,7 @@ impl ServiceError {
             Self::NoQuorum { .. }
                 | Self::Sealed { .. }
                 | Self::StateDiffers { .. }
+                | Self::Keyless { .. }
                 | Self::Stopping
                 | Self::Overloaded { .. }
                 | Self::Refused(Refusal::NotFormed)

@@ -1,7 +1,8 @@
 //! The background jobs of a node: form the cluster, tick, rotate keys, re-wrap data keys, erase destroyed keys, watch the HSM,
-//! raise the level, and recover the storage.
+//! raise the level, leave the cluster, and recover the storage.
 
 mod credentials;
+mod leave;
 mod level;
 mod rewrap;
 pub(crate) mod rotation;
@@ -44,6 +45,7 @@ pub(crate) fn spawn(
     tasks.spawn(rewrap_data_keys(context.clone(), stopping.clone()));
     tasks.spawn(erase_destroyed(context.clone(), stopping.clone()));
     tasks.spawn(level::raise_level(context.clone(), stopping.clone()));
+    tasks.spawn(leave::leave(context.clone(), stopping.clone()));
     tasks.spawn(watch_hsm(context.clone(), stopping.clone()));
     tasks.spawn(watch_storage(context.clone(), stopping.clone()));
     tasks.spawn(warn_daily(context.clone(), stopping.clone()));

@@ -1,12 +1,13 @@
 //! `ClusterService`: the nodes, their status, and the level of the cluster.
 
+use crate::config::Hsm;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::jobs::{certificate_end, warnings};
 use crate::replica::Slot;
 use crate::time::timestamp;
 use conclave_core::limits::TIME_CORRECTED_MIN_MS;
-use conclave_core::{Change, Level, State};
+use conclave_core::{Change, Level, NodeId, State};
 use conclave_proto::v1::{self as wire, cluster_service_server::ClusterService};
 use conclave_raft::Role;
 use std::sync::Arc;
@@ -33,14 +34,17 @@ impl ClusterApi {
             cluster_id: config.cluster.as_bytes().to_vec(),
             node_id: config.node.0,
             version: conclave_crypto::version().to_owned(),
-            hsm: context.env.hsm.description(),
+            hsm: match config.hsm {
+                Hsm::None => "none".to_owned(),
+                Hsm::Pkcs11 { .. } | Hsm::Software => context.env.hsm.description(),
+            },
             uptime_ms: u64::try_from(context.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             uses_total: context.pipeline.recorded(),
             refused_connections_total: context.env.network.refused_connections(),
             certificate_ends_at: certificate_end(&credentials).map(timestamp),
             certificate_warnings: warnings(&credentials, context.env.clock.now()),
             role: wire::RaftRole::Stopped.into(),
-            seal: context.seal.state(false).into(),
+            seal: context.seal_state(false).into(),
             ..wire::NodeStatus::default()
         };
         let replica = match context.replica.peek() {
@@ -63,7 +67,10 @@ impl ClusterApi {
         });
         let ahead_ms = replica.time().map(|now| recorded.0.saturating_sub(now.0));
         let is_wrong = |ahead_ms: &u64| *ahead_ms >= TIME_CORRECTED_MIN_MS;
+        let (snapshot_received_bytes, snapshot_bytes) = replica.arrival().unwrap_or_default();
         wire::NodeStatus {
+            snapshot_received_bytes,
+            snapshot_bytes,
             role: role(status.role).into(),
             term: status.term,
             leader_id: status.leader.map_or(0, |leader| leader.0),
@@ -72,7 +79,7 @@ impl ClusterApi {
             applied_index: status.applied,
             snapshot_index: status.snapshot,
             purged_index: status.purged,
-            seal: context.seal.state(has_custody).into(),
+            seal: context.seal_state(has_custody).into(),
             audit_size,
             audit_root,
             storage_fault: status.fault.unwrap_or_default(),
@@ -131,11 +138,12 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<wire::LevelResponse>, Status> {
         self.0.admit(&request)?;
         let replica = self.0.replica.get()?;
+        let members = replica.members();
         let nodes = replica.levels().into_iter().map(|(id, supports)| {
-            let member = self.0.config.members.get(&id);
+            let member = members.seats().get(&id);
             wire::NodeLevel {
                 node_id: id.0,
-                name: member.map(|it| it.name.clone()).unwrap_or_default(),
+                name: member.map(|it| it.member.name.clone()).unwrap_or_default(),
                 supports: supports.map_or(0, Level::number),
             }
         });
@@ -165,25 +173,37 @@ impl ClusterService for ClusterApi {
         request: Request<wire::MembersRequest>,
     ) -> Result<Response<wire::MembersResponse>, Status> {
         self.0.admit(&request)?;
-        let config = &self.0.config;
-        let leader = self
-            .0
-            .replica
-            .get()
-            .ok()
-            .and_then(|replica| replica.status().leader);
-        let members = config.members.iter().map(|(id, member)| wire::Member {
-            node_id: id.0,
-            name: member.name.clone(),
-            api_address: member.api.clone(),
-            peer_address: member.peer.clone(),
-            voter: true,
-            leader: leader == Some(*id),
-        });
-        let cluster_id = config.cluster.as_bytes().to_vec();
-        Ok(Response::new(wire::MembersResponse {
-            cluster_id,
-            members: members.collect(),
-        }))
+        Ok(Response::new(self.members_now()?))
+    }
+
+    async fn add_member(
+        &self,
+        request: Request<wire::AddMemberRequest>,
+    ) -> Result<Response<wire::AddMemberResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.add(&caller, request.into_inner()).await?,
+        ))
+    }
+
+    async fn change_members(
+        &self,
+        request: Request<wire::ChangeMembersRequest>,
+    ) -> Result<Response<wire::MembersResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.set_goal(&caller, request.into_inner()).await?,
+        ))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<wire::TransferLeaderRequest>,
+    ) -> Result<Response<wire::MembersResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.transfer(&caller, NodeId(request.get_ref().node_id))
+                .await?,
+        ))
     }
 }

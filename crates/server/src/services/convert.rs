@@ -1,10 +1,10 @@
 //! Converts between the wire's types and core's.
 
-use crate::config::Member;
 use crate::error::ServiceError;
 use crate::limits::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, WAITING_PERIOD_DEFAULT};
 use crate::time::timestamp;
 use conclave_core::algorithm::Mechanism;
+use conclave_core::members::Seat;
 use conclave_core::{
     Algorithm, DataKey, DataKeyId, Destruction, EncryptionContext, Grant, KeyInfo, KeyName,
     KeySpec, KeyState, KeyView, KeyringName, Labels, Later, NodeId, PrincipalName, Protection,
@@ -236,31 +236,23 @@ pub(super) fn waiting_period(
     WaitingPeriod::from_ms(period_ms).map_err(|error| rule(&error))
 }
 
-/// Tells which nodes have erased a destroyed key.
-#[derive(Clone, Copy)]
-pub(super) struct Erasure<'a> {
-    pub(super) state: &'a State,
-    pub(super) members: &'a BTreeMap<NodeId, Member>,
-}
-
-impl Erasure<'_> {
-    pub(super) fn destruction(self, it: &Destruction) -> wire::Destruction {
-        let has_erased = |node: &&NodeId| {
-            it.done
-                .is_some_and(|done| self.state.has_erased(**node, done.revision))
-        };
-        let erased = self.members.keys().filter(has_erased);
-        wire::Destruction {
-            at: Some(timestamp(it.at)),
-            asked_by_record: it.asked.0,
-            done_by_record: it.done.map(|done| done.record.0),
-            erased_by_nodes: erased.map(|node| node.0).collect(),
-            nodes: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
-        }
+pub(super) fn destruction(state: &State, it: &Destruction) -> wire::Destruction {
+    let has_erased = |node: &&NodeId| {
+        it.done
+            .is_some_and(|done| state.has_erased(**node, done.revision))
+    };
+    let members = state.members().those(Seat::has_joined);
+    let erased = members.iter().filter(has_erased);
+    wire::Destruction {
+        at: Some(timestamp(it.at)),
+        asked_by_record: it.asked.0,
+        done_by_record: it.done.map(|done| done.record.0),
+        erased_by_nodes: erased.map(|node| node.0).collect(),
+        nodes: u32::try_from(members.len()).unwrap_or(u32::MAX),
     }
 }
 
-pub(super) fn key(view: KeyView, erasure: Erasure<'_>) -> wire::Key {
+pub(super) fn key(view: KeyView, now: &State) -> wire::Key {
     let next_rotation = view.next_rotation();
     let info = view.info;
     let protection = wire_protection(info.protection);
@@ -270,7 +262,7 @@ pub(super) fn key(view: KeyView, erasure: Erasure<'_>) -> wire::Key {
         created_at: Some(timestamp(it.created_at)),
         uses: it.usage.count,
         last_used_at: it.usage.last_use().map(timestamp),
-        destruction: it.destruction.map(|it| erasure.destruction(&it)),
+        destruction: it.destruction.map(|it| destruction(now, &it)),
         data_keys: it.data_keys,
         imported: it.imported,
     };
@@ -282,18 +274,14 @@ pub(super) fn key(view: KeyView, erasure: Erasure<'_>) -> wire::Key {
         state: state(info.state).into(),
         primary_version: info.primary.0,
         versions: view.versions.into_iter().map(version).collect(),
-        aliases: erasure
-            .state
-            .aliases_of(info.id)
-            .map(ToString::to_string)
-            .collect(),
+        aliases: now.aliases_of(info.id).map(ToString::to_string).collect(),
         labels: info.labels.into(),
         created_at: Some(timestamp(info.created_at)),
         activate_at: info.activate_at.map(timestamp),
         revision: info.revision.0,
         rotation_period: info.rotate_every.map(wire_period),
         next_rotation_at: next_rotation.map(timestamp),
-        destruction: info.destruction.map(|it| erasure.destruction(&it)),
+        destruction: info.destruction.map(|it| destruction(now, &it)),
         rewrap_policy: Some(wire::RewrapPolicy {
             by_hand: info.rewrap.by_hand,
             deactivate_old_versions: info.rewrap.deactivate_old,

@@ -25,10 +25,14 @@ impl CustodyApi {
         });
         let common = wire::CustodyStatus {
             joined,
-            state: context.seal.state(held.is_some()).into(),
+            state: context.seal_state(held.is_some()).into(),
             node_id: context.config.node.0,
             cluster_id: context.config.cluster.as_bytes().to_vec(),
-            seal_reason: context.seal.reason().unwrap_or_default(),
+            seal_reason: context
+                .why_keyless()
+                .map(str::to_owned)
+                .or_else(|| context.seal.reason())
+                .unwrap_or_default(),
             ..wire::CustodyStatus::default()
         };
         let Some(custody) = held else { return common };

@@ -50,7 +50,7 @@ impl KeyApi {
     }
 
     pub(super) fn shown(&self, state: &State, key: &Key) -> wire::Key {
-        convert::key(state.view(key), self.erasure(state))
+        convert::key(state.view(key), state)
     }
 
     pub(super) async fn update_labels(

@@ -7,8 +7,8 @@ use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use conclave_core::{
-    Action, Change, Denial, KeyId, Material, Refusal, Scope, State, Transition, VersionNumber,
-    Wrapped, Written,
+    Action, Change, Denial, KeyId, Material, Refusal, Scope, Transition, VersionNumber, Wrapped,
+    Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -125,19 +125,12 @@ impl KeyApi {
         self.key_of(self.0.write(caller, change).await?)
     }
 
-    pub(super) fn erasure<'a>(&'a self, state: &'a State) -> convert::Erasure<'a> {
-        convert::Erasure {
-            state,
-            members: &self.0.config.members,
-        }
-    }
-
     pub(super) fn key_of(&self, written: Written) -> Result<wire::Key, ServiceError> {
         let Written::Key(view) = written else {
             return Err(ServiceError::Outdated);
         };
         let replica = self.0.replica.get()?;
-        Ok(replica.with_state(|state| convert::key(*view, self.erasure(state))))
+        Ok(replica.with_state(|state| convert::key(*view, state)))
     }
 
     /// This needs no key in clear, so a sealed node answers too.

@@ -14,6 +14,7 @@ pub(crate) mod health;
 mod history;
 mod imports;
 mod key;
+mod members;
 mod page;
 mod page_token;
 mod peer_gate;

@@ -87,7 +87,7 @@ impl KeyApi {
                 name: key.info.name.to_string(),
                 key_id: key.info.id.as_bytes().to_vec(),
                 version: asked.version,
-                destruction: Some(self.erasure(state).destruction(destruction)),
+                destruction: Some(convert::destruction(state, destruction)),
                 proofs: None,
             };
             Ok::<_, ServiceError>((done, shown))

@@ -14,6 +14,8 @@ pub(crate) struct Node {
     pub(crate) name: String,
     /// `host:port`.
     pub(crate) address: String,
+    pub(crate) votes: bool,
+    pub(crate) is_tiebreaker: bool,
 }
 
 impl Node {
@@ -23,6 +25,8 @@ impl Node {
             id: 0,
             name: address.to_owned(),
             address: address.to_owned(),
+            votes: true,
+            is_tiebreaker: false,
         }
     }
 }
@@ -33,7 +37,7 @@ pub(crate) type Answer<T> = (Node, Result<T, ClientError>);
 pub(crate) async fn discover(client: &Client) -> Vec<Node> {
     let quick = client.with_deadline(client.deadline().min(DISCOVERY_MAX));
     match quick.members(v1::MembersRequest::default()).await {
-        Ok(answer) if !answer.members.is_empty() => answer.members.into_iter().map(known).collect(),
+        Ok(answer) if !answer.members.is_empty() => running(&answer.members),
         Ok(_) | Err(_) => client.endpoints().map(Node::unknown).collect(),
     }
 }
@@ -94,7 +98,11 @@ pub(crate) fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), Cl
     let known = answers
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().ok());
-    let (up, all) = (known.clone().count(), answers.len());
+    let voters = answers.iter().filter(|(node, _)| node.votes);
+    let (up, all) = (
+        voters.clone().filter(|(_, it)| it.is_ok()).count(),
+        voters.count(),
+    );
     let problem = if up * 2 <= all {
         format!(
             "only {up} of {all} nodes answer: if the others are down, nobody can use or change a key"
@@ -121,11 +129,29 @@ pub(crate) fn someone_answered<T>(answers: &[Answer<T>]) -> Result<(), CliError>
     })
 }
 
+/// The members that have joined. If a newer member has the same address, the older one is gone.
+pub(crate) fn running(members: &[v1::Member]) -> Vec<Node> {
+    let joined = members.iter().filter(|it| it.joined);
+    let is_gone = |old: &v1::Member| {
+        joined
+            .clone()
+            .any(|it| it.node_id > old.node_id && it.api_address == old.api_address)
+    };
+    joined
+        .clone()
+        .filter(|it| !is_gone(it))
+        .cloned()
+        .map(known)
+        .collect()
+}
+
 fn known(member: v1::Member) -> Node {
     Node {
         id: member.node_id,
         name: member.name,
         address: member.api_address,
+        votes: member.voter,
+        is_tiebreaker: member.tiebreaker,
     }
 }
 

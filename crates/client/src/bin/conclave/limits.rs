@@ -36,3 +36,10 @@ pub(crate) const ASYMMETRIC_CIPHERTEXT_BYTES_MAX: usize = 4 * 1024;
 pub(crate) const PEER_FILE_BYTES_MAX: usize = 8 * 1024;
 /// Bytes of a message whose authentication code is made.
 pub(crate) const MAC_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// How long a command waits for a change of the members, and how often it looks.
+pub(crate) const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const MEMBERS_LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// A node that is this many entries behind is catching up.
+pub(crate) const CATCHING_UP_LAG_MIN: u64 = 1_000;
+/// Rates are given for one such pause.
+pub(crate) const CATCHING_UP_PAUSE: Duration = Duration::from_secs(1);

@@ -4,8 +4,9 @@ use super::*;
 use crate::machine::{Piece, StateMachine};
 use crate::slot::StoreSlot;
 use crate::types::{Entry, Opaque, Payload, Proposal};
-use crate::{MemberNode, Replica, ReplicaConfig};
+use crate::{Replica, ReplicaConfig};
 use async_trait::async_trait;
+use conclave_core::members::Member;
 use conclave_core::{Body, ClusterId, Command, Level, LogIndex, PrincipalName, Revision, TimeMs};
 use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::os::RocksStorage;
@@ -88,10 +89,10 @@ async fn follower_on(storage: Arc<dyn Storage>) -> (Replica, PeerApi) {
     let config = ReplicaConfig {
         cluster: CLUSTER,
         node: NodeId(2),
-        members: (1..=3)
-            .map(|id| (NodeId(id), MemberNode::default()))
-            .collect(),
+        members: (1..=3).map(|id| (NodeId(id), Member::default())).collect(),
         initialize: false,
+        joins: false,
+        may_be_alone: false,
         heartbeat_ms: 1000,
         election_timeout_min_ms: 20_000,
         election_timeout_max_ms: 30_000,
@@ -375,7 +376,7 @@ async fn an_erasure_goes_on_while_a_later_snapshot_arrives() {
 #[tokio::test]
 async fn a_snapshot_that_names_other_members_is_refused() {
     let with_members = |ids: &[u64], to| {
-        let nodes = ids.iter().map(|id| (*id, MemberNode::default()));
+        let nodes = ids.iter().map(|id| (*id, Member::default()));
         let voters = vec![ids.iter().copied().collect()];
         let members = openraft::Membership::new(voters, nodes.collect::<BTreeMap<_, _>>());
         let mut entries = entries(0, to);

@@ -2,6 +2,7 @@
 
 mod network;
 
+use conclave_core::members::Member;
 use conclave_core::{
     Actor, Authentication, Body, Change, ClusterId, Command, Later, Level, NodeId, Outcome,
     RequestId, TimeMs, Write,
@@ -10,7 +11,7 @@ use conclave_core::{Grant, PrincipalName, Role, Scope};
 use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::{Audience, Env, Storage};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
-use conclave_raft::{MemberNode, ProposeError, Replica, ReplicaConfig, Role as RaftRole};
+use conclave_raft::{ProposeError, Replica, ReplicaConfig, Role as RaftRole};
 pub(crate) use network::Wires;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -49,7 +50,10 @@ pub(crate) struct Cluster {
     pub(crate) mistake: Option<(u64, u64)>,
     /// The highest levels that nodes support, if they run another version.
     pub(crate) levels: BTreeMap<u64, Level>,
+    /// Members that came later.
+    pub(crate) added: BTreeMap<u64, Member>,
     starts: u64,
+    founders: u64,
 }
 
 impl Cluster {
@@ -75,7 +79,9 @@ impl Cluster {
             keep: 1 << 20,
             mistake: None,
             levels: BTreeMap::new(),
+            added: BTreeMap::new(),
             starts: 0,
+            founders: size,
         }
     }
 
@@ -131,7 +137,7 @@ impl Cluster {
     }
 
     pub(crate) fn config(&self, id: u64) -> ReplicaConfig {
-        let member = |other: u64| MemberNode {
+        let member = |other: u64| Member {
             name: format!("node{other}"),
             api: format!("api-{other}:1"),
             peer: if self.mistake == Some((id, other)) {
@@ -139,6 +145,7 @@ impl Cluster {
             } else {
                 format!("node-{other}:1")
             },
+            ..Member::default()
         };
         ReplicaConfig {
             cluster: CLUSTER,
@@ -146,9 +153,17 @@ impl Cluster {
             members: self
                 .disks
                 .keys()
-                .map(|id| (NodeId(*id), member(*id)))
+                .filter(|it| **it <= id.max(self.founders))
+                .map(|id| {
+                    (
+                        NodeId(*id),
+                        self.added.get(id).cloned().unwrap_or_else(|| member(*id)),
+                    )
+                })
                 .collect(),
             initialize: id == 1,
+            joins: id > self.founders,
+            may_be_alone: self.founders == 1,
             heartbeat_ms: 50,
             election_timeout_min_ms: 300,
             election_timeout_max_ms: 600,

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod alias;
 pub(crate) mod audit;
+mod catching_up;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod crypt;
@@ -13,6 +14,7 @@ pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod key;
 pub(crate) mod mac;
+mod members;
 pub(crate) mod proof;
 pub(crate) mod random;
 pub(crate) mod receive;

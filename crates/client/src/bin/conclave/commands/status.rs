@@ -1,11 +1,12 @@
 //! `conclave status`.
 
+use super::catching_up;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
-use crate::limits::STATUS_MAX;
+use crate::limits::{CATCHING_UP_PAUSE, STATUS_MAX};
 use crate::session::Session;
 use crate::{show, table};
-use conclave_client::{Client, v1};
+use conclave_client::{Client, ClientError, v1};
 use serde_json::{Value, json};
 
 pub(crate) const HELP: &str = "\
@@ -27,7 +28,7 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let nodes = fleet::discover(&client).await;
     let quick = client.with_deadline(client.deadline().min(STATUS_MAX));
-    let ask = |node: Client| async move { node.cluster_status(v1::ClusterStatusRequest {}).await };
+
     let answers = fleet::ask_each(&quick, nodes, ask).await;
     session.output.print(|| text(&answers), || json(&answers))?;
     let known = answers
@@ -61,11 +62,42 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
                 .note(&format!("warning: {}: {warning}", node.name));
         }
     }
+    note_progress(session, &quick, &answers).await;
     let roots =
         known.map(|(node, status)| (node.name.as_str(), status.audit_size, &*status.audit_root));
     fleet::compare_roots(roots)?;
     fleet::someone_answered(&answers)?;
     fleet::someone_leads(&answers)
+}
+
+async fn ask(node: Client) -> Result<v1::NodeStatus, ClientError> {
+    node.cluster_status(v1::ClusterStatusRequest {}).await
+}
+
+async fn note_progress(session: &Session, client: &Client, first: &[Answer<v1::NodeStatus>]) {
+    let is_behind = |it: &v1::NodeStatus| catching_up::is_behind(it, committed(first));
+    let nodes = first
+        .iter()
+        .filter(|(_, it)| it.is_ok())
+        .map(|(node, _)| node.clone());
+    if session.output.is_json() || !first.iter().any(|(_, it)| it.as_ref().is_ok_and(is_behind)) {
+        return;
+    }
+    // The first answers may be old, if they had to wait for a node that is down.
+    let before = fleet::ask_each(client, nodes.clone().collect(), ask).await;
+    tokio::time::sleep(CATCHING_UP_PAUSE).await;
+    let now = fleet::ask_each(client, nodes.collect(), ask).await;
+    for pair in before.iter().zip(&now) {
+        if let ((node, Ok(earlier)), (_, Ok(later))) = pair
+            && is_behind(earlier)
+        {
+            let progress =
+                catching_up::describe((earlier, committed(&before)), (later, committed(&now)));
+            session
+                .output
+                .note(&format!("{} catches up: {progress}", node.name));
+        }
+    }
 }
 
 fn committed(answers: &[Answer<v1::NodeStatus>]) -> u64 {
@@ -150,6 +182,8 @@ fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "snapshot_index": status.snapshot_index,
                 "purged_index": status.purged_index,
                 "lag": lag,
+                "snapshot_bytes": status.snapshot_bytes,
+                "snapshot_received_bytes": status.snapshot_received_bytes,
                 "audit_size": status.audit_size,
                 "audit_root": hex::encode(&status.audit_root),
                 "hsm": status.hsm,
@@ -188,7 +222,7 @@ mod tests {
         let node = |id, name: &str| fleet::Node {
             id,
             name: name.into(),
-            address: "a:1".into(),
+            ..Node::unknown("")
         };
         let status = v1::NodeStatus {
             node_id: 1,

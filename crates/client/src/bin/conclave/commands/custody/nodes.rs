@@ -270,7 +270,7 @@ mod tests {
         let node = |id| Node {
             id,
             name: format!("node{id}"),
-            address: "a:1".into(),
+            ..Node::unknown("")
         };
         let custodian = |name: &str, confirmed| v1::Custodian {
             name: name.into(),

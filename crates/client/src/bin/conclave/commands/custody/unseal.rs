@@ -26,6 +26,7 @@ pub(crate) struct UnsealArgs {
 #[derive(Debug)]
 enum Progress {
     UnsealedAlready,
+    Keyless,
     /// The share does not fit the node, and was not sent.
     NotSent(Mismatch),
     /// The share counts.
@@ -35,7 +36,9 @@ enum Progress {
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
     let share = args.share.open()?;
     let client = session.custody_client()?;
-    let nodes = fleet::discover(&client).await;
+    let mut nodes = fleet::discover(&client).await;
+    // Whatever a tiebreaker says about its seal, it gets no share.
+    nodes.retain(|node| !node.is_tiebreaker);
     let answers = fleet::ask_each(&client, nodes, |node| give(node, &share)).await;
     session.output.print(|| text(&answers), || json(&answers))?;
     judge(&answers)
@@ -45,6 +48,9 @@ async fn give(node: Client, share: &ShareFile) -> Result<Progress, ClientError> 
     let before = node.custody_status(v1::CustodyStatusRequest {}).await?;
     if before.state() == v1::SealState::Unsealed {
         return Ok(Progress::UnsealedAlready);
+    }
+    if before.state() == v1::SealState::Keyless {
+        return Ok(Progress::Keyless);
     }
     if let Some(mismatch) = Mismatch::between(share, &before) {
         return Ok(Progress::NotSent(mismatch));
@@ -79,6 +85,7 @@ fn text(answers: &[Answer<Progress>]) -> String {
 
 fn describe(progress: &Progress) -> String {
     match progress {
+        Progress::Keyless => "takes no shares".to_owned(),
         Progress::UnsealedAlready => "unsealed already".to_owned(),
         Progress::NotSent(mismatch) => {
             format!("not sent: {}: {}", mismatch.problem(), mismatch.remedy())
@@ -93,6 +100,7 @@ fn describe(progress: &Progress) -> String {
 fn json(answers: &[Answer<Progress>]) -> Value {
     let nodes = answers.iter().map(|(node, answer)| {
         let mut shown = match answer {
+            Ok(Progress::Keyless) => json!({ "state": "keyless", "counted": false }),
             Ok(Progress::UnsealedAlready) => json!({ "state": "unsealed", "counted": false }),
             Ok(Progress::NotSent(mismatch)) => {
                 json!({ "error": mismatch.problem(), "reason": mismatch.reason() })
@@ -135,7 +143,7 @@ mod tests {
         let node = |id| fleet::Node {
             id,
             name: format!("node{id}"),
-            address: "a:1".into(),
+            ..Node::unknown("")
         };
         let attempt = UnsealAttempt {
             submitted_by: vec!["alice".into(), "bob".into()],

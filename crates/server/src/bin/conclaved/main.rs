@@ -1,5 +1,7 @@
 //! `conclaved`: a node. Parses the command line, builds the real environment, and runs until it is told to stop.
 
+mod join;
+
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use conclave_env::os::{
@@ -7,7 +9,7 @@ use conclave_env::os::{
     Residency, RocksStorage, TlsError, TlsFiles, TlsNetwork, harden_process,
 };
 use conclave_env::{Entropy, Env, Hsm, RemoteIdentity};
-use conclave_server::config::{self, Config, LogFormat, TlsKey};
+use conclave_server::config::{self, Config, JoinFile, LogFormat, TlsKey};
 use conclave_server::{ConfigError, Node};
 use std::io::Write as _;
 use std::num::NonZero;
@@ -35,6 +37,8 @@ struct Arguments {
 const EXAMPLES: &str = "\
 Examples:
   conclaved format --config node.toml   prepare the data directory, once in a node's life
+  conclaved join --config node.toml --file node4.join > node.csr
+                                        the same for a node that joins a running cluster
   conclaved check --config node.toml    see whether configuration, certificates and HSM are right
   conclaved check --hsm-contract --config node.toml
                                         see whether the HSM keeps its keys in
@@ -49,6 +53,15 @@ enum Task {
     /// A node that lost its data directory must not be formatted again: leave it off, and see "A
     /// node is lost" in docs/operations.md.
     Format,
+    /// Prepare an empty data directory for a node that joins a running cluster.
+    ///
+    /// The configuration must have neither node.id nor cluster.members. If tls.key is "hsm:LABEL", the command also makes the
+    /// node's key in the HSM, and prints a certificate request for your authority.
+    Join {
+        /// The join file that `conclave cluster add` or `conclave cluster replace` wrote.
+        #[arg(long, value_name = "FILE")]
+        file: PathBuf,
+    },
     /// Check the configuration, the certificates and the HSM, and start nothing.
     Check {
         /// Instead, try every way in which a thief on an unsealed node might take keys out of the HSM, and print the results.
@@ -71,7 +84,11 @@ fn main() -> ExitCode {
     let Some(path) = arguments.config else {
         return fail(2, "--config FILE is needed: see `conclaved --help`");
     };
-    let config = match Config::load(&path) {
+    let joining = match &arguments.command {
+        Some(Task::Join { file }) => JoinFile::load(file).map(Some),
+        _ => Ok(None),
+    };
+    let config = match joining.and_then(|it| Config::load_with(&path, it)) {
         Ok(config) => config,
         Err(error) => return fail(2, &error.to_string()),
     };
@@ -97,6 +114,7 @@ fn main() -> ExitCode {
         match arguments.command {
             None => run(config).await,
             Some(Task::Format) => format(&config).await,
+            Some(Task::Join { .. }) => join::join(&config).await,
             Some(Task::Check {
                 hsm_contract: false,
             }) => check(&config).await,
@@ -153,15 +171,19 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let node = Node::start(env, config).await?;
     tokio::select! {
         biased;
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        _ = terminate.recv() => tracing::info!("told to stop"),
+        _ = interrupt.recv() => tracing::info!("told to stop"),
+        why = node.dismissed() => tracing::warn!("{why}"),
     }
-    tracing::info!("told to stop");
     node.shutdown().await;
     Ok(())
 }
 
 async fn format(config: &Config) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !config.joins,
+        "only the first nodes of a cluster are formatted: use `conclaved join` for this node"
+    );
     let storage = RocksStorage::new(&config.data_dir);
     conclave_raft::format(&storage, config.cluster, config.node).await?;
     tracing::info!(node = %config.node, data_dir = %config.data_dir.display(), "formatted");
@@ -291,9 +313,12 @@ fn open_hsm(hsm: &config::Hsm, entropy: Arc<dyn Entropy>) -> anyhow::Result<Arc<
     if let Some(config) = pkcs11_config(hsm)? {
         return Ok(Arc::new(Pkcs11Hsm::open(config)?));
     }
-    tracing::warn!(
-        "hsm.kind is software: every key is in this process's memory, and no hardware protects it"
-    );
+    // A tiebreaker is never unsealed, so its HSM stays empty.
+    if matches!(hsm, config::Hsm::Software) {
+        tracing::warn!(
+            "hsm.kind is software: every key is in this process's memory, and no hardware protects it"
+        );
+    }
     Ok(Arc::new(conclave_env::mem::MemHsm::new(entropy)))
 }
 

@@ -1,0 +1,54 @@
+//! Members that come and go (docs/adr/0026).
+
+pub(crate) mod claim;
+mod roster;
+pub(crate) mod steward;
+
+pub(crate) use roster::Roster;
+
+use crate::replica::Replica;
+use crate::types::RaftMembership;
+use conclave_core::NodeId;
+use conclave_core::limits::MEMBERS_MAX;
+use conclave_core::members::{Members, Membership};
+use std::sync::Arc;
+
+impl Replica {
+    /// From the replicated state. Until this state knows of this node, from the configuration.
+    pub fn members(&self) -> Arc<Members> {
+        self.core().roster.members()
+    }
+
+    /// Why this node is no member, once it knows this for sure. It must stop.
+    pub fn dismissal(&self) -> Option<String> {
+        self.core().roster.dismissal()
+    }
+
+    /// How many bytes of an arriving snapshot are here, and its size. `None` if no snapshot is arriving.
+    pub fn arrival(&self) -> Option<(u64, u64)> {
+        let is_arriving = self.core().machine.arriving().try_lock().is_err();
+        self.core().arrival.lock().filter(|_| is_arriving)
+    }
+}
+
+pub(crate) fn membership(raft: &RaftMembership) -> Membership {
+    let voters = raft.get_joint_config().iter();
+    Membership {
+        voters: voters
+            .map(|set| set.iter().copied().map(NodeId).collect())
+            .collect(),
+        nodes: raft
+            .nodes()
+            .map(|(id, it)| (NodeId(*id), it.clone()))
+            .collect(),
+    }
+}
+
+/// Whether an honest leader can have made this configuration. openraft relies on it.
+pub(crate) fn is_possible(raft: &RaftMembership) -> bool {
+    let sets = raft.get_joint_config();
+    (1..=2).contains(&sets.len())
+        && sets.iter().all(|set| !set.is_empty())
+        && raft.voter_ids().all(|id| raft.get_node(&id).is_some())
+        && raft.nodes().count() <= MEMBERS_MAX
+}

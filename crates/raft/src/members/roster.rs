@@ -1,0 +1,105 @@
+//! [`Roster`]: what this node knows about the members, from its state and from their answers.
+
+use crate::config::ReplicaConfig;
+use conclave_core::members::{Members, Seat};
+use conclave_core::{Level, NodeId};
+use conclave_proto::peer::v1::ClockReply;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::watch;
+
+const REMOVED: &str =
+    "this node was removed from the cluster: delete its data directory, and revoke its certificate";
+
+pub(crate) struct Roster {
+    node: NodeId,
+    configured: Arc<Members>,
+    applied: watch::Receiver<Arc<Members>>,
+    /// The last round of answers. An older answer does not count, because the node may come back with an older version.
+    answers: Mutex<BTreeMap<NodeId, ClockReply>>,
+    /// Why the cluster has not given this node its seat.
+    refusal: OnceLock<String>,
+}
+
+impl Roster {
+    pub(crate) fn new(config: &ReplicaConfig, applied: watch::Receiver<Arc<Members>>) -> Self {
+        Self {
+            node: config.node,
+            configured: Arc::new(Members::founded_by(&config.members)),
+            applied,
+            answers: Mutex::default(),
+            refusal: OnceLock::new(),
+        }
+    }
+
+    /// A new node replays old entries first. The members of that time may have left long ago.
+    pub(crate) fn members(&self) -> Arc<Members> {
+        let applied = self.applied.borrow();
+        let knows_us = applied.seats().contains_key(&self.node) || applied.is_removed(self.node);
+        Arc::clone(if knows_us { &applied } else { &self.configured })
+    }
+
+    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+        self.applied.borrow().is_removed(node)
+    }
+
+    /// The address of a member's peer port. This node's configuration counts before the replicated state, so that a mistake in
+    /// one node's file does not bind the others, and can be corrected.
+    pub(crate) fn address(&self, node: NodeId) -> Option<String> {
+        let members = self.members();
+        let seat = members.seats().get(&node)?;
+        Some(
+            self.configured
+                .seats()
+                .get(&node)
+                .unwrap_or(seat)
+                .member
+                .peer
+                .clone(),
+        )
+    }
+
+    /// The other members that have joined, with the addresses of their peer ports.
+    pub(crate) fn others(&self) -> Vec<(NodeId, String)> {
+        let joined = self.members().those(Seat::has_joined).into_iter();
+        let others = joined.filter(|id| *id != self.node);
+        others
+            .filter_map(|id| Some((id, self.address(id)?)))
+            .collect()
+    }
+
+    pub(crate) fn hear(&self, answers: BTreeMap<NodeId, ClockReply>) {
+        *self.answers.lock() = answers;
+    }
+
+    /// The highest level that another member supports. `None` if the member does not answer.
+    pub(crate) fn level_of(&self, node: NodeId) -> Option<Level> {
+        Level::new(self.answers.lock().get(&node)?.level)
+    }
+
+    pub(super) fn refuse(&self, why: String) {
+        self.refusal.get_or_init(|| why);
+    }
+
+    /// A removed node gets no more entries, so it must hear of its removal from the others. One node's word is enough only if
+    /// this node expects the news: otherwise one stolen identity could stop all nodes.
+    pub(super) fn dismissal(&self) -> Option<String> {
+        let is_expected = self
+            .members()
+            .seats()
+            .get(&self.node)
+            .is_some_and(Seat::is_on_its_way_out);
+        let witnesses = self
+            .answers
+            .lock()
+            .values()
+            .filter(|it| it.caller_is_removed)
+            .count();
+        let is_removed = self.is_removed(self.node) || witnesses + usize::from(is_expected) >= 2;
+        self.refusal
+            .get()
+            .cloned()
+            .or_else(|| is_removed.then(|| REMOVED.to_owned()))
+    }
+}

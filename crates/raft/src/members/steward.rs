@@ -1,0 +1,165 @@
+//! [`Steward`]: while this node leads, takes the steps towards the goals of the members, and hands leadership on if another
+//! node should lead.
+
+use super::{Roster, membership};
+use crate::limits::{CAUGHT_UP_LOOKS, FAREWELL, HEARD_WITHIN, MEMBERS_STEP_MAX, STEWARD_INTERVAL};
+use crate::types::{Raft, Types};
+use conclave_core::members::{Members, Step};
+use conclave_core::{NodeId, Revision};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::Precondition;
+use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, timeout};
+
+type Metrics = RaftMetrics<Types>;
+
+pub(crate) struct Steward {
+    raft: Raft,
+    roster: Arc<Roster>,
+    /// How far the log was applied at the last looks, the oldest first.
+    applied: VecDeque<u64>,
+    /// The last request for another leader that this node has seen.
+    seen: Option<(Revision, NodeId)>,
+    /// Members that are about to be dismissed, and since when.
+    leaving: Option<(BTreeSet<NodeId>, Instant)>,
+}
+
+impl Steward {
+    pub(crate) fn new(raft: Raft, roster: Arc<Roster>) -> Self {
+        let seen = roster.members().wanted_leader();
+        Self {
+            raft,
+            roster,
+            applied: VecDeque::new(),
+            seen,
+            leaving: None,
+        }
+    }
+
+    pub(crate) async fn run(mut self) {
+        let mut roles = self.raft.server_metrics();
+        loop {
+            if roles.borrow_watched().state == ServerState::Leader {
+                self.look().await;
+                sleep(STEWARD_INTERVAL).await;
+            } else if roles.changed().await.is_ok() {
+                self = Self::new(self.raft, self.roster);
+            } else {
+                return;
+            }
+        }
+    }
+
+    async fn look(&mut self) {
+        // In this order, so that the members are at least as new as the applied entry in the metrics.
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let members = self.roster.members();
+        // Before its own first entry is applied, a new leader may not know the newest goals.
+        let Some(applied) = metrics
+            .last_applied
+            .filter(|it| it.leader_id == metrics.vote.leader_id)
+        else {
+            return;
+        };
+        if *metrics.membership_config.log_id() > Some(applied) {
+            return;
+        }
+        let ready = self.ready(&metrics, applied.index);
+        let step = members.next_step(&membership(metrics.membership_config.membership()), &ready);
+        if let Some(to) = self.better_leader(&metrics, &members, step.as_ref(), &ready) {
+            // A replica that has stopped hands nothing on; its status says why.
+            drop(self.raft.trigger().transfer_leader(to.0).await);
+        } else if let Some(step) = step {
+            self.take(&metrics, step).await;
+        }
+    }
+
+    /// The nodes that answer, and have all entries that were applied a moment ago.
+    fn ready(&mut self, metrics: &Metrics, applied: u64) -> BTreeSet<NodeId> {
+        self.applied.push_back(applied);
+        if self.applied.len() > CAUGHT_UP_LOOKS {
+            self.applied.pop_front();
+        }
+        let is_heard = |id| {
+            let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
+            heard.is_some_and(|at| at.elapsed() < HEARD_WITHIN)
+        };
+        let followers = metrics.replication.iter().flatten();
+        let ready = followers.filter(|(id, last)| {
+            is_heard(*id) && last.is_some_and(|it| it.index >= self.applied[0])
+        });
+        ready
+            .map(|(id, _)| *id)
+            .chain([metrics.id])
+            .map(NodeId)
+            .collect()
+    }
+
+    fn better_leader(
+        &mut self,
+        metrics: &Metrics,
+        members: &Members,
+        step: Option<&Step>,
+        ready: &BTreeSet<NodeId>,
+    ) -> Option<NodeId> {
+        let mut fit = &members.may_lead() & ready;
+        if let Some(Step::SetVoters(next)) = step {
+            fit = &fit & next;
+        }
+        let (own, wanted) = (NodeId(metrics.id), members.wanted_leader());
+        if std::mem::replace(&mut self.seen, wanted) != wanted {
+            let to = wanted
+                .map(|(_, to)| to)
+                .filter(|to| *to != own && fit.contains(to));
+            if to.is_some() {
+                return to;
+            }
+        }
+        closest(metrics, &fit).filter(|_| !fit.contains(&own))
+    }
+
+    async fn take(&mut self, metrics: &Metrics, step: Step) {
+        let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|id| id.0).collect();
+        let change = match &step {
+            Step::Replicate(nodes) => {
+                ChangeMembers::AddNodes(nodes.iter().map(|(id, it)| (id.0, it.clone())).collect())
+            }
+            Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(ids(voters)),
+            Step::Dismiss(nodes) => {
+                self.leaving.take_if(|(known, _)| known != nodes);
+                let (_, since) = self
+                    .leaving
+                    .get_or_insert_with(|| (nodes.clone(), Instant::now()));
+                if since.elapsed() < FAREWELL || nodes.contains(&NodeId(metrics.id)) {
+                    return;
+                }
+                ChangeMembers::RemoveNodes(ids(nodes))
+            }
+        };
+        let unchanged = [
+            Precondition::LastMembershipLogId {
+                last_membership_log_id: *metrics.membership_config.log_id(),
+            },
+            Precondition::CommittedLeaderId {
+                committed_leader_id: metrics.vote.leader_id,
+            },
+        ];
+        // A node that loses its vote still gets the log.
+        let changing = self.raft.change_membership_if(change, true, unchanged);
+        match timeout(MEMBERS_STEP_MAX, changing).await {
+            Ok(Ok(_)) => tracing::info!(?step, "changed the members"),
+            Ok(Err(error)) => tracing::debug!(?step, %error, "the members were not changed"),
+            Err(_) => tracing::warn!(?step, "a change of the members is not committed yet"),
+        }
+    }
+}
+
+/// The follower with the newest log among `nodes`.
+pub(crate) fn closest(metrics: &Metrics, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let followers = metrics.replication.iter().flatten();
+    let followers = followers.filter(|(id, _)| **id != metrics.id && nodes.contains(&NodeId(**id)));
+    let closest = followers.max_by_key(|(id, matching)| (**matching, **id));
+    closest.map(|(id, _)| NodeId(*id))
+}

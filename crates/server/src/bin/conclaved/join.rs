@@ -1,0 +1,50 @@
+//! `conclaved join`: prepares a node that was added to a running cluster.
+
+use anyhow::Context as _;
+use conclave_env::os::RocksStorage;
+use conclave_raft::RaftError;
+use conclave_server::config::{Config, JoinFile, TlsKey};
+use std::fs::{self, File};
+use std::io;
+
+/// Can be repeated, also with a newer file for the same id.
+pub(crate) async fn join(config: &Config) -> anyhow::Result<()> {
+    let storage = RocksStorage::new(&config.data_dir);
+    match conclave_raft::format(&storage, config.incarnation, config.node).await {
+        Err(RaftError::AlreadyFormatted { node, cluster, .. })
+            if (node, cluster) == (config.node, config.incarnation) => {}
+        formatted => formatted?,
+    }
+    finish(config).await
+}
+
+/// Writes who this node is into its data directory, and asks for its certificate.
+pub(crate) async fn finish(config: &Config) -> anyhow::Result<()> {
+    keep(config).with_context(|| format!("{} cannot be written", config.data_dir.display()))?;
+    if matches!(config.tls.key, TlsKey::Hsm(_)) {
+        crate::request_certificate(config).await?;
+    }
+    let Config {
+        cluster, node, tls, ..
+    } = config;
+    tracing::info!(
+        "this is node {node}: get a certificate for the URI conclave://{cluster}/node/{node}, save it as {}, and start the node",
+        tls.cert.display()
+    );
+    Ok(())
+}
+
+fn keep(config: &Config) -> io::Result<()> {
+    let file = JoinFile {
+        cluster: config.cluster,
+        incarnation: config.incarnation,
+        node: config.node,
+        members: config.members.clone(),
+    };
+    let path = JoinFile::path_in(&config.data_dir);
+    let draft = path.with_extension("new");
+    fs::write(&draft, file.to_text())?;
+    File::open(&draft)?.sync_all()?;
+    fs::rename(draft, path)?;
+    File::open(&config.data_dir)?.sync_all()
+}
