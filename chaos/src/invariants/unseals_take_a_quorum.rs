@@ -21,6 +21,7 @@ struct Attempt<'a> {
 fn check(evidence: &Evidence) -> Vec<String> {
     let mut broken = Vec::new();
     let mut attempts: BTreeMap<(u64, &str), Attempt<'_>> = BTreeMap::new();
+    let mut threshold = evidence.threshold;
     for leaf in evidence.leaves.iter().filter(|leaf| leaf.is_allowed()) {
         let record = &leaf.record;
         let id = part(&record.detail, "attempt ").unwrap_or_default();
@@ -29,9 +30,13 @@ fn check(evidence: &Evidence) -> Vec<String> {
             "SubmitShare" => {
                 attempt.owners.insert(&record.principal);
             }
+            "CompleteHandover" => {
+                let (new, _) = record.detail.split_once(" of ").unwrap_or_default();
+                threshold = new.parse().unwrap_or(usize::MAX);
+            }
             "CancelUnseal" => attempt.is_over = true,
             "Unseal" => {
-                let is_enough = attempt.owners.len() >= evidence.threshold;
+                let is_enough = attempt.owners.len() >= threshold;
                 let was_over = std::mem::replace(&mut attempt.is_over, true);
                 if is_enough && !was_over {
                     continue;
@@ -46,7 +51,7 @@ fn check(evidence: &Evidence) -> Vec<String> {
                     } else {
                         ""
                     },
-                    evidence.threshold
+                    threshold
                 ));
             }
             _ => {}

@@ -1,11 +1,13 @@
 //! The simulated custodians, and the administrator who founds the cluster. They join, hold the ceremony, confirm their
 //! shares, seal nodes, and unseal every sealed node.
 
+mod handovers;
+
 use super::plan::{Stream, rng};
 use super::shared::{Shared, elapsed};
 use crate::calls::{Caller, Stopwatch};
 use crate::history::{Asked, History, Right};
-use crate::shares::{confirmation, submission};
+use crate::shares::confirmation;
 use conclave_client::v1::{self, SealState};
 use conclave_client::{Client, ClientError};
 use conclave_core::Role;
@@ -69,8 +71,6 @@ impl Desk {
 }
 
 struct Set {
-    id: Vec<u8>,
-    shares: Vec<v1::SubmitShareRequest>,
     confirmations: Vec<(&'static str, v1::ConfirmRequest)>,
     /// Whether custodians have begun to confirm this set.
     is_tried: bool,
@@ -84,7 +84,10 @@ pub(crate) struct Custodians {
     /// attempt can be lost.
     identities: BTreeMap<&'static str, String>,
     joined: BTreeSet<&'static str>,
+    /// Of the last ceremony.
     set: Option<Set>,
+    /// All shares that custodians have ever got, by set.
+    files: BTreeMap<Vec<u8>, Vec<ShareFile>>,
     /// Whether all custodians have confirmed.
     is_settled: bool,
     has_unsealed: bool,
@@ -100,6 +103,7 @@ impl Custodians {
             identities: BTreeMap::new(),
             joined: BTreeSet::new(),
             set: None,
+            files: BTreeMap::new(),
             is_settled: false,
             has_unsealed: false,
         }
@@ -111,6 +115,9 @@ impl Custodians {
             let is_ready = self.is_settled && self.has_unsealed;
             if is_ready && !self.shared.is_founded.load(Ordering::Relaxed) {
                 self.found().await;
+            }
+            if is_ready && self.shared.plan.has_handovers {
+                self.hand_over().await;
             }
             let hurried = self.desk.0.lock().is_hurried;
             let pause = if hurried {
@@ -145,10 +152,11 @@ impl Custodians {
             let Ok(status) = status else { continue };
             match status.state() {
                 SealState::Unsealed if asked.is_some() => self.seal(node).await,
+                SealState::Unsealed if status.needs_new_shares => self.unseal(node, &status).await,
                 SealState::Sealed => self.unseal(node, &status).await,
                 // A careless custodian.
                 SealState::Keyless if self.rng.random_ratio(1, 10) => {
-                    self.unseal(node, &status).await
+                    self.unseal(node, &status).await;
                 }
                 SealState::Unsealed
                 | SealState::Uninitialized
@@ -172,21 +180,25 @@ impl Custodians {
             if self.joined.contains(name) && !self.rng.random_ratio(1, 8) {
                 continue;
             }
-            let (identity, recipient) = generate_identity();
-            // If the answer is lost, nobody knows which identity the share will be encrypted for.
-            let file = self.identities.entry(name).or_default();
-            file.push_str(&String::from_utf8_lossy(identity.expose()));
-            let request = v1::JoinRequest {
-                recipient,
-                ..v1::JoinRequest::default()
-            };
             let node = self.any_node();
-            self.desk.count("custodian joins");
-            if self.client(name, node).custody_join(request).await.is_ok() {
+            if self.join_at(name, node).await {
                 self.joined.insert(name);
             }
         }
         self.names().all(|name| self.joined.contains(name))
+    }
+
+    async fn join_at(&mut self, name: &'static str, node: u64) -> bool {
+        let (identity, recipient) = generate_identity();
+        // If the answer is lost, nobody knows which identity the share will be encrypted for.
+        let file = self.identities.entry(name).or_default();
+        file.push_str(&String::from_utf8_lossy(identity.expose()));
+        let request = v1::JoinRequest {
+            recipient,
+            ..v1::JoinRequest::default()
+        };
+        self.desk.count("custodian joins");
+        self.client(name, node).custody_join(request).await.is_ok()
     }
 
     async fn hold_ceremony(&mut self) {
@@ -210,13 +222,14 @@ impl Custodians {
                 .expect("each custodian can read the share that the node answered")
         };
         let files: Vec<_> = self.names().map(open).collect();
-        self.note_secrets(&files);
+
         self.set = Some(Set {
-            id: held.set_id,
-            shares: files.iter().map(submission).collect(),
             confirmations: self.names().zip(files.iter().map(confirmation)).collect(),
             is_tried: false,
         });
+        for file in files {
+            self.keep(file);
+        }
     }
 
     /// Custodians confirm, and some confirm twice. Sometimes one custodian does not confirm, and the ceremony is held
@@ -272,14 +285,14 @@ impl Custodians {
     }
 
     async fn unseal(&mut self, node: u64, status: &v1::CustodyStatus) {
-        let Some(set) = &self.set else { return };
-        // The node lags, or the answer to a later ceremony was lost, which `confirm` will notice.
-        if set.id != status.set_id {
+        let mut shares = self.shares_of(&status.set_id);
+        let threshold = usize::try_from(status.threshold).expect("a small number");
+        // The answer to a later ceremony was lost, which `confirm` will notice.
+        if shares.len() < threshold.max(2) {
             return;
         }
-        let mut shares = set.shares.clone();
         shares.shuffle(&mut self.rng);
-        let threshold = self.shared.plan.custodians.1;
+
         let spare = self.rng.random_range(0..=shares.len() - threshold);
         shares.truncate(threshold + spare);
         if self.rng.random_ratio(1, 4) {
@@ -419,7 +432,7 @@ async fn until_answered(caller: &Caller, asked: &Asked) {
 
 fn is_unsealed(answer: &Result<v1::SubmitShareResponse, ClientError>) -> bool {
     let status = answer.as_ref().ok().and_then(|it| it.status.as_ref());
-    status.is_some_and(|status| status.state() == SealState::Unsealed)
+    status.is_some_and(|status| status.state() == SealState::Unsealed && !status.needs_new_shares)
 }
 
 /// Whether the node did not answer, or could not serve.

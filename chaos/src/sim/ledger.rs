@@ -4,9 +4,10 @@
 use crate::invariants::inside::destroyed_is_erased::{Forgotten, Material};
 use bytes::Bytes;
 use conclave_core::audit::forgotten_by;
+use conclave_core::handover::HandoverStep;
 use conclave_core::{
-    AuditOutcome, AuditRecord, Body, Change, Command, KeyId, KeyState, LogIndex, NodeId, Outcome,
-    Revision, RowChange, State, Table, Verdict, VersionNumber,
+    AuditOutcome, AuditRecord, Body, Change, Command, KeyId, KeyState, NodeId, Outcome, Revision,
+    RowChange, State, Table, Verdict, VersionNumber,
 };
 use conclave_raft::inspect::{LogContent, LogEntry, log_entry};
 use prost::Message as _;
@@ -88,6 +89,23 @@ fn material(command: &Bytes) -> Option<Material> {
     Some(Material { key, version, blob })
 }
 
+fn rewrapped(command: &Bytes) -> Vec<Material> {
+    let Ok(Body::Write(write)) = Command::decode(command).map(|it| it.body) else {
+        return Vec::new();
+    };
+    let Change::Handover(HandoverStep::Rewrap(versions)) = write.change else {
+        return Vec::new();
+    };
+    versions
+        .into_iter()
+        .map(|(key, version, it)| Material {
+            key,
+            version,
+            blob: it.blob,
+        })
+        .collect()
+}
+
 impl Ledger {
     pub fn count(&self) -> u64 {
         u64::try_from(self.entries.len()).expect("a count fits 64 bits")
@@ -111,6 +129,7 @@ impl Ledger {
         let outcome = apply(&mut self.reference, &entry);
         if let (Some(Outcome::Written(Ok(_))), Some(command)) = (&outcome, &command) {
             self.materials.extend(material(command));
+            self.materials.extend(rewrapped(command));
         }
         #[cfg(feature = "next-level")]
         super::upgrade::check_old_nodes_can_read(&self.reference, command.as_deref())?;
@@ -208,9 +227,14 @@ impl Ledger {
                     }
                 }
                 "MemberPromoted" => self.saw("member promoted"),
+                "CompleteHandover" if record.detail.contains("generation 1,") => {
+                    self.saw("handover");
+                }
+                "CompleteHandover" => self.saw("handover after a new root key"),
+                "DropOldKek" => self.saw("old KEK dropped"),
                 "MemberRemoved" => self.saw("member removed"),
                 "AddMember" if record.detail.contains(": tiebreaker") => {
-                    self.saw("tiebreaker added")
+                    self.saw("tiebreaker added");
                 }
                 "EraseKeyMaterial" => self.saw("material erased"),
                 "RaiseLevel" if record.outcome() == AuditOutcome::Allowed => {
@@ -249,7 +273,10 @@ impl Ledger {
     /// Whether the cluster still has to destroy or erase something, or to rewrap data keys.
     pub fn awaits_something(&self) -> bool {
         let erases = |node: &NodeId| self.reference.erasure_due(*node).is_some();
+        let open = self.reference.succession();
         if self.reference.all_rewraps_left() > 0
+            || open.handover.is_some()
+            || open.renewal.is_some()
             || self.reference.members().seats().keys().any(erases)
         {
             return true;

@@ -59,6 +59,7 @@ pub(crate) struct Machine {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Inner {
     /// `None` until the operator needs the machine.
     config: Option<Config>,

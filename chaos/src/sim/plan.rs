@@ -110,6 +110,8 @@ pub struct Plan {
     pub founders: u64,
     /// What the operator does to the members, in this order.
     pub acts: Vec<Act>,
+    /// Whether custodians, the root key and the KEK are replaced.
+    pub has_handovers: bool,
     pub tick: Duration,
     /// The greatest latency of a healthy link.
     pub latency_max: Duration,
@@ -202,6 +204,7 @@ impl Plan {
             nodes,
             founders,
             acts,
+            has_handovers: wish.seed.is_multiple_of(3),
             tick: Duration::from_millis(tick),
             latency_max: millis(rng, 5..=25),
             raft: RaftTimes::draw(rng),

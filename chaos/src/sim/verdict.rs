@@ -7,7 +7,8 @@ use super::scratch;
 use crate::evidence::{Evidence, Leaf};
 use crate::history::History;
 use crate::invariants::inside::{
-    broken, destroyed_is_erased, members_change_safely, rewraps_come_to_an_end,
+    broken, destroyed_is_erased, keys_survive_handovers, members_change_safely,
+    rewraps_come_to_an_end,
 };
 use crate::invariants::{Violation, judge_evidence};
 use conclave_core::Table;
@@ -26,6 +27,10 @@ impl Run {
         violations.extend(self.check_erased());
         violations.extend(self.check_level());
         violations.extend(self.check_members().err());
+        if !self.members().any(Machine::is_damaged) {
+            violations
+                .extend(keys_survive_handovers::check_ended(self.watch.ledger.committed()).err());
+        }
         if self.has_epilogue {
             let committed = self.watch.ledger.committed();
             violations.extend(rewraps_come_to_an_end::check(committed).err());

@@ -12,8 +12,8 @@ use crate::invariants::inside::leaders_are_complete::LeadersAreComplete;
 use crate::invariants::inside::logs_match::LogsMatch;
 use crate::invariants::inside::node_ids_are_kept::NodeIdsAreKept;
 use crate::invariants::inside::{
-    broken, disks_are_alike, lives_begin_durable, members_change_safely, secrets_stay_inside,
-    states_are_equal, states_load_as_saved, votes_are_on_a_quorum,
+    broken, disks_are_alike, keys_survive_handovers, lives_begin_durable, members_change_safely,
+    secrets_stay_inside, states_are_equal, states_load_as_saved, votes_are_on_a_quorum,
 };
 use conclave_core::{NodeId, Table};
 use conclave_env::mem::Written;
@@ -374,6 +374,7 @@ impl Watch {
         self.quorums
             .committed(&log_entry(&bytes).map_err(unreadable)?);
         let records = self.ledger.push(bytes, at).map_err(unreadable)?;
+        keys_survive_handovers::check(self.ledger.committed())?;
         for record in &records {
             self.trace.line(at, &describe(record));
             let is_promoted = |it: &&Machine| {

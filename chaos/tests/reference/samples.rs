@@ -1,6 +1,7 @@
 //! One sample of each kind of error that a call can end with. A new kind does not compile until it is added here,
 //! behind another one.
 
+use conclave_core::handover::HandoverRefusal;
 use conclave_core::members::MemberRefusal;
 use conclave_core::outcome::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
@@ -116,7 +117,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             why: "the node is a tiebreaker",
         },
         It::Keyless { .. } => It::NotLeading(NODE),
-        It::NotLeading(_) => It::NoCustody,
+        It::NotLeading(_) => It::KekMissing(conclave_core::KekNumber(2)),
+        It::KekMissing(_) => It::NoCustody,
         It::NoCustody => It::NoQuorum { why },
         It::NoQuorum { .. } => It::Unknown { why },
         It::Unknown { .. } => It::Storage {
@@ -283,7 +285,25 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
             size: 9_021,
         },
         It::RecordNotFound { .. } => MemberRefusal::NotFound(NODE).into(),
-        It::Members(it) => after_member_refusal(it)?.into(),
+        It::Members(it) => {
+            after_member_refusal(it).map_or(HandoverRefusal::Renewing.into(), Into::into)
+        }
+        It::Handover(it) => after_handover_refusal(it)?.into(),
+    })
+}
+
+fn after_handover_refusal(it: &HandoverRefusal) -> Option<HandoverRefusal> {
+    use HandoverRefusal as It;
+    let id = conclave_core::SetId([0x5f; 16]);
+    Some(match it {
+        It::Renewing => It::UnderWay(id),
+        It::UnderWay(_) => It::NotFound,
+        It::NotFound => It::Approved,
+        It::Approved => It::SameRecipient,
+        It::SameRecipient => It::NoCustodian(principal("guest")),
+        It::NoCustodian(_) => It::NoOldShare(id),
+        It::NoOldShare(_) => It::TooMany,
+        It::TooMany => return None,
     })
 }
 

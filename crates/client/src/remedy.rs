@@ -159,6 +159,9 @@ fn of_changes(reason: &str) -> Option<&'static str> {
         "MEMBER_NOT_FOUND" | "MEMBER_EXISTS" | "MEMBER_STATE" => {
             "see the members with `conclave cluster members`, and their condition with `conclave status`"
         }
+        "HANDOVER_STATE" | "KEK_MISSING" => {
+            "see with `conclave custody status` how far the handover is, and who must do what"
+        }
         "MAJORITY_AT_RISK" => {
             "use `conclave cluster replace`, or change two voters at once (see `conclave cluster add --help`); --force accepts the risk"
         }

@@ -103,6 +103,7 @@ actions! {
     ReadAudit,          [Admin, Operator],       Cluster, "read the audit log";
     ManageMembers,      [Admin],                 Cluster, "change the members of the cluster";
     TransferLeader,     [Admin, Operator],       Cluster, "choose the leader";
+    ChangeCustody,      [Admin],                 Cluster, "change the custodians or rotate the root key";
 }
 
 impl Action {

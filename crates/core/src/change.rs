@@ -11,6 +11,7 @@ use crate::codec::{self, Later};
 use crate::context::Labels;
 use crate::custody::{Custody, CustodyEvent};
 use crate::data_key::{RewrapPolicy, Rewrapped};
+use crate::handover::HandoverStep;
 use crate::ids::{
     AttemptId, AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, TimeMs, VersionNumber,
 };
@@ -31,7 +32,7 @@ pub enum Change {
         spec: KeySpec,
         /// Drawn by the proposer.
         id: KeyId,
-        /// The material is wrapped under the root key of this set. If this set is no longer the current one, the
+        /// The material depends on the ceremony that made this set. If the ceremony was held again since, the
         /// outcome is a conflict.
         set: SetId,
         material: Box<Material>,
@@ -146,6 +147,7 @@ pub enum Change {
         records: BTreeSet<AuditSequence>,
     },
     Members(MemberChange),
+    Handover(HandoverStep),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -158,7 +160,7 @@ pub struct NewImportJob {
     pub keyring: KeyringName,
     pub method: ImportMethod,
     pub lives: ImportLife,
-    /// The private half is wrapped under the root key of this set. If this set is no longer the current one, the
+    /// The private half depends on the ceremony that made this set. If the ceremony was held again since, the
     /// outcome is a conflict.
     pub set: SetId,
     /// The private half.
@@ -300,6 +302,7 @@ impl Change {
             Self::ConfirmShare { set, .. } => of("ConfirmShare", May::Unseal, cluster).detail(format!("set {set}")),
             Self::Custody(event) => event.describe(),
             Self::Members(change) => change.describe(),
+            Self::Handover(step) => step.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),
@@ -363,6 +366,9 @@ impl Change {
         ) = self
         {
             *attempt = AttemptId::default();
+        }
+        if let Self::Handover(HandoverStep::Propose { id, .. }) = self {
+            *id = SetId::default();
         }
         // The length of this time is left out, because nodes may have different settings.
         if let Self::ScheduleDestruction { unused_for_ms, .. } = self {

@@ -78,7 +78,7 @@ pub struct RootWrapped {
     /// Wraps versions of keys at protection HSM. The tag is an HMAC over the software KEK, wrapped under each half of
     /// the HSM KEK. With this tag, a node checks that its HSM has the right HSM KEK.
     pub hsm_kek: Wrapped,
-    /// Wraps versions of keys at protection SOFTWARE.
+    /// Wraps all versions of keys. At protection HSM, it wraps what the HSM KEK has wrapped.
     pub software_kek: Wrapped,
     /// Authenticates keys that an HSM wrapped.
     pub integrity_key: Wrapped,
@@ -99,10 +99,28 @@ pub struct Custody {
     pub wrapped: RootWrapped,
     /// Verifies checkpoints of the audit log.
     pub audit_verifier_key: String,
+    pub later: Later<HandedOver>,
+}
+
+/// What a custody has only after a handover.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandedOver {
+    pub first_set: Option<SetId>,
+    /// The software KEK before the present one, until it wraps nothing any more.
+    pub old_kek: Option<Wrapped>,
     pub later: Later<()>,
 }
 
 impl Custody {
+    /// The set of the ceremony. It stays the same through all handovers, because they keep all keys.
+    pub fn first_set(&self) -> SetId {
+        self.later.0.first_set.unwrap_or(self.set)
+    }
+
+    pub fn old_kek(&self) -> Option<&Wrapped> {
+        self.later.0.old_kek.as_ref()
+    }
+
     pub fn is_well_formed(&self) -> bool {
         let count = self.custodians.len();
         let names: BTreeSet<_> = self.custodians.iter().map(|c| &c.name).collect();

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// Wrapped key material. It is safe on any disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wrapped {
-    /// The KEK that wraps the blob; 0 for keys that depend directly on the root key.
+    /// The software KEK that wraps the blob. For a key that depends directly on the root key: its own number.
     pub kek: KekNumber,
     pub blob: Vec<u8>,
     /// For blobs that an HSM wrapped: an HMAC under the integrity key, which binds the blob to its key and version.

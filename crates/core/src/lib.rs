@@ -26,6 +26,7 @@ pub mod context;
 pub mod custody;
 pub mod data_key;
 pub mod destruction;
+pub mod handover;
 pub mod history;
 mod ids;
 pub mod import;

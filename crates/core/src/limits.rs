@@ -87,3 +87,9 @@ pub const VOTERS_MAX: usize = 9;
 pub const REMOVED_MEMBERS_MAX: usize = 100_000;
 /// The longest name in the DNS, and a port.
 pub const ADDRESS_BYTES_MAX: usize = 259;
+/// With an X25519 recipient, an encrypted share has about 900 bytes.
+pub const ENCRYPTED_SHARE_BYTES_MAX: usize = 4 * 1024;
+/// Sets of shares that were replaced or abandoned. They are kept for ever.
+pub const OLD_SETS_MAX: usize = 1_000;
+/// The cluster counts on a custodian who has proved their share within this time.
+pub const SHARE_PROVED_WITHIN_MS: u64 = 365 * 86_400_000;

@@ -5,6 +5,7 @@ use crate::algorithm::{Protection, Purpose};
 use crate::alias::AliasView;
 use crate::codec::{self, DecodeError};
 use crate::custody::Missing;
+use crate::handover::HandoverRefusal;
 use crate::ids::{AuditSequence, DataKeyId, ImportJobId, LogIndex, TimeMs, VersionNumber};
 use crate::key::KeyView;
 use crate::level::Level;
@@ -96,7 +97,7 @@ pub enum Refusal {
     Malformed(Malformation),
     #[error(
         "there can be no new ceremony: every custodian has confirmed their share, and keys depend \
-         on the root key"
+         on the root key. To change the custodians, an administrator first runs `conclave custody reshare`"
     )]
     CustodySettled,
     #[error("the root key has not been made yet: run `conclave custody init`")]
@@ -236,6 +237,8 @@ pub enum Refusal {
     RecordNotFound { record: AuditSequence, size: u64 },
     #[error(transparent)]
     Members(#[from] MemberRefusal),
+    #[error(transparent)]
+    Handover(#[from] HandoverRefusal),
 }
 
 struct Length(u64);
@@ -402,6 +405,7 @@ impl Refusal {
             Self::NotNextLevel { .. } => "NOT_NEXT_LEVEL",
             Self::RecordNotFound { .. } => "RECORD_NOT_FOUND",
             Self::Members(it) => it.reason(),
+            Self::Handover(_) => "HANDOVER_STATE",
         }
     }
 }

@@ -7,9 +7,7 @@ use crate::encoding::fields;
 use crate::error::CryptoError;
 use crate::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use crate::root;
-use crate::secret::{
-    IntegrityKey, KeyMaterial, PrivateMaterial, RootKey, Secret, SecretBytes, SoftwareKek,
-};
+use crate::secret::{IntegrityKey, PrivateMaterial, RootKey, Secret, SecretBytes, SoftwareKek};
 use conclave_core::{ClusterId, Generation, KekNumber, KeyId, VersionNumber};
 use ring::{aead, hmac};
 use subtle::ConstantTimeEq;
@@ -89,16 +87,6 @@ impl KekBinding<'_> {
 }
 
 /// `nonce` must be 12 fresh random bytes. One KEK may wrap at most 2^32 versions, far more than a cluster can have.
-pub fn wrap_material(
-    kek: &SoftwareKek,
-    nonce: [u8; aead::NONCE_LEN],
-    binding: &Binding<'_>,
-    material: &KeyMaterial,
-) -> Vec<u8> {
-    encrypt(kek.expose(), nonce, &binding.wrapping(), material.expose())
-}
-
-/// Like [`wrap_material`], for material of any length.
 pub fn wrap_private(
     kek: &SoftwareKek,
     nonce: [u8; aead::NONCE_LEN],
@@ -106,15 +94,6 @@ pub fn wrap_private(
     material: &PrivateMaterial,
 ) -> Vec<u8> {
     encrypt(kek.expose(), nonce, &binding.wrapping(), material.expose())
-}
-
-pub fn unwrap_material(
-    kek: &SoftwareKek,
-    binding: &Binding<'_>,
-    wrapped: &[u8],
-) -> Result<KeyMaterial, CryptoError> {
-    let material = open(kek.expose(), &binding.wrapping(), wrapped)?;
-    KeyMaterial::from_slice(material.expose()).map_err(|_| CryptoError::TamperedWrap)
 }
 
 pub fn unwrap_private(

@@ -4,7 +4,7 @@
 use conclave_core::{EncryptionContext, Generation, KeyId, SetId, VersionNumber};
 use conclave_crypto::message::{encrypt, open, prk_software};
 use conclave_crypto::share::{combine, split};
-use conclave_crypto::wrap::{unwrap_material, wrap_material};
+use conclave_crypto::wrap::{unwrap_private, wrap_private};
 use conclave_crypto::{
     Binding, CryptoError, KeyMaterial, RootKey, Share, ShareFile, ShareSet, SoftwareKek, Suite,
     decrypt_with, encrypt_to, generate_identity,
@@ -63,12 +63,19 @@ fn secrets_in_debug_output_and_errors() {
     };
     let material = KeyMaterial::from_fn(|out| *out = canary());
     let kek = SoftwareKek::from_fn(|out| *out = canary());
-    let wrapped = wrap_material(&kek, [1; 12], &binding, &material);
+    let wrapped = wrap_private(
+        &kek,
+        [1; 12],
+        &binding,
+        &conclave_crypto::PrivateMaterial::from_slice(&canary())
+            .ok()
+            .unwrap(),
+    );
     let elsewhere = Binding {
         purpose: "sign",
         ..binding
     };
-    assert_silent(&unwrap_material(&kek, &elsewhere, &wrapped).err().unwrap());
+    assert_silent(&unwrap_private(&kek, &elsewhere, &wrapped).err().unwrap());
 
     let prk = prk_software(&material, &[1; 32]);
     let (context, version) = (EncryptionContext::default(), VersionNumber(1));

@@ -26,8 +26,10 @@ static VALUES: &[(&str, &[u8])] = &[
     ("generation", b"1"),
     ("goal", b"1"),
     ("grant", b"filled"),
+    ("handover_id", &[1; 16]),
     ("import_job_id", &[1; 16]),
     ("items", b"filled"),
+    ("kind", b"1"),
     ("length", b"32"),
     ("level", b"2"),
     ("mac", &[1; 32]),
@@ -54,6 +56,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("ListAliasesRequest.key", b""),
     ("ListGrantsRequest.principal", b""),
     ("ListImportJobsRequest.keyring", b""),
+    ("handover_digest", b""),
 ];
 
 /// Fields that no call needs.

@@ -63,7 +63,15 @@ impl Replica {
         // A leader keeps the entries that it is sending, and a silent node may be away for a long time. A follower
         // sends nothing, so it can purge.
         if self.status().role == Role::Leader {
+            // A tiebreaker hands leadership back at once. So the newer snapshot (see below) must be ready.
+            self.trigger_snapshot().await;
+            self.wait_for(SNAPSHOT_ASKED_EVERY, |it| index(it.snapshot) > snapshot)
+                .await;
             self.transfer_leadership(None).await;
+            self.wait_for(SNAPSHOT_ASKED_EVERY, |it| !it.state.is_leader())
+                .await;
+            let newest = self.metrics(|it| index(it.snapshot));
+            drop(self.core().raft.trigger().purge_log(newest).await);
         }
         // openraft continues a delayed purge only when it is asked to purge more. So the next attempt needs a newer
         // snapshot.

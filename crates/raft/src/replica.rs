@@ -352,11 +352,12 @@ impl Replica {
         }
     }
 
+    /// A tiebreaker only if no other voter answers.
     fn closest_follower(&self) -> Option<NodeId> {
-        closest(
-            &self.0.raft.metrics().borrow_watched(),
-            &self.members().may_lead(),
-        )
+        let (members, metrics) = (self.members(), self.0.raft.metrics());
+        let metrics = metrics.borrow_watched();
+        closest(&metrics, &members.may_lead())
+            .or_else(|| closest(&metrics, &members.those(|seat| seat.votes)))
     }
 
     /// For a peer port that outlives this replica.

@@ -236,12 +236,12 @@ impl NodeContext {
         Ok(unsealed)
     }
 
-    /// The error when the log refused a command because its material was wrapped under an earlier root key. This node
-    /// will seal itself as soon as it notices.
+    /// The error when the log refused a command because its material was wrapped under an earlier root key or KEK.
+    /// This node will seal itself, or take the new KEK, as soon as it notices.
     pub(crate) fn root_key_replaced(&self) -> ServiceError {
         ServiceError::Sealed {
             node: self.config.node,
-            reason: ROOT_KEY_REPLACED.to_owned(),
+            reason: "its root key or its KEK was replaced a moment ago".to_owned(),
         }
     }
 

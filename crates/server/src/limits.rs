@@ -196,3 +196,7 @@ pub const SHUTDOWN_MAX: Duration = Duration::from_secs(9);
 pub const LEAVE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a call waits for the leader that it has asked for.
 pub const LEADER_TRANSFER_MAX: Duration = Duration::from_secs(2);
+/// Keys that a renewal looks at with one lock on the state.
+pub const RENEWAL_KEYS_EXAMINED_MAX: usize = 1_000;
+/// The pause after each part of a renewal, so that uses go on.
+pub const RENEWAL_REST: Duration = Duration::from_millis(20);

@@ -3,6 +3,7 @@
 pub mod commits_are_on_a_quorum;
 pub mod destroyed_is_erased;
 pub mod disks_are_alike;
+pub mod keys_survive_handovers;
 pub mod leader_ids_are_used_once;
 pub mod leaders_are_complete;
 pub mod lives_begin_durable;

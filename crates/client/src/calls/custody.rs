@@ -1,4 +1,4 @@
-//! `CustodyService`. Joining, the ceremony and confirming concern the cluster. All other calls concern the
+//! `CustodyService`. Joining, the ceremony, confirming and handovers concern the cluster. All other calls concern the
 //! node that answers: choose this node with [`Client::node`](crate::Client::node).
 
 use super::unary;
@@ -21,4 +21,12 @@ unary! { CustodyServiceClient<_>:
     seal = seal(SealRequest) -> SealResponse;
     /// A node's seal, and the custody of the cluster.
     custody_status = status(CustodyStatusRequest) -> CustodyStatus;
+    /// Proposes other custodians, another root key or another software KEK.
+    propose_handover = propose_handover(ProposeHandoverRequest) -> CustodyStatus;
+    /// Gives up a handover that has not taken effect.
+    abandon_handover = abandon_handover(AbandonHandoverRequest) -> CustodyStatus;
+    /// Records the caller's word that their old share is destroyed.
+    discard_share = discard_share(DiscardShareRequest) -> CustodyStatus;
+    /// Records that a custodian has left, or has lost their share.
+    declare_lost = declare_lost(DeclareLostRequest) -> CustodyStatus;
 }

@@ -30,8 +30,14 @@ impl Members {
             return Some(Step::Replicate(new));
         }
         let next = self.next_voters(ready);
+        // Old voters wait for the new ones that are to make up for them.
+        let are_enough = next.len() >= voters.len().min(self.future_voters().len());
         // Raft cannot take a change back. If the new voters had no majority, the cluster would stop.
-        if next != *voters && is_majority(ready, &next) && self.has_one_with_keys(&next) {
+        if next != *voters
+            && are_enough
+            && is_majority(ready, &next)
+            && self.has_one_with_keys(&next)
+        {
             return Some(Step::SetVoters(next));
         }
         let leaving = self.those(Seat::is_on_its_way_out);

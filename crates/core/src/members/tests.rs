@@ -158,6 +158,17 @@ fn the_number_of_voters_stays_odd_unless_forced() {
 }
 
 #[test]
+fn voters_do_not_leave_before_the_new_ones_have_come() {
+    let mut world = World::of(3);
+    world.add(10, true, None).unwrap();
+    world.add(11, true, None).unwrap();
+    world.aim(&[10, 11], Goal::Vote, false).unwrap();
+    world.aim(&[2, 3], Goal::Leave, false).unwrap();
+    assert_eq!(world.settle(&[10, 11]), ids(&[1, 2, 3]));
+    assert_eq!(world.settle(&[]), ids(&[1, 10, 11]));
+}
+
+#[test]
 fn not_even_force_takes_the_majority_away() {
     let mut world = World::of(5);
     let remove = MemberChange::SetGoal {

@@ -1,7 +1,7 @@
 //! Changes of the root key's custody.
 
-use super::State;
 use super::writes::{Answer, limit};
+use super::{Place, State};
 use crate::access::Action;
 use crate::command::Actor;
 use crate::custody::{Custodian, Custody, CustodyEvent, Missing};
@@ -50,7 +50,7 @@ impl State {
         let custody = self.custody.as_ref().ok_or(Refusal::NoCustody)?;
         match custody.unconfirmed() {
             Some(missing) => Err(Refusal::Unconfirmed(missing)),
-            None if custody.set != set => Err(Refusal::Conflict),
+            None if custody.first_set() != set => Err(Refusal::Conflict),
             None => Ok(()),
         }
     }
@@ -58,6 +58,9 @@ impl State {
     /// Checks a request to join before a node proposes it. Everybody may join, so without this check anybody could fill
     /// the log. Returns whether the request changes anything.
     pub fn check_join(&self, name: &PrincipalName, recipient: &str) -> Result<bool, Refusal> {
+        if let Some(checked) = self.check_join_handover(name, recipient) {
+            return checked;
+        }
         self.check_unsettled()?;
         Ok(self.joined.get(name).is_none_or(|known| known != recipient))
     }
@@ -67,7 +70,14 @@ impl State {
         if !(1..=RECIPIENT_BYTES_MAX).contains(&recipient.len()) {
             return Err(Refusal::Malformed(Malformation::Custody));
         }
-        self.check_unsettled()?;
+        self.check_join(name, recipient)?;
+        if let Some(handover) = &mut self.succession.handover {
+            handover
+                .custodians
+                .insert(name.clone(), Some(recipient.to_owned()));
+            self.save_succession();
+            return Ok(Written::Done);
+        }
         if self.joined.len() >= JOINED_MAX && !self.joined.contains_key(name) {
             return Err(limit(LimitedThing::Joined, JOINED_MAX));
         }
@@ -102,20 +112,43 @@ impl State {
         Ok(Written::Done)
     }
 
-    pub(super) fn confirm_share(&mut self, actor: &Actor, set: SetId, proof: &[u8; 32]) -> Answer {
+    pub(super) fn confirm_share(
+        &mut self,
+        place: Place,
+        actor: &Actor,
+        set: SetId,
+        proof: &[u8; 32],
+    ) -> Answer {
         let name = principal_of(actor)?;
-        let custody = self.custody.as_mut().ok_or(Refusal::NoCustody)?;
-        if custody.set != set {
-            return Err(Refusal::StaleSet);
-        }
+        let present = self.custody.as_mut().ok_or(Refusal::NoCustody)?;
+        let is_present = present.set == set;
+        let next = self
+            .succession
+            .handover
+            .as_mut()
+            .and_then(|it| Some(&mut it.drawn.as_mut()?.custody));
+        let custody = std::iter::once(present)
+            .chain(next)
+            .find(|it| it.set == set)
+            .ok_or(Refusal::StaleSet)?;
         let mut custodians = custody.custodians.iter_mut();
         let proved = custodians.find(|it| &it.name == name && it.is_proved_by(proof));
         proved.ok_or(Refusal::ShareUnproved)?.confirmed = true;
-        self.save_custody();
+        if is_present {
+            self.save_custody();
+            self.note_proved(place, name);
+        } else {
+            self.save_succession();
+        }
         Ok(Written::Done)
     }
 
-    pub(super) fn custody_event(&mut self, event: &CustodyEvent) -> Answer {
+    pub(super) fn custody_event(
+        &mut self,
+        place: Place,
+        actor: &Actor,
+        event: &CustodyEvent,
+    ) -> Answer {
         let custody = self.custody.as_ref().ok_or(Refusal::NoCustody)?;
         match event {
             CustodyEvent::ShareAccepted { set, .. } | CustodyEvent::Unsealed { set, .. }
@@ -123,8 +156,11 @@ impl State {
             {
                 Err(Refusal::StaleSet)
             }
-            CustodyEvent::ShareAccepted { .. }
-            | CustodyEvent::Unsealed { .. }
+            CustodyEvent::ShareAccepted { .. } => {
+                self.note_proved(place, principal_of(actor)?);
+                Ok(Written::Done)
+            }
+            CustodyEvent::Unsealed { .. }
             | CustodyEvent::ShareRefused { .. }
             | CustodyEvent::Sealed { .. }
             | CustodyEvent::Resumed
@@ -134,7 +170,7 @@ impl State {
 }
 
 /// Refuses nodes, because only principals have shares.
-fn principal_of(actor: &Actor) -> Result<&PrincipalName, Refusal> {
+pub(super) fn principal_of(actor: &Actor) -> Result<&PrincipalName, Refusal> {
     match actor {
         Actor::Principal(name, _) => Ok(name),
         Actor::Node => Err(Refusal::PermissionDenied(Action::Unseal)),

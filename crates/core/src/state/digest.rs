@@ -1,9 +1,12 @@
 //! The digest of the state. Nodes compare their digests to find out whether they have the same state (docs/adr/0022).
 
 use super::State;
-use super::rows::{CUSTODY_ROW, MEMBERS_ROW, META_ROW, Table, batch_row, joined_row, version_row};
+use super::rows::{
+    CUSTODY_ROW, MEMBERS_ROW, META_ROW, SUCCESSION_ROW, Table, batch_row, joined_row, version_row,
+};
 use crate::audit::Hash;
 use crate::codec::{self, Later};
+use crate::handover::Succession;
 use crate::key::{Key, Usage};
 use crate::level::Level;
 use crate::members::Members;
@@ -97,6 +100,9 @@ impl State {
         }
         if let Some(custody) = &self.custody {
             rows.add(Table::Custody, CUSTODY_ROW, custody);
+        }
+        if self.succession != Succession::default() {
+            rows.add(Table::Custody, SUCCESSION_ROW, &self.succession);
         }
     }
 

@@ -27,6 +27,7 @@ impl State {
             return Err(Refusal::Malformed(Malformation::Wrapped));
         }
         self.check_root_key(new.set)?;
+        self.check_kek(&new.wrapped)?;
         if self.imports.contains_key(&new.id) {
             return Err(Refusal::Conflict);
         }
@@ -118,10 +119,14 @@ impl State {
         let over = self.imports.iter().filter(is_over).take(TICK_WORK_MAX);
         let over: Vec<ImportJobId> = over.map(|(id, _)| *id).collect();
         for id in over {
-            if let Some(job) = self.imports.remove(&id) {
-                self.shares.remove(SharedThing::ImportJobs, &job.keyring, 0);
-                self.save_import_job_removed(id);
-            }
+            self.remove_import_job(id);
+        }
+    }
+
+    pub(super) fn remove_import_job(&mut self, id: ImportJobId) {
+        if let Some(job) = self.imports.remove(&id) {
+            self.shares.remove(SharedThing::ImportJobs, &job.keyring, 0);
+            self.save_import_job_removed(id);
         }
     }
 

@@ -47,6 +47,7 @@ impl State {
         }
         self.check_no_alias(&spec.name)?;
         self.check_root_key(set)?;
+        self.check_kek(&material.wrapped)?;
         if self.names.contains_key(&id) {
             return Err(Refusal::Conflict);
         }
@@ -98,6 +99,7 @@ impl State {
         number: VersionNumber,
         material: &Material,
     ) -> Answer {
+        self.check_kek(&material.wrapped)?;
         let key = self.keys.get(name);
         let room = key.map_or(Ok(()), |key| self.check_room_for_version(key));
         let key = self

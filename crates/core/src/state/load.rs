@@ -3,13 +3,16 @@
 use super::State;
 use super::batches::{AppliedBatch, BatchMemory, Incarnations};
 use super::requests::{Remembered, RequestMemory};
-use super::rows::{CUSTODY_ROW, JOINED_ROW, MEMBERS_ROW, META_ROW, Meta, Table, version_row};
+use super::rows::{
+    CUSTODY_ROW, JOINED_ROW, MEMBERS_ROW, META_ROW, Meta, SUCCESSION_ROW, Table, version_row,
+};
 use crate::access::{Access, Grant};
 use crate::alias::Alias;
 use crate::codec::{self, DecodeError, Later};
 use crate::custody::Custody;
 use crate::data_key::DataKey;
 use crate::destruction::Destruction;
+use crate::handover::Succession;
 use crate::ids::{DataKeyId, ImportJobId, KeyId, NodeId, Revision, VersionNumber};
 use crate::import::ImportJob;
 use crate::key::{Key, KeyInfo, Usage, Versions};
@@ -75,6 +78,7 @@ struct Loader {
     grants: BTreeSet<Grant>,
     grants_changed: BTreeMap<KeyringName, Revision>,
     custody: Option<Custody>,
+    succession: Succession,
     joined: BTreeMap<PrincipalName, String>,
     requests: BTreeMap<u64, Remembered>,
     incarnations: BTreeMap<NodeId, Incarnations>,
@@ -171,6 +175,7 @@ impl Loader {
             Table::Custody if key == CUSTODY_ROW => {
                 self.custody = Some(parse(table, key, value)?);
             }
+            Table::Custody if key == SUCCESSION_ROW => self.succession = parse(table, key, value)?,
             Table::Custody => {
                 let name = key.strip_prefix(JOINED_ROW).and_then(text);
                 let name = name.and_then(|name| PrincipalName::new(name).ok());
@@ -237,6 +242,7 @@ impl Loader {
             time: meta.time,
             access,
             custody: self.custody,
+            succession: self.succession,
             joined: self.joined,
             requests: RequestMemory::restore(meta.next_request, self.requests),
             batches: join_batches(self.incarnations, self.batches)?,
@@ -248,6 +254,9 @@ impl Loader {
             erased: self.erased,
             ..State::default()
         };
+        if state.custody.is_none() && state.succession.handover.is_some() {
+            return Err(corrupt(Table::Custody, CUSTODY_ROW, "the row is missing"));
+        }
         if !state.audit.is_sound() {
             let detail = "the audit tree does not fit its size";
             return Err(corrupt(Table::Meta, META_ROW, detail));

@@ -26,6 +26,7 @@ impl State {
             self.journal_node_event(place, operation, Note::of(format!("node {node}")));
             if self.members.is_removed(node) {
                 self.forget_batches(node);
+                self.begin_rewrapping();
             }
         }
         self.save_members();

@@ -13,6 +13,7 @@ mod decide;
 mod destruction;
 mod digest;
 mod forget;
+mod handover;
 mod imports;
 mod journal;
 mod keys;
@@ -21,6 +22,7 @@ mod level;
 mod list;
 mod load;
 mod members;
+mod renewal;
 mod requests;
 mod rewrap;
 mod rows;
@@ -42,6 +44,7 @@ use crate::access::{Access, Grant, Role, Scope};
 use crate::audit::AuditTree;
 use crate::command::{Actor, Body, Command};
 use crate::custody::Custody;
+use crate::handover::Succession;
 use crate::ids::{ClusterId, ImportJobId, KeyId, LogIndex, NodeId, Revision, TimeMs};
 use crate::import::ImportJob;
 use crate::key::Key;
@@ -88,6 +91,7 @@ pub struct State {
     erased: BTreeMap<NodeId, Revision>,
     access: Access,
     custody: Option<Custody>,
+    succession: Succession,
     /// The age recipients of principals who can be custodians.
     joined: BTreeMap<PrincipalName, String>,
     requests: RequestMemory,
@@ -145,6 +149,7 @@ impl State {
             }
             Body::Compare => Outcome::Compared(index),
         };
+        self.complete_handover(place);
         self.save_meta();
         outcome
     }

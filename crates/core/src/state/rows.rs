@@ -51,7 +51,7 @@ tables! {
     Grants = "grants",
     /// When the grants on a keyring last changed, by its name.
     GrantsChanged = "grants-changed",
-    /// One row for the root key, and one for each principal who has joined, by name.
+    /// One row for the root key, one for handovers, and one for each principal who has joined, by name.
     Custody = "custody",
     /// Remembered answers, by number.
     Requests = "requests",
@@ -88,7 +88,7 @@ impl Table {
 
     /// Tables with wrapped keys. When a key is destroyed, the files of these tables are rewritten. This includes import jobs:
     /// with a job's private key, somebody who recorded the import could still unwrap the imported material.
-    pub const OF_KEYS: [Self; 2] = [Self::Versions, Self::Imports];
+    pub const OF_KEYS: [Self; 3] = [Self::Versions, Self::Imports, Self::Custody];
 
     /// Tables with personal data. They can be very large, so their files are rewritten only when personal data was forgotten.
     pub const OF_PEOPLE: [Self; 2] = [Self::PersonalData, Self::DataKeys];
@@ -123,6 +123,7 @@ pub(super) struct Meta {
 pub(super) const META_ROW: &[u8] = b"state";
 pub(super) const MEMBERS_ROW: &[u8] = b"members";
 pub(super) const CUSTODY_ROW: &[u8] = b"custody";
+pub(super) const SUCCESSION_ROW: &[u8] = b"succession";
 /// Prefix of the rows of principals who have joined. No name begins with this character.
 pub(super) const JOINED_ROW: &[u8] = b"/";
 
@@ -275,6 +276,10 @@ impl State {
         if let Some(custody) = self.custody.clone() {
             self.save(Table::Custody, CUSTODY_ROW, &custody);
         }
+    }
+
+    pub(super) fn save_succession(&mut self) {
+        self.save(Table::Custody, SUCCESSION_ROW, &self.succession.clone());
     }
 
     pub(super) fn save_joined(&mut self, name: &PrincipalName, recipient: &str) {

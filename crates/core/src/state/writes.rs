@@ -8,6 +8,7 @@ use crate::audit::AuditOutcome;
 use crate::change::{About, By, Change};
 use crate::command::{Actor, Write};
 use crate::custody::CustodyEvent;
+
 use crate::ids::{DataKeyId, RequestId, Revision, VersionNumber};
 use crate::key::Key;
 use crate::lifecycle::Transition;
@@ -206,6 +207,7 @@ impl State {
                 let action = it.action;
                 let is_theirs = action.is_for_custodians() && self.is_custodian(principal);
                 is_theirs
+                    || self.is_about_own_share(principal, change)
                     || match self.scope(&it.about) {
                         Some(scope) => self.access.permits(principal, action, &scope),
                         None => self.access.permits_anywhere(principal, action),
@@ -243,7 +245,8 @@ impl State {
     }
 
     fn carry_out(&mut self, place: Place, write: &Write, note: &mut Note) -> Answer {
-        match &write.change {
+        let Write { actor, change, .. } = write;
+        match change {
             Change::CreateKey {
                 spec,
                 id,
@@ -299,10 +302,11 @@ impl State {
             Change::Grant(grant) => self.grant(place, grant),
             Change::Revoke(grant) => self.revoke(place, grant),
             Change::InitCustody(custody) => self.init_custody(custody),
-            Change::Custody(event) => self.custody_event(event),
-            Change::JoinCustody { recipient } => self.join_custody(&write.actor, recipient),
-            Change::ConfirmShare { set, proof } => self.confirm_share(&write.actor, *set, proof),
+            Change::Custody(event) => self.custody_event(place, actor, event),
+            Change::JoinCustody { recipient } => self.join_custody(actor, recipient),
+            Change::ConfirmShare { set, proof } => self.confirm_share(place, actor, *set, proof),
             Change::Members(change) => self.change_members(place, change, note),
+            Change::Handover(step) => self.step_handover(place, actor, step, note),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => {
@@ -380,7 +384,8 @@ impl State {
 /// Whether all texts of a write are within the limits. Names have their own checks.
 fn is_bounded(write: &Write) -> bool {
     let too_long = matches!(&write.change, Change::Custody(event) if !event.is_bounded())
-        || matches!(&write.change, Change::Members(change) if !change.is_well_formed());
+        || matches!(&write.change, Change::Members(change) if !change.is_well_formed())
+        || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }
 

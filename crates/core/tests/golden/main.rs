@@ -2,11 +2,11 @@
 //!
 //! Set `CONCLAVE_REWRITE_GOLDEN=1` to write the files again. Never do this for a format that was released.
 
+mod cluster;
 mod commands;
 mod refusals;
 mod values;
 
-use crate::commands::commands;
 use crate::refusals::{finding_refusals, full_keyrings, refusals};
 use conclave_core::{
     AuditOutcome, AuditRecord, AuditSequence, Command, CreatedKey, LogIndex, Outcome, State, Table,
@@ -34,6 +34,10 @@ fn golden(file: &str, written: &[(String, Vec<u8>)]) -> Vec<Vec<u8>> {
         hex::decode(bytes).expect("golden files are hexadecimal")
     });
     read.collect()
+}
+
+fn commands() -> Vec<(&'static str, Command)> {
+    [commands::commands(), cluster::commands()].concat()
 }
 
 #[test]
@@ -82,6 +86,7 @@ fn outcomes_are_read_and_written_as_before() {
         .into_iter()
         .chain(finding_refusals())
         .chain(full_keyrings())
+        .chain(cluster::refusals())
         .enumerate()
     {
         let reason = refusal.reason().to_lowercase().replace('_', "-");

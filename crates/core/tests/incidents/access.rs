@@ -80,6 +80,7 @@ fn wrong_permission_checked() {
         | Action::RaiseLevel
         | Action::ForgetPersonalData
         | Action::ManageMembers
+        | Action::ChangeCustody
         | Action::ManageAliases => role == Role::Admin,
         Action::RotateKey
         | Action::ChangeState

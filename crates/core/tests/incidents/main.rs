@@ -7,6 +7,7 @@ mod cluster;
 mod destruction;
 mod erasure;
 mod expiry;
+mod handover;
 mod imports;
 mod log;
 mod names;

@@ -144,6 +144,7 @@ impl Model {
             | Change::RaiseLevel { .. }
             | Change::ForgetPersonalData { .. }
             | Change::Members(_)
+            | Change::Handover(_)
             | Change::Custody(_) => return Ok(()),
         };
         if self.aliases.contains_key(name.as_str()) {

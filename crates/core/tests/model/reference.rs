@@ -416,6 +416,7 @@ pub(crate) fn roles(action: Action) -> &'static [Role] {
         | Action::RaiseLevel
         | Action::ForgetPersonalData
         | Action::ManageMembers
+        | Action::ChangeCustody
         | Action::ManageAliases => &[Admin],
         Action::RotateKey
         | Action::ChangeState

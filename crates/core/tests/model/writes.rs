@@ -135,6 +135,7 @@ impl Model {
             | Change::RaiseLevel { .. }
             | Change::ForgetPersonalData { .. }
             | Change::Members(_)
+            | Change::Handover(_)
             | Change::Custody(CustodyEvent::Resumed) => (&[Admin], None),
             Change::JoinCustody { .. } => return true,
             Change::Custody(_) | Change::ConfirmShare { .. } => {
@@ -235,7 +236,9 @@ impl Model {
             Change::Revoke(grant) => self.revoke(index, grant),
             Change::InitCustody(custody) => self.init_custody(custody),
             Change::Custody(event) => self.custody_event(event),
-            Change::Members(_) => unreachable!("the model does not draw these changes"),
+            Change::Members(_) | Change::Handover(_) => {
+                unreachable!("the model does not draw these changes")
+            }
             Change::CorrectTime => self.correct_time(),
             Change::RaiseLevel { to } => {
                 if to.number() != self.raised + 2 {
@@ -358,6 +361,7 @@ fn asked(change: &Change) -> String {
         | Change::RaiseLevel { .. }
         | Change::ForgetPersonalData { .. }
         | Change::Members(_)
+        | Change::Handover(_)
         | Change::Custody(_) => {
             format!("{change:?}")
         }

@@ -6,12 +6,15 @@ pub(crate) mod steward;
 
 pub(crate) use roster::Roster;
 
-use crate::replica::Replica;
+use crate::replica::{Core, Replica};
 use crate::types::RaftMembership;
 use conclave_core::NodeId;
 use conclave_core::limits::MEMBERS_MAX;
 use conclave_core::members::{Members, Membership};
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
+use std::time::Duration;
 
 impl Replica {
     /// From the replicated state. Until this state knows of this node, from the configuration.
@@ -19,15 +22,33 @@ impl Replica {
         self.core().roster.members()
     }
 
+    /// Whether this node has just heard from a leader, or leads with a quorum. A node that is cut off remembers its last leader for
+    /// ever.
+    pub fn is_led(&self) -> bool {
+        self.core().is_led()
+    }
+
     /// Why this node is no member, once it knows this for sure. It must stop.
     pub fn dismissal(&self) -> Option<String> {
-        self.core().roster.dismissal()
+        self.core().roster.dismissal(self.is_led())
     }
 
     /// How many bytes of an arriving snapshot are here, and its size. `None` if no snapshot is arriving.
     pub fn arrival(&self) -> Option<(u64, u64)> {
         let is_arriving = self.core().machine.arriving().try_lock().is_err();
         self.core().arrival.lock().filter(|_| is_arriving)
+    }
+}
+
+impl Core {
+    pub(crate) fn is_led(&self) -> bool {
+        let silence = Duration::from_millis(self.config.election_timeout_max_ms);
+        let acknowledged = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        let is_only_voter =
+            || self.roster.members().those(|seat| seat.votes) == [self.config.node].into();
+        acknowledged.is_some_and(|at| at.elapsed() < silence)
+            || self.led_at.lock().elapsed() < silence
+            || is_only_voter()
     }
 }
 

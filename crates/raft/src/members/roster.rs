@@ -47,17 +47,13 @@ impl Roster {
     /// The address of a member's peer port. This node's configuration counts before the replicated state, so that a mistake in
     /// one node's file does not bind the others, and can be corrected.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
-        let members = self.members();
-        let seat = members.seats().get(&node)?;
-        Some(
-            self.configured
-                .seats()
-                .get(&node)
-                .unwrap_or(seat)
-                .member
-                .peer
-                .clone(),
-        )
+        let applied = self.applied.borrow();
+        let seat = self
+            .configured
+            .seats()
+            .get(&node)
+            .or(applied.seats().get(&node))?;
+        Some(seat.member.peer.clone())
     }
 
     /// The other members that have joined, with the addresses of their peer ports.
@@ -82,21 +78,10 @@ impl Roster {
         self.refusal.get_or_init(|| why);
     }
 
-    /// A removed node gets no more entries, so it must hear of its removal from the others. One node's word is enough only if
-    /// this node expects the news: otherwise one stolen identity could stop all nodes.
-    pub(super) fn dismissal(&self) -> Option<String> {
-        let is_expected = self
-            .members()
-            .seats()
-            .get(&self.node)
-            .is_some_and(Seat::is_on_its_way_out);
-        let witnesses = self
-            .answers
-            .lock()
-            .values()
-            .filter(|it| it.caller_is_removed)
-            .count();
-        let is_removed = self.is_removed(self.node) || witnesses + usize::from(is_expected) >= 2;
+    /// A removed node gets no more entries, so it must hear of its removal from the others. While it has a leader, it believes nobody.
+    pub(super) fn dismissal(&self, is_led: bool) -> Option<String> {
+        let is_told = self.answers.lock().values().any(|it| it.caller_is_removed);
+        let is_removed = self.is_removed(self.node) || (is_told && !is_led);
         self.refusal
             .get()
             .cloned()

@@ -82,13 +82,9 @@ impl Steward {
         if self.applied.len() > CAUGHT_UP_LOOKS {
             self.applied.pop_front();
         }
-        let is_heard = |id| {
-            let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
-            heard.is_some_and(|at| at.elapsed() < HEARD_WITHIN)
-        };
         let followers = metrics.replication.iter().flatten();
         let ready = followers.filter(|(id, last)| {
-            is_heard(*id) && last.is_some_and(|it| it.index >= self.applied[0])
+            is_heard(metrics, **id) && last.is_some_and(|it| it.index >= self.applied[0])
         });
         ready
             .map(|(id, _)| *id)
@@ -156,10 +152,17 @@ impl Steward {
     }
 }
 
-/// The follower with the newest log among `nodes`.
+fn is_heard(metrics: &Metrics, id: u64) -> bool {
+    let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
+    heard.is_some_and(|at| at.elapsed() < HEARD_WITHIN)
+}
+
+/// The follower with the newest log among `nodes`. It must answer: a leader that hands leadership on stops writing at once.
 pub(crate) fn closest(metrics: &Metrics, nodes: &BTreeSet<NodeId>) -> Option<NodeId> {
     let followers = metrics.replication.iter().flatten();
-    let followers = followers.filter(|(id, _)| **id != metrics.id && nodes.contains(&NodeId(**id)));
+    let followers = followers.filter(|(id, _)| {
+        **id != metrics.id && is_heard(metrics, **id) && nodes.contains(&NodeId(**id))
+    });
     let closest = followers.max_by_key(|(id, matching)| (**matching, **id));
     closest.map(|(id, _)| NodeId(*id))
 }

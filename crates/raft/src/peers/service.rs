@@ -230,7 +230,7 @@ impl PeerService for PeerApi {
                 let request: AppendEntriesRequest<Types> = api.parse_own(caller, &frame)?;
                 let committed = api.0.local_committed();
                 api.0.doubts.check_append(caller, &request, committed)?;
-                api.check_keeps_vote(&request)?;
+
                 waits |= !request.entries.is_empty();
                 Ok((api.clone(), frame, request, waits))
             })

@@ -5,11 +5,13 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::material::{self, Keks, Unsealed, keep_from_swap, random};
+use conclave_core::handover::Drawn;
 use conclave_core::{
     Action, Change, ClusterId, Custodian, Custody, Generation, Later, PrincipalName, Refusal,
     SetId, outcome::Malformation,
 };
 use conclave_crypto::{RootKey, Share, ShareFile, ShareSet, encrypt_to, root, share};
+use conclave_env::Env;
 use std::collections::BTreeSet;
 
 /// The result of a ceremony: for each custodian a share that only that custodian can read.
@@ -34,16 +36,16 @@ pub(crate) async fn hold_ceremony(
     let closings = context.seal.closings().await;
     let recipients = check_before(context, caller, &custodians, threshold).await?;
     let custodians = custodians.into_iter().zip(recipients).collect();
-    let drawn = draw(context, custodians, threshold).await?;
+    let (drawn, keks) = draw(context, custodians, threshold).await?;
     let cluster = context.config.cluster;
-    let keys = Unsealed::open(&context.env, cluster, &drawn.custody, drawn.keks).await?;
+    let unsealed = Unsealed::open(&context.env, cluster, &drawn.custody, keks).await?;
     if let Err(error) = settle(context, caller, &drawn.custody).await {
         close(context, "the ceremony failed".to_owned()).await;
         return Err(error);
     }
     tracing::info!(threshold, "the root key was made");
     // The ceremony counts, so the shares are needed even if somebody has sealed the node meanwhile.
-    if let Err(error) = open(context, keys, closings).await {
+    if let Err(error) = open(context, unsealed, closings).await {
         tracing::warn!(%error, "the ceremony was held, and this node stays sealed");
     }
     let names = drawn.custody.custodians.iter().map(|it| it.name.clone());
@@ -53,57 +55,61 @@ pub(crate) async fn hold_ceremony(
     })
 }
 
-/// A new root key that is not committed yet.
-struct Drawn {
-    /// The KEKs under the new root key, in this node's HSM.
-    keks: Keks,
-    custody: Custody,
-    /// Each is encrypted to its custodian.
-    shares: Vec<Vec<u8>>,
-}
-
+/// A new root key that is not committed yet, and its KEKs in this node's HSM.
 async fn draw(
     context: &NodeContext,
     custodians: Vec<(PrincipalName, String)>,
     threshold: u8,
-) -> Result<Drawn, ServiceError> {
+) -> Result<(Drawn, Keks), ServiceError> {
     let (env, cluster, generation) = (&context.env, context.config.cluster, Generation(1));
-    let mut set_id = [0; 16];
-    env.entropy.fill(&mut set_id);
-    let count = u8::try_from(custodians.len()).unwrap_or(u8::MAX);
-    let set = ShareSet {
-        set_id: SetId(set_id),
-        generation,
-        threshold,
-        count,
-    };
-    let root_key = RootKey::new(random(env, b"conclave/1/root-key").await?);
-    keep_from_swap(root_key.expose());
-    let shares = share::split(&root_key, &set);
-    let shares = shares.map_err(|e| ServiceError::invalid("threshold", e))?;
-    let proofs: Vec<_> = shares.iter().map(Share::proof).collect();
-    let shares = encrypt(cluster, &custodians, set, shares)?;
-    let check_value = root::check_value(&root_key, cluster, set.set_id, generation);
+    let mut set = SetId::default();
+    env.entropy.fill(&mut set.0);
+    let root_key = new_root_key(env).await?;
     let (wrapped, audit_verifier_key) =
         material::create(env, cluster, generation, &root_key).await?;
-    let custodian = |((name, recipient), proof): ((PrincipalName, String), &[u8; 32])| {
-        Custodian::new(name, recipient, proof)
-    };
     let custody = Custody {
-        set: set.set_id,
+        set,
         generation,
         threshold,
-        custodians: custodians.into_iter().zip(&proofs).map(custodian).collect(),
-        check_value,
+        custodians: Vec::new(),
+        check_value: [0; 32],
         wrapped,
         audit_verifier_key,
         later: Later::default(),
     };
-    Ok(Drawn {
-        keks: Keks::import(env, cluster, &custody, &root_key).await?,
-        custody,
-        shares,
-    })
+    let drawn = deal(cluster, &root_key, custodians, custody)?;
+    let keks = Keks::import(env, cluster, &drawn.custody, &root_key).await?;
+    Ok((drawn, keks))
+}
+
+pub(super) async fn new_root_key(env: &Env) -> Result<RootKey, ServiceError> {
+    let root_key = RootKey::new(random(env, b"conclave/1/root-key").await?);
+    keep_from_swap(root_key.expose());
+    Ok(root_key)
+}
+
+/// Splits the root key, and gives `custody` its custodians and its check value.
+pub(super) fn deal(
+    cluster: ClusterId,
+    root_key: &RootKey,
+    custodians: Vec<(PrincipalName, String)>,
+    mut custody: Custody,
+) -> Result<Drawn, ServiceError> {
+    let set = ShareSet {
+        set_id: custody.set,
+        generation: custody.generation,
+        threshold: custody.threshold,
+        count: u8::try_from(custodians.len()).unwrap_or(u8::MAX),
+    };
+    let shares = share::split(root_key, &set).map_err(|e| ServiceError::invalid("threshold", e))?;
+    let proofs: Vec<_> = shares.iter().map(Share::proof).collect();
+    let shares = encrypt(cluster, &custodians, set, shares)?;
+    let custodians = custodians.into_iter().zip(&proofs);
+    custody.custodians = custodians
+        .map(|((name, recipient), proof)| Custodian::new(name, recipient, proof))
+        .collect();
+    custody.check_value = root::check_value(root_key, cluster, set.set_id, set.generation);
+    Ok(Drawn { custody, shares })
 }
 
 /// Commits the result. If another node committed a later ceremony, that ceremony counts, and the shares of this one are

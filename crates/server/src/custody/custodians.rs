@@ -8,7 +8,7 @@ use conclave_core::{Action, Change, SetId};
 use conclave_crypto::check_recipient;
 
 /// Registers the caller's recipient, so that a ceremony can name the caller. Refused once all custodians have
-/// confirmed.
+/// confirmed, unless a handover names the caller.
 pub(crate) async fn join(
     context: &NodeContext,
     caller: &Caller,
@@ -16,6 +16,8 @@ pub(crate) async fn join(
 ) -> Result<(), ServiceError> {
     check_recipient(&recipient).map_err(|e| ServiceError::invalid("recipient", e))?;
     let replica = context.replica.get()?;
+    // A handover that names the caller may be only a moment old.
+    context.catch_up(&replica, caller.deadline).await?;
     if !replica.with_state(|state| state.check_join(&caller.principal, &recipient))? {
         return Ok(());
     }
@@ -32,7 +34,9 @@ pub(crate) async fn confirm(
 ) -> Result<(), ServiceError> {
     let replica = context.replica.get()?;
     context.catch_up(&replica, caller.deadline).await?;
-    check_caller(&replica, caller, Action::Unseal)?;
+    if !replica.with_state(|state| state.succession().will_hold(&caller.principal, set)) {
+        check_caller(&replica, caller, Action::Unseal)?;
+    }
     let change = Change::ConfirmShare { set, proof };
     context.write_here(caller, change).await.map(drop)
 }

@@ -28,18 +28,18 @@ pub(crate) async fn submit(
     submitted: SubmittedShare,
 ) -> Result<(), ServiceError> {
     let node = context.config.node;
-    let replica = context.replica.get()?;
-    context.catch_up(&replica, caller.deadline).await?;
-    check_caller(&replica, caller, Action::Unseal)?;
-    context.check_takes_keys()?;
-    context.check_state(&replica, caller.deadline).await?;
+    let replica = prepare_share(context, caller).await?;
     let _turn = context.seal.turn.lock().await;
     let closings = context.seal.closings().await;
-    if context.seal.reason().is_none() {
-        return Err(ServiceError::NotSealed { node });
-    }
     let custody = replica.with_state(|state| state.custody().cloned());
     let custody = custody.expect("the caller is one of its custodians");
+    if context
+        .seal
+        .unsealed()
+        .is_ok_and(|keys| keys.generation() >= custody.generation)
+    {
+        return Err(ServiceError::NotSealed { node });
+    }
     let named = PrincipalName::new(&submitted.custodian).ok();
     let name = &caller.principal;
     let checked = check_share(context.config.cluster, &custody, name, submitted);
@@ -56,15 +56,7 @@ pub(crate) async fn submit(
     });
     let share = match checked {
         Ok(good) => good,
-        Err(problem) => {
-            let reason = problem.reason().to_owned();
-            let event = CustodyEvent::ShareRefused {
-                custodian: named,
-                reason,
-            };
-            context.write(caller, Change::Custody(event)).await?;
-            return Err(problem.into());
-        }
+        Err(problem) => return refuse_share(context, caller, named, problem).await,
     };
     let attempt = attempt_for(context, custody.set);
     let event = CustodyEvent::ShareAccepted {
@@ -76,6 +68,35 @@ pub(crate) async fn submit(
         Some(complete) => unseal(context, caller, &custody, complete, closings).await,
         None => Ok(()),
     }
+}
+
+/// Checks that the caller is a custodian, and that this node may take a share.
+pub(super) async fn prepare_share(
+    context: &NodeContext,
+    caller: &Caller,
+) -> Result<Replica, ServiceError> {
+    let replica = context.replica.get()?;
+    context.catch_up(&replica, caller.deadline).await?;
+    check_caller(&replica, caller, Action::Unseal)?;
+    context.check_takes_keys()?;
+    context.check_state(&replica, caller.deadline).await?;
+    Ok(replica)
+}
+
+pub(super) async fn refuse_share(
+    context: &NodeContext,
+    caller: &Caller,
+    custodian: Option<PrincipalName>,
+    problem: ShareProblem,
+) -> Result<(), ServiceError> {
+    let reason = problem.reason().to_owned();
+    context
+        .write(
+            caller,
+            Change::Custody(CustodyEvent::ShareRefused { custodian, reason }),
+        )
+        .await?;
+    Err(problem.into())
 }
 
 /// Refuses a caller without permission. Decides on the state that this node has applied, so it needs no quorum and does not
@@ -155,7 +176,10 @@ async fn unseal(
     // The audit log already has the share.
     recorded.map_err(ServiceError::after_commit)?;
     let cluster = context.config.cluster;
-    let keks = Keks::import(&context.env, cluster, custody, &root_key).await;
+    let keks = match leave_old_root(context, custody).await {
+        Ok(()) => Keks::import(&context.env, cluster, custody, &root_key).await,
+        Err(error) => Err(error.into()),
+    };
     drop(root_key);
     let opened = match keks {
         Ok(keks) => Unsealed::open(&context.env, cluster, custody, keks).await,
@@ -174,6 +198,20 @@ async fn unseal(
     }
 }
 
+/// Deletes what the HSM has of an earlier root key. A node that serves is sealed for a moment.
+async fn leave_old_root(context: &NodeContext, custody: &Custody) -> Result<(), HsmError> {
+    if custody.generation.0 == 1 {
+        return Ok(());
+    }
+    let _closings = context.seal.closings.lock().await;
+    if context.seal.reason().is_none() {
+        context
+            .seal
+            .close("the node moves to the new root key".to_owned());
+    }
+    context.env.hsm.clear().await
+}
+
 /// The same caller with a second request id, for the command that follows from the caller's request. So the cluster
 /// remembers both.
 fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
@@ -182,7 +220,7 @@ fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
     caller.with_request(conclave_core::RequestId(id))
 }
 
-fn rebuild(
+pub(super) fn rebuild(
     context: &NodeContext,
     custody: &Custody,
     attempt: &Attempt,
@@ -218,6 +256,11 @@ pub(super) async fn open(
     order::end(context, closings).await;
     let now = context.seal.closings.lock().await;
     if *now == closings {
+        let wrapping = context
+            .replica
+            .any()
+            .and_then(|it| it.with_state(conclave_core::State::wrapping_kek));
+        keys.wrap_with(wrapping.unwrap_or_default());
         context.seal.open(keys);
         return Ok(());
     }

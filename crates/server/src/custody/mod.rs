@@ -2,12 +2,14 @@
 
 mod ceremony;
 mod custodians;
+mod handover;
 mod keeper;
 mod order;
 mod share_check;
 
 pub(crate) use ceremony::hold_ceremony;
 pub(crate) use custodians::{confirm, join};
+pub(crate) use handover::approve;
 pub(crate) use keeper::{
     cancel, clear_late, close, resume_from_token, seal, seal_by_itself, submit,
 };

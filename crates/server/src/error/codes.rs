@@ -55,6 +55,7 @@ impl ServiceError {
             Self::Sealed { .. }            => (Unavailable,        "NODE_SEALED",             None),
             Self::Keyless { .. }           => (Unavailable,        "NODE_SEALED",             None),
             Self::NotLeading(_)            => (FailedPrecondition, "MEMBER_STATE",            None),
+            Self::KekMissing(_)            => (Unavailable,        "KEK_MISSING",             None),
             Self::NotSealed { .. }         => (FailedPrecondition, "NODE_UNSEALED",           None),
             Self::StateDiffers { .. }      => (Unavailable,        "STATE_DIFFERS",           None),
             Self::NoCustody                => (FailedPrecondition, "CUSTODY_NOT_INITIALIZED", None),
@@ -124,6 +125,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::RequestReused
         | Refusal::AliasKeyring { .. } => Code::InvalidArgument,
         Refusal::Members(_)
+        | Refusal::Handover(_)
         | Refusal::WrongState { .. }
         | Refusal::NotRotatable { .. }
         | Refusal::RecentlyUsed { .. }

@@ -5,7 +5,7 @@ mod page_token;
 mod share;
 
 use crate::time::timestamp;
-use conclave_core::{DataKeyId, Denial, Level, NodeId, Refusal, TimeMs};
+use conclave_core::{DataKeyId, Denial, KekNumber, Level, NodeId, Refusal, TimeMs};
 use conclave_crypto::CryptoError;
 use conclave_env::{HsmError, StoreError};
 use conclave_raft::RaftError;
@@ -103,6 +103,10 @@ pub enum ServiceError {
     Keyless { node: NodeId, why: &'static str },
     #[error("node {0} has not become the leader: it may be down, or lag behind")]
     NotLeading(NodeId),
+    #[error(
+        "the software KEK is being rotated, and this node does not have KEK {0} at the moment: try again"
+    )]
+    KekMissing(KekNumber),
     #[error("node {node} uses no keys: {fault}")]
     StateDiffers { node: NodeId, fault: String },
     #[error("the root key has not been made yet: run `conclave custody init`")]

@@ -2,7 +2,7 @@
 
 use crate::context::NodeContext;
 use crate::custody::{close, seal_by_itself};
-use crate::limits::LEAVE_CHECK_INTERVAL;
+use crate::limits::{HSM_CHECK_INTERVAL, LEAVE_CHECK_INTERVAL};
 use crate::stopping::pause;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -15,6 +15,13 @@ pub(super) async fn leave(context: Arc<NodeContext>, mut stopping: watch::Receiv
         if let Some(why) = replica.dismissal() {
             // The KEKs may be on the token even if the node is sealed.
             close(&context, why.clone()).await;
+            if context.seal.is_uncleared() {
+                tracing::error!(
+                    "this node stops only when it has cleared its HSM: if you stop it now, initialise its token again"
+                );
+                pause(&mut stopping, HSM_CHECK_INTERVAL).await;
+                continue;
+            }
             context.dismissal.send_replace(Some(why));
             return;
         }

@@ -4,6 +4,7 @@
 mod credentials;
 mod leave;
 mod level;
+mod renewal;
 mod rewrap;
 pub(crate) mod rotation;
 
@@ -46,6 +47,7 @@ pub(crate) fn spawn(
     tasks.spawn(erase_destroyed(context.clone(), stopping.clone()));
     tasks.spawn(level::raise_level(context.clone(), stopping.clone()));
     tasks.spawn(leave::leave(context.clone(), stopping.clone()));
+    tasks.spawn(renewal::renew(context.clone(), stopping.clone()));
     tasks.spawn(watch_hsm(context.clone(), stopping.clone()));
     tasks.spawn(watch_storage(context.clone(), stopping.clone()));
     tasks.spawn(warn_daily(context.clone(), stopping.clone()));
@@ -115,7 +117,7 @@ async fn seal_if_lost(context: &NodeContext) {
     };
     let (set, health) = (keys.set(), keys.check_hsm().await);
     drop(keys);
-    let replaced = |custody: &Custody| custody.set != set;
+    let replaced = |custody: &Custody| custody.first_set() != set;
     let reason = match health {
         Err(error @ (HsmError::KeyGone | HsmError::Lost { .. })) => {
             format!("the HSM lost its KEKs: {error}")
@@ -164,13 +166,14 @@ fn has_custody(replica: Replica) -> bool {
 }
 
 fn forget_expired_attempt(context: &NodeContext) {
-    let mut slot = context.seal.attempt.lock();
-    if slot
-        .as_ref()
-        .is_some_and(|attempt| Instant::now() >= attempt.expires_at())
-    {
-        *slot = None;
-        tracing::info!("an unseal attempt was forgotten: its time was up");
+    for slot in [&context.seal.attempt, &context.seal.approvals] {
+        if slot
+            .lock()
+            .take_if(|attempt| Instant::now() >= attempt.expires_at())
+            .is_some()
+        {
+            tracing::info!("submitted shares were forgotten: their time was up");
+        }
     }
 }
 

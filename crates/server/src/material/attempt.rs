@@ -10,6 +10,8 @@ use tokio::time::Instant;
 pub(crate) struct Attempt {
     pub(crate) id: AttemptId,
     pub(crate) set: SetId,
+    /// The digest of the handover that the shares approve. Empty for an unseal.
+    pub(crate) approves: Vec<u8>,
     pub(crate) began: Instant,
     pub(crate) shares: BTreeMap<PrincipalName, Share>,
 }
@@ -19,6 +21,7 @@ impl Attempt {
         Self {
             id,
             set,
+            approves: Vec::new(),
             began: Instant::now(),
             shares: BTreeMap::new(),
         }

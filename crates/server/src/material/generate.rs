@@ -1,13 +1,13 @@
 //! Makes the material of new key versions.
 
 use super::pairs::PairKind;
-use super::{FIRST_KEK, Unsealed, bind_public, pair_inside, random};
+use super::{Unsealed, pair_inside, random};
 use crate::callers::parallel::turn_at_primes;
 use crate::callers::{Asker, Turn};
 use crate::error::ServiceError;
 use crate::limits::HSM_PLACES_LONG;
-use conclave_core::{Algorithm, KeyId, Later, Material, Protection, VersionNumber, Wrapped};
-use conclave_crypto::{KeyMaterial, wrap};
+use conclave_core::{Algorithm, KeyId, Later, Material, Protection, VersionNumber};
+use conclave_crypto::KeyMaterial;
 use conclave_env::Env;
 
 /// Whether new keys take seconds, and are made one at a time.
@@ -40,23 +40,17 @@ impl Unsealed {
     ) -> Result<Material, ServiceError> {
         let turn = self.turn_to_draw(algorithm, asker).await?;
         let binding = self.binding(id, number, algorithm, protection);
-        let nonce = || {
-            let mut nonce = [0; 12];
-            env.entropy.fill(&mut nonce);
-            nonce
-        };
+        let entropy = &*env.entropy;
         let mut public = None;
-        let (blob, tag) = match (protection, PairKind::of(algorithm)) {
+        let wrapped = match (protection, PairKind::of(algorithm)) {
             (Protection::Software, Some(kind)) => {
                 let (private, spki) = kind.generate(env).await?;
                 public = Some(spki.into_boxed_slice());
-                let blob = wrap::wrap_private(&self.software_kek, nonce(), &binding, &private);
-                (blob, Vec::new())
+                self.wrap(entropy, &binding, private.expose())?
             }
             (Protection::Software, None) => {
                 let material = KeyMaterial::new(random(env, b"conclave/1/key-material").await?);
-                let blob = wrap::wrap_material(&self.software_kek, nonce(), &binding, &material);
-                (blob, Vec::new())
+                self.wrap(entropy, &binding, material.expose())?
             }
             (Protection::Hsm, _) => {
                 let kind = self.offered(algorithm)?;
@@ -68,15 +62,8 @@ impl Unsealed {
                 } else {
                     self.hsm.generate_wrapped(kek, kind).await?
                 };
-                let binding = bind_public(&binding, public.as_deref());
-                let tag = wrap::bind_tag(&self.integrity, &binding, &blob);
-                (blob, tag.to_vec())
+                self.wrap_inside(entropy, &binding, public.as_deref(), &blob)?
             }
-        };
-        let wrapped = Wrapped {
-            kek: FIRST_KEK,
-            blob,
-            tag,
         };
         Ok(Material {
             wrapped,

@@ -2,7 +2,7 @@
 
 use super::receiving::{self, receiving_kind};
 use super::signing::{failed, signing_kind};
-use super::{FIRST_KEK, Unsealed, VersionRef, random};
+use super::{Unsealed, VersionRef, random};
 use crate::callers::Asker;
 use crate::callers::parallel::{self, turn_at_primes};
 use crate::error::ServiceError;
@@ -13,8 +13,8 @@ use conclave_core::{
 };
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey};
-use conclave_crypto::{Binding, CryptoError, KeyMaterial, PrivateMaterial, Secret, rsa_aes, wrap};
-use conclave_env::{Entropy, Env};
+use conclave_crypto::{Binding, CryptoError, KeyMaterial, PrivateMaterial, Secret, rsa_aes};
+use conclave_env::Env;
 
 /// Describes the bytes to wrap for an import, for error messages.
 pub(crate) fn takes(algorithm: Algorithm, protection: Protection) -> &'static str {
@@ -31,21 +31,6 @@ pub(crate) fn takes(algorithm: Algorithm, protection: Protection) -> &'static st
             "the 32 bytes of the private key"
         }
         (Mechanism::Sign(_) | Mechanism::Receive(_), _) => "the private key as PKCS#8 in DER",
-    }
-}
-
-fn nonce(entropy: &dyn Entropy) -> [u8; 12] {
-    let mut nonce = [0; 12];
-    entropy.fill(&mut nonce);
-    nonce
-}
-
-/// For material under the software KEK. The KEK's AEAD binds the place, so no separate tag is needed.
-fn wrapped(blob: Vec<u8>) -> Wrapped {
-    Wrapped {
-        kek: FIRST_KEK,
-        blob,
-        tag: Vec::new(),
     }
 }
 
@@ -77,7 +62,7 @@ impl Unsealed {
     ) -> Result<(Wrapped, Box<[u8]>), ServiceError> {
         let turn = turn_at_primes(asker).await?;
         if protection == Protection::Hsm {
-            return self.import_pair_inside(id, method, turn).await;
+            return self.import_pair_inside(env, id, method, turn).await;
         }
         let (size, _) = method.rsa();
         let made = parallel::aside(|| {
@@ -87,9 +72,10 @@ impl Unsealed {
         });
         let (private, public) = made.map_err(failed)?;
         let binding = self.job_binding(id, method, Protection::Software);
-        let nonce = nonce(&*env.entropy);
-        let blob = wrap::wrap_private(&self.software_kek, nonce, &binding, &private);
-        Ok((wrapped(blob), public.into_boxed_slice()))
+        Ok((
+            self.wrap(&*env.entropy, &binding, private.expose())?,
+            public.into_boxed_slice(),
+        ))
     }
 
     /// Unwraps material that was wrapped for an import job; `None` if it does not unwrap. [`ServiceError::Tampered`] is
@@ -106,8 +92,7 @@ impl Unsealed {
             version: 1,
         };
         let binding = self.job_binding(id, job.method, Protection::Software);
-        let opened = wrap::unwrap_private(&self.software_kek, &binding, &private.blob);
-        let private = opened.map_err(|_| tampered())?;
+        let private = self.unwrap(&binding, private)?.ok_or_else(tampered)?;
         let (size, hash) = job.method.rsa();
         let key = DecryptingKey::new(size, &private).map_err(|_| tampered())?;
         let key = key.with_hash(hash);
@@ -128,7 +113,6 @@ impl Unsealed {
             takes: takes(algorithm, Protection::Software),
         };
         let binding = self.binding(id, number, algorithm, Protection::Software);
-        let nonce = nonce(&*env.entropy);
         let pair = if let Some(kind) = signing_kind(algorithm) {
             Some(signing_pair(kind, key))
         } else {
@@ -136,13 +120,13 @@ impl Unsealed {
         };
         let Some(pair) = pair else {
             let material = KeyMaterial::from_slice(key.expose()).map_err(|_| invalid())?;
-            let blob = wrap::wrap_material(&self.software_kek, nonce, &binding, &material);
-            return Ok(wrapped(blob).into());
+            return Ok(self
+                .wrap(&*env.entropy, &binding, material.expose())?
+                .into());
         };
         let (stored, public) = pair.map_err(|_| invalid())?;
-        let blob = wrap::wrap_private(&self.software_kek, nonce, &binding, &stored);
         Ok(Material {
-            wrapped: wrapped(blob),
+            wrapped: self.wrap(&*env.entropy, &binding, stored.expose())?,
             public: Some(public.into_boxed_slice()),
             later: Later::default(),
         })
@@ -170,9 +154,9 @@ impl Unsealed {
         };
         let (id, number, algorithm) = (version.id, version.number, version.algorithm);
         let binding = self.binding(id, number, algorithm, Protection::Software);
-        let blob = &version.wrapped.blob;
-        let opened = wrap::unwrap_private(&self.software_kek, &binding, blob);
-        let stored = opened.map_err(|_| tampered())?;
+        let stored = self
+            .unwrap(&binding, version.wrapped)?
+            .ok_or_else(tampered)?;
         let encoded = match (signing_kind(algorithm), receiving_kind(algorithm)) {
             (Some(kind), _) => Some(kind),
             (None, Some(kind)) => kind.as_signing(),

@@ -1,7 +1,7 @@
 //! Imports key material straight into the HSM. No node ever has this material in clear.
 
 use super::imports::takes;
-use super::{FIRST_KEK, Unsealed, bind_public, finish, pair_inside};
+use super::{Unsealed, finish, pair_inside};
 use crate::callers::{Asker, Turn};
 use crate::error::ServiceError;
 use crate::limits::HSM_PLACES_LONG;
@@ -9,8 +9,7 @@ use conclave_core::{
     Algorithm, ImportJob, ImportJobId, ImportMethod, KeyId, Later, Material, Protection,
     VersionNumber, Wrapped,
 };
-use conclave_crypto::wrap;
-use conclave_env::{HsmError, HsmKeyKind};
+use conclave_env::{Env, HsmError, HsmKeyKind};
 
 /// The kind of HSM key that unwraps with a method.
 fn transport(method: ImportMethod) -> HsmKeyKind {
@@ -60,6 +59,7 @@ impl Unsealed {
     /// The key pair of an import job, made in the HSM: the private half wrapped, and the public half in DER.
     pub(super) async fn import_pair_inside(
         &self,
+        env: &Env,
         id: ImportJobId,
         method: ImportMethod,
         turn: Turn,
@@ -68,13 +68,8 @@ impl Unsealed {
         let kek = self.hsm_kek()?;
         let pair = pair_inside(self.hsm.clone(), kek, kind, turn).await?;
         let binding = self.job_binding(id, method, Protection::Hsm);
-        let binding = bind_public(&binding, Some(&pair.public));
-        let tag = wrap::bind_tag(&self.integrity, &binding, &pair.private);
-        let wrapped = Wrapped {
-            kek: FIRST_KEK,
-            blob: pair.private,
-            tag: tag.to_vec(),
-        };
+        let wrapped =
+            self.wrap_inside(&*env.entropy, &binding, Some(&pair.public), &pair.private)?;
         Ok((wrapped, pair.public.into_boxed_slice()))
     }
 
@@ -82,6 +77,7 @@ impl Unsealed {
     /// about the job's own key, and [`ServiceError::WrappedKeyInvalid`] about the material.
     pub(crate) async fn import_inside(
         &self,
+        env: &Env,
         (id, job): (ImportJobId, &ImportJob),
         private: &Wrapped,
         wrapped: &[u8],
@@ -102,15 +98,15 @@ impl Unsealed {
             version: 1,
         };
         let binding = self.job_binding(id, method, Protection::Hsm);
-        let binding = bind_public(&binding, Some(&job.public));
-        wrap::verify_tag(&self.integrity, &binding, &private.blob, &private.tag)
-            .map_err(|_| tampered())?;
+        let private = self
+            .unwrap_inside(&binding, Some(&job.public), private)?
+            .ok_or_else(tampered)?;
         let (hsm, kek) = (self.hsm.clone(), self.hsm_kek()?);
-        let (private, wrapped) = (private.blob.clone(), wrapped.to_vec());
+        let wrapped = wrapped.to_vec();
         let turn = self.turn_at_hsm(asker, HSM_PLACES_LONG).await?;
         let importing = finish(async move {
             let _turn = turn;
-            let key = match hsm.unwrap(kek, &private, transport(method)).await {
+            let key = match hsm.unwrap(kek, private.expose(), transport(method)).await {
                 Err(HsmError::Refused { .. }) => return Ok(None),
                 key => key?,
             };
@@ -126,14 +122,13 @@ impl Unsealed {
         };
         let imported = imported.map_err(|e| if is_refused(&e) { invalid() } else { e.into() })?;
         let binding = self.binding(place.id, place.version, algorithm, Protection::Hsm);
-        let binding = bind_public(&binding, imported.public.as_deref());
-        let tag = wrap::bind_tag(&self.integrity, &binding, &imported.wrapped);
         Ok(Material {
-            wrapped: Wrapped {
-                kek: FIRST_KEK,
-                blob: imported.wrapped,
-                tag: tag.to_vec(),
-            },
+            wrapped: self.wrap_inside(
+                &*env.entropy,
+                &binding,
+                imported.public.as_deref(),
+                &imported.wrapped,
+            )?,
             public: imported.public.map(Vec::into_boxed_slice),
             later: Later::default(),
         })

@@ -1,16 +1,17 @@
 //! The keys that depend on the root key. The ceremony makes them, and each unseal brings them into
 //! the HSM.
 
+use super::signing::failed;
 use super::{AUDIT, FIRST_KEK, GOOD_ORIGIN, HSM_KEK, INTEGRITY, SOFTWARE_KEK, origin, random};
 use crate::error::ServiceError;
-use conclave_core::{ClusterId, Custody, Generation, RootWrapped, Wrapped};
+use conclave_core::{ClusterId, Custody, Generation, KekNumber, RootWrapped, Wrapped};
 use conclave_crypto::wrap::{self, HSM_KEK_BYTES};
 use conclave_crypto::{
     AuditSigningSeed, CryptoError, IntegrityKey, KekBinding, KeyMaterial, PrivateMaterial, RootKey,
     Secret, audit, kwp, root,
 };
 use conclave_env::limits::KEY_BYTES;
-use conclave_env::{Env, HsmError, HsmKey};
+use conclave_env::{Env, Hsm, HsmError, HsmKey};
 
 /// The KEKs in the HSM of an unsealed node.
 #[derive(Clone, Copy)]
@@ -28,53 +29,166 @@ pub(crate) async fn create(
     generation: Generation,
     root_key: &RootKey,
 ) -> Result<(RootWrapped, String), ServiceError> {
-    let integrity = IntegrityKey::new(random(env, b"conclave/1/integrity-key").await?);
-    let software_kek: Secret<32> = random(env, b"conclave/1/software-kek").await?;
-    let audit_seed = AuditSigningSeed::new(random(env, b"conclave/1/audit-key").await?);
-    let hsm_kek: Secret<HSM_KEK_BYTES> = random(env, b"conclave/1/hsm-kek").await?;
-    let place = |kind| KekBinding {
+    let keys = UnderRoot {
+        integrity: IntegrityKey::new(random(env, b"conclave/1/integrity-key").await?),
+        software_kek: (FIRST_KEK, random(env, SOFTWARE_KEK_LABEL).await?),
+        audit_seed: AuditSigningSeed::new(random(env, b"conclave/1/audit-key").await?),
+        hsm_kek: random(env, b"conclave/1/hsm-kek").await?,
         cluster,
-        kind,
-        number: FIRST_KEK,
         generation,
+        root_key,
     };
-    let secrets_kek = root::secrets_kek(root_key);
-    let secret = |kind, secret: &[u8; 32]| -> Result<Wrapped, CryptoError> {
-        let blob = kwp::wrap(&secrets_kek, &PrivateMaterial::from_slice(secret)?)?;
-        let tag = wrap::bind_tag(&integrity, &place(kind).encode(), &blob).to_vec();
-        Ok(Wrapped {
-            kek: FIRST_KEK,
-            blob,
-            tag,
-        })
+    let verifier_key = audit::verifier_key(&keys.audit_seed, &origin(cluster));
+    Ok((
+        keys.wrap(env).map_err(failed)?,
+        verifier_key.expect(GOOD_ORIGIN),
+    ))
+}
+
+/// Wraps the keys of `now` again, with a new software KEK. The root key may be the same. Also returns the old software KEK.
+pub(crate) async fn renew(
+    env: &Env,
+    cluster: ClusterId,
+    (now, old_root): (&Custody, &RootKey),
+    (generation, root_key): (Generation, &RootKey),
+) -> Result<(RootWrapped, Wrapped), ServiceError> {
+    let open = |kind, part: &Wrapped| {
+        let opened = kwp::unwrap(&root::secrets_kek(old_root), &part.blob);
+        opened
+            .ok()
+            .and_then(|it| Secret::<32>::from_slice(it.expose()).ok())
+            .ok_or_else(|| tampered(kind, part))
     };
-    // `Unsealed::open` has the HSM make the same wraps, and checks them against this tag.
-    let hsm_kek_tag = || -> Result<Vec<u8>, CryptoError> {
-        let software_kek = PrivateMaterial::from_slice(software_kek.expose())?;
+    let RootWrapped {
+        software_kek: old,
+        integrity_key,
+        audit_signing_key,
+        ..
+    } = &now.wrapped;
+    let keys = UnderRoot {
+        software_kek: (
+            KekNumber(old.kek.0.saturating_add(1)),
+            random(env, SOFTWARE_KEK_LABEL).await?,
+        ),
+        integrity: IntegrityKey::new(open(INTEGRITY, integrity_key)?),
+        audit_seed: AuditSigningSeed::new(open(AUDIT, audit_signing_key)?),
+        hsm_kek: open_hsm_kek(cluster, now, old_root)?,
+        cluster,
+        generation,
+        root_key,
+    };
+    for (kind, part) in [
+        (SOFTWARE_KEK, old),
+        (INTEGRITY, integrity_key),
+        (AUDIT, audit_signing_key),
+    ] {
+        check_tag(
+            &keys.integrity,
+            (cluster, now.generation, kind),
+            part,
+            &part.blob,
+        )?;
+    }
+    let old = keys.wrap_secret(SOFTWARE_KEK, old.kek, open(SOFTWARE_KEK, old)?.expose());
+    Ok((keys.wrap(env).map_err(failed)?, old.map_err(failed)?))
+}
+
+const SOFTWARE_KEK_LABEL: &[u8] = b"conclave/1/software-kek";
+
+/// A root key and the keys that it wraps, in clear.
+struct UnderRoot<'a> {
+    cluster: ClusterId,
+    generation: Generation,
+    root_key: &'a RootKey,
+    integrity: IntegrityKey,
+    software_kek: (KekNumber, Secret<32>),
+    audit_seed: AuditSigningSeed,
+    hsm_kek: Secret<HSM_KEK_BYTES>,
+}
+
+impl UnderRoot<'_> {
+    fn wrap(&self, env: &Env) -> Result<RootWrapped, CryptoError> {
+        let (number, software_kek) = &self.software_kek;
+        // `Unsealed::open` has the HSM make the same wraps, and checks them against the tag.
+        let known = PrivateMaterial::from_slice(software_kek.expose())?;
         let mut wraps = Vec::new();
-        for half in hsm_kek.expose().as_chunks::<KEY_BYTES>().0 {
+        for half in self.hsm_kek.expose().as_chunks::<KEY_BYTES>().0 {
             let half = KeyMaterial::from_fn(|key| key.copy_from_slice(half));
-            wraps.extend(kwp::wrap(&half, &software_kek)?);
+            wraps.extend(kwp::wrap(&half, &known)?);
         }
-        Ok(wrap::bind_tag(&integrity, &place(HSM_KEK).encode(), &wraps).to_vec())
-    };
-    let mut nonce = [0; 12];
-    env.entropy.fill(&mut nonce);
-    let wrapped = || -> Result<RootWrapped, CryptoError> {
+        let mut nonce = [0; 12];
+        env.entropy.fill(&mut nonce);
+        let place = binding((self.cluster, self.generation, HSM_KEK), FIRST_KEK);
         Ok(RootWrapped {
             hsm_kek: Wrapped {
                 kek: FIRST_KEK,
-                blob: wrap::wrap_hsm_kek(root_key, nonce, &place(HSM_KEK), &hsm_kek),
-                tag: hsm_kek_tag()?,
+                blob: wrap::wrap_hsm_kek(self.root_key, nonce, &place, &self.hsm_kek),
+                tag: wrap::bind_tag(&self.integrity, &place.encode(), &wraps).to_vec(),
             },
-            software_kek: secret(SOFTWARE_KEK, software_kek.expose())?,
-            integrity_key: secret(INTEGRITY, integrity.expose())?,
-            audit_signing_key: secret(AUDIT, audit_seed.expose())?,
+            software_kek: self.wrap_secret(SOFTWARE_KEK, *number, software_kek.expose())?,
+            integrity_key: self.wrap_secret(INTEGRITY, FIRST_KEK, self.integrity.expose())?,
+            audit_signing_key: self.wrap_secret(AUDIT, FIRST_KEK, self.audit_seed.expose())?,
         })
-    };
-    let wrapped = wrapped().map_err(super::signing::failed)?;
-    let verifier_key = audit::verifier_key(&audit_seed, &origin(cluster));
-    Ok((wrapped, verifier_key.expect(GOOD_ORIGIN)))
+    }
+
+    fn wrap_secret(
+        &self,
+        kind: &'static str,
+        kek: KekNumber,
+        secret: &[u8; 32],
+    ) -> Result<Wrapped, CryptoError> {
+        let blob = kwp::wrap(
+            &root::secrets_kek(self.root_key),
+            &PrivateMaterial::from_slice(secret)?,
+        )?;
+        let place = binding((self.cluster, self.generation, kind), kek);
+        let tag = wrap::bind_tag(&self.integrity, &place.encode(), &blob).to_vec();
+        Ok(Wrapped { kek, blob, tag })
+    }
+}
+
+/// The cluster, the generation of the root key, and the kind of a key under it.
+type Place = (ClusterId, Generation, &'static str);
+
+fn binding((cluster, generation, kind): Place, number: KekNumber) -> KekBinding<'static> {
+    KekBinding {
+        cluster,
+        kind,
+        number,
+        generation,
+    }
+}
+
+fn tampered(kind: &str, part: &Wrapped) -> ServiceError {
+    ServiceError::Tampered {
+        key: format!("the {kind}"),
+        version: part.kek.0,
+    }
+}
+
+pub(super) fn check_tag(
+    integrity: &IntegrityKey,
+    place: Place,
+    part: &Wrapped,
+    bound: &[u8],
+) -> Result<(), ServiceError> {
+    let place = binding(place, part.kek);
+    wrap::verify_tag(integrity, &place.encode(), bound, &part.tag)
+        .map_err(|_| tampered(place.kind, part))
+}
+
+pub(super) async fn unwrap_checked(
+    hsm: &dyn Hsm,
+    keks: Keks,
+    integrity: &IntegrityKey,
+    place: Place,
+    part: &Wrapped,
+) -> Result<Secret<32>, ServiceError> {
+    check_tag(integrity, place, part, &part.blob)?;
+    let mut secret = Secret::zeroed();
+    hsm.unwrap_secret(keks.secrets, &part.blob, secret.expose_mut())
+        .await?;
+    Ok(secret)
 }
 
 impl Keks {
@@ -122,17 +236,8 @@ fn open_hsm_kek(
     root_key: &RootKey,
 ) -> Result<Secret<HSM_KEK_BYTES>, ServiceError> {
     let wrapped = &custody.wrapped.hsm_kek;
-    let place = KekBinding {
-        cluster,
-        kind: HSM_KEK,
-        number: wrapped.kek,
-        generation: custody.generation,
-    };
-    let opened = wrap::unwrap_hsm_kek(root_key, &place, &wrapped.blob);
-    opened.map_err(|_| ServiceError::Tampered {
-        key: format!("the {HSM_KEK}"),
-        version: wrapped.kek.0,
-    })
+    let place = binding((cluster, custody.generation, HSM_KEK), wrapped.kek);
+    wrap::unwrap_hsm_kek(root_key, &place, &wrapped.blob).map_err(|_| tampered(HSM_KEK, wrapped))
 }
 
 /// The label of the KEKs on a token.

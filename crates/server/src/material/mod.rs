@@ -17,6 +17,7 @@ mod ready;
 mod receiving;
 mod seal;
 mod signing;
+mod software_keks;
 
 use crate::callers::{Asker, Turn, Turns};
 use crate::error::ServiceError;
@@ -25,12 +26,10 @@ use crate::limits::{
 };
 pub(crate) use attempt::Attempt;
 use conclave_core::{
-    Algorithm, ClusterId, Custody, KekNumber, KeyId, KeyName, Protection, SetId, VersionNumber,
-    Wrapped,
+    Algorithm, ClusterId, Custody, Generation, KekNumber, KeyId, KeyName, Protection, SetId,
+    VersionNumber, Wrapped,
 };
-use conclave_crypto::{
-    AuditSigningSeed, Binding, IntegrityKey, KekBinding, Secret, SoftwareKek, audit, root, wrap,
-};
+use conclave_crypto::{AuditSigningSeed, Binding, IntegrityKey, KeyMaterial, Secret, audit, root};
 use conclave_env::hsm::WrappedPair;
 use conclave_env::os::lock_for_life;
 use conclave_env::{Env, Hsm, HsmError, HsmKey, HsmKeyKind};
@@ -38,19 +37,22 @@ use drawn::Drawn;
 pub(crate) use generate::is_made_of_primes;
 pub(crate) use imports::takes;
 pub(crate) use inside_imports::ImportPlace;
-pub(crate) use keks::{Keks, create};
+pub(crate) use keks::{Keks, create, renew};
+use keks::{check_tag, unwrap_checked};
 use loaded::{Forgotten, Loaded, LoadedVersions};
 pub(crate) use many::{Coded, Signed};
 use pairs::PairKind;
+use parking_lot::RwLock;
 pub(crate) use ready::Ready;
 pub(crate) use receiving::Receiving;
 pub(crate) use seal::{Closings, Seal};
 use signing::signing_kind;
+use software_keks::SoftwareKeks;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
-/// There is only one KEK of each kind until KEKs can be rotated.
+/// Only the software KEK is ever replaced.
 const FIRST_KEK: KekNumber = KekNumber(1);
 
 pub struct Unsealed {
@@ -58,7 +60,8 @@ pub struct Unsealed {
     set: SetId,
     hsm: Arc<dyn Hsm>,
     keks: Keks,
-    software_kek: SoftwareKek,
+    generation: Generation,
+    software: RwLock<SoftwareKeks>,
     integrity: IntegrityKey,
     audit_seed: AuditSigningSeed,
     versions: Arc<LoadedVersions>,
@@ -94,31 +97,20 @@ impl Unsealed {
     ) -> Result<Self, ServiceError> {
         let hsm = env.hsm.clone();
         let wrapped = &custody.wrapped;
-        let secret = async |wrapped: &Wrapped| -> Result<Secret<32>, HsmError> {
-            let mut secret = Secret::zeroed();
-            hsm.unwrap_secret(keks.secrets, &wrapped.blob, secret.expose_mut())
-                .await?;
-            Ok(secret)
-        };
-        let integrity = IntegrityKey::new(secret(&wrapped.integrity_key).await?);
-        let generation = custody.generation;
+        let mut secret = Secret::zeroed();
+        hsm.unwrap_secret(
+            keks.secrets,
+            &wrapped.integrity_key.blob,
+            secret.expose_mut(),
+        )
+        .await?;
+        let (integrity, generation) = (IntegrityKey::new(secret), custody.generation);
         let check = |kind, part: &Wrapped, bound: &[u8]| {
-            let place = KekBinding {
-                cluster,
-                kind,
-                number: part.kek,
-                generation,
-            };
-            let checked = wrap::verify_tag(&integrity, &place.encode(), bound, &part.tag);
-            checked.map_err(|_| ServiceError::Tampered {
-                key: format!("the {kind}"),
-                version: part.kek.0,
-            })
+            check_tag(&integrity, (cluster, generation, kind), part, bound)
         };
         for (kind, part) in [
             (SOFTWARE_KEK, &wrapped.software_kek),
             (INTEGRITY, &wrapped.integrity_key),
-            (AUDIT, &wrapped.audit_signing_key),
         ] {
             check(kind, part, &part.blob)?;
         }
@@ -129,20 +121,22 @@ impl Unsealed {
             let wraps = hsm.rewrap_secret(keks.secrets, known, keys).await?;
             check(HSM_KEK, &wrapped.hsm_kek, &wraps)?;
         }
-        let software_kek = SoftwareKek::new(secret(&wrapped.software_kek).await?);
-        let audit_seed = AuditSigningSeed::new(secret(&wrapped.audit_signing_key).await?);
-        for key in [
-            software_kek.expose(),
-            audit_seed.expose(),
-            integrity.expose(),
-        ] {
-            keep_from_swap(key);
-        }
-        Ok(Self {
-            cluster,
-            set: custody.set,
+        let audit_seed = unwrap_checked(
+            &*hsm,
             keks,
-            software_kek,
+            &integrity,
+            (cluster, generation, AUDIT),
+            &wrapped.audit_signing_key,
+        );
+        let audit_seed = AuditSigningSeed::new(audit_seed.await?);
+        keep_from_swap(audit_seed.expose());
+        keep_from_swap(integrity.expose());
+        let unsealed = Self {
+            cluster,
+            set: custody.first_set(),
+            keks,
+            generation,
+            software: RwLock::default(),
             audit_seed,
             integrity,
             versions: Arc::new(LoadedVersions::new(LOADED_VERSIONS_MAX, hsm.clone())),
@@ -159,7 +153,14 @@ impl Unsealed {
             ),
             life: Semaphore::new(0),
             hsm,
-        })
+        };
+        unsealed
+            .follow(
+                custody,
+                custody.old_kek().unwrap_or(&wrapped.software_kek).kek,
+            )
+            .await?;
+        Ok(unsealed)
     }
 
     /// A data key: randomness of the HSM mixed with that of the operating system, so that neither source alone decides
@@ -190,7 +191,12 @@ impl Unsealed {
         drop(closed);
     }
 
-    /// The share set of the root key.
+    /// Of the root key.
+    pub(crate) fn generation(&self) -> Generation {
+        self.generation
+    }
+
+    /// See [`Custody::first_set`].
     pub fn set(&self) -> SetId {
         self.set
     }
@@ -275,28 +281,27 @@ impl Unsealed {
         let binding = self.binding(id, number, algorithm, protection);
         let loaded = match (protection, PairKind::of(algorithm)) {
             (Protection::Software, Some(kind)) => {
-                let opened = wrap::unwrap_private(&self.software_kek, &binding, &wrapped.blob);
-                let private = opened.map_err(|_| tampered())?;
+                let private = self.unwrap(&binding, wrapped)?.ok_or_else(tampered)?;
                 kind.prepare(&private, public).map_err(|_| tampered())?
             }
             (Protection::Software, None) => {
-                let opened = wrap::unwrap_material(&self.software_kek, &binding, &wrapped.blob);
-                let material = opened.map_err(|_| tampered())?;
+                let opened = self.unwrap(&binding, wrapped)?.ok_or_else(tampered)?;
+                let material = KeyMaterial::from_slice(opened.expose()).map_err(|_| tampered())?;
                 keep_from_swap(material.expose());
                 Loaded::Software(material)
             }
             (Protection::Hsm, _) => {
-                let binding = bind_public(&binding, public);
-                wrap::verify_tag(&self.integrity, &binding, &wrapped.blob, &wrapped.tag)
-                    .map_err(|_| tampered())?;
+                let blob = self
+                    .unwrap_inside(&binding, public, wrapped)?
+                    .ok_or_else(tampered)?;
                 let verifier = signing_kind(algorithm)
                     .map(|kind| signing::verifier(kind, public.unwrap_or_default()));
                 let verifier = verifier.transpose().map_err(|_| tampered())?;
                 let (kind, kek) = (self.offered(algorithm)?, self.hsm_kek()?);
                 let (hsm, versions) = (self.hsm.clone(), self.versions.clone());
-                let blob = wrapped.blob.clone();
+
                 let loading = finish(async move {
-                    let key = hsm.unwrap(kek, &blob, kind).await?;
+                    let key = hsm.unwrap(kek, blob.expose(), kind).await?;
                     drop(turn);
                     Ok(versions.insert(id, number, Loaded::Hsm(key, verifier.map(Box::new))))
                 });

@@ -23,6 +23,8 @@ pub struct Seal {
     node: NodeId,
     state: RwLock<State>,
     pub(crate) attempt: Mutex<Option<Attempt>>,
+    /// The shares that approve a handover. They never count for an unseal.
+    pub(crate) approvals: Mutex<Option<Attempt>>,
     /// Held during a ceremony or an unseal, commits included. Sealing does not wait for it.
     pub(crate) turn: tokio::sync::Mutex<()>,
     /// Held while the HSM is cleared, and while keys are put in place; never through a commit.
@@ -42,6 +44,7 @@ impl Seal {
             node,
             state: RwLock::new(state),
             attempt: Mutex::new(None),
+            approvals: Mutex::new(None),
             turn: tokio::sync::Mutex::new(()),
             closings: tokio::sync::Mutex::default(),
             order: Arc::default(),
@@ -111,6 +114,7 @@ impl Seal {
     }
 
     pub(crate) fn close(&self, reason: String) {
+        *self.approvals.lock() = None;
         *self.attempt.lock() = None;
         let before = mem::replace(&mut *self.state.write(), State::Sealed { reason });
         if let State::Unsealed(keys) = before {

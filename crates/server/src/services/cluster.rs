@@ -1,5 +1,6 @@
 //! `ClusterService`: the nodes, their status, and the level of the cluster.
 
+use super::custody_status::warning;
 use crate::config::Hsm;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -83,6 +84,9 @@ impl ClusterApi {
             audit_size,
             audit_root,
             storage_fault: status.fault.unwrap_or_default(),
+            custody_warning: replica
+                .with_state(|state| warning(context, state))
+                .unwrap_or_default(),
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),
             level_fault: replica.level_fault().unwrap_or_default(),

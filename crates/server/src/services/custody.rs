@@ -1,12 +1,16 @@
 //! `CustodyService`: ceremony, unseal, seal.
 
+use super::custody_status::status;
+use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::custody::{self, SubmittedShare};
 use crate::error::ServiceError;
-use crate::time::timestamp;
-use conclave_core::{ClusterId, Custody, PrincipalName, SetId, State};
+use conclave_core::handover::{HandoverKind, HandoverStep};
+use conclave_core::limits::CUSTODIANS_MAX;
+use conclave_core::{Change, ClusterId, PrincipalName, SetId};
 use conclave_crypto::Share;
 use conclave_proto::v1::{self as wire, custody_service_server::CustodyService};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::task::JoinError;
 use tonic::{Request, Response, Status};
@@ -17,70 +21,28 @@ const REASON_BYTES_MAX: usize = 256;
 pub(crate) struct CustodyApi(pub(crate) Arc<NodeContext>);
 
 impl CustodyApi {
-    fn status_now(&self) -> wire::CustodyStatus {
-        let context = &self.0;
-        let replica = context.replica.get().ok();
-        let (held, joined) = replica.map_or_else(Default::default, |replica| {
-            replica.with_state(|state| (state.custody().cloned(), joined(state)))
-        });
-        let common = wire::CustodyStatus {
-            joined,
-            state: context.seal_state(held.is_some()).into(),
-            node_id: context.config.node.0,
-            cluster_id: context.config.cluster.as_bytes().to_vec(),
-            seal_reason: context
-                .why_keyless()
-                .map(str::to_owned)
-                .or_else(|| context.seal.reason())
-                .unwrap_or_default(),
-            ..wire::CustodyStatus::default()
-        };
-        let Some(custody) = held else { return common };
-        let set = custody.set;
-        let custodian = |it: conclave_core::Custodian| wire::Custodian {
-            name: it.name.to_string(),
-            recipient: it.recipient,
-            confirmed: it.confirmed,
-        };
-        wire::CustodyStatus {
-            threshold: custody.threshold.into(),
-            generation: custody.generation.0,
-            set_id: set.as_bytes().to_vec(),
-            custodians: custody.custodians.into_iter().map(custodian).collect(),
-            attempt: self.attempt_now(set),
-            ..common
-        }
-    }
-
-    fn attempt_now(&self, set: SetId) -> Option<wire::UnsealAttempt> {
-        let slot = self.0.seal.attempt.lock();
-        let attempt = slot.as_ref().filter(|attempt| attempt.is_current(set))?;
-        let left = attempt
-            .expires_at()
-            .saturating_duration_since(tokio::time::Instant::now());
-        let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-        let at = conclave_core::TimeMs(self.0.env.clock.now().0.saturating_add(left_ms));
-        Some(wire::UnsealAttempt {
-            attempt_id: attempt.id.as_bytes().to_vec(),
-            submitted_by: attempt.shares.keys().map(ToString::to_string).collect(),
-            expires_at: Some(timestamp(at)),
-        })
+    async fn step(
+        &self,
+        caller: &Caller,
+        step: HandoverStep,
+    ) -> Result<Response<wire::CustodyStatus>, Status> {
+        self.0.write_here(caller, Change::Handover(step)).await?;
+        Ok(Response::new(status(&self.0, &caller.principal)))
     }
 }
 
-/// The principals that a ceremony can name. Empty once all custodians have confirmed, because then there is no other
-/// ceremony.
-fn joined(state: &State) -> Vec<wire::Custodian> {
-    let is_settled = |custody: &Custody| custody.unconfirmed().is_none();
-    if state.custody().is_some_and(is_settled) {
-        return Vec::new();
-    }
-    let custodian = |(name, recipient): (&PrincipalName, &str)| wire::Custodian {
-        name: name.to_string(),
-        recipient: recipient.to_owned(),
-        confirmed: false,
-    };
-    state.joined().map(custodian).collect()
+fn set_id(field: &'static str, bytes: &[u8]) -> Result<SetId, ServiceError> {
+    SetId::from_slice(bytes).ok_or_else(|| ServiceError::invalid(field, "must have 16 bytes"))
+}
+
+fn custodians(names: &[String], threshold: u32) -> Result<(Vec<PrincipalName>, u8), ServiceError> {
+    let threshold = u8::try_from(threshold)
+        .map_err(|_| ServiceError::invalid("threshold", "2 to the number of custodians"))?;
+    let names: Result<Vec<_>, _> = names.iter().map(|name| PrincipalName::new(name)).collect();
+    Ok((
+        names.map_err(|e| ServiceError::invalid("custodians", e))?,
+        threshold,
+    ))
 }
 
 /// Takes the share out of the request, and wipes the copy in the request.
@@ -124,11 +86,7 @@ impl CustodyService for CustodyApi {
     ) -> Result<Response<wire::InitResponse>, Status> {
         let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
-        let threshold = u8::try_from(asked.threshold)
-            .map_err(|_| ServiceError::invalid("threshold", "2 to the number of custodians"))?;
-        let names = asked.custodians.iter().map(|name| PrincipalName::new(name));
-        let custodians: Result<Vec<_>, _> = names.collect();
-        let custodians = custodians.map_err(|e| ServiceError::invalid("custodians", e))?;
+        let (custodians, threshold) = custodians(&asked.custodians, asked.threshold)?;
         let context = self.0.clone();
         let held = to_its_end(async move {
             custody::hold_ceremony(&context, &caller, custodians, threshold).await
@@ -153,13 +111,12 @@ impl CustodyService for CustodyApi {
     ) -> Result<Response<wire::ConfirmResponse>, Status> {
         let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
-        let set = SetId::from_slice(&asked.set_id);
-        let set = set.ok_or_else(|| ServiceError::invalid("set_id", "must have 16 bytes"))?;
+        let set = set_id("set_id", &asked.set_id)?;
         let proof = asked.proof.try_into();
         let proof = proof.map_err(|_| ServiceError::invalid("proof", "must have 32 bytes"))?;
         custody::confirm(&self.0, &caller, set, proof).await?;
         Ok(Response::new(wire::ConfirmResponse {
-            status: Some(self.status_now()),
+            status: Some(status(&self.0, &caller.principal)),
         }))
     }
 
@@ -168,11 +125,19 @@ impl CustodyService for CustodyApi {
         request: Request<wire::SubmitShareRequest>,
     ) -> Result<Response<wire::SubmitShareResponse>, Status> {
         let caller = self.0.admit(&request)?;
-        let share = take_share(&mut request.into_inner());
+        let mut asked = request.into_inner();
+        let share = take_share(&mut asked);
         let context = self.0.clone();
-        to_its_end(async move { custody::submit(&context, &caller, share).await }).await?;
+        let who = caller.principal.clone();
+        to_its_end(async move {
+            if asked.handover_digest.is_empty() {
+                return custody::submit(&context, &caller, share).await;
+            }
+            custody::approve(&context, &caller, &asked.handover_digest, share).await
+        })
+        .await?;
         Ok(Response::new(wire::SubmitShareResponse {
-            status: Some(self.status_now()),
+            status: Some(status(&self.0, &who)),
         }))
     }
 
@@ -182,9 +147,10 @@ impl CustodyService for CustodyApi {
     ) -> Result<Response<wire::CancelResponse>, Status> {
         let caller = self.0.admit(&request)?;
         let (context, attempt) = (self.0.clone(), request.into_inner().attempt_id);
+        let who = caller.principal.clone();
         to_its_end(async move { custody::cancel(&context, &caller, &attempt).await }).await?;
         Ok(Response::new(wire::CancelResponse {
-            status: Some(self.status_now()),
+            status: Some(status(&self.0, &who)),
         }))
     }
 
@@ -199,17 +165,92 @@ impl CustodyService for CustodyApi {
             return Err(ServiceError::invalid("reason", rule).into());
         }
         let context = self.0.clone();
+        let who = caller.principal.clone();
         to_its_end(async move { custody::seal(&context, &caller, reason).await }).await?;
         Ok(Response::new(wire::SealResponse {
-            status: Some(self.status_now()),
+            status: Some(status(&self.0, &who)),
         }))
+    }
+
+    async fn propose_handover(
+        &self,
+        request: Request<wire::ProposeHandoverRequest>,
+    ) -> Result<Response<wire::CustodyStatus>, Status> {
+        let caller = self.0.admit(&request)?;
+        let asked = request.into_inner();
+        let kind = match asked.kind() {
+            wire::HandoverKind::Reshare => HandoverKind::Reshare,
+            wire::HandoverKind::RotateRoot => HandoverKind::RotateRoot,
+            wire::HandoverKind::RotateKek => HandoverKind::RotateKek,
+            wire::HandoverKind::Unspecified => {
+                return Err(ServiceError::invalid("kind", "say what to replace").into());
+            }
+        };
+        let (names, threshold) = custodians(&asked.custodians, asked.threshold)?;
+        let custodians = BTreeSet::from_iter(names);
+        if custodians.len() != asked.custodians.len() || custodians.len() > CUSTODIANS_MAX {
+            return Err(ServiceError::invalid(
+                "custodians",
+                format!("name each once, and at most {CUSTODIANS_MAX}"),
+            )
+            .into());
+        }
+        let mut id = SetId::default();
+        self.0.env.entropy.fill(&mut id.0);
+        self.step(
+            &caller,
+            HandoverStep::Propose {
+                id,
+                kind,
+                threshold,
+                custodians,
+            },
+        )
+        .await
+    }
+
+    async fn abandon_handover(
+        &self,
+        request: Request<wire::AbandonHandoverRequest>,
+    ) -> Result<Response<wire::CustodyStatus>, Status> {
+        let caller = self.0.admit(&request)?;
+        let id = set_id("handover_id", &request.get_ref().handover_id)?;
+        self.step(&caller, HandoverStep::Abandon { id }).await
+    }
+
+    async fn discard_share(
+        &self,
+        request: Request<wire::DiscardShareRequest>,
+    ) -> Result<Response<wire::CustodyStatus>, Status> {
+        let caller = self.0.admit(&request)?;
+        let set = set_id("set_id", &request.get_ref().set_id)?;
+        let is_done = self
+            .0
+            .replica
+            .get()?
+            .with_state(|it| it.succession().has_discarded(&caller.principal, set));
+        if is_done == Some(true) {
+            return Ok(Response::new(status(&self.0, &caller.principal)));
+        }
+        self.step(&caller, HandoverStep::Discard { set }).await
+    }
+
+    async fn declare_lost(
+        &self,
+        request: Request<wire::DeclareLostRequest>,
+    ) -> Result<Response<wire::CustodyStatus>, Status> {
+        let caller = self.0.admit(&request)?;
+        let custodian = PrincipalName::new(&request.get_ref().custodian);
+        let custodian = custodian.map_err(|e| ServiceError::invalid("custodian", e))?;
+        self.step(&caller, HandoverStep::DeclareLost { custodian })
+            .await
     }
 
     async fn status(
         &self,
         request: Request<wire::CustodyStatusRequest>,
     ) -> Result<Response<wire::CustodyStatus>, Status> {
-        self.0.admit(&request)?;
-        Ok(Response::new(self.status_now()))
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(status(&self.0, &caller.principal)))
     }
 }

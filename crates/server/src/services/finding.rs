@@ -38,7 +38,7 @@ impl KeyApi {
                     next = before.cloned();
                     break;
                 }
-                page.push(self.shown(state, key));
+                page.push(Self::shown(state, key));
                 before = Some(&key.info.name);
             }
             wire::ListKeysResponse {
@@ -49,7 +49,7 @@ impl KeyApi {
         parallel::long(&caller.asker(), || replica.with_state(page)).await
     }
 
-    pub(super) fn shown(&self, state: &State, key: &Key) -> wire::Key {
+    pub(super) fn shown(state: &State, key: &Key) -> wire::Key {
         convert::key(state.view(key), state)
     }
 

@@ -297,7 +297,8 @@ impl KeyApi {
         let unsealed = context.seal.unsealed()?;
         let (asker, private) = (&caller.asker(), &private);
         if job.protection == Protection::Hsm {
-            let material = unsealed.import_inside((id, &job), private, wrapped, bound, asker);
+            let material =
+                unsealed.import_inside(&self.0.env, (id, &job), private, wrapped, bound, asker);
             return material.await;
         }
         let opened = unsealed.open_import((id, &job), private, wrapped, asker);

@@ -181,7 +181,7 @@ impl KeyApi {
             NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
             let missing = || Denial::KeyNotFound(name.clone());
             let (key, _) = state.named(&name).ok_or_else(missing)?;
-            Ok(self.shown(state, key))
+            Ok(Self::shown(state, key))
         })
     }
 }

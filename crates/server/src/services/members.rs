@@ -15,7 +15,10 @@ use tokio::time::{Instant, timeout_at};
 impl ClusterApi {
     pub(super) fn members_now(&self) -> Result<wire::MembersResponse, ServiceError> {
         let replica = self.0.replica.get()?;
-        let (members, leader) = (replica.members(), replica.status().leader);
+        let (members, leader) = (
+            replica.members(),
+            replica.status().leader.filter(|_| replica.is_led()),
+        );
         let shown = members.seats().iter().map(|(id, seat)| {
             let member = self.corrected(*id, &seat.member);
             let goal = match seat.goal {

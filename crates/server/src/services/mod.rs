@@ -7,6 +7,7 @@ mod cluster;
 mod convert;
 mod crypto;
 mod custody;
+mod custody_status;
 mod data_keys;
 mod entries;
 mod finding;

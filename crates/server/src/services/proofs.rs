@@ -1,6 +1,7 @@
 //! Proofs that records are in the audit log, and certificates of destruction, which contain such proofs.
 
 use super::convert;
+use super::custody_status::old_set;
 use super::entries::{self, damaged};
 use super::key::KeyApi;
 use crate::callers::{Caller, parallel};
@@ -89,6 +90,11 @@ impl KeyApi {
                 version: asked.version,
                 destruction: Some(convert::destruction(state, destruction)),
                 proofs: None,
+                old_sets: state
+                    .sets_that_open(done.revision)
+                    .iter()
+                    .map(old_set)
+                    .collect(),
             };
             Ok::<_, ServiceError>((done, shown))
         })?;

@@ -28,6 +28,7 @@ async fn one_administrator_cannot_be_all_custodians() {
         set_id: file.set.set_id.as_bytes().to_vec(),
         generation: file.set.generation.0,
         share: file.share.expose().to_vec(),
+        handover_digest: vec![],
     };
     for (by, expected) in [
         ("admin", "PERMISSION_DENIED"),

@@ -270,6 +270,7 @@ impl World {
             set_id: file.set.set_id.as_bytes().to_vec(),
             generation: file.set.generation.0,
             share: file.share.expose().to_vec(),
+            handover_digest: vec![],
         };
         let answer = self
             .custody(file.custodian.as_str())

@@ -27,8 +27,10 @@ pub(crate) fn read(path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, CliErr
 /// Writes a new file, mode 0600, and syncs it. Never overwrites.
 pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     let mut file = create_new(path)?;
+    let dir = path.parent().filter(|it| !it.as_os_str().is_empty());
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
+        .and_then(|()| File::open(dir.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(CliError::file("write", path))
 }
 

@@ -73,7 +73,30 @@ pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Res
              have erased it"
         ));
     }
+    session.output.note(&old_copies(&certificate.old_sets));
     Ok(())
+}
+
+fn old_copies(sets: &[v1::OldSet]) -> String {
+    if sets.is_empty() {
+        return "the custodians can still open an old copy of a disk with this material: `conclave custody rotate-root` ends this".to_owned();
+    }
+    let lines = sets.iter().map(|it| {
+let (id, gone) = (hex::encode(&it.set_id), it.discarded_by.len());
+format!("set {id}: {gone} of {} custodians say that their share is destroyed; {} shares open a copy", gone + it.kept_by.len(), it.threshold)
+});
+    let can_open = sets
+        .iter()
+        .any(|it| u32::try_from(it.kept_by.len()).is_ok_and(|kept| kept >= it.threshold));
+    let verdict = if can_open {
+        "enough old shares remain to open"
+    } else {
+        "too few old shares remain to open"
+    };
+    format!(
+        "{verdict} an old copy of a disk with this material. This is the word of the custodians, and not proved:\n  {}",
+        lines.collect::<Vec<_>>().join("\n  ")
+    )
 }
 
 async fn write(proofs: v1::RecordProofs, to: Option<&Path>) -> Result<(), CliError> {

@@ -62,6 +62,13 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
                 .note(&format!("warning: {}: {warning}", node.name));
         }
     }
+    if let Some((_, newest)) = known.clone().max_by_key(|(_, it)| it.applied_index)
+        && !newest.custody_warning.is_empty()
+    {
+        session
+            .output
+            .note(&format!("warning: {}", newest.custody_warning));
+    }
     note_progress(session, &quick, &answers).await;
     let roots =
         known.map(|(node, status)| (node.name.as_str(), status.audit_size, &*status.audit_root));
@@ -182,6 +189,7 @@ fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "snapshot_index": status.snapshot_index,
                 "purged_index": status.purged_index,
                 "lag": lag,
+                "custody_warning": status.custody_warning,
                 "snapshot_bytes": status.snapshot_bytes,
                 "snapshot_received_bytes": status.snapshot_received_bytes,
                 "audit_size": status.audit_size,
@@ -222,7 +230,7 @@ mod tests {
         let node = |id, name: &str| fleet::Node {
             id,
             name: name.into(),
-            ..Node::unknown("")
+            ..fleet::Node::unknown("a:1")
         };
         let status = v1::NodeStatus {
             node_id: 1,

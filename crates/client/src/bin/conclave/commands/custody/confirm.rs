@@ -1,7 +1,7 @@
 //! `conclave custody confirm`.
 
 use super::nodes::{missing, status_json};
-use super::share::{Mismatch, ShareArgs};
+use super::share::{Mismatch, ShareArgs, confirmation};
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Args;
@@ -32,15 +32,10 @@ pub(crate) async fn run(args: &ConfirmArgs, session: &Session) -> Result<(), Cli
             remedy: mismatch.remedy(),
         });
     }
-    let request = v1::ConfirmRequest {
-        set_id: share.set.set_id.as_bytes().to_vec(),
-        proof: share.share.proof().to_vec(),
-        ..v1::ConfirmRequest::default()
-    };
     let nothing = ClientError::BadAnswer {
         what: "it does not say who has confirmed",
     };
-    let after = client.custody_confirm(request).await?.status;
+    let after = client.custody_confirm(confirmation(&share)).await?.status;
     let after = after.ok_or(nothing)?;
     session
         .output

@@ -14,7 +14,7 @@ Example:
   conclave custody keygen --out identity.txt
   conclave custody join --identity identity.txt
 
-Run this command with your own certificate, before the ceremony. Your share will be encrypted so
+Run this command with your own certificate, before the ceremony or after a handover has named you. Your share will be encrypted so
 that only your identity opens it, and only you can submit the share. The identity stays with you:
 only its recipient, age1…, is sent. If you lose the identity before the ceremony, join again with
 another identity. If you lose it later, but before all custodians have confirmed, there must be
@@ -46,7 +46,7 @@ pub(crate) async fn run(args: JoinArgs, session: &Session) -> Result<(), CliErro
     let text = || {
         format!(
             "You can be a custodian now, with the recipient {recipient}.\n\
-             What to do next: tell whoever holds the ceremony, and wait for your share."
+             What to do next: tell the administrator, and wait for your share."
         )
     };
     session

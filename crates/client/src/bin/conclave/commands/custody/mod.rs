@@ -1,10 +1,12 @@
 //! `conclave custody`.
 
 mod confirm;
+mod handover;
 mod init;
 mod join;
 mod keygen;
 mod nodes;
+mod progress;
 mod share;
 mod unseal;
 
@@ -16,7 +18,7 @@ use clap::Subcommand;
 pub(crate) enum CustodyCommand {
     /// Make an identity for a custodian
     Keygen(keygen::KeygenArgs),
-    /// Before the ceremony: register as a custodian, with your identity
+    /// Before the ceremony, or for a handover: register as a custodian, with your identity
     Join(join::JoinArgs),
     /// Hold the ceremony: draw the root key and split it among custodians who have joined
     Init(init::InitArgs),
@@ -32,6 +34,13 @@ pub(crate) enum CustodyCommand {
     Cancel,
     /// Seal a node, or all nodes: a sealed node can use no key until it is unsealed
     Seal(nodes::SealArgs),
+    /// Once a year: prove that your share still opens, without sending it or unsealing anything
+    #[command(
+        after_help = "Example:\n  conclave custody rehearse --share share.age --identity identity.txt"
+    )]
+    Rehearse(confirm::ConfirmArgs),
+    #[command(flatten)]
+    Handover(handover::HandoverCommand),
 }
 
 pub(crate) async fn run(command: CustodyCommand, session: &Session) -> Result<(), CliError> {
@@ -39,7 +48,10 @@ pub(crate) async fn run(command: CustodyCommand, session: &Session) -> Result<()
         CustodyCommand::Init(args) => init::run(args, session).await,
         CustodyCommand::Keygen(args) => keygen::run(&args, session),
         CustodyCommand::Join(args) => join::run(args, session).await,
-        CustodyCommand::Confirm(args) => confirm::run(&args, session).await,
+        CustodyCommand::Handover(command) => handover::run(command, session).await,
+        CustodyCommand::Confirm(args) | CustodyCommand::Rehearse(args) => {
+            confirm::run(&args, session).await
+        }
         CustodyCommand::Unseal(args) => unseal::run(&args, session).await,
         CustodyCommand::Status => nodes::status(session).await,
         CustodyCommand::Cancel => nodes::cancel(session).await,

@@ -1,7 +1,9 @@
 //! `conclave custody status`, `cancel` and `seal`: node by node.
 
+use super::progress;
 use crate::error::CliError;
 use crate::fleet::{self, Answer, Node};
+use crate::limits::STATUS_MAX;
 use crate::session::Session;
 use crate::{show, table};
 use clap::Args;
@@ -32,10 +34,19 @@ pub(crate) struct SealArgs {
 pub(crate) async fn status(session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let nodes = fleet::discover(&client).await;
-    let ask = |node: Client| async move { node.custody_status(v1::CustodyStatusRequest {}).await };
-    let answers = fleet::ask_each(&client, nodes, ask).await;
+    let answers = ask_all(&client, nodes).await;
     show(&answers, session)?;
     fleet::someone_answered(&answers)
+}
+
+pub(super) async fn ask_all(client: &Client, nodes: Vec<Node>) -> Vec<Answer<v1::CustodyStatus>> {
+    let ask = |node: Client| async move { node.custody_status(v1::CustodyStatusRequest {}).await };
+    fleet::ask_each(
+        &client.with_deadline(client.deadline().min(STATUS_MAX)),
+        nodes,
+        ask,
+    )
+    .await
 }
 
 /// Forgets the shares given so far, on every sealed node.
@@ -79,7 +90,7 @@ pub(crate) async fn seal(args: SealArgs, session: &Session) -> Result<(), CliErr
     everyone_answered(&answers)
 }
 
-const NOTHING_SAID: ClientError = ClientError::BadAnswer {
+pub(super) const NOTHING_SAID: ClientError = ClientError::BadAnswer {
     what: "it does not say whether the node is sealed",
 };
 
@@ -127,7 +138,7 @@ fn show(answers: &[Answer<v1::CustodyStatus>], session: &Session) -> Result<(), 
 fn text(answers: &[Answer<v1::CustodyStatus>]) -> String {
     let row = |(node, answer): &Answer<v1::CustodyStatus>| match answer {
         Ok(status) => {
-            let sealed = status.state() == v1::SealState::Sealed;
+            let sealed = status.state() == v1::SealState::Sealed || status.needs_new_shares;
             let shares = if sealed {
                 attempt_text(status)
             } else {
@@ -137,7 +148,11 @@ fn text(answers: &[Answer<v1::CustodyStatus>]) -> String {
                 node.name.clone(),
                 show::seal(status.state),
                 shares,
-                status.seal_reason.clone(),
+                if status.needs_new_shares {
+                    "needs the shares of the new root key".to_owned()
+                } else {
+                    status.seal_reason.clone()
+                },
             ]
         }
         Err(error) => {
@@ -151,14 +166,22 @@ fn text(answers: &[Answer<v1::CustodyStatus>]) -> String {
     let custody = answers
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().ok());
-    match custody.max_by_key(|status| status.generation) {
-        Some(status) => [nodes, custodians_text(status), joined_text(status)]
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join("\n\n"),
-        None => nodes,
-    }
+    let custody = custody
+        .max_by_key(|status| progress::rank(status))
+        .map(custody_text);
+    format!("{nodes}\n\n{}", custody.unwrap_or_default())
+        .trim_end()
+        .to_owned()
+}
+
+pub(super) fn custody_text(status: &v1::CustodyStatus) -> String {
+    let parts = [custodians_text(status), joined_text(status)]
+        .into_iter()
+        .chain(progress::texts(status));
+    parts
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n\n")
 }
 
 fn custodians_text(status: &v1::CustodyStatus) -> String {
@@ -195,7 +218,7 @@ fn joined_text(status: &v1::CustodyStatus) -> String {
     )
 }
 
-fn names<'a>(custodians: impl IntoIterator<Item = &'a v1::Custodian>) -> String {
+pub(super) fn names<'a>(custodians: impl IntoIterator<Item = &'a v1::Custodian>) -> String {
     let names = custodians.into_iter().map(|one| one.name.as_str());
     names.collect::<Vec<_>>().join(", ")
 }
@@ -227,13 +250,15 @@ pub(super) fn status_json(status: &v1::CustodyStatus) -> Value {
             "name": custodian.name,
             "recipient": custodian.recipient,
             "confirmed": custodian.confirmed,
+            "proved_at": show::time(custodian.proved_at.as_ref()),
+            "lost": custodian.lost,
         })
     });
     let joined = status
         .joined
         .iter()
         .map(|one| json!({ "name": one.name, "recipient": one.recipient }));
-    json!({
+    let mut shown = json!({
         "node_id": status.node_id,
         "state": show::seal(status.state),
         "seal_reason": status.seal_reason,
@@ -246,7 +271,9 @@ pub(super) fn status_json(status: &v1::CustodyStatus) -> Value {
         "submitted_by": attempt.map(|attempt| attempt.submitted_by.clone()).unwrap_or_default(),
         "attempt_id": attempt.map(|attempt| hex::encode(&attempt.attempt_id)),
         "attempt_expires_at": attempt.map(|attempt| show::time(attempt.expires_at.as_ref())),
-    })
+    });
+    progress::add_json(status, &mut shown);
+    shown
 }
 
 fn json(answers: &[Answer<v1::CustodyStatus>]) -> Value {
@@ -276,6 +303,7 @@ mod tests {
             name: name.into(),
             recipient: format!("age1{name}"),
             confirmed,
+            ..v1::Custodian::default()
         };
         let status = v1::CustodyStatus {
             state: v1::SealState::Sealed.into(),

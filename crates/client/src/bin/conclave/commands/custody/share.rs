@@ -10,7 +10,7 @@ use conclave_crypto::{CryptoError, ShareFile, decrypt_with};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
-pub(super) struct ShareArgs {
+pub(crate) struct ShareArgs {
     /// Your share, as the ceremony made it
     #[arg(long, value_name = "FILE")]
     share: PathBuf,
@@ -35,6 +35,26 @@ impl ShareArgs {
             })(error)
         })?;
         ShareFile::parse(opened.expose()).map_err(wrong(&self.share))
+    }
+}
+
+pub(super) fn confirmation(share: &ShareFile) -> v1::ConfirmRequest {
+    v1::ConfirmRequest {
+        set_id: share.set.set_id.as_bytes().to_vec(),
+        proof: share.share.proof().to_vec(),
+        ..v1::ConfirmRequest::default()
+    }
+}
+
+pub(super) fn submission(share: &ShareFile) -> v1::SubmitShareRequest {
+    v1::SubmitShareRequest {
+        request_id: Vec::new(),
+        custodian: share.custodian.to_string(),
+        handover_digest: Vec::new(),
+        cluster_id: share.cluster.as_bytes().to_vec(),
+        set_id: share.set.set_id.as_bytes().to_vec(),
+        generation: share.set.generation.0,
+        share: share.share.expose().to_vec(),
     }
 }
 

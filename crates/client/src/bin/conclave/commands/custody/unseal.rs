@@ -1,6 +1,6 @@
 //! `conclave custody unseal`.
 
-use super::share::{Mismatch, ShareArgs};
+use super::share::{Mismatch, ShareArgs, submission};
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::session::Session;
@@ -8,6 +8,7 @@ use clap::Args;
 use conclave_client::{Client, ClientError, v1};
 use conclave_crypto::ShareFile;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 
 const HELP: &str = "\
 Example:
@@ -39,14 +40,15 @@ pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliE
     let mut nodes = fleet::discover(&client).await;
     // Whatever a tiebreaker says about its seal, it gets no share.
     nodes.retain(|node| !node.is_tiebreaker);
-    let answers = fleet::ask_each(&client, nodes, |node| give(node, &share)).await;
+    let turn = Mutex::new(());
+    let answers = fleet::ask_each(&client, nodes, |node| give(node, &share, &turn)).await;
     session.output.print(|| text(&answers), || json(&answers))?;
     judge(&answers)
 }
 
-async fn give(node: Client, share: &ShareFile) -> Result<Progress, ClientError> {
+async fn give(node: Client, share: &ShareFile, turn: &Mutex<()>) -> Result<Progress, ClientError> {
     let before = node.custody_status(v1::CustodyStatusRequest {}).await?;
-    if before.state() == v1::SealState::Unsealed {
+    if is_unsealed(&before) {
         return Ok(Progress::UnsealedAlready);
     }
     if before.state() == v1::SealState::Keyless {
@@ -60,19 +62,25 @@ async fn give(node: Client, share: &ShareFile) -> Result<Progress, ClientError> 
     if given.is_some_and(|names| names.contains(&custodian)) {
         return Ok(Progress::Counted(Box::new(before)));
     }
-    let request = v1::SubmitShareRequest {
-        request_id: Vec::new(),
-        custodian,
-        cluster_id: share.cluster.as_bytes().to_vec(),
-        set_id: share.set.set_id.as_bytes().to_vec(),
-        generation: share.set.generation.0,
-        share: share.share.expose().to_vec(),
-    };
     let nothing = ClientError::BadAnswer {
         what: "it does not say how many shares the node has",
     };
-    let after = node.submit_share(request).await?.status.ok_or(nothing)?;
+    // A node is sealed for a moment when it moves to a new root key. So the nodes move one after the other.
+    let _turn = if before.needs_new_shares {
+        Some(turn.lock().await)
+    } else {
+        None
+    };
+    let after = node
+        .submit_share(submission(share))
+        .await?
+        .status
+        .ok_or(nothing)?;
     Ok(Progress::Counted(Box::new(after)))
+}
+
+fn is_unsealed(status: &v1::CustodyStatus) -> bool {
+    status.state() == v1::SealState::Unsealed && !status.needs_new_shares
 }
 
 fn text(answers: &[Answer<Progress>]) -> String {
@@ -90,9 +98,7 @@ fn describe(progress: &Progress) -> String {
         Progress::NotSent(mismatch) => {
             format!("not sent: {}: {}", mismatch.problem(), mismatch.remedy())
         }
-        Progress::Counted(status) if status.state() == v1::SealState::Unsealed => {
-            "unsealed".to_owned()
-        }
+        Progress::Counted(status) if is_unsealed(status) => "unsealed".to_owned(),
         Progress::Counted(status) => super::nodes::attempt_text(status),
     }
 }
@@ -143,7 +149,7 @@ mod tests {
         let node = |id| fleet::Node {
             id,
             name: format!("node{id}"),
-            ..Node::unknown("")
+            ..fleet::Node::unknown("a:1")
         };
         let attempt = UnsealAttempt {
             submitted_by: vec!["alice".into(), "bob".into()],

@@ -1,0 +1,271 @@
+//! The commands of `conclave custody` that replace custodians, the root key or the KEK.
+
+use super::nodes::{self, NOTHING_SAID, status_json};
+use super::progress;
+use super::share::{Mismatch, ShareArgs, confirmation, read_identity, submission, wrong};
+use crate::error::CliError;
+use crate::parse::{Bytes, Identifier, hex_bytes, identifier, principal};
+use crate::session::Session;
+use crate::{files, fleet};
+use clap::{Args, Subcommand};
+use conclave_client::v1::HandoverKind;
+use conclave_client::{Client, v1};
+use conclave_crypto::{ShareFile, decrypt_with};
+
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum HandoverCommand {
+    /// Propose other custodians or another threshold, for the same root key
+    #[command(after_help = RESHARE_HELP)]
+    Reshare(CustodiansArgs),
+    /// Propose a new root key, with new shares and a new software KEK
+    #[command(after_help = ROTATE_ROOT_HELP)]
+    RotateRoot(CustodiansArgs),
+    /// Propose a new software KEK; the shares stay
+    #[command(after_help = "Example:\n  conclave custody rotate-kek")]
+    RotateKek,
+    /// As a present custodian: approve a handover with your share
+    #[command(after_help = APPROVE_HELP)]
+    Approve {
+        /// The digest of the handover, as `conclave custody status` shows it
+        #[arg(value_parser = hex_bytes)]
+        digest: Bytes,
+        /// The node that gets the shares [default: the voter with the lowest id that answers]
+        #[arg(long, value_name = "ID")]
+        node: Option<u64>,
+        #[command(flatten)]
+        share: ShareArgs,
+    },
+    /// As a new custodian: fetch your new share, and prove that it opens
+    #[command(
+        after_help = "Example:\n  conclave custody accept --identity identity.txt --out new-share.age"
+    )]
+    Accept {
+        /// The identity with which you joined
+        #[arg(long, value_name = "FILE")]
+        identity: PathBuf,
+        /// Where to write the new share
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Give up the handover that has not taken effect yet
+    #[command(after_help = "Example:\n  conclave custody abandon")]
+    Abandon,
+    /// Say in the audit log that you have destroyed all copies of an old share and its identity
+    #[command(after_help = "Example:\n  conclave custody discard 5f0c9a41d2b34e6f8a7b1c2d3e4f5a6b")]
+    Discard {
+        /// The old set, as `conclave custody status` shows it
+        #[arg(value_parser = identifier)]
+        set: Identifier,
+    },
+    /// Declare that a custodian has left, or has lost their share
+    #[command(after_help = LOST_HELP)]
+    Lost {
+        /// The custodian
+        #[arg(value_parser = principal)]
+        name: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CustodiansArgs {
+    /// A custodian after the handover; repeat it for each [default: the present custodians]
+    #[arg(long = "custodian", value_name = "NAME", value_parser = principal)]
+    custodians: Vec<String>,
+    /// How many of them are needed to unseal a node [default: as many as now]
+    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(2..=255))]
+    threshold: Option<u32>,
+}
+
+const RESHARE_HELP: &str = "\
+Example:
+  conclave custody reshare --threshold 2 --custodian alice --custodian bob --custodian dave
+
+All of them then join with a new identity, a quorum of the present custodians approves, and everybody accepts their \
+new share. Until then the old shares count. Afterwards nodes refuse the old shares, but enough of \
+them still rebuild the root key. If you do not trust their holders, use rotate-root.";
+
+const ROTATE_ROOT_HELP: &str = "\
+Example:
+  conclave custody rotate-root
+
+All custodians then join with a new identity, a quorum approves with the old shares, and everybody \
+accepts their new share. The nodes serve all the time. When custodians have given their new shares \
+to every unsealed node, the cluster re-wraps all keys. Unused import jobs end.";
+
+const APPROVE_HELP: &str = "\
+Example:
+  conclave custody approve DIGEST --share share.age --identity identity.txt
+
+First read in `conclave custody status` who gets the new shares: these people will hold the root \
+key. Ask them whether the recipients are theirs. Enough custodians must give their shares to the same \
+node within ten minutes.";
+
+const LOST_HELP: &str = "\
+Example:
+  conclave custody lost carol
+
+The warning about too few custodians no longer counts this custodian. The share still works: \
+otherwise one administrator could lock everybody out. To replace the custodian, use reshare.";
+
+pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(), CliError> {
+    let client = session.custody_client()?;
+    let request_id = Vec::new();
+    let after = match command {
+        HandoverCommand::Reshare(args) => {
+            propose(&client, HandoverKind::Reshare, Some(args)).await?
+        }
+        HandoverCommand::RotateRoot(args) => {
+            propose(&client, HandoverKind::RotateRoot, Some(args)).await?
+        }
+        HandoverCommand::RotateKek => propose(&client, HandoverKind::RotateKek, None).await?,
+        HandoverCommand::Approve {
+            digest,
+            node,
+            share,
+        } => approve(session, &client, &digest.0, node, &share.open()?).await?,
+        HandoverCommand::Accept { identity, out } => accept(&client, &identity, &out).await?,
+        HandoverCommand::Abandon => {
+            let handover_id = under_way(&client).await?.remove(0).2.handover_id;
+            client
+                .abandon_handover(v1::AbandonHandoverRequest {
+                    request_id,
+                    handover_id,
+                })
+                .await?
+        }
+        HandoverCommand::Discard { set } => {
+            client
+                .discard_share(v1::DiscardShareRequest {
+                    request_id,
+                    set_id: set.0,
+                })
+                .await?
+        }
+        HandoverCommand::Lost { name } => {
+            client
+                .declare_lost(v1::DeclareLostRequest {
+                    request_id,
+                    custodian: name,
+                })
+                .await?
+        }
+    };
+    session
+        .output
+        .print(|| nodes::custody_text(&after), || status_json(&after))
+}
+
+async fn propose(
+    client: &Client,
+    kind: HandoverKind,
+    args: Option<CustodiansArgs>,
+) -> Result<v1::CustodyStatus, CliError> {
+    let (custodians, threshold) = args
+        .map(|it| (it.custodians, it.threshold.unwrap_or(0)))
+        .unwrap_or_default();
+    let request = v1::ProposeHandoverRequest {
+        request_id: Vec::new(),
+        kind: kind.into(),
+        custodians,
+        threshold,
+    };
+    Ok(client.propose_handover(request).await?)
+}
+
+/// The voters that know of a handover, the lowest id first. Never empty.
+async fn under_way(
+    client: &Client,
+) -> Result<Vec<(fleet::Node, v1::CustodyStatus, v1::Handover)>, CliError> {
+    let mut voters = fleet::discover(client).await;
+    voters.retain(|node| node.votes && !node.is_tiebreaker);
+    let answers = nodes::ask_all(client, voters).await;
+    fleet::someone_answered(&answers)?;
+    let known = answers.into_iter().filter_map(|(node, it)| {
+        let status = it.ok()?;
+        let handover = status.handover.clone()?;
+        Some((node, status, handover))
+    });
+    Some(known.collect::<Vec<_>>())
+        .filter(|it| !it.is_empty())
+        .ok_or_else(|| CliError::NothingDone {
+            problem: "no handover is under way".to_owned(),
+            remedy: "see `conclave custody status`: the handover may have taken effect already",
+        })
+}
+
+/// What a node says about itself never makes it the one that gets the shares.
+async fn approve(
+    session: &Session,
+    client: &Client,
+    digest: &[u8],
+    chosen: Option<u64>,
+    share: &ShareFile,
+) -> Result<v1::CustodyStatus, CliError> {
+    let found = under_way(client)
+        .await?
+        .into_iter()
+        .find(|(node, ..)| chosen.is_none_or(|id| id == node.id));
+    let (node, status, handover) = found.ok_or_else(|| CliError::NothingDone {
+        problem: "the node does not answer, is no voter, or is a tiebreaker".to_owned(),
+        remedy: "agree with the other custodians on another --node",
+    })?;
+    if let Some(mismatch) = Mismatch::between(share, &status) {
+        return Err(CliError::NothingDone {
+            problem: mismatch.problem().to_owned(),
+            remedy: mismatch.remedy(),
+        });
+    }
+    if progress::digest(&handover) != digest {
+        return Err(CliError::NothingDone {
+            problem: "the handover under way has another digest".to_owned(),
+            remedy: "read in `conclave custody status` what is proposed now",
+        });
+    }
+    if handover.drawn {
+        return Ok(status);
+    }
+    let request = v1::SubmitShareRequest {
+        handover_digest: digest.to_vec(),
+        ..submission(share)
+    };
+    session
+        .output
+        .note(&format!("your share goes to {}", node.name));
+    Ok(client
+        .node(&node.address)?
+        .submit_share(request)
+        .await?
+        .status
+        .ok_or(NOTHING_SAID)?)
+}
+
+async fn accept(
+    client: &Client,
+    identity: &Path,
+    out: &Path,
+) -> Result<v1::CustodyStatus, CliError> {
+    let mut shares = under_way(client)
+        .await?
+        .into_iter()
+        .map(|(.., it)| it.encrypted_share);
+    let encrypted = shares.find(|it| !it.is_empty()).unwrap_or_default();
+    if encrypted.is_empty() {
+        return Err(CliError::NothingDone {
+            problem: "no new share waits for you".to_owned(),
+            remedy: "see in `conclave custody status` whether the handover names you, and whether it is approved",
+        });
+    }
+    let opened = decrypt_with(&read_identity(identity)?, &encrypted).map_err(wrong(identity))?;
+    let share = ShareFile::parse(opened.expose()).map_err(wrong(out))?;
+    // The share must be on the disk first: the cluster deletes its copy when the last custodian confirms.
+    if !std::fs::read(out).is_ok_and(|there| there == encrypted) {
+        files::write_new(out, &encrypted)?;
+    }
+    Ok(client
+        .custody_confirm(confirmation(&share))
+        .await?
+        .status
+        .ok_or(NOTHING_SAID)?)
+}

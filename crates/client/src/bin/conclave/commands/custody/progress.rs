@@ -1,0 +1,152 @@
+//! Shows how far a handover is, and who must do what next.
+
+use super::nodes::names;
+use conclave_client::v1;
+use serde_json::{Value, json};
+
+/// Of two nodes, the one with the higher rank knows more.
+pub(super) fn rank(status: &v1::CustodyStatus) -> impl Ord + use<> {
+    (
+        status.generation,
+        status.kek,
+        status
+            .handover
+            .as_ref()
+            .map(|it| (it.drawn, approvers(it).len())),
+    )
+}
+
+/// Paragraphs.
+pub(super) fn texts(status: &v1::CustodyStatus) -> Vec<String> {
+    let mut texts = Vec::new();
+    let lost = names(status.custodians.iter().filter(|it| it.lost));
+    texts.extend((!lost.is_empty()).then(|| format!("declared lost: {lost}")));
+    texts.extend(
+        status
+            .handover
+            .as_ref()
+            .map(|it| handover_text(it, status.threshold)),
+    );
+    texts.extend(
+        status
+            .renewal
+            .as_ref()
+            .map(|it| renewal_text(it, status.kek)),
+    );
+    texts.extend(status.old_sets.iter().map(|it| {
+        let (id, names) = (hex::encode(&it.set_id), it.kept_by.join(", "));
+        let what = if it.abandoned { "a handover was ABANDONED, so keep the share that you had before it. Its unused shares and identities" } else { "replaced shares and their identities" };
+format!(
+            "{what} are still to destroy: {names}\n  \
+             if you are still a custodian, first test the share that you keep: conclave custody rehearse\n  \
+             afterwards, each runs: conclave custody discard {id}"
+        )
+}));
+    texts.extend((!status.warning.is_empty()).then(|| format!("warning: {}", status.warning)));
+    texts
+}
+
+fn kind(handover: &v1::Handover) -> String {
+    handover
+        .kind()
+        .as_str_name()
+        .trim_start_matches("HANDOVER_KIND_")
+        .to_lowercase()
+        .replace('_', "-")
+}
+
+/// Computed here, so that a custodian approves exactly what this program has shown.
+pub(super) fn digest(it: &v1::Handover) -> [u8; 32] {
+    let recipients = it
+        .custodians
+        .iter()
+        .map(|it| (it.name.as_str(), it.recipient.as_str()));
+    conclave_core::handover::digest(&it.handover_id, &kind(it), it.threshold, recipients)
+}
+
+fn approvers(handover: &v1::Handover) -> &[String] {
+    handover
+        .approvals
+        .as_ref()
+        .map_or(&[], |it| &it.submitted_by)
+}
+
+fn handover_text(it: &v1::Handover, needed: u32) -> String {
+    let id = hex::encode(&it.handover_id);
+    let mut lines = vec![format!("handover {id}: {}", kind(it))];
+    if it.kind() != v1::HandoverKind::RotateKek {
+        lines.push(format!(
+            "afterwards, {} of these custodians unseal:",
+            it.threshold
+        ));
+        lines.extend(it.custodians.iter().map(|it| {
+            format!("  {} {}", it.name, it.recipient)
+                .trim_end()
+                .to_owned()
+        }));
+    }
+    let late = names(it.custodians.iter().filter(|it| it.recipient.is_empty()));
+    let (state, command) = if !late.is_empty() {
+        (
+            format!("still to join, with a new identity: {late}"),
+            "join --identity FILE".to_owned(),
+        )
+    } else if it.drawn {
+        let late = names(it.custodians.iter().filter(|it| !it.confirmed));
+        (
+            format!("still to accept, and until then the old shares count: {late}"),
+            "accept --identity FILE --out FILE".to_owned(),
+        )
+    } else {
+        let (count, by) = (approvers(it).len(), approvers(it).join(", "));
+        let state = format!("approvals of present custodians: {count} of {needed} {by}");
+        (
+            state.trim_end().to_owned(),
+            format!(
+                "approve {} --share FILE --identity FILE",
+                hex::encode(digest(it))
+            ),
+        )
+    };
+    lines.extend([state, format!("each runs: conclave custody {command}")]);
+    lines.join("\n  ")
+}
+
+fn renewal_text(it: &v1::Renewal, kek: u32) -> String {
+    if it.awaited_nodes.is_empty() {
+        return format!(
+            "moving to KEK {kek}: {} versions are re-wrapped so far",
+            it.rewrapped_versions
+        );
+    }
+    let nodes: Vec<_> = it.awaited_nodes.iter().map(u64::to_string).collect();
+    format!(
+        "moving to KEK {kek}: waiting for nodes {}\n  \
+         after rotate-root, custodians run with their new shares: conclave custody unseal\n  \
+         a node that is down must come back, or be replaced",
+        nodes.join(", ")
+    )
+}
+
+pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
+    shown["kek"] = json!(status.kek);
+    shown["needs_new_shares"] = json!(status.needs_new_shares);
+    shown["warning"] = json!(status.warning);
+    let handover = status.handover.as_ref().map(|it| {
+        let custodian = |it: &v1::Custodian| json!({ "name": it.name, "recipient": it.recipient, "confirmed": it.confirmed });
+        json!({
+            "handover_id": hex::encode(&it.handover_id),
+            "kind": kind(it),
+            "digest": hex::encode(digest(it)),
+            "threshold": it.threshold,
+            "custodians": it.custodians.iter().map(custodian).collect::<Value>(),
+            "approved_by": approvers(it),
+            "drawn": it.drawn,
+        })
+    });
+    shown["handover"] = handover.into();
+    let renewal = |it: &v1::Renewal| json!({ "awaited_nodes": it.awaited_nodes, "rewrapped_versions": it.rewrapped_versions });
+    shown["renewal"] = status.renewal.as_ref().map(renewal).into();
+    let old = |it: &v1::OldSet| json!({ "set_id": hex::encode(&it.set_id), "discarded_by": it.discarded_by, "kept_by": it.kept_by, "abandoned": it.abandoned });
+    shown["old_sets"] = status.old_sets.iter().map(old).collect();
+}

@@ -1,0 +1,159 @@
+//! Commands that change the members and the custody.
+
+use crate::values::{CUSTODIANS, PROOF, by, custody, principal, wrapped, write};
+use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
+use conclave_core::members::{Goal, Member, MemberChange, MemberRefusal};
+use conclave_core::{
+    Action, Actor, Change, Command, DiskId, KekNumber, KeyId, NodeId, Refusal, SetId, VersionNumber,
+};
+
+pub(crate) fn commands() -> Vec<(&'static str, Command)> {
+    let members = members()
+        .into_iter()
+        .map(|(name, actor, it)| (name, actor, Change::Members(it)));
+    let all = members.chain(handovers()).zip(110..);
+    all.map(|((name, actor, change), request)| (name, write(request, actor, change)))
+        .collect()
+}
+
+fn members() -> Vec<(&'static str, Actor, MemberChange)> {
+    let member = Member {
+        name: "n".into(),
+        api: "a:1".into(),
+        peer: "p:1".into(),
+        ..Member::default()
+    };
+    let node = NodeId(300);
+    vec![
+        (
+            "add-member",
+            by("root"),
+            MemberChange::Add {
+                member,
+                is_learner: false,
+                replaces: None,
+                force: true,
+            },
+        ),
+        (
+            "claim-seat",
+            Actor::Node,
+            MemberChange::Claim {
+                node,
+                disk: DiskId([1; 16]),
+            },
+        ),
+        (
+            "set-goal",
+            by("root"),
+            MemberChange::SetGoal {
+                nodes: [node].into(),
+                goal: Goal::Leave,
+                force: false,
+            },
+        ),
+        (
+            "transfer-leader",
+            by("root"),
+            MemberChange::TransferLeader { to: node },
+        ),
+    ]
+}
+
+type Asked = (&'static str, Actor, Change);
+
+fn step(name: &'static str, actor: Actor, step: HandoverStep) -> Asked {
+    (name, actor, Change::Handover(step))
+}
+
+/// The steps up to the drawn custody.
+fn handover(kind: HandoverKind, id: SetId) -> Vec<Asked> {
+    let mut all = vec![step(
+        "propose-handover",
+        by("root"),
+        HandoverStep::Propose {
+            id,
+            kind,
+            threshold: 0,
+            custodians: [].into(),
+        },
+    )];
+    let mut drawn = Box::new(Drawn {
+        custody: custody(),
+        shares: Vec::new(),
+    });
+    for custodian in &mut drawn.custody.custodians {
+        if kind == HandoverKind::Reshare {
+            let recipient = format!("age1{id}");
+            custodian.recipient.clone_from(&recipient);
+            drawn.custody.set = id;
+            drawn.shares.push(PROOF.to_vec());
+            all.push((
+                "join-handover",
+                by(custodian.name.as_str()),
+                Change::JoinCustody { recipient },
+            ));
+        } else {
+            custodian.confirmed = true;
+            drawn.custody.wrapped.software_kek.kek = KekNumber(4);
+            drawn.custody.later.0.old_kek = Some(wrapped(2));
+        }
+    }
+    all.extend(
+        CUSTODIANS.map(|name| step("approve-handover", by(name), HandoverStep::Approve { id })),
+    );
+    all.push(step(
+        "draw-handover",
+        Actor::Node,
+        HandoverStep::Draw { id, drawn },
+    ));
+    all
+}
+
+fn handovers() -> Vec<Asked> {
+    let (id, kek, custodian) = (SetId([7; 16]), KekNumber(4), principal("second"));
+    let rewrap = HandoverStep::Rewrap(vec![(KeyId([7; 16]), VersionNumber(1), wrapped(5))]);
+    [
+        handover(HandoverKind::Reshare, id),
+        vec![step(
+            "abandon-handover",
+            by("root"),
+            HandoverStep::Abandon { id },
+        )],
+        handover(HandoverKind::RotateKek, SetId([8; 16])),
+        handover(HandoverKind::Reshare, SetId([9; 16])),
+        vec![
+            step(
+                "drop-old-kek",
+                Actor::Node,
+                HandoverStep::DropOldKek { kek },
+            ),
+            step(
+                "node-renewed",
+                Actor::Node,
+                HandoverStep::NodeRenewed { kek },
+            ),
+            step("rewrap-versions", Actor::Node, rewrap),
+            step(
+                "declare-lost",
+                by("root"),
+                HandoverStep::DeclareLost { custodian },
+            ),
+            step(
+                "discard-share",
+                by("root"),
+                HandoverStep::Discard { set: id },
+            ),
+        ],
+    ]
+    .concat()
+}
+
+/// The last variants, so that nobody inserts one before them.
+pub(crate) fn refusals() -> [Refusal; 3] {
+    [
+        Refusal::PermissionDenied(Action::ChangeCustody),
+        MemberRefusal::Claimed(NodeId(300)).into(),
+        HandoverRefusal::TooMany.into(),
+    ]
+}

@@ -1,0 +1,232 @@
+//! A handover needs a quorum, takes effect at one entry, and loses no key.
+
+use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, key, who, wrapped};
+use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
+use conclave_core::{
+    Actor, Body, Change, Custodian, Generation, KekNumber, Later, Outcome, Refusal, RequestId,
+    Revision, SetId, TimeMs, VersionNumber, Wrapped, Write,
+};
+
+const ID: SetId = SetId([9; 16]);
+const KEK: KekNumber = KekNumber(7);
+const NEW: [&str; 2] = ["dora", "fritz"];
+
+fn by_node(cluster: &mut Cluster, step: HandoverStep) -> Result<(), &'static str> {
+    let change = Change::Handover(step);
+    let write = Write {
+        request: RequestId::default(),
+        attempt: 0,
+        actor: Actor::Node,
+        source: String::new(),
+        change,
+        later: Later::default(),
+    };
+    let Outcome::Written(answer) = cluster.apply(Body::Write(write)) else {
+        panic!("not the outcome of a write")
+    };
+    answer.map(drop).map_err(|it| it.reason())
+}
+
+fn join(name: &str) -> Change {
+    Change::JoinCustody {
+        recipient: format!("age1new{name}"),
+    }
+}
+
+/// A cluster with one key, and a rotation of the root key for which everybody has joined.
+fn proposed() -> (Cluster, Box<Drawn>) {
+    let mut cluster = Cluster::with_custody();
+    cluster.must("root", create("a/one", 1, None));
+    let step = HandoverStep::Propose {
+        id: ID,
+        kind: HandoverKind::RotateRoot,
+        threshold: 0,
+        custodians: NEW.map(who).into(),
+    };
+    cluster.must("root", Change::Handover(step));
+    assert_eq!(
+        cluster.write("dora", crate::cluster::join("dora")),
+        Err(HandoverRefusal::SameRecipient.into())
+    );
+    assert_eq!(
+        cluster.write("root", join("root")),
+        Err(Refusal::CustodySettled)
+    );
+    for name in NEW {
+        assert!(matches!(
+            cluster.write("emil", Change::Handover(HandoverStep::Approve { id: ID })),
+            Err(Refusal::NotJoined(_))
+        ));
+        cluster.must(name, join(name));
+    }
+    let mut custody = cluster
+        .state
+        .custody()
+        .expect("there was a ceremony")
+        .clone();
+    custody.later.0.old_kek = Some(wrapped());
+    (
+        custody.set,
+        custody.generation,
+        custody.wrapped.software_kek.kek,
+    ) = (ID, Generation(2), KEK);
+    custody.custodians = NEW
+        .map(|name| Custodian::new(who(name), format!("age1new{name}"), &PROOF))
+        .into();
+    (
+        cluster,
+        Box::new(Drawn {
+            custody,
+            shares: vec![vec![1]; 2],
+        }),
+    )
+}
+
+fn drawn() -> Cluster {
+    let (mut cluster, drawn) = proposed();
+    for name in CUSTODIANS {
+        cluster.must(name, Change::Handover(HandoverStep::Approve { id: ID }));
+    }
+    assert_eq!(
+        by_node(&mut cluster, HandoverStep::Draw { id: ID, drawn }),
+        Ok(())
+    );
+    cluster
+}
+
+#[test]
+fn only_a_quorum_approves_and_only_what_it_has_seen() {
+    let (mut cluster, mut drawn) = proposed();
+    let approve = || Change::Handover(HandoverStep::Approve { id: ID });
+    for stranger in ["root", "fritz"] {
+        assert!(matches!(
+            cluster.write(stranger, approve()),
+            Err(Refusal::PermissionDenied(_))
+        ));
+    }
+    cluster.must("dora", approve());
+    cluster.must("dora", approve());
+    assert_eq!(
+        by_node(
+            &mut cluster,
+            HandoverStep::Draw {
+                id: ID,
+                drawn: drawn.clone()
+            }
+        ),
+        Err("CONFLICT")
+    );
+    assert_eq!(
+        cluster.write("fritz", join("thief")),
+        Err(HandoverRefusal::Approved.into())
+    );
+    cluster.must("emil", approve());
+    drawn.custody.custodians[1].recipient = "age1thief".to_owned();
+    assert_eq!(
+        by_node(&mut cluster, HandoverStep::Draw { id: ID, drawn }),
+        Err("MALFORMED")
+    );
+}
+
+#[test]
+fn the_old_kek_stays_until_it_wraps_nothing() {
+    let mut cluster = drawn();
+    for name in NEW {
+        assert_eq!(
+            cluster.reloaded().custody().unwrap().generation,
+            Generation(1)
+        );
+        cluster.must(
+            name,
+            Change::ConfirmShare {
+                set: ID,
+                proof: PROOF,
+            },
+        );
+    }
+    assert!(!cluster.state.is_custodian(&who("emil")));
+    assert_eq!(cluster.state.wrapping_kek(), Some(wrapped().kek));
+    by_node(&mut cluster, HandoverStep::NodeRenewed { kek: KEK }).unwrap();
+    assert_eq!(
+        by_node(&mut cluster, HandoverStep::DropOldKek { kek: KEK }),
+        Err("CONFLICT")
+    );
+    let id = cluster.state.key(&key("a/one")).unwrap().info.id;
+    let rewrap = HandoverStep::Rewrap(vec![(
+        id,
+        VersionNumber(1),
+        Wrapped {
+            kek: KEK,
+            ..wrapped()
+        },
+    )]);
+    by_node(&mut cluster, rewrap.clone()).unwrap();
+    assert_eq!(by_node(&mut cluster, rewrap), Err("CONFLICT"));
+    assert!(cluster.state.sets_that_open(Revision(1)).is_empty());
+
+    by_node(&mut cluster, HandoverStep::DropOldKek { kek: KEK }).unwrap();
+    assert_eq!(cluster.state.custody().unwrap().old_kek(), None);
+    assert_eq!(
+        cluster.write("root", create("a/late", 2, None)),
+        Err(Refusal::Conflict)
+    );
+    assert_eq!(cluster.state.sets_that_open(Revision(1)).len(), 1);
+    assert!(
+        cluster
+            .state
+            .sets_that_open(cluster.state.destroyed())
+            .is_empty()
+    );
+    assert_eq!(cluster.reloaded(), cluster.state);
+}
+
+#[test]
+fn the_shares_of_an_abandoned_handover_must_be_destroyed_too() {
+    let mut cluster = drawn();
+    let discard = || Change::Handover(HandoverStep::Discard { set: ID });
+    assert_eq!(
+        cluster.write("dora", discard()),
+        Err(HandoverRefusal::NoOldShare(ID).into())
+    );
+    cluster.must("root", Change::Handover(HandoverStep::Abandon { id: ID }));
+    assert_eq!(
+        cluster.write(
+            "dora",
+            Change::ConfirmShare {
+                set: ID,
+                proof: PROOF
+            }
+        ),
+        Err(Refusal::StaleSet)
+    );
+    cluster.must("fritz", discard());
+    assert!(matches!(
+        cluster.write("fritz", discard()),
+        Err(Refusal::PermissionDenied(_))
+    ));
+    assert!(cluster.state.succession().old_sets[0].is_abandoned);
+    assert_eq!(
+        cluster.state.succession().old_sets[0].discarded,
+        [(who("dora"), false), (who("fritz"), true)].into()
+    );
+}
+
+#[test]
+fn a_custodian_counts_for_a_year_unless_lost() {
+    let mut cluster = Cluster::with_custody();
+    let counts = |it: &Cluster, days: u64| {
+        it.state
+            .succession()
+            .can_count_on(&who("dora"), TimeMs(it.state.time().0 + days * 86_400_000))
+    };
+    assert!(counts(&cluster, 364) && !counts(&cluster, 366));
+    cluster.must(
+        "root",
+        Change::Handover(HandoverStep::DeclareLost {
+            custodian: who("dora"),
+        }),
+    );
+    assert!(!counts(&cluster, 0));
+    cluster.confirm(cluster.state.custody().unwrap().set);
+    assert!(counts(&cluster, 0));
+}

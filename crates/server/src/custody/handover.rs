@@ -1,0 +1,129 @@
+//! Collects the shares with which custodians approve a handover. With the last share that is needed, this node rebuilds the root
+//! key and draws the new custody. The node need not be unsealed (docs/adr/0027).
+
+use super::ceremony::{deal, new_root_key};
+use super::keeper::{prepare_share, rebuild, refuse_share};
+use super::{SubmittedShare, check_share};
+use crate::callers::Caller;
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::material::{self, Attempt, keep_from_swap};
+use conclave_core::handover::{Drawn, Handover, HandoverKind, HandoverRefusal, HandoverStep};
+use conclave_core::{AttemptId, Change, Custody, Generation, PrincipalName, Refusal};
+use conclave_crypto::RootKey;
+
+pub(crate) async fn approve(
+    context: &NodeContext,
+    caller: &Caller,
+    digest: &[u8],
+    submitted: SubmittedShare,
+) -> Result<(), ServiceError> {
+    let replica = prepare_share(context, caller).await?;
+    let _turn = context.seal.turn.lock().await;
+    let look = || {
+        let found = replica.with_state(|state| {
+            state
+                .custody()
+                .cloned()
+                .zip(state.succession().handover.clone())
+        });
+        found
+            .filter(|(_, it)| it.digest() == digest)
+            .ok_or(Refusal::from(HandoverRefusal::NotFound))
+    };
+    let (custody, Handover { id, .. }) = look()?;
+    let named = PrincipalName::new(&submitted.custodian).ok();
+    let share = match check_share(
+        context.config.cluster,
+        &custody,
+        &caller.principal,
+        submitted,
+    ) {
+        Ok(share) => share,
+        Err(problem) => return refuse_share(context, caller, named, problem).await,
+    };
+    keep_from_swap(share.expose());
+    context
+        .write_here(caller, Change::Handover(HandoverStep::Approve { id }))
+        .await?;
+    // From the first approval on, the recipients no longer change.
+    let (custody, handover) = look()?;
+    if handover.drawn.is_some() {
+        return Ok(());
+    }
+    let complete = {
+        let mut slot = context.seal.approvals.lock();
+        let known = slot
+            .take()
+            .filter(|it| it.is_current(id) && it.approves == digest);
+        let attempt = slot.insert(known.unwrap_or_else(|| Attempt::new(AttemptId(id.0), id)));
+        attempt.approves = digest.to_vec();
+        attempt.shares.insert(caller.principal.clone(), share);
+        slot.take_if(|it| it.shares.len() >= custody.threshold.into())
+    };
+    let Some(root_key) = complete
+        .map(|it| rebuild(context, &custody, &it))
+        .transpose()?
+    else {
+        return Ok(());
+    };
+    keep_from_swap(root_key.expose());
+    let drawn = Box::new(draw(context, &custody, &handover, root_key).await?);
+    let committed = async {
+        match context
+            .write_as_node(
+                Change::Handover(HandoverStep::Draw { id, drawn }),
+                caller.deadline,
+            )
+            .await
+        {
+            // After a conflict, another node was faster.
+            Ok(_) | Err(ServiceError::Refused(Refusal::Conflict)) => {
+                context.catch_up(&replica, caller.deadline).await.map(drop)
+            }
+            Err(error) => Err(error),
+        }
+    };
+    committed.await.map_err(ServiceError::after_commit)
+}
+
+async fn draw(
+    context: &NodeContext,
+    now: &Custody,
+    handover: &Handover,
+    old_root: RootKey,
+) -> Result<Drawn, ServiceError> {
+    let (env, cluster) = (&context.env, context.config.cluster);
+    let mut custody = now.clone();
+    // A renewal may drop its old KEK before the new custody is in the log.
+    custody.later.0.old_kek = None;
+    let mut new_root = None;
+    if handover.kind == HandoverKind::RotateRoot {
+        new_root = Some(new_root_key(env).await?);
+        custody.generation = Generation(now.generation.0.saturating_add(1));
+    }
+    let root_key = new_root.as_ref().unwrap_or(&old_root);
+    if handover.kind != HandoverKind::Reshare {
+        let (wrapped, old_kek) = material::renew(
+            env,
+            cluster,
+            (now, &old_root),
+            (custody.generation, root_key),
+        )
+        .await?;
+        (custody.wrapped, custody.later.0.old_kek) = (wrapped, Some(old_kek));
+    }
+    if handover.kind == HandoverKind::RotateKek {
+        return Ok(Drawn {
+            custody,
+            shares: Vec::new(),
+        });
+    }
+    (custody.set, custody.threshold) = (handover.id, handover.threshold);
+    deal(
+        cluster,
+        root_key,
+        handover.recipients().map_err(Refusal::NotJoined)?,
+        custody,
+    )
+}

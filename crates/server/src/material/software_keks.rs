@@ -1,0 +1,139 @@
+//! The software KEK wraps all stored key material. For protection HSM, it wraps what the HSM has wrapped: an HSM cannot re-wrap
+//! its keys, but a node can replace this outer layer. While the KEK is rotated, a node has two (docs/adr/0027).
+
+use super::keks::unwrap_checked;
+use super::{SOFTWARE_KEK, Unsealed, bind_public, keep_from_swap, signing};
+use crate::error::ServiceError;
+use conclave_core::{Custody, KekNumber, KeyInfo, VersionNumber, Wrapped};
+use conclave_crypto::{Binding, PrivateMaterial, SoftwareKek, wrap};
+use conclave_env::Entropy;
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct SoftwareKeks {
+    by_number: BTreeMap<KekNumber, SoftwareKek>,
+    /// For new material.
+    wrapping: KekNumber,
+}
+
+impl Unsealed {
+    /// Unwraps the software KEKs of `custody` that this node lacks, and wipes older ones. `custody` must have this node's root key.
+    pub(crate) async fn follow(
+        &self,
+        custody: &Custody,
+        wrapping: KekNumber,
+    ) -> Result<(), ServiceError> {
+        let newest = &custody.wrapped.software_kek;
+        let oldest = custody.old_kek().unwrap_or(newest);
+        for part in [oldest, newest] {
+            if !self.software.read().by_number.contains_key(&part.kek) {
+                let place = (self.cluster, self.generation, SOFTWARE_KEK);
+                let kek = SoftwareKek::new(
+                    unwrap_checked(&*self.hsm, self.keks, &self.integrity, place, part).await?,
+                );
+                keep_from_swap(kek.expose());
+                self.software.write().by_number.insert(part.kek, kek);
+            }
+        }
+        self.wrap_with(wrapping);
+        self.software
+            .write()
+            .by_number
+            .retain(|number, _| *number >= oldest.kek);
+
+        Ok(())
+    }
+
+    /// Never goes back to an older KEK.
+    pub(crate) fn wrap_with(&self, number: KekNumber) {
+        let mut keks = self.software.write();
+        keks.wrapping = keks.wrapping.max(number);
+    }
+
+    /// The AEAD binds the place, so no separate tag is needed.
+    pub(super) fn wrap(
+        &self,
+        entropy: &dyn Entropy,
+        binding: &Binding<'_>,
+        material: &[u8],
+    ) -> Result<Wrapped, ServiceError> {
+        let material = PrivateMaterial::from_slice(material).map_err(signing::failed)?;
+        let mut nonce = [0; 12];
+        entropy.fill(&mut nonce);
+        let keks = self.software.read();
+        let blob = wrap::wrap_private(keks.get(keks.wrapping)?, nonce, binding, &material);
+        Ok(Wrapped {
+            kek: keks.wrapping,
+            blob,
+            tag: Vec::new(),
+        })
+    }
+
+    /// `None` if somebody has changed the material or its place.
+    pub(super) fn unwrap(
+        &self,
+        binding: &Binding<'_>,
+        wrapped: &Wrapped,
+    ) -> Result<Option<PrivateMaterial>, ServiceError> {
+        let keks = self.software.read();
+        Ok(wrap::unwrap_private(keks.get(wrapped.kek)?, binding, &wrapped.blob).ok())
+    }
+
+    /// For a key that the HSM has wrapped. The tag binds its public half, which the node cannot compute.
+    pub(super) fn wrap_inside(
+        &self,
+        entropy: &dyn Entropy,
+        binding: &Binding<'_>,
+        public: Option<&[u8]>,
+        blob: &[u8],
+    ) -> Result<Wrapped, ServiceError> {
+        let tag = wrap::bind_tag(&self.integrity, &bind_public(binding, public), blob).to_vec();
+        Ok(Wrapped {
+            tag,
+            ..self.wrap(entropy, binding, blob)?
+        })
+    }
+
+    pub(super) fn unwrap_inside(
+        &self,
+        binding: &Binding<'_>,
+        public: Option<&[u8]>,
+        wrapped: &Wrapped,
+    ) -> Result<Option<PrivateMaterial>, ServiceError> {
+        let place = bind_public(binding, public);
+        let is_bound = |blob: &PrivateMaterial| {
+            wrap::verify_tag(&self.integrity, &place, blob.expose(), &wrapped.tag).is_ok()
+        };
+        Ok(self.unwrap(binding, wrapped)?.filter(is_bound))
+    }
+
+    pub(crate) fn rewrap(
+        &self,
+        entropy: &dyn Entropy,
+        key: &KeyInfo,
+        number: VersionNumber,
+        old: &Wrapped,
+    ) -> Result<Wrapped, ServiceError> {
+        let tampered = || ServiceError::Tampered {
+            key: key.name.to_string(),
+            version: number.0,
+        };
+        let binding = self.binding(key.id, number, key.algorithm, key.protection);
+        let material = self.unwrap(&binding, old)?.ok_or_else(tampered)?;
+        let new = self.wrap(entropy, &binding, material.expose())?;
+        // The new blob replaces the only copy of the key.
+        self.unwrap(&binding, &new)?.ok_or_else(tampered)?;
+        Ok(Wrapped {
+            tag: old.tag.clone(),
+            ..new
+        })
+    }
+}
+
+impl SoftwareKeks {
+    fn get(&self, number: KekNumber) -> Result<&SoftwareKek, ServiceError> {
+        self.by_number
+            .get(&number)
+            .ok_or(ServiceError::KekMissing(number))
+    }
+}
