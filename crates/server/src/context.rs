@@ -173,7 +173,7 @@ impl NodeContext {
         replica: &Replica,
         deadline: Instant,
     ) -> Result<LogIndex, ServiceError> {
-        let index = self.reads.catch_up(deadline).await?;
+        let index = Box::pin(self.reads.catch_up(deadline)).await?;
         if replica.with_state(|state| state.cluster().is_none()) {
             return Err(ServiceError::Refused(Refusal::NotFormed));
         }

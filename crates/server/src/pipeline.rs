@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// A record and the caller who waits for its verdict.
 struct Pending {
-    record: UseRecord,
+    record: Box<UseRecord>,
     deadline: Instant,
     verdict: oneshot::Sender<Result<Verdict, ServiceError>>,
     held: Held,
@@ -104,7 +104,7 @@ impl UsePipeline {
     /// is none.
     pub(crate) async fn record(
         &self,
-        record: UseRecord,
+        record: Box<UseRecord>,
         place: Option<Place>,
         deadline: Instant,
     ) -> Result<Verdict, ServiceError> {
@@ -199,7 +199,7 @@ impl Committer {
         let deadline = latest.map_or(patience, |latest| latest.min(patience));
         let (records, waiting): (Vec<_>, Vec<_>) = batch
             .into_iter()
-            .map(|it| (it.record, (it.verdict, it.held)))
+            .map(|it| (*it.record, (it.verdict, it.held)))
             .unzip();
         let answer = self.propose(sequence, records, deadline).await;
         // A caller who stopped waiting has dropped the result, and needs no verdict.

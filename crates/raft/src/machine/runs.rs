@@ -1,5 +1,5 @@
-//! Stores the audit log in runs: one row has the leaves, or the personal data, of many consecutive records. A row costs the
-//! database much more than its bytes do.
+//! Stores the audit log in runs: one row has the leaves, or the personal data, of many consecutive records. This saves the
+//! database a key and an insertion for each record.
 //!
 //! A row is named after its last record. So a scan from any record begins with the row that has this record. Nodes may divide
 //! the same log into different runs.

@@ -247,7 +247,7 @@ impl Unsealed {
             loaded
         } else {
             let turn = self.turn_at_hsm(version.asker, HSM_PLACES_LONG).await?;
-            self.load(version, Some(turn)).await?
+            Box::pin(self.load(version, Some(turn))).await?
         };
         Ok(Ready {
             unsealed: self,

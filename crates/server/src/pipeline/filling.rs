@@ -154,7 +154,7 @@ mod tests {
         let turn = unconstrained(turns.take(&asker, 1)).now_or_never();
         let turn = turn.unwrap().unwrap();
         Pending {
-            record,
+            record: Box::new(record),
             deadline,
             verdict,
             held: (None, turn),
@@ -261,7 +261,7 @@ mod tests {
         }
         let mut filling = Filling::begin(pending());
         filling.take_waiting(&mut from);
-        let records = filling.batch.iter().map(|it| &it.record);
+        let records = filling.batch.iter().map(|it| &*it.record);
         let bytes: usize = records.map(UseRecord::encoded_bytes).sum();
         assert!(
             (BATCH_BYTES_MAX..2 * BATCH_BYTES_MAX).contains(&bytes),

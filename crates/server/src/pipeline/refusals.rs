@@ -240,7 +240,7 @@ impl Refusals {
         let first = match first {
             Refused::Write(first) => *first,
             Refused::Use(first) => {
-                let record = UseRecord { count, ..*first };
+                let record = Box::new(UseRecord { count, ..*first });
                 return match self.0.pipeline.record(record, None, deadline).await? {
                     Verdict::Recorded(_) => Ok(Judged::Right),
                     Verdict::Retry => Ok(Judged::Outdated),

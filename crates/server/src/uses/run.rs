@@ -110,8 +110,9 @@ pub(super) fn check_common<T>(results: Results<T>) -> Result<Results<T>, Service
     }
 }
 
-fn blank_record(caller: &Caller, operation: Operation) -> UseRecord {
-    UseRecord {
+/// In a box, because it moves through several futures and a queue.
+fn blank_record(caller: &Caller, operation: Operation) -> Box<UseRecord> {
+    Box::new(UseRecord {
         request: caller.request,
         attempt: caller.attempt,
         principal: caller.principal.clone(),
@@ -128,7 +129,7 @@ fn blank_record(caller: &Caller, operation: Operation) -> UseRecord {
         refusal: None,
         exported_to: None,
         later: Later::default(),
-    }
+    })
 }
 
 fn count(items: usize) -> u32 {
@@ -197,6 +198,8 @@ impl NodeContext {
     /// Decides, computes, and commits the record. `apply` checks that the decision was made on the current state. If so,
     /// the results are released. If not, the use starts again on the new state. Failures of the node (sealed, HSM) are
     /// not recorded.
+    ///
+    /// Rare steps are boxed. Otherwise their size would be part of the future of every use.
     async fn commit_use<U: Use>(
         &self,
         caller: &Caller,
@@ -252,13 +255,13 @@ impl NodeContext {
         &self,
         caller: &Caller,
         replica: &Replica,
-        record: UseRecord,
+        mut record: Box<UseRecord>,
         tally: &Tally,
     ) -> Result<bool, ServiceError> {
-        let refused = |record: UseRecord| UseRecord {
-            count: count(tally.refused),
-            refusal: tally.refusal,
-            ..record
+        let refused = |mut record: Box<UseRecord>| {
+            record.count = count(tally.refused);
+            record.refusal = tally.refusal;
+            record
         };
         if tally.done == 0 {
             return match tally.refusal {
@@ -267,23 +270,20 @@ impl NodeContext {
             };
         }
         let others = tally.refusal.map(|_| refused(record.clone()));
-        let done = UseRecord {
-            count: count(tally.done),
-            ..record
-        };
-        if !self.record(caller, replica, done).await? {
+        record.count = count(tally.done);
+        if !self.record(caller, replica, record).await? {
             return Ok(false);
         }
         if let Some(others) = others {
             // The audit log already has the items that succeeded.
-            let recorded = self.record_others(caller, others).await;
+            let recorded = Box::pin(self.record_others(caller, &others)).await;
             recorded.map_err(ServiceError::after_commit)?;
         }
         Ok(true)
     }
 
     /// Records the refused items of a batch after those that succeeded.
-    async fn record_others(&self, caller: &Caller, others: UseRecord) -> Result<(), ServiceError> {
+    async fn record_others(&self, caller: &Caller, others: &UseRecord) -> Result<(), ServiceError> {
         for _ in 0..DECISIONS_MAX {
             self.step_in(caller)?;
             let replica = self.replica.get()?;
@@ -305,7 +305,7 @@ impl NodeContext {
                     ..others.clone()
                 }
             });
-            if self.record(caller, &replica, record).await? {
+            if self.record(caller, &replica, Box::new(record)).await? {
                 return Ok(());
             }
         }
@@ -318,11 +318,10 @@ impl NodeContext {
         &self,
         caller: &Caller,
         replica: &Replica,
-        record: UseRecord,
+        record: Box<UseRecord>,
     ) -> Result<bool, ServiceError> {
         let is_recorded = if record.refusal.is_some() {
-            let refused = Refused::Use(Box::new(record));
-            self.refusals.record(caller, refused).await? == Judged::Right
+            Box::pin(self.refusals.record(caller, Refused::Use(record))).await? == Judged::Right
         } else {
             let (place, deadline) = (caller.place(), caller.deadline);
             let verdict = self.pipeline.record(record, place, deadline).await?;
