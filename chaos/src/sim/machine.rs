@@ -4,11 +4,12 @@ use super::network::{SimNetwork, Wires};
 use super::plan::{Plan, Stream, rng};
 use super::scratch::Scratch;
 use super::shared::elapsed;
-use conclave_core::{ClusterId, Level, LogIndex, NodeId, TimeMs};
+use conclave_core::{ClusterId, Level, LogIndex, NodeId, Table, TimeMs};
 use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Env, RemoteIdentity};
 use conclave_raft::Replica;
+use conclave_raft::inspect::STATE_DATABASE;
 use conclave_server::config::JoinFile;
 use conclave_server::{Config, Node, NodeContext};
 use parking_lot::Mutex;
@@ -371,4 +372,15 @@ impl Machine {
     pub(crate) fn lives(&self) -> u64 {
         self.inner.lock().lives
     }
+}
+
+/// The rows from which the node would load its state.
+pub(super) fn state_rows(machine: &Machine) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
+    let tables = Table::ALL.into_iter();
+    let loaded = tables.filter(|table| !Table::ON_DISK_ONLY.contains(table));
+    loaded.flat_map(|table| {
+        let rows = machine.disk.rows(STATE_DATABASE, table.name());
+        rows.into_iter()
+            .map(move |(key, value)| (table, key, value))
+    })
 }

@@ -1,7 +1,7 @@
 //! Looks into all nodes after every step, and checks the properties of `invariants::inside`.
 
 use super::ledger::{Ledger, Shadow, short_hash};
-use super::machine::Machine;
+use super::machine::{Machine, state_rows};
 use super::quorums::{Quorums, durable_vote, holds_durably};
 use super::trace::{Trace, describe};
 use crate::calls::worker::CANARY;
@@ -15,10 +15,10 @@ use crate::invariants::inside::{
     broken, disks_are_alike, keys_survive_handovers, lives_begin_durable, members_change_safely,
     secrets_stay_inside, states_are_equal, states_load_as_saved, votes_are_on_a_quorum,
 };
-use conclave_core::{NodeId, Table};
+use conclave_core::NodeId;
 use conclave_env::mem::Written;
 use conclave_env::store::Write;
-use conclave_raft::inspect::{LOG_TABLE, META_TABLE, STATE_DATABASE, log_entry};
+use conclave_raft::inspect::{LOG_TABLE, META_TABLE, log_entry};
 use conclave_raft::{Replica, ReplicaStatus, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -443,15 +443,4 @@ impl Watch {
         }
         Ok(())
     }
-}
-
-/// The rows from which the node would load its state.
-fn state_rows(machine: &Machine) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
-    let tables = Table::ALL.into_iter();
-    let loaded = tables.filter(|table| !Table::ON_DISK_ONLY.contains(table));
-    loaded.flat_map(|table| {
-        let rows = machine.disk.rows(STATE_DATABASE, table.name());
-        rows.into_iter()
-            .map(move |(key, value)| (table, key, value))
-    })
 }
