@@ -142,7 +142,7 @@ fn bytes_max(method: &str) -> usize {
     match method {
         "Init" => REQUEST_BYTES_MAX,
         // Their numbers take up to eight times as much memory once they are decoded.
-        "ProveRecords" => NUMBERS_BYTES_MAX,
+        "ProveRecords" | "ChangeMembers" => NUMBERS_BYTES_MAX,
         "ForgetPersonalData" => FORGET_BYTES_MAX,
         _ if method.starts_with("Batch") => REQUEST_BYTES_MAX,
         _ => SMALL_REQUEST_BYTES_MAX,
