@@ -135,6 +135,8 @@ impl Machine {
     pub(crate) fn new(plan: &Plan, id: u64, wires: &Wires, scratch: Option<&Scratch>) -> Self {
         let disk = match scratch {
             Some(scratch) => {
+                // The checks also search the disk of a spare machine that never starts.
+                std::fs::create_dir_all(scratch.node(id)).expect("this process made the parent");
                 let beneath = Arc::new(RocksStorage::inline(scratch.node(id)));
                 MemStorage::over(beneath, plan.sync_delay)
             }

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// The current format of rows.
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 
 type Rows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 

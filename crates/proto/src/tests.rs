@@ -34,12 +34,17 @@ const SECRET: [&str; 15] = [
 ];
 /// Ids, public keys and wrapped keys may be shown.
 const OPEN: [&str; 3] = ["id", "public", "wrapped"];
-const NOT_SECRET: [&str; 3] = [
+const NOT_SECRET: [&str; 6] = [
     // The digest of a node's state, which holds no secrets in clear.
     "conclave.peer.v1.DigestReply.digest",
     // Encrypted to its custodian.
     "conclave.v1.EncryptedShare.share",
+    // The digest of names and public keys.
+    "conclave.v1.Handover.digest",
+    // Encrypted to its custodian.
+    "conclave.v1.Handover.encrypted_share",
     "conclave.v1.SignResponse.signature",
+    "conclave.v1.SubmitShareRequest.handover_digest",
 ];
 
 fn is_marked(field: &FieldDescriptor) -> bool {

@@ -133,7 +133,7 @@ fn the_old_kek_stays_until_it_wraps_nothing() {
     let mut cluster = drawn();
     for name in NEW {
         assert_eq!(
-            cluster.reloaded().custody().unwrap().generation,
+            cluster.clone().reloaded().custody().unwrap().generation,
             Generation(1)
         );
         cluster.must(
