@@ -246,12 +246,16 @@ async fn no_call_fails_while_the_root_key_and_the_kek_change() -> Result<()> {
         app.encrypt(requests::encrypt(key, b"x")).await?;
     }
 
+    let replaced = world
+        .custody("bob", "unseal --share @old.age --identity @old.key")
+        .await;
+    ensure!(replaced.is_err(), "a replaced share seems to work");
     let old = hex::encode(&world.cluster.ceremony().answer.set_id);
     ensure!(
         world
             .custody("bob", &format!("discard {old}"))
             .await?
-            .contains("to destroy: alice, carol, dave, erin")
+            .contains("identities: alice, carol, dave, erin")
     );
     ensure!(
         world

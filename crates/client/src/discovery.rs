@@ -18,7 +18,7 @@ struct Known {
     /// members. So the client keeps them.
     listed: BTreeSet<String>,
     asked: Instant,
-    /// At most one question. Only calls start it, so an idle client sends nothing.
+    /// At most one request for the members. Only a call starts it, so an idle client sends nothing.
     asking: JoinSet<()>,
 }
 

@@ -276,7 +276,7 @@ pub enum HandoverRefusal {
     #[error("{0} is not a custodian")]
     NoCustodian(PrincipalName),
     #[error(
-        "set {0} is not an old set of which you have a share: do not destroy a share that is still needed"
+        "set {0} is not an old set, or you have no share of it: do not destroy a share that is still needed"
     )]
     NoOldShare(SetId),
     #[error("a cluster can replace its shares {OLD_SETS_MAX} times")]

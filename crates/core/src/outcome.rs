@@ -97,7 +97,7 @@ pub enum Refusal {
     Malformed(Malformation),
     #[error(
         "there can be no new ceremony: every custodian has confirmed their share, and keys depend \
-         on the root key. To change the custodians, an administrator first runs `conclave custody reshare`"
+         on the root key. To become a custodian, ask an administrator to name you in `conclave custody reshare`"
     )]
     CustodySettled,
     #[error("the root key has not been made yet: run `conclave custody init`")]

@@ -107,7 +107,7 @@ pub const CLOCK_INTERVAL_FIRST: Duration = Duration::from_millis(100);
 pub const CLOCK_ANSWER_MAX: Duration = Duration::from_millis(500);
 /// How often a leader looks whether the members must change.
 pub const STEWARD_INTERVAL: Duration = Duration::from_millis(100);
-/// A node has caught up if it has the entries that the leader had applied this many looks ago.
+/// A node has caught up if it has the entries that the leader had applied this many checks ago.
 pub const CAUGHT_UP_LOOKS: usize = 10;
 /// A node counts for the majority of new voters if the leader has heard from it within this time.
 pub const HEARD_WITHIN: Duration = Duration::from_secs(1);

@@ -42,7 +42,8 @@ pub enum MemberRefusal {
     Exists(NodeId),
     #[error(
         "a member needs two different addresses of the form host:port, and a name of a-z, 0-9, '-', '_' and '.' that is \
-         not a number. A learner is no tiebreaker, and replaces nobody. A request names 1 to {MEMBERS_MAX} members"
+         not a number. A learner cannot be a tiebreaker or replace a voter. A request must name \
+         1 to {MEMBERS_MAX} members"
     )]
     Malformed,
     #[error(
@@ -65,15 +66,15 @@ pub enum MemberRefusal {
     #[error("the cluster would have no voter that can use keys: add a voter first")]
     LastVoter,
     #[error(
-        "the cluster would have {0} voters. An even number survives no more failures than one voter less, and stops if the \
+        "the cluster would have {0} voters. With an even number, it is no safer than with one voter fewer, and stops if the \
          network splits it in half"
     )]
     EvenVoters(u8),
     #[error("the cluster would have one voter, and would stop whenever this voter stops")]
     SingleVoter,
     #[error(
-        "only {answer} of the {voters} voters that would remain answer now, which is no majority. If you force the change, \
-         the cluster waits with it until enough of them answer"
+        "only {answer} of the {voters} voters that would remain answer now, which is not a majority. If you force the change, \
+         the cluster delays it until enough of them answer"
     )]
     NoMajority { answer: u8, voters: u8 },
     #[error(

@@ -30,7 +30,7 @@ impl Members {
             return Some(Step::Replicate(new));
         }
         let next = self.next_voters(ready);
-        // Old voters wait for the new ones that are to make up for them.
+        // Old voters keep their votes until their replacements are ready.
         let are_enough = next.len() >= voters.len().min(self.future_voters().len());
         // Raft cannot take a change back. If the new voters had no majority, the cluster would stop.
         if next != *voters

@@ -22,7 +22,7 @@ impl State {
         &self.succession
     }
 
-    /// Future and former custodians have no role, and may only do this.
+    /// Future and former custodians have no role. They may only confirm or discard their own share.
     pub(super) fn is_about_own_share(&self, name: &PrincipalName, change: &Change) -> bool {
         if let Change::Handover(HandoverStep::Discard { set }) = change {
             return self.succession.has_discarded(name, *set) == Some(false);

@@ -78,7 +78,8 @@ impl Roster {
         self.refusal.get_or_init(|| why);
     }
 
-    /// A removed node gets no more entries, so it must hear of its removal from the others. While it has a leader, it believes nobody.
+    /// A removed node gets no more entries, so it must hear of its removal from the others.
+    /// While the node has a leader, it ignores these reports.
     pub(super) fn dismissal(&self, is_led: bool) -> Option<String> {
         let is_told = self.answers.lock().values().any(|it| it.caller_is_removed);
         let is_removed = self.is_removed(self.node) || (is_told && !is_led);

@@ -108,7 +108,7 @@ struct Job {
     /// Whether this node is going through the keys, and the last key that it has finished.
     works: bool,
     after: Option<KeyName>,
-    /// Whether a version did not open on this way through the keys.
+    /// Whether a version could not be unwrapped in this pass over the keys.
     has_failed: bool,
 }
 

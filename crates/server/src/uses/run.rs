@@ -214,7 +214,10 @@ impl NodeContext {
         let mut has_caught_up = false;
         for _ in 0..DECISIONS_MAX {
             self.step_in(caller)?;
-            let unsealed = self.seal.unsealed()?;
+            let unsealed = self
+                .seal
+                .unsealed()
+                .map_err(|sealed| self.check_takes_keys().err().unwrap_or(sealed))?;
             let replica = self.replica.get()?;
             self.check_state(&replica, caller.deadline).await?;
             let mut record = blank_record(caller, it.operation());

@@ -70,7 +70,7 @@ pub(crate) struct NewArgs {
     /// Where to write the join file [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Accept an even number of voters, or that no unsealed node remains
+    /// Accept a change that leaves an even number of voters, or no unsealed node
     #[arg(long)]
     force: bool,
 }
@@ -197,6 +197,9 @@ impl Cluster<'_> {
         let v1::AddMemberResponse { node_id, join_file } = self.client.add_member(request).await?;
         let output = self.session.output;
         let text = match &new.out {
+            _ if join_file.is_empty() && replaces != 0 => {
+                format!("{name} replaces node {replaces}: see `conclave cluster members`")
+            }
             _ if join_file.is_empty() => {
                 format!("{name} is node {node_id}, and has joined: see `conclave cluster members`")
             }
@@ -328,7 +331,8 @@ fn show(session: &Session, now: &v1::MembersResponse) -> Result<(), CliError> {
             (true, ..) => "leader",
             (_, true, true) => "tiebreaker",
             (_, true, false) => "voter",
-            (_, false, _) => "learner",
+            (_, false, true) => "tiebreaker without a vote",
+            (_, false, false) => "learner",
         };
         let texts = [
             &it.name,

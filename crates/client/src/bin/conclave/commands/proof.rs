@@ -79,7 +79,7 @@ pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Res
 
 fn old_copies(sets: &[v1::OldSet]) -> String {
     if sets.is_empty() {
-        return "the custodians can still open an old copy of a disk with this material: `conclave custody rotate-root` ends this".to_owned();
+        return "the custodians can still open an old copy of a disk with this material: run `conclave custody rotate-root`, then destroy the old shares".to_owned();
     }
     let lines = sets.iter().map(|it| {
 let (id, gone) = (hex::encode(&it.set_id), it.discarded_by.len());

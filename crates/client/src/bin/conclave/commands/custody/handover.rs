@@ -32,8 +32,8 @@ pub(crate) enum HandoverCommand {
         #[arg(value_parser = hex_bytes)]
         digest: Bytes,
         /// The node that gets the shares [default: the voter with the lowest id that answers]
-        #[arg(long, value_name = "ID")]
-        node: Option<u64>,
+        #[arg(long, value_name = "NAME")]
+        node: Option<String>,
         #[command(flatten)]
         share: ShareArgs,
     },
@@ -82,8 +82,9 @@ const RESHARE_HELP: &str = "\
 Example:
   conclave custody reshare --threshold 2 --custodian alice --custodian bob --custodian dave
 
-All of them then join with a new identity, a quorum of the present custodians approves, and everybody accepts their \
-new share. Until then the old shares count. Afterwards nodes refuse the old shares, but enough of \
+Each custodian of the new set then joins with a new identity. A quorum of the present custodians \
+approves, and each custodian of the new set accepts their new share. Until then, only the old \
+shares unseal. Afterwards nodes refuse the old shares, but enough of \
 them still rebuild the root key. If you do not trust their holders, use rotate-root.";
 
 const ROTATE_ROOT_HELP: &str = "\
@@ -125,7 +126,14 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
             node,
             share,
         } => approve(session, &client, &digest.0, node, &share.open()?).await?,
-        HandoverCommand::Accept { identity, out } => accept(&client, &identity, &out).await?,
+        HandoverCommand::Accept { identity, out } => {
+            let after = accept(&client, &identity, &out).await?;
+            session.output.note(&format!(
+                "your new share is in {}: keep a copy in another place",
+                out.display()
+            ));
+            after
+        }
         HandoverCommand::Abandon => {
             let handover_id = under_way(&client).await?.remove(0).2.handover_id;
             client
@@ -191,24 +199,25 @@ async fn under_way(
         .filter(|it| !it.is_empty())
         .ok_or_else(|| CliError::NothingDone {
             problem: "no handover is under way".to_owned(),
-            remedy: "see `conclave custody status`: the handover may have taken effect already",
+            remedy: "see `conclave custody status`: it may have taken effect, or was abandoned",
         })
 }
 
-/// What a node says about itself never makes it the one that gets the shares.
+/// The choice of the node that gets the shares does not trust a node's claims about itself.
 async fn approve(
     session: &Session,
     client: &Client,
     digest: &[u8],
-    chosen: Option<u64>,
+    chosen: Option<String>,
     share: &ShareFile,
 ) -> Result<v1::CustodyStatus, CliError> {
-    let found = under_way(client)
-        .await?
-        .into_iter()
-        .find(|(node, ..)| chosen.is_none_or(|id| id == node.id));
+    let found = under_way(client).await?.into_iter().find(|(node, ..)| {
+        chosen
+            .as_ref()
+            .is_none_or(|it| *it == node.name || *it == node.id.to_string())
+    });
     let (node, status, handover) = found.ok_or_else(|| CliError::NothingDone {
-        problem: "the node does not answer, is no voter, or is a tiebreaker".to_owned(),
+        problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
         remedy: "agree with the other custodians on another --node",
     })?;
     if let Some(mismatch) = Mismatch::between(share, &status) {
@@ -230,9 +239,10 @@ async fn approve(
         handover_digest: digest.to_vec(),
         ..submission(share)
     };
-    session
-        .output
-        .note(&format!("your share goes to {}", node.name));
+    session.output.note(&format!(
+        "your share goes to {}; all approvals must go to the same node",
+        node.name
+    ));
     Ok(client
         .node(&node.address)?
         .submit_share(request)
@@ -253,7 +263,7 @@ async fn accept(
     let encrypted = shares.find(|it| !it.is_empty()).unwrap_or_default();
     if encrypted.is_empty() {
         return Err(CliError::NothingDone {
-            problem: "no new share waits for you".to_owned(),
+            problem: "there is no new share for you".to_owned(),
             remedy: "see in `conclave custody status` whether the handover names you, and whether it is approved",
         });
     }

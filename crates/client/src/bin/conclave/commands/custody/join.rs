@@ -46,7 +46,7 @@ pub(crate) async fn run(args: JoinArgs, session: &Session) -> Result<(), CliErro
     let text = || {
         format!(
             "You can be a custodian now, with the recipient {recipient}.\n\
-             What to do next: tell the administrator, and wait for your share."
+             What to do next: tell the administrator. `conclave custody status` shows the next step."
         )
     };
     session

@@ -4,6 +4,9 @@ use super::nodes::names;
 use conclave_client::v1;
 use serde_json::{Value, json};
 
+const NAMES_LOST: &str = "warning: the handover needs a custodian who was declared lost. If they cannot \
+    take part, abandon the handover, and propose it again with --custodian";
+
 /// Of two nodes, the one with the higher rank knows more.
 pub(super) fn rank(status: &v1::CustodyStatus) -> impl Ord + use<> {
     (
@@ -21,6 +24,22 @@ pub(super) fn texts(status: &v1::CustodyStatus) -> Vec<String> {
     let mut texts = Vec::new();
     let lost = names(status.custodians.iter().filter(|it| it.lost));
     texts.extend((!lost.is_empty()).then(|| format!("declared lost: {lost}")));
+    let new = status
+        .handover
+        .iter()
+        .filter(|it| it.kind() != v1::HandoverKind::RotateKek);
+    let is_lost = |name: &str| {
+        status
+            .custodians
+            .iter()
+            .any(|it| it.lost && it.name == name)
+    };
+    if new
+        .flat_map(|it| &it.custodians)
+        .any(|it| is_lost(&it.name))
+    {
+        texts.push(NAMES_LOST.to_owned());
+    }
     texts.extend(
         status
             .handover
@@ -33,17 +52,23 @@ pub(super) fn texts(status: &v1::CustodyStatus) -> Vec<String> {
             .as_ref()
             .map(|it| renewal_text(it, status.kek)),
     );
-    texts.extend(status.old_sets.iter().map(|it| {
-        let (id, names) = (hex::encode(&it.set_id), it.kept_by.join(", "));
-        let what = if it.abandoned { "a handover was ABANDONED, so keep the share that you had before it. Its unused shares and identities" } else { "replaced shares and their identities" };
-format!(
-            "{what} are still to destroy: {names}\n  \
-             if you are still a custodian, first test the share that you keep: conclave custody rehearse\n  \
-             afterwards, each runs: conclave custody discard {id}"
-        )
-}));
+    texts.extend(status.old_sets.iter().map(old_set_text));
     texts.extend((!status.warning.is_empty()).then(|| format!("warning: {}", status.warning)));
     texts
+}
+
+fn old_set_text(it: &v1::OldSet) -> String {
+    let (id, names) = (hex::encode(&it.set_id), it.kept_by.join(", "));
+    let fate = if it.abandoned {
+        "is from an ABANDONED handover"
+    } else {
+        "was replaced"
+    };
+    format!(
+        "set {id} {fate}; still to destroy its shares and identities: {names}\n  \
+         if you are still a custodian, KEEP the share that passes: conclave custody rehearse\n  \
+         afterwards, each runs: conclave custody discard {id}"
+    )
 }
 
 fn kind(handover: &v1::Handover) -> String {
@@ -94,7 +119,7 @@ fn handover_text(it: &v1::Handover, needed: u32) -> String {
     } else if it.drawn {
         let late = names(it.custodians.iter().filter(|it| !it.confirmed));
         (
-            format!("still to accept, and until then the old shares count: {late}"),
+            format!("the old shares stay valid until these custodians accept: {late}"),
             "accept --identity FILE --out FILE".to_owned(),
         )
     } else {
@@ -115,14 +140,14 @@ fn handover_text(it: &v1::Handover, needed: u32) -> String {
 fn renewal_text(it: &v1::Renewal, kek: u32) -> String {
     if it.awaited_nodes.is_empty() {
         return format!(
-            "moving to KEK {kek}: {} versions are re-wrapped so far",
+            "moving to KEK {kek}: {} versions are re-wrapped so far (this needs an unsealed node)",
             it.rewrapped_versions
         );
     }
     let nodes: Vec<_> = it.awaited_nodes.iter().map(u64::to_string).collect();
     format!(
-        "moving to KEK {kek}: waiting for nodes {}\n  \
-         after rotate-root, custodians run with their new shares: conclave custody unseal\n  \
+        "moving to KEK {kek}: waiting for the nodes with the ids {}\n  \
+         only after rotate-root, custodians run with their new shares: conclave custody unseal\n  \
          a node that is down must come back, or be replaced",
         nodes.join(", ")
     )

@@ -101,7 +101,7 @@ impl Mismatch {
     pub(super) fn problem(self) -> &'static str {
         match self {
             Self::Cluster => "the share belongs to another cluster",
-            Self::Set => "the share does not belong to the last ceremony that the node knows",
+            Self::Set => "the share does not belong to the set that unseals now",
         }
     }
 
@@ -109,7 +109,8 @@ impl Mismatch {
         match self {
             Self::Cluster => "check the addresses, and which share file you named",
             Self::Set => {
-                "use your newest share file; if the ceremony was just held, try again in a moment"
+                "try your other share files: a new share works only after its handover takes effect. \
+                 If the shares have just changed, try again in a moment"
             }
         }
     }

@@ -48,15 +48,18 @@ pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliE
 
 async fn give(node: Client, share: &ShareFile, turn: &Mutex<()>) -> Result<Progress, ClientError> {
     let before = node.custody_status(v1::CustodyStatusRequest {}).await?;
-    if is_unsealed(&before) {
-        return Ok(Progress::UnsealedAlready);
-    }
+
     if before.state() == v1::SealState::Keyless {
         return Ok(Progress::Keyless);
     }
+    // Also on an unsealed node. Otherwise a custodian would believe that a replaced share works.
     if let Some(mismatch) = Mismatch::between(share, &before) {
         return Ok(Progress::NotSent(mismatch));
     }
+    if is_unsealed(&before) {
+        return Ok(Progress::UnsealedAlready);
+    }
+
     let custodian = share.custodian.to_string();
     let given = before.attempt.as_ref().map(|it| &it.submitted_by);
     if given.is_some_and(|names| names.contains(&custodian)) {
