@@ -11,9 +11,10 @@ use crate::invariants::inside::{
     rewraps_come_to_an_end,
 };
 use crate::invariants::{Violation, judge_evidence};
-use conclave_core::Table;
+use anyhow::Context as _;
+use conclave_core::AuditSequence;
 use conclave_raft::Agreement;
-use conclave_raft::inspect::{STATE_DATABASE, decode_run};
+
 use std::time::Duration;
 
 impl Run {
@@ -171,13 +172,13 @@ impl Run {
     fn evidence(&self) -> anyhow::Result<Evidence> {
         let whole = self.members().filter(|machine| !machine.is_damaged());
         let best = whole.max_by_key(|machine| machine.applied());
-        let rows = best.map(|machine| machine.disk.rows(STATE_DATABASE, Table::Audit.name()));
-        let runs = rows.into_iter().flatten().map(|(_, run)| decode_run(&run));
-        let runs: Option<Vec<_>> = runs.collect();
-        let runs = runs.ok_or_else(|| anyhow::anyhow!("a row of the audit log cannot be read"))?;
+        let best = best
+            .and_then(Machine::replica)
+            .context("no node takes part")?;
+        let records = best.audit_records(AuditSequence(0), usize::MAX)?;
         let mut applied = self.watch.ledger.entries.iter().peekable();
         let mut leaves = Vec::new();
-        for (sequence, (_, bytes)) in (0_u64..).zip(runs.into_iter().flatten()) {
+        for (sequence, (_, bytes)) in (0_u64..).zip(records) {
             while applied
                 .peek()
                 .is_some_and(|entry| entry.audit_size <= sequence)

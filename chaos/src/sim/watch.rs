@@ -13,7 +13,8 @@ use crate::invariants::inside::logs_match::LogsMatch;
 use crate::invariants::inside::node_ids_are_kept::NodeIdsAreKept;
 use crate::invariants::inside::{
     broken, disks_are_alike, keys_survive_handovers, lives_begin_durable, members_change_safely,
-    secrets_stay_inside, states_are_equal, states_load_as_saved, votes_are_on_a_quorum,
+    secrets_stay_inside, states_are_equal, states_load_as_saved, tiles_are_durable,
+    votes_are_on_a_quorum,
 };
 use conclave_core::NodeId;
 use conclave_env::mem::Written;
@@ -412,6 +413,7 @@ impl Watch {
         let (ledger, nodes) = (&self.ledger, &mut self.nodes);
         let known = nodes.entry(machine.id).or_default();
         if std::mem::take(&mut known.reloads) {
+            tiles_are_durable::check(machine.id, &machine.disk)?;
             replica.with_state(|state| {
                 states_load_as_saved::check(machine.id, state, state_rows(machine))
             })?;

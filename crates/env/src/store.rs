@@ -208,6 +208,16 @@ pub trait Store: Send + Sync + 'static {
     /// Replaces all tables by those of the checkpoint. Atomic and durable: after a crash, the tables are either the old or the new
     /// ones. The checkpoint stays.
     fn install(&self, name: &str) -> Result<(), StoreError>;
+
+    /// Writes into a segment: a numbered file beside the tables. Checkpoints neither contain nor replace segments. Segments have
+    /// no checksums, so the caller must check what it reads. The three calls for segments wait for the disk.
+    fn write_segment(&self, number: u64, offset: u64, data: &[u8]) -> Result<(), StoreError>;
+
+    /// Makes the earlier writes to an existing segment durable, also those from before a restart.
+    fn sync_segment(&self, number: u64) -> Result<(), StoreError>;
+
+    /// Returns fewer bytes if the segment ends earlier, or does not exist.
+    fn read_segment(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, StoreError>;
 }
 
 pub trait Rows: Send {

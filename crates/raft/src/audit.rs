@@ -3,7 +3,7 @@
 use crate::error::RaftError;
 use crate::replica::Replica;
 use conclave_core::history::Erasure;
-use conclave_core::{AuditSequence, KeyId, Table, audit};
+use conclave_core::{AuditSequence, KeyId, audit};
 
 impl Replica {
     /// Returns the records as they are stored.
@@ -12,7 +12,7 @@ impl Replica {
         start: AuditSequence,
         limit: usize,
     ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
-        Ok(self.core().machine.audit_rows(Table::Audit, start, limit)?)
+        Ok(self.core().machine.leaves(start, limit)?)
     }
 
     /// Returns the personal data of records as it is stored, beginning with record `start`. Records without personal data are
@@ -22,8 +22,7 @@ impl Replica {
         start: AuditSequence,
         limit: usize,
     ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
-        let table = Table::PersonalData;
-        Ok(self.core().machine.audit_rows(table, start, limit)?)
+        Ok(self.core().machine.personal_data(start, limit)?)
     }
 
     /// Proves that a record is among the first `size` records of the audit log (RFC 6962 section 2.1.1). The lowest sibling comes

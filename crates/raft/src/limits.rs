@@ -118,3 +118,11 @@ pub const FAREWELL: Duration = Duration::from_secs(2);
 /// How long a new node waits for the answer of one member to its claim.
 pub const CLAIM_MAX: Duration = Duration::from_secs(3);
 pub const CLAIM_PAUSE: Duration = Duration::from_millis(200);
+
+/// A tile of uses has about 60 KiB. No leaf has 64 KiB.
+pub const TILE_BYTES_MAX: u64 = 16 << 20;
+pub const TILE_PIECE_BYTES: usize = 16 << 10;
+/// How often a node checks the next segment of its audit log.
+pub const SCRUB_EVERY: Duration = Duration::from_secs(60);
+/// The shortest pause between two such checks, also while segments are damaged.
+pub const SCRUB_PAUSE: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@ use crate::log::{LOG, LogStore};
 use crate::machine::{STATE, StateMachine};
 use crate::members::steward::{Steward, closest};
 use crate::members::{Roster, claim};
-use crate::peers::{Dialer, Doubts, Links, PeerApi, Peers};
+use crate::peers::{Dialer, Doubts, Links, PeerApi, Peers, scrub};
 use crate::purge::Purger;
 use crate::slot::StoreSlot;
 use crate::status::{self, ReplicaStatus, Role};
@@ -101,6 +101,7 @@ impl Core {
         );
         tasks.spawn(Steward::new(raft.clone(), Arc::clone(roster)).run());
         tasks.spawn(agreement::keep(self, on_disk));
+        tasks.spawn(scrub(self));
     }
 
     /// The address of a member's peer port. The log may know a member that the state does not know yet.

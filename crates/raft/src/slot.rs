@@ -130,6 +130,10 @@ impl StoreSlot {
         awaited
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.fault.get().is_some()
+    }
+
     /// Every later use of the database is an error.
     pub(crate) fn close(&self) {
         drop(self.store.write().take());

@@ -14,6 +14,7 @@ pub mod rewraps_come_to_an_end;
 pub mod secrets_stay_inside;
 pub mod states_are_equal;
 pub mod states_load_as_saved;
+pub mod tiles_are_durable;
 pub mod time_is_of_most_clocks;
 pub mod votes_are_on_a_quorum;
 

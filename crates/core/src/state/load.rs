@@ -131,6 +131,7 @@ impl Loader {
             | Table::Audit
             | Table::PersonalData
             | Table::AuditTree
+            | Table::Tiles
             | Table::History => {}
             Table::Keys => {
                 let id = KeyId::from_slice(key).ok_or_else(bad_name)?;

@@ -75,11 +75,14 @@ tables! {
     AuditTree = "audit-tree",
     /// Personal data of audit records, by sequence. The leaf has its hash.
     PersonalData = "personal-data",
+    /// Where the leaves are that have moved from [`Table::Audit`] into segments. Only the state machine writes this table.
+    Tiles = "tiles",
 }
 
 impl Table {
     /// The audit log and its indexes. [`State::load`] ignores these tables, because no decision depends on them.
-    pub const ON_DISK_ONLY: [Self; 4] = [
+    pub const ON_DISK_ONLY: [Self; 5] = [
+        Self::Tiles,
         Self::Audit,
         Self::AuditTree,
         Self::History,

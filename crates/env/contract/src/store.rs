@@ -57,6 +57,26 @@ pub async fn store_contract(make: &dyn Fn() -> Arc<dyn Storage>) {
     databases_are_apart(&*make());
     probing_leaves_nothing_behind(&*make());
     what_is_condemned_stays_closed(&*make());
+    segments_outlive_checkpoints(&*make())
+        .await
+        .expect("the disk works");
+}
+
+async fn segments_outlive_checkpoints(storage: &dyn Storage) -> Result<(), StoreError> {
+    let store = storage.open(DATABASE)?;
+    checkpoint(&*store, "before", b"").await?;
+    store.write_segment(7, 3, b"later")?;
+    store.write_segment(7, 0, b"ab")?;
+    store.sync_segment(7)?;
+    store.install("before")?;
+    drop(store);
+
+    let store = storage.open(DATABASE)?;
+    assert_eq!(store.read_segment(7, 1, 3)?, b"b\0l");
+    assert_eq!(store.read_segment(7, 6, 9)?, b"er");
+    assert_eq!(store.read_segment(7, 9, 9)?, b"");
+    assert_eq!(store.read_segment(8, 0, 9)?, b"");
+    Ok(())
 }
 
 pub(super) fn open(storage: Arc<dyn Storage>) -> (Arc<dyn Storage>, Arc<dyn Store>) {

@@ -21,6 +21,12 @@ pub(super) struct Image {
     pub(super) contents: BTreeMap<String, Vec<u8>>,
 }
 
+#[derive(Default)]
+pub(super) struct Segment {
+    pub(super) durable: Vec<u8>,
+    pub(super) visible: Vec<u8>,
+}
+
 /// A database. `durable` always survives a power failure; `visible` is what readers see.
 #[derive(Default)]
 pub(super) struct Disk {
@@ -31,6 +37,7 @@ pub(super) struct Disk {
     pub(super) written: u64,
     pub(super) images: BTreeMap<String, Image>,
     pub(super) received: Received,
+    pub(super) segments: BTreeMap<u64, Segment>,
     pub(super) is_open: bool,
     /// Rows whose checksums are wrong, by table and key.
     damaged: BTreeSet<(String, Vec<u8>)>,
@@ -180,6 +187,9 @@ impl Disk {
         self.sync_through(first + kept);
         self.unsynced.clear();
         self.visible = self.durable.clone();
+        for segment in self.segments.values_mut() {
+            segment.visible.clone_from(&segment.durable);
+        }
         self.is_open = false;
     }
 
@@ -300,6 +310,12 @@ impl Disk {
             .or_else(|| in_tables(&self.durable))
             .or_else(in_images)
             .or_else(in_received)
+            .or_else(|| {
+                self.segments
+                    .values()
+                    .any(|it| holds(&it.visible))
+                    .then(|| "a segment".to_owned())
+            })
     }
 }
 

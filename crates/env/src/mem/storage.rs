@@ -252,6 +252,16 @@ impl MemStorage {
         state.disks.get(database)?.durable_row(table, key)
     }
 
+    /// How many bytes of a segment would survive a power failure.
+    pub fn durable_segment_bytes(&self, database: &str, number: u64) -> usize {
+        let state = self.machine.state.lock();
+        let segment = state
+            .disks
+            .get(database)
+            .and_then(|it| it.segments.get(&number));
+        segment.map_or(0, |it| it.durable.len())
+    }
+
     /// All rows of a table that a reader sees, durable or not.
     pub fn rows(&self, database: &str, table: &str) -> Vec<crate::store::Row> {
         let state = self.machine.state.lock();

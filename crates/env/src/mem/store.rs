@@ -152,6 +152,35 @@ impl Store for MemStore {
         }
     }
 
+    fn write_segment(&self, number: u64, offset: u64, data: &[u8]) -> Result<(), StoreError> {
+        let start = usize::try_from(offset).expect("a segment fits into memory");
+        self.change(|disk| {
+            let bytes = &mut disk.segments.entry(number).or_default().visible;
+            bytes.resize(bytes.len().max(start + data.len()), 0);
+            bytes[start..][..data.len()].copy_from_slice(data);
+            Ok(())
+        })
+    }
+
+    fn sync_segment(&self, number: u64) -> Result<(), StoreError> {
+        self.handle.reach(Cut::Change(1));
+        self.change(|disk| {
+            let segment = disk.segments.entry(number).or_default();
+            segment.durable.clone_from(&segment.visible);
+            Ok(())
+        })
+    }
+
+    fn read_segment(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, StoreError> {
+        self.handle.disk(|disk| {
+            let rest = disk
+                .segments
+                .get(&number)
+                .and_then(|it| it.visible.get(usize::try_from(offset).ok()?..));
+            Ok(rest.unwrap_or_default().iter().take(len).copied().collect())
+        })
+    }
+
     fn syncs(&self) -> u64 {
         self.syncs.lock().done
     }

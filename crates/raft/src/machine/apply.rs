@@ -4,7 +4,8 @@
 //! match after a crash. Nothing is synced: after a crash, the log replays the lost entries.
 
 use super::rows::{self, Place};
-use super::runs;
+use super::runs::{self, Run};
+use super::segments::Tile;
 use super::sending::Sending;
 use super::snapshot::{Held, Loaded, SnapshotBuilder, SnapshotData};
 use crate::agreement::Standing;
@@ -67,6 +68,9 @@ pub(super) struct Machine {
     /// The last entry of the snapshot that has partly arrived. `None` if this is unknown, because the parts arrived before a
     /// restart.
     pub(super) received: Mutex<Option<LogIndex>>,
+    /// Pages and proofs read the same tile many times.
+    pub(super) last_tile: Mutex<Option<(Tile, Arc<Run>)>>,
+    pub(super) damaged_segment: watch::Sender<u64>,
 }
 
 fn index_of(log_id: Option<&LogId>) -> LogIndex {
@@ -97,6 +101,8 @@ impl StateMachine {
             taking: tokio::sync::Mutex::default(),
             arriving: tokio::sync::Mutex::default(),
             received: Mutex::default(),
+            last_tile: Mutex::default(),
+            damaged_segment: watch::Sender::default(),
         };
         Ok(Self(Arc::new(machine)))
     }
@@ -179,14 +185,12 @@ impl StateMachine {
         erased.inspect_err(|error| self.0.slot.note(error))
     }
 
-    /// Rows of [`Table::Audit`] or [`Table::PersonalData`].
-    pub(crate) fn audit_rows(
+    pub(crate) fn personal_data(
         &self,
-        table: Table,
         start: AuditSequence,
         limit: usize,
-    ) -> Result<Vec<(AuditSequence, Vec<u8>)>, StoreError> {
-        runs::read(&*self.0.slot, table, start, limit)
+    ) -> Result<Run, StoreError> {
+        runs::read(&*self.0.slot, Table::PersonalData, start, limit)
     }
 
     /// Applies consecutive entries. If this fails, none of them is on the disk.

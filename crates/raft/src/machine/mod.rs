@@ -5,12 +5,14 @@ mod history;
 mod proof;
 mod rows;
 mod runs;
+mod segments;
 mod sending;
 mod snapshot;
 
 pub(crate) use apply::StateMachine;
 pub(crate) use rows::STATE;
 pub use runs::{Run, decode_run, encode_run};
+pub(crate) use segments::Tile;
 #[cfg(test)]
 pub(crate) use snapshot::Piece;
 pub(crate) use snapshot::{Loaded, SnapshotData, received_name};

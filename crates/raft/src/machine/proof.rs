@@ -1,8 +1,8 @@
 //! Proofs that a record is in the audit log, from the rows of the Merkle tree.
 
-use super::apply::StateMachine;
+use super::apply::{Machine, StateMachine};
 use super::rows::corrupt;
-use super::runs;
+
 use conclave_core::audit::{Hash, Subtree, inclusion_path, leaf_hash, root_over};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::{Rows, StoreError};
@@ -15,15 +15,21 @@ impl StateMachine {
         record: AuditSequence,
         size: u64,
     ) -> Result<Vec<Hash>, StoreError> {
-        inclusion_path(record.0, size, |subtree| root_of(&**self.slot(), subtree))
+        inclusion_path(record.0, size, |subtree| {
+            root_of(&self.0, &**self.slot(), subtree)
+        })
     }
 }
 
-pub(super) fn root_of(rows: &dyn Rows, subtree: Subtree) -> Result<Hash, StoreError> {
+pub(super) fn root_of(
+    machine: &Machine,
+    rows: &dyn Rows,
+    subtree: Subtree,
+) -> Result<Hash, StoreError> {
     let (level, range) = subtree.made_of();
     let (start, end) = (range.start, range.end);
     let hashes = match level {
-        0 => leaf_hashes(rows, range)?,
+        0 => leaf_hashes(machine, rows, range)?,
         _ => kept_roots(rows, level, range)?,
     };
     let wanted = end.saturating_sub(start);
@@ -35,13 +41,12 @@ pub(super) fn root_of(rows: &dyn Rows, subtree: Subtree) -> Result<Hash, StoreEr
 }
 
 /// Ends at the first leaf that is missing.
-fn leaf_hashes(rows: &dyn Rows, range: Range<u64>) -> Result<Vec<Hash>, StoreError> {
-    let found = runs::read(
-        rows,
-        Table::Audit,
-        AuditSequence(range.start),
-        range.clone().count(),
-    )?;
+fn leaf_hashes(
+    machine: &Machine,
+    rows: &dyn Rows,
+    range: Range<u64>,
+) -> Result<Vec<Hash>, StoreError> {
+    let found = machine.leaves(rows, AuditSequence(range.start), range.clone().count())?;
     let in_order = found.into_iter().zip(range);
     let hashes =
         in_order.map_while(|((record, leaf), at)| (record.0 == at).then(|| leaf_hash(&leaf)));

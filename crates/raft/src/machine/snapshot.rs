@@ -229,6 +229,7 @@ impl Machine {
         self: &Arc<Self>,
     ) -> Result<SnapshotOf<Types, SnapshotData>, StoreError> {
         let _alone = self.taking.lock().await;
+        self.move_leaves().await?;
         let (meta, taking) = loop {
             // A snapshot must not contain material that was destroyed before it, because the receiver may have erased this
             // material.
@@ -337,7 +338,7 @@ impl Machine {
             return Err(corrupt(&format!("checkpoint {name} names other members")));
         }
         let (ours, theirs) = (self.state.read().audit().clone(), loaded.state.audit());
-        if ours.is_extended_by(theirs, |subtree| root_of(&*rows, subtree))? {
+        if ours.is_extended_by(theirs, |subtree| root_of(self, &*rows, subtree))? {
             return Ok(loaded);
         }
         Err(corrupt(&format!(

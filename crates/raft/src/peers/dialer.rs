@@ -1,6 +1,8 @@
 //! One HTTP/2 connection for each peer. It is opened when it is needed, and again after it broke.
 
-use crate::limits::{CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX};
+use crate::limits::{
+    CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES,
+};
 use conclave_core::{ClusterId, NodeId};
 use conclave_env::{Expect, Io, Network};
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
@@ -82,7 +84,11 @@ impl Dialer {
     /// the sender must notice silence itself.
     pub(crate) fn client_apart(&self, target: NodeId, address: &str) -> PeerServiceClient<Channel> {
         let connector = self.connector(target, address.to_owned());
-        client_on(endpoint().connect_with_connector_lazy(connector))
+        client_on(
+            endpoint()
+                .initial_stream_window_size(PEER_WINDOW_BYTES)
+                .connect_with_connector_lazy(connector),
+        )
     }
 
     /// Notes how a call ended. `Unavailable` means that the node does not answer, or that its replica has stopped.

@@ -9,6 +9,7 @@ mod service;
 mod snapshots;
 mod speaker;
 mod stream;
+mod tiles;
 mod transfer;
 
 pub(crate) use dialer::Dialer;
@@ -16,6 +17,7 @@ pub(crate) use doubts::Doubts;
 pub(crate) use out::Peers;
 pub use service::PeerApi;
 pub(crate) use stream::{Answered, Links};
+pub(crate) use tiles::scrub;
 
 use crate::limits::PEER_TEXT_BYTES_MAX;
 

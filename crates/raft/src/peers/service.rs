@@ -21,8 +21,8 @@ use conclave_core::{Command, LogIndex, NodeId};
 use conclave_proto::peer::v1::peer_service_server::PeerService;
 use conclave_proto::peer::v1::{
     ClockReply, ClockRequest, DigestReply, DigestRequest, Frame, Kind, ProposeReply,
-    ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply,
-    read_index_reply,
+    ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, TilesReply,
+    TilesRequest, read_index_reply,
 };
 use futures::StreamExt;
 use futures::future;
@@ -201,6 +201,7 @@ pub(super) fn parse<T: DeserializeOwned>(frame: &Frame) -> Result<T, Status> {
 impl PeerService for PeerApi {
     type AppendStream = BoxStream<'static, Result<Frame, Status>>;
     type InstallSnapshotStream = BoxStream<'static, Result<SnapshotReply, Status>>;
+    type TilesStream = BoxStream<'static, Result<TilesReply, Status>>;
     type ProposeStream = BoxStream<'static, Result<ProposeReply, Status>>;
 
     async fn call(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
@@ -308,6 +309,15 @@ impl PeerService for PeerApi {
         })?;
         let digest = digest.to_vec().into();
         Ok(Response::new(DigestReply { digest }))
+    }
+
+    async fn tiles(
+        &self,
+        request: Request<TilesRequest>,
+    ) -> Result<Response<Self::TilesStream>, Status> {
+        let (caller, asked) = (self.caller(&request)?, request.get_ref());
+        self.meant_for_us(&asked.cluster_id, asked.target)?;
+        Ok(Response::new(self.send_tiles(caller, asked)))
     }
 
     async fn read_index(

@@ -22,7 +22,7 @@ use super::service::{PeerApi, parse};
 use crate::beside::{aside, beside};
 use crate::codec::encode;
 use crate::limits::{SNAPSHOT_NEWS_EVERY, SNAPSHOT_QUIESCE_MAX, SNAPSHOT_SILENCE_MAX};
-use crate::machine::{Loaded, SnapshotData, received_name};
+use crate::machine::{Loaded, SnapshotData, Tile, received_name};
 use crate::types::{LogId, SnapshotMeta, Types, Vote};
 use conclave_core::{LogIndex, NodeId};
 use conclave_env::store::Checkpoint;
@@ -47,6 +47,7 @@ use tonic::{Response, Status, Streaming};
 /// The content of the first chunk.
 struct Offer {
     frame: Frame,
+    sender_address: String,
     vote: Vote,
     meta: SnapshotMeta,
     last: LogId,
@@ -103,10 +104,12 @@ impl PeerApi {
         caller: NodeId,
         mut chunks: Streaming<SnapshotChunk>,
     ) -> Result<Response<BoxStream<'static, Result<SnapshotReply, Status>>>, Status> {
-        let first = next(&mut chunks).await?.and_then(|chunk| chunk.header);
-        let frame = first.ok_or_else(|| Status::invalid_argument("the header is missing"))?;
+        let first = next(&mut chunks).await?.unwrap_or_default();
+        let frame = first
+            .header
+            .ok_or_else(|| Status::invalid_argument("the header is missing"))?;
         self.check(caller, &frame)?;
-        let offer = Self::open(frame)?;
+        let offer = Self::open(frame, first.sender_address)?;
         self.check_vote(caller, &offer.vote)?;
         let (doubts, committed) = (&self.0.doubts, self.0.local_committed());
         doubts.check_snapshot(caller, &offer.vote, &offer.last, committed)?;
@@ -162,6 +165,10 @@ impl PeerApi {
             return Ok(needless);
         }
         let mut erasing = self.0.erasing.subscribe();
+        let receiving = async {
+            self.store(offer, chunks, news).await?;
+            news.during(Box::pin(self.fetch_tiles(offer))).await
+        };
         tokio::select! {
             biased;
             _ = transfers.wait_for(|begun| *begun > own) => {
@@ -171,12 +178,12 @@ impl PeerApi {
                 let why = "what was destroyed since this snapshot was taken is being erased here";
                 return Err(Status::aborted(why));
             }
-            stored = self.store(offer, chunks, news) => stored?,
+            received = receiving => received?,
         }
         news.during(self.install(offer)).await
     }
 
-    fn open(frame: Frame) -> Result<Offer, Status> {
+    fn open(frame: Frame, sender_address: String) -> Result<Offer, Status> {
         if frame.kind() != Kind::InstallSnapshot {
             return Err(Status::invalid_argument("no such kind of call"));
         }
@@ -189,6 +196,7 @@ impl PeerApi {
         checkpoint.meta = encode(&meta);
         Ok(Offer {
             frame,
+            sender_address,
             vote,
             meta,
             last,
@@ -251,6 +259,53 @@ impl PeerApi {
         beside(|| receiver.finish()).map_err(failed)
     }
 
+    /// The snapshot replaces leaves and log entries of this node. If the tiles came later, some records could be on fewer than a
+    /// majority of the nodes meanwhile.
+    async fn fetch_tiles(&self, offer: &Offer) -> Result<(), Status> {
+        let (machine, name) = (self.0.machine.clone(), offer.checkpoint.name.clone());
+        machine.leaves_rest().await;
+        let tiles = match aside(move || machine.tiles_of_checkpoint(&name)).await {
+            Ok(tiles) => tiles,
+            Err(error) => return Err(self.refuse(offer, error)),
+        };
+        let leader = NodeId(offer.frame.source);
+        let mut sources = vec![(
+            leader,
+            self.0
+                .address(leader)
+                .unwrap_or_else(|| offer.sender_address.clone()),
+        )];
+        sources.extend(
+            self.0
+                .roster
+                .others()
+                .into_iter()
+                .filter(|(node, _)| *node != leader),
+        );
+
+        let here: u64 = offer.checkpoint.files.iter().map(|file| file.size).sum();
+        *self.0.arrival.lock() = Some((
+            here,
+            here + tiles.iter().map(|tile| tile.bytes as u64).sum::<u64>(),
+        ));
+        let arrived =
+            |tile: &Tile| self.0.arrival.lock().get_or_insert_default().0 += tile.bytes as u64;
+        let segments: Vec<_> = tiles.chunk_by(|a, b| a.segment() == b.segment()).collect();
+        for segment in segments {
+            self.0.complete(segment, &sources, &arrived).await?;
+        }
+        Ok(())
+    }
+
+    fn refuse(&self, offer: &Offer, error: StoreError) -> Status {
+        let too_old = beside(|| self.0.machine.too_old_for(&offer.checkpoint.name));
+        self.0.doubts.note_too_old(too_old);
+        tracing::error!(%error, leader = offer.frame.source, "a snapshot is refused");
+        self.forget(offer)
+            .err()
+            .unwrap_or_else(|| storage(&self.blame(error)))
+    }
+
     /// Corrupt data came from the peer. All other errors are from our own disk.
     fn blame(&self, error: StoreError) -> StoreError {
         if !matches!(error, StoreError::Corrupt { .. }) {
@@ -272,16 +327,10 @@ impl PeerApi {
         if let Some(response) = needless? {
             return Ok(response);
         }
-        let loaded = match self.examine(offer).await {
-            Ok(loaded) => loaded,
-            Err(error) => {
-                let too_old = beside(|| self.0.machine.too_old_for(&offer.checkpoint.name));
-                self.0.doubts.note_too_old(too_old);
-                self.forget(offer)?;
-                tracing::error!(%error, leader = offer.frame.source, "a snapshot is refused");
-                return Err(storage(&self.blame(error)));
-            }
-        };
+        let loaded = self
+            .examine(offer)
+            .await
+            .map_err(|error| self.refuse(offer, error))?;
         let snapshot = SnapshotData {
             checkpoint: offer.checkpoint.clone(),
             source: Arc::clone(self.0.machine.slot()),

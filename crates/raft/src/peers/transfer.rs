@@ -28,10 +28,10 @@ use tonic::{Code, Request, Status};
 fn chunks(data: SnapshotData, held: Vec<u64>) -> impl Iterator<Item = SnapshotChunk> + Send {
     data.pieces(held).map_while(|piece| match piece {
         Ok(piece) => Some(SnapshotChunk {
-            header: None,
             file: piece.file,
             offset: piece.offset,
             data: piece.data.into(),
+            ..SnapshotChunk::default()
         }),
         Err(error) => {
             tracing::warn!(%error, "a snapshot that is being sent can no longer be read");
@@ -68,7 +68,14 @@ pub(super) async fn send(
     machine.begin_sending(to.node, &meta, &data.checkpoint);
     let name = data.checkpoint.name.clone();
     let header = encode_payload(&(vote, &meta, &data.checkpoint));
+    let own = machine
+        .members()
+        .borrow()
+        .seats()
+        .get(&dialer.local)
+        .map(|it| it.member.peer.clone());
     let header = SnapshotChunk {
+        sender_address: own.unwrap_or_default(),
         header: Some(to.frame(dialer, Kind::InstallSnapshot, header)),
         ..SnapshotChunk::default()
     };

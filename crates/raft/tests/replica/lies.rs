@@ -8,7 +8,8 @@ use conclave_env::{Audience, Network as _};
 use conclave_proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
 use conclave_proto::peer::v1::{
     ClockReply, ClockRequest, DigestReply, DigestRequest, Frame, Kind, ProposeReply,
-    ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply,
+    ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, TilesReply,
+    TilesRequest,
 };
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -131,6 +132,12 @@ impl PeerService for Liar {
     type AppendStream = BoxStream<'static, Result<Frame, Status>>;
     type InstallSnapshotStream = BoxStream<'static, Result<SnapshotReply, Status>>;
     type ProposeStream = BoxStream<'static, Result<ProposeReply, Status>>;
+
+    type TilesStream = BoxStream<'static, Result<TilesReply, Status>>;
+
+    async fn tiles(&self, _: Request<TilesRequest>) -> Result<Response<Self::TilesStream>, Status> {
+        Err(Status::not_found("no tiles"))
+    }
 
     async fn call(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         Ok(Response::new(answer(&request.into_inner())))

@@ -13,4 +13,5 @@ mod level;
 mod lies;
 mod members;
 mod peer_port;
+mod segments;
 mod support;

@@ -4,7 +4,7 @@ use crate::context::NodeContext;
 use conclave_proto::peer::v1::peer_service_server::PeerService;
 use conclave_proto::peer::v1::{
     ClockReply, ClockRequest, DigestReply, DigestRequest, Frame, ProposeReply, ProposeRequest,
-    ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply,
+    ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, TilesReply, TilesRequest,
 };
 use std::pin::Pin;
 use std::sync::Arc;
@@ -63,6 +63,15 @@ impl PeerService for PeerGate {
         request: Request<DigestRequest>,
     ) -> Result<Response<DigestReply>, Status> {
         self.replica()?.peer_api().digest(request).await
+    }
+
+    type TilesStream = Replies<TilesReply>;
+
+    async fn tiles(
+        &self,
+        request: Request<TilesRequest>,
+    ) -> Result<Response<Self::TilesStream>, Status> {
+        self.replica()?.peer_api().tiles(request).await
     }
 
     async fn read_index(

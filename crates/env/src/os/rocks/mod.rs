@@ -5,6 +5,7 @@
 //! <data>/<name>/LOCK               held while open
 //! <data>/<name>/CURRENT_DB         names the live generation
 //! <data>/<name>/db-<n>/            RocksDB's own files
+//! <data>/<name>/segments/<n>       files that no checkpoint contains
 //! <data>/<name>/watermark          the last sequence number and MANIFEST known durable
 //! <data>/<name>/checkpoints/<c>/   MANIFEST and db/
 //! <data>/<name>/checkpoints/.received/   files of one that has not arrived whole
@@ -21,6 +22,7 @@ mod options;
 mod power;
 mod receiver;
 mod rows;
+mod segments;
 mod store;
 mod syncer;
 mod watermark;

@@ -11,6 +11,7 @@ use super::generation;
 use super::manifest::{self, Manifest};
 use super::receiver::RocksReceiver;
 use super::rows::{self, ReadOnly};
+use super::segments::Segment;
 use super::syncer::Syncer;
 use super::watermark::{Mark, Watermark};
 use crate::checkpoint::{is_checkpoint_name, objection};
@@ -19,7 +20,7 @@ use crate::store::{
 };
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{Cache, ColumnFamily, DB, IteratorMode, WriteBatch};
-use rustix::fs::{FlockOperation, flock};
+
 use std::fs::File;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -85,7 +86,7 @@ impl RocksStore {
     ) -> Result<Self, StoreError> {
         let failed = |error: std::io::Error| io_error(dir, &error);
         std::fs::create_dir_all(dir).map_err(failed)?;
-        let lock = lock(dir)?;
+        let lock = super::files::lock(dir)?;
         let current = generation::read_current(dir)?;
         if current.is_none() {
             must_be_new(dir)?;
@@ -124,18 +125,6 @@ impl RocksStore {
             finisher,
             inner,
         })
-    }
-}
-
-fn lock(dir: &Path) -> Result<File, StoreError> {
-    let path = dir.join("LOCK");
-    let file = File::create(&path).map_err(|error| io_error(&path, &error))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(StoreError::InUse {
-            path: dir.display().to_string(),
-        }),
-        Err(error) => Err(io_error(&path, &error.into())),
     }
 }
 
@@ -437,5 +426,19 @@ impl Store for RocksStore {
 
     fn install(&self, name: &str) -> Result<(), StoreError> {
         self.inner.writing(|| self.inner.install(name))
+    }
+
+    fn write_segment(&self, number: u64, offset: u64, data: &[u8]) -> Result<(), StoreError> {
+        self.inner
+            .writing(|| Segment::of(&self.inner.dir, number).write(offset, data))
+    }
+
+    fn sync_segment(&self, number: u64) -> Result<(), StoreError> {
+        self.inner
+            .writing(|| Segment::of(&self.inner.dir, number).sync())
+    }
+
+    fn read_segment(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, StoreError> {
+        Segment::of(&self.inner.dir, number).read(offset, len)
     }
 }

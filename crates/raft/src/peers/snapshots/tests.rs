@@ -148,13 +148,14 @@ async fn sent_of(entries: Vec<Entry>) -> (Offer, Vec<SnapshotChunk>) {
     let chunks = built.snapshot.pieces(Vec::new()).map(|piece| {
         let Piece { file, offset, data } = piece.unwrap();
         SnapshotChunk {
-            header: None,
             file,
             offset,
             data: data.into(),
+            ..SnapshotChunk::default()
         }
     });
     let offer = Offer {
+        sender_address: String::new(),
         frame: Frame::default(),
         vote: Vote::new_committed(1, 3),
         meta: built.meta,

@@ -1,0 +1,66 @@
+//! Tests the segments of the audit log, on real disks.
+
+use crate::support::{Cluster, form, grant, soon};
+use conclave_core::audit::root_by_path;
+use conclave_core::{AuditSequence, Revision};
+use std::fs;
+use tokio::time::Instant;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaves_move_out_of_snapshots_and_nodes_fetch_what_they_lack() {
+    let mut cluster = Cluster::prepare_real(3).await;
+    cluster.run_all().await;
+    cluster.propose(1, form()).await.unwrap();
+    cluster.stop(3).await;
+    for number in 0..800 {
+        cluster.propose(1, grant(number)).await.unwrap();
+    }
+    let (size, root) = cluster.converge().await;
+    let leaves = cluster
+        .replica(1)
+        .audit_records(AuditSequence(0), 1_000)
+        .unwrap();
+    let (behind, deadline) = (cluster.replica(1).status().last_log, soon());
+    for id in [1, 2] {
+        while cluster.replica(id).erase(Revision(behind)).await.is_err() {
+            assert!(Instant::now() < deadline, "node {id} keeps its log");
+        }
+    }
+    let inside = |dir| fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let snapshots = inside(cluster.directory(1).unwrap().join("state/checkpoints"));
+    let files: Vec<u8> = snapshots
+        .flat_map(|it| inside(it.join("db")))
+        .flat_map(|it| fs::read(it).unwrap())
+        .collect();
+    assert_eq!(
+        [300, 799].map(|at| memchr::memmem::find(&files, &leaves[at].1).is_some()),
+        [false, true]
+    );
+
+    // Neither node has the whole segment any more.
+    let paths = [1, 2, 3].map(|id| {
+        cluster
+            .directory(id)
+            .unwrap()
+            .join("state/segments/0000000000")
+    });
+    let whole = fs::read(&paths[0]).unwrap();
+    let mut changed = whole.clone();
+    changed[500] ^= 1;
+    fs::write(&paths[0], changed).unwrap();
+    fs::write(&paths[1], &whole[..whole.len() - 1]).unwrap();
+
+    cluster.run(3).await;
+    cluster.converge().await;
+    for (id, path) in (1..).zip(paths) {
+        let read = |it: &Cluster| it.replica(id).audit_records(AuditSequence(0), 1_000).ok();
+        assert_eq!(cluster.eventually("a whole log", read).await, leaves);
+        assert_eq!(fs::read(path).unwrap(), whole);
+        let path = cluster
+            .replica(id)
+            .inclusion_path(AuditSequence(300), size)
+            .unwrap();
+        assert_eq!(root_by_path(&leaves[300].1, 300, size, &path), Some(root));
+        assert_eq!(cluster.replica(id).fault(), None);
+    }
+}
