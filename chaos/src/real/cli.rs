@@ -57,6 +57,12 @@ impl Cli {
         Self { environment, home }
     }
 
+    #[must_use]
+    pub fn with(mut self, environment: &[(&'static str, String)]) -> Self {
+        self.environment.extend_from_slice(environment);
+        self
+    }
+
     pub async fn run(&self, arguments: &[&str]) -> Result<Ran> {
         let child = Command::new(binary("conclave")?)
             .args(arguments)

@@ -6,7 +6,7 @@ use super::layout::{Layout, Options};
 use super::network;
 use super::node::Node;
 use super::poll::until;
-use super::ports;
+use super::ports::free_address;
 use super::requests;
 use anyhow::{Context as _, Result, bail, ensure};
 use conclave_client::v1::{ClusterStatusRequest, NodeStatus, RaftRole, Role, SealState};
@@ -25,6 +25,8 @@ pub const NODES: RangeInclusive<u64> = 1..=3;
 
 /// If this variable is set, the cluster's directory stays after the test.
 const KEEP: &str = "CONCLAVE_KEEP";
+/// The first node after the first restore.
+const RESTORED: u64 = 10_000_000_000;
 const LOG_TAIL_LINES: usize = 40;
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 /// Includes retries.
@@ -114,7 +116,38 @@ impl Cluster {
     /// Runs `conclave cluster` with `line` and new addresses, and does what the command says to do next. Returns the id of the new
     /// node when it has caught up. It is sealed.
     pub async fn add(&mut self, line: &str) -> Result<u64> {
-        let [api, peer] = [ports::draw()?, ports::draw()?].map(|port| format!("127.0.0.1:{port}"));
+        let id = self.join(line, free_address()?).await?;
+        self.boot(id).await?;
+        self.catches_up(id).await?;
+        Ok(id)
+    }
+
+    /// Runs `conclaved restore` with the words of `line` on a new machine, and starts the node there, sealed. If this fails, it can be
+    /// repeated. The old nodes are no members any more, but nobody stops them.
+    pub async fn restore(&mut self, line: &str) -> Result<u64> {
+        let id = RESTORED;
+        if self.members != [id] {
+            self.layout
+                .add(id, [free_address()?, free_address()?], false)?;
+            self.layout
+                .edit_config(id, "[cluster]", "[cluster]\nmay_be_alone = true")?;
+            self.nodes.push(self.layout.node(id));
+            self.members = vec![id];
+        }
+        let task = format!(
+            "restore --name restored --api {} --peer {} {line}",
+            self.layout.api(id),
+            self.layout.peer(id)
+        );
+        let request = self.node(id).output_of(&task)?;
+        self.layout.pki().node_by_request(id, &request)?;
+        self.boot(id).await?;
+        Ok(id)
+    }
+
+    /// Like [`Cluster::add`], but does not start the node.
+    pub async fn join(&mut self, line: &str, peer: String) -> Result<u64> {
+        let api = free_address()?;
         let added = self
             .run(
                 "admin",
@@ -135,8 +168,6 @@ impl Cluster {
         if !request.is_empty() {
             self.layout.pki().node_by_request(id, &request)?;
         }
-        self.boot(id).await?;
-        self.catches_up(id).await?;
         Ok(id)
     }
 

@@ -36,6 +36,7 @@ pub use network::{BareTls, channel};
 pub use node::{Exit, Node};
 pub use pki::{Credentials, Pki};
 pub use poll::{until, until_in};
+pub use ports::free_address;
 pub use refusal::{Refusal, refusal};
 pub use relay::Relay;
 pub use token::Token;

@@ -130,11 +130,12 @@ impl Node {
         self.output_of("join --file join")
     }
 
-    fn output_of(&self, task: &str) -> Result<String> {
+    pub(super) fn output_of(&self, task: &str) -> Result<String> {
+        let before = self.log_bytes();
         let mut command = self.command(Some(task))?;
         let made = command.stdout(Stdio::piped()).spawn()?.wait_with_output()?;
         if !made.status.success() {
-            bail!("conclaved {task} failed: {}", self.log());
+            bail!("conclaved {task} failed: {}", self.log_since(before));
         }
         Ok(String::from_utf8(made.stdout)?)
     }

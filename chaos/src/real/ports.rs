@@ -23,3 +23,7 @@ pub(super) fn draw() -> Result<u16> {
     }
     anyhow::bail!("no port from {base} on is free")
 }
+
+pub fn free_address() -> Result<String> {
+    Ok(format!("127.0.0.1:{}", draw()?))
+}

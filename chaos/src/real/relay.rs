@@ -9,20 +9,21 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+/// Timers fire late. The link makes up for this much, so that it reaches its rate.
+const TIMER_SLACK: Duration = Duration::from_millis(10);
 const PIECE_BYTES: usize = 16 << 10;
 
 /// The relay ends when this is dropped.
 pub struct Relay {
     address: String,
     link: Arc<Link>,
-    task: JoinHandle<()>,
+    tasks: JoinSet<()>,
 }
 
 struct Link {
-    to: String,
     /// Bytes per second towards the node, or 0 for no limit.
     rate: AtomicU64,
     carried: AtomicU64,
@@ -34,27 +35,36 @@ struct Link {
 impl Relay {
     /// Relays every connection to the address `to`.
     pub async fn start(to: String) -> Result<Self> {
-        let address = format!("127.0.0.1:{}", ports::draw()?);
-        let listener = TcpListener::bind(&address).await?;
         let link = Arc::new(Link {
-            to,
             rate: AtomicU64::new(0),
             carried: AtomicU64::new(0),
             busy: Mutex::new(Instant::now()),
             breaks: watch::Sender::new(0),
         });
-        let serving = Arc::clone(&link);
-        let task = tokio::spawn(async move {
+        let mut relay = Self {
+            address: String::new(),
+            link,
+            tasks: JoinSet::new(),
+        };
+        relay.address = relay.listen(to, true).await?;
+        Ok(relay)
+    }
+
+    /// Returns an address at which the node reaches `to` over the same link.
+    pub async fn way_out(&mut self, to: String) -> Result<String> {
+        self.listen(to, false).await
+    }
+
+    async fn listen(&mut self, to: String, is_to_node: bool) -> Result<String> {
+        let address = ports::free_address()?;
+        let (listener, link) = (TcpListener::bind(&address).await?, Arc::clone(&self.link));
+        self.tasks.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 // The task is not joined. It ends with its connection, or when the link breaks.
-                tokio::spawn(Arc::clone(&serving).connect(stream));
+                tokio::spawn(Arc::clone(&link).connect(stream, to.clone(), is_to_node));
             }
         });
-        Ok(Self {
-            address,
-            link,
-            task,
-        })
+        Ok(address)
     }
 
     pub fn address(&self) -> &str {
@@ -79,18 +89,19 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.task.abort();
         self.cut();
     }
 }
 
 impl Link {
-    async fn connect(self: Arc<Self>, from: TcpStream) {
+    async fn connect(self: Arc<Self>, from: TcpStream, to: String, is_to_node: bool) {
         let mut breaks = self.breaks.subscribe();
         #[expect(clippy::disallowed_methods, reason = "a link of its own")]
-        let Ok(to) = TcpStream::connect(&self.to).await else {
+        let Ok(to) = TcpStream::connect(to).await else {
             return;
         };
+        let (from, to) = if is_to_node { (from, to) } else { (to, from) };
+        drop(from.set_nodelay(true).and(to.set_nodelay(true)));
         let (mut from_reader, mut from_writer) = from.into_split();
         let (mut to_reader, mut to_writer) = to.into_split();
         // Whichever of them ends first, both connections are closed.
@@ -125,9 +136,11 @@ impl Link {
             return;
         };
         let mut busy = self.busy.lock().await;
-        *busy = (*busy).max(Instant::now()) + Duration::from_micros(micros);
+        *busy = (*busy).max(Instant::now() - TIMER_SLACK) + Duration::from_micros(micros);
         let until = *busy;
         drop(busy);
-        sleep_until(until).await;
+        if until > Instant::now() {
+            sleep_until(until).await;
+        }
     }
 }

@@ -1,7 +1,10 @@
 //! The simulated custodians, and the administrator who founds the cluster. They join, hold the ceremony, confirm their
 //! shares, seal nodes, and unseal every sealed node.
 
+mod desk;
 mod handovers;
+
+pub(crate) use desk::Desk;
 
 use super::plan::{Stream, rng};
 use super::shared::{Shared, elapsed};
@@ -12,12 +15,10 @@ use conclave_client::v1::{self, SealState};
 use conclave_client::{Client, ClientError};
 use conclave_core::Role;
 use conclave_crypto::{ShareFile, decrypt_with, generate_identity, share};
-use parking_lot::Mutex;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -26,49 +27,6 @@ use tonic::Code;
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 /// How long custodians wait for an answer of a node.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-
-/// Connects the custodians with the rest of the simulator: requests of the nemesis, counts for the report, and the
-/// secrets to search for on disks.
-#[derive(Clone, Default)]
-pub(crate) struct Desk(Arc<Mutex<Papers>>);
-
-#[derive(Default)]
-struct Papers {
-    seals: Vec<u64>,
-    busy: Vec<u64>,
-    secrets: Vec<(&'static str, Vec<u8>)>,
-    seen: BTreeMap<&'static str, u64>,
-    is_hurried: bool,
-}
-
-impl Desk {
-    pub(crate) fn ask_to_seal(&self, node: u64) {
-        self.0.lock().seals.push(node);
-    }
-
-    /// Nodes that are being unsealed or hold the ceremony now.
-    pub(crate) fn busy(&self) -> Vec<u64> {
-        self.0.lock().busy.clone()
-    }
-
-    /// All shares that were ever given out, and their root keys.
-    pub(crate) fn secrets(&self) -> Vec<(&'static str, Vec<u8>)> {
-        self.0.lock().secrets.clone()
-    }
-
-    pub(crate) fn seen(&self) -> BTreeMap<&'static str, u64> {
-        self.0.lock().seen.clone()
-    }
-
-    /// From now on custodians make only short pauses.
-    pub(crate) fn hurry(&self) {
-        self.0.lock().is_hurried = true;
-    }
-
-    fn count(&self, what: &'static str) {
-        *self.0.lock().seen.entry(what).or_default() += 1;
-    }
-}
 
 struct Set {
     confirmations: Vec<(&'static str, v1::ConfirmRequest)>,
@@ -285,7 +243,7 @@ impl Custodians {
     }
 
     async fn unseal(&mut self, node: u64, status: &v1::CustodyStatus) {
-        let mut shares = self.shares_of(&status.set_id);
+        let mut shares = self.desk.shares_of(&status.set_id);
         let threshold = usize::try_from(status.threshold).expect("a small number");
         // The answer to a later ceremony was lost, which `confirm` will notice.
         if shares.len() < threshold.max(2) {

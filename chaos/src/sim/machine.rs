@@ -156,7 +156,7 @@ impl Machine {
             })),
             seed: plan.seed,
 
-            upgraded_at: plan.upgrades.get(place).copied(),
+            upgraded_at: plan.upgrades.get(place).or(plan.upgrades.first()).copied(),
             wires: wires.clone(),
         }
     }
@@ -206,7 +206,13 @@ impl Machine {
 
     async fn start(&self, life: u64) -> Result<Node, String> {
         if !self.inner.lock().is_formatted {
-            let formatted = conclave_raft::format(&self.disk, CLUSTER, self.node_id()).await;
+            let incarnation = self
+                .inner
+                .lock()
+                .config
+                .as_ref()
+                .map_or(CLUSTER, |it| it.incarnation);
+            let formatted = conclave_raft::format(&self.disk, incarnation, self.node_id()).await;
             match formatted {
                 // An earlier life formatted the disk, but ended before it could note this.
                 Ok(()) | Err(conclave_raft::RaftError::AlreadyFormatted { .. }) => {

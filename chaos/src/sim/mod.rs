@@ -5,6 +5,7 @@
 //! phase the faults end, and the cluster must elect a leader, serve, and become equal.
 
 mod custodians;
+mod disaster;
 pub mod faults;
 mod leap;
 pub mod ledger;

@@ -46,6 +46,10 @@ pub enum Stream {
     /// How the members are changed.
     Acts,
     Operator,
+    /// When backups are taken.
+    Backups,
+    /// Whether the cluster is lost at the end, and how it comes back.
+    Disaster,
 }
 
 pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
@@ -61,6 +65,8 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Upgrades => 8,
         Stream::Acts => 9,
         Stream::Operator => 10,
+        Stream::Backups => 11,
+        Stream::Disaster => 12,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -112,6 +118,8 @@ pub struct Plan {
     pub acts: Vec<Act>,
     /// Whether custodians, the root key and the KEK are replaced.
     pub has_handovers: bool,
+    /// Whether backups are taken, and the cluster is lost and restored at the end.
+    pub has_disaster: bool,
     pub tick: Duration,
     /// The greatest latency of a healthy link.
     pub latency_max: Duration,
@@ -205,6 +213,7 @@ impl Plan {
             founders,
             acts,
             has_handovers: wish.seed.is_multiple_of(3),
+            has_disaster: self::rng(wish.seed, Stream::Disaster).random(),
             tick: Duration::from_millis(tick),
             latency_max: millis(rng, 5..=25),
             raft: RaftTimes::draw(rng),

@@ -1,6 +1,7 @@
 //! One simulated run, from the seed to the report.
 
 use super::custodians::{Custodians, Desk};
+use super::disaster::take_backups;
 use super::leap::{A_DAY, Leaps};
 use super::liar::{Liar, Lies};
 use super::machine::{EPOCH_MS, Machine, host};
@@ -35,10 +36,10 @@ const EPILOGUE: Duration = Duration::from_secs(25);
 const LEAP_AT: Duration = Duration::from_secs(3);
 
 /// Hosts that run the clients.
-const CLIENT_HOSTS: u64 = 2;
+pub(super) const CLIENT_HOSTS: u64 = 2;
 
 /// The time that a right clock shows after `elapsed`.
-fn right_time(elapsed: Duration) -> TimeMs {
+pub(super) fn right_time(elapsed: Duration) -> TimeMs {
     let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     TimeMs(EPOCH_MS.saturating_add(elapsed_ms))
 }
@@ -81,6 +82,9 @@ pub fn simulate(wish: &Wish, out: Option<Box<dyn Write + Send>>, freeze: fn(Dura
     if violations.is_empty() {
         violations.extend(run.settle(at));
     }
+    if violations.is_empty() && plan.has_disaster {
+        violations.extend(run.lose_and_restore(&mut sim, freeze).err());
+    }
     // The report comes before the hosts end, so that nothing holds a node when its runtime ends.
     let report = run.report(at, violations);
     for machine in &run.machines {
@@ -95,7 +99,7 @@ fn build<'a>(plan: &Plan) -> Sim<'a> {
     turmoil::Builder::new()
         .rng_seed(rng(plan.seed, Stream::Plan).next_u64() ^ plan.seed)
         .epoch(UNIX_EPOCH + Duration::from_millis(EPOCH_MS))
-        .simulation_duration(plan.length * 2)
+        .simulation_duration(Duration::MAX)
         .tick_duration(plan.tick)
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(plan.latency_max)
@@ -109,7 +113,7 @@ fn recorder(trace: &Trace) -> Recorder {
     Recorder::told_to(Arc::new(move |at, text| trace.line(at, text)))
 }
 
-fn client_host(number: u64) -> String {
+pub(super) fn client_host(number: u64) -> String {
     format!("clients-{number}")
 }
 
@@ -134,6 +138,7 @@ impl Run {
             clients: Arc::default(),
             lies: Lies::default(),
             members: Arc::default(),
+            backups: Arc::default(),
         };
         let clients: Vec<String> = (0..CLIENT_HOSTS).map(client_host).collect();
         Self {
@@ -188,10 +193,13 @@ impl Run {
                     let liar = futures::future::OptionFuture::from(liar);
                     let raiser = is_first.then(|| raise_level(shared.clone()));
                     let raiser = futures::future::OptionFuture::from(raiser);
+                    let keeper = futures::future::OptionFuture::from(
+                        is_first.then(|| take_backups(shared.clone())),
+                    );
                     let prober = is_first.then(|| Custodians::probe(shared, desk));
                     let prober = futures::future::OptionFuture::from(prober);
                     let operator = futures::future::OptionFuture::from(operator);
-                    futures::join!(workers, operator, custodians, liar, raiser, prober);
+                    futures::join!(workers, operator, custodians, liar, raiser, prober, keeper);
                     Ok(())
                 }
             });
@@ -289,7 +297,7 @@ impl Run {
     }
 
     /// How far all clocks have leapt.
-    fn ahead(&self, at: Duration) -> Duration {
+    pub(super) fn ahead(&self, at: Duration) -> Duration {
         let last = if at >= self.plan.length + LEAP_AT {
             A_DAY
         } else {

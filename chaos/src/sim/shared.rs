@@ -6,6 +6,7 @@ use super::machine::{api, host};
 use super::network::{SimNetwork, Wires};
 use super::plan::Plan;
 use crate::history::Recorder;
+use conclave_client::v1::BackupPiece;
 use conclave_client::{Client, ClientConfig};
 use conclave_core::members::Members;
 use conclave_core::{NodeId, PrincipalName};
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     pub(crate) lies: Lies,
     /// By the committed log.
     pub(crate) members: Arc<Mutex<Members>>,
+    pub(crate) backups: Arc<Mutex<Vec<Vec<BackupPiece>>>>,
 }
 
 /// Simulated time since the run began.

@@ -302,7 +302,9 @@ fn after_handover_refusal(it: &HandoverRefusal) -> Option<HandoverRefusal> {
         It::Approved => It::SameRecipient,
         It::SameRecipient => It::NoCustodian(principal("guest")),
         It::NoCustodian(_) => It::NoOldShare(id),
-        It::NoOldShare(_) => It::TooMany,
+        It::NoOldShare(_) => It::NoBackupNow,
+        It::NoBackupNow => It::BackupNeedsSet,
+        It::BackupNeedsSet => It::TooMany,
         It::TooMany => return None,
     })
 }

@@ -119,10 +119,12 @@ impl Client {
         self.random()
     }
 
-    /// Makes the next call begin at another node.
-    pub(crate) fn leave_current(&self) {
+    /// Makes the next call begin at another node. Returns the address of the present one.
+    pub(crate) fn leave_current(&self) -> String {
         let pool = self.pool();
-        pool.leave(pool.current());
+        let place = pool.current();
+        pool.leave(place);
+        pool.node(place).address().to_owned()
     }
 
     pub(crate) fn random<const N: usize>(&self) -> [u8; N] {

@@ -28,7 +28,7 @@ mod session;
 #[cfg(test)]
 mod testing;
 
-pub use calls::{AuditTail, DataKey, DataKeyPair, Decrypted, SharedSecret};
+pub use calls::{AuditTail, BackupStream, DataKey, DataKeyPair, Decrypted, SharedSecret};
 pub use client::Client;
 pub use conclave_crypto::{SecretBytes, version};
 pub use conclave_env::os::harden_process;

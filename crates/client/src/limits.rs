@@ -44,3 +44,5 @@ pub const SINGLE_CIPHERTEXT_BYTES_MAX: usize = 64 * 1024 + 256;
 pub const CHUNKS_READ_AHEAD: usize = 16;
 /// How often a client that makes calls asks for the members of the cluster.
 pub const MEMBERS_INTERVAL: Duration = Duration::from_secs(3);
+/// How long a node may take for the next piece of a backup.
+pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(120);

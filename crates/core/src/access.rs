@@ -18,6 +18,15 @@ pub enum Role {
     UseCompromised,
 }
 
+impl Role {
+    pub const ALL: [Self; 4] = [
+        Self::Admin,
+        Self::Operator,
+        Self::User,
+        Self::UseCompromised,
+    ];
+}
+
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -104,6 +113,7 @@ actions! {
     ManageMembers,      [Admin],                 Cluster, "change the members of the cluster";
     TransferLeader,     [Admin, Operator],       Cluster, "choose the leader";
     ChangeCustody,      [Admin],                 Cluster, "change the custodians or rotate the root key";
+    TakeBackup,         [Admin, Operator],       Cluster, "take backups";
 }
 
 impl Action {

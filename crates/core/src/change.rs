@@ -7,6 +7,7 @@ pub(crate) use descriptor::{About, By, Descriptor};
 use crate::access::{Action, Grant, Scope};
 use crate::algorithm::{Algorithm, Protection};
 use crate::alias::ExpectedAlias;
+use crate::backup::BackupStep;
 use crate::codec::{self, Later};
 use crate::context::Labels;
 use crate::custody::{Custody, CustodyEvent};
@@ -148,6 +149,7 @@ pub enum Change {
     },
     Members(MemberChange),
     Handover(HandoverStep),
+    Backup(BackupStep),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -303,6 +305,7 @@ impl Change {
             Self::Custody(event) => event.describe(),
             Self::Members(change) => change.describe(),
             Self::Handover(step) => step.describe(),
+            Self::Backup(step) => step.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),

@@ -4,6 +4,7 @@
 //! custody. When all new custodians have confirmed their shares, one log entry replaces the old custody with the new one.
 
 use crate::access::{Action, Scope};
+use crate::backup::Backup;
 use crate::change::{About, By, Descriptor};
 use crate::codec::Later;
 use crate::custody::{Custody, Missing};
@@ -148,6 +149,8 @@ pub struct Succession {
     /// When each custodian last proved their share.
     pub proved: BTreeMap<PrincipalName, TimeMs>,
     pub lost: BTreeSet<PrincipalName>,
+    /// The newest backup that somebody has confirmed.
+    pub backup: Option<Backup>,
     pub later: Later<()>,
 }
 
@@ -281,4 +284,13 @@ pub enum HandoverRefusal {
     NoOldShare(SetId),
     #[error("a cluster can replace its shares {OLD_SETS_MAX} times")]
     TooMany,
+    #[error(
+        "the root key is being rotated, and a backup from now would let the new shares open older backups: finish the \
+         rotation first, and keep the old shares until then"
+    )]
+    NoBackupNow,
+    #[error(
+        "the newest backup opens only with these shares: keep yours until somebody has run `conclave cluster backup`"
+    )]
+    BackupNeedsSet,
 }

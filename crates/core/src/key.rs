@@ -207,6 +207,8 @@ pub struct KeyInfo {
     pub rewrap: RewrapPolicy,
     /// Somebody has requested to re-wrap all data keys under versions below this one.
     pub rewrap_below: VersionNumber,
+    /// The last version that a restore has lost. Its number is not given again.
+    pub last_lost: VersionNumber,
     /// Set while the key as a whole is `DESTROY_SCHEDULED` or DESTROYED.
     pub destruction: Option<Box<Destruction>>,
     /// Changes with every change of the key, its versions or its aliases.
@@ -223,7 +225,7 @@ impl Key {
 
     pub fn next_version(&self) -> VersionNumber {
         let last = self.versions.last().map_or(0, |number| number.0);
-        VersionNumber(last.saturating_add(1))
+        VersionNumber(last.max(self.info.last_lost.0).saturating_add(1))
     }
 
     /// The key without its material. The counts of data keys are 0 here; [`crate::State::view`] sets them.

@@ -19,6 +19,7 @@ pub mod algorithm;
 pub mod alias;
 pub mod audit;
 mod authentication;
+pub mod backup;
 pub mod change;
 mod codec;
 pub mod command;
@@ -45,7 +46,7 @@ pub mod uses;
 pub use access::{Access, Action, Grant, Role, Scope};
 pub use algorithm::{Algorithm, Protection, Purpose};
 pub use alias::{Alias, AliasView, ExpectedAlias};
-pub use audit::{AuditOutcome, AuditRecord, AuditTree, CreatedKey};
+pub use audit::{AuditOutcome, AuditRecord, AuditTree, CreatedKey, RecordedGrant};
 pub use authentication::Authentication;
 pub use change::{Change, ImportTarget, KeySpec, NewImportJob};
 pub use codec::{DecodeError, Later, sha256};
@@ -70,6 +71,6 @@ pub use period::{
 };
 pub use state::{
     AliasPage, CorruptRow, Denial, DueRewrap, KeyFilter, KeyListing, KeyPage, LabelFilter,
-    RowChange, SeenKeyrings, State, Table, UsePermit,
+    RowChange, RowsDigest, SeenKeyrings, State, Table, UsePermit,
 };
 pub use uses::{BatchId, Direction, Operation, UseBatch, UseRecord, UseRefusal, UsedKey, Verdict};

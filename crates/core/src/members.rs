@@ -195,6 +195,12 @@ impl Members {
         events
     }
 
+    pub(crate) fn begin_again(&mut self, node: NodeId, member: Member) {
+        self.removed.extend(self.seats.keys());
+        self.seats = Self::founded_by(&[(node, member)].into()).seats;
+        self.wanted_leader = None;
+    }
+
     fn has_one_with_keys(&self, voters: &BTreeSet<NodeId>) -> bool {
         !voters.is_disjoint(&self.those(|seat| !seat.member.is_tiebreaker))
     }

@@ -20,6 +20,8 @@ macro_rules! operations {
         }
 
         impl Operation {
+            pub const ALL: &[Self] = &[$(Self::$operation,)+];
+
             fn row(self) -> (&'static str, u32, Option<Purpose>) {
                 match self {
                     $(Self::$operation => (stringify!($operation), $since, $purpose),)+

@@ -7,8 +7,10 @@ use crate::error::CryptoError;
 use crate::limits::{IDENTITY_FILE_BYTES_MAX, SHARE_FILE_BYTES_MAX};
 use crate::secret::SecretBytes;
 use age::secrecy::ExposeSecret;
-use age::{DecryptError, Decryptor, Identity, armor::ArmoredReader, x25519};
-use std::io::Read;
+use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, armor::ArmoredReader, x25519};
+use std::io::{self, Read, Write};
+
+pub use age::stream::StreamWriter;
 
 /// `recipient` has the form `age1…`. The result is armored.
 pub fn encrypt_to(recipient: &str, plaintext: &[u8]) -> Result<Vec<u8>, CryptoError> {
@@ -16,6 +18,28 @@ pub fn encrypt_to(recipient: &str, plaintext: &[u8]) -> Result<Vec<u8>, CryptoEr
     let recipient = parse_recipient(recipient)?;
     let armored = age::encrypt_and_armor(&recipient, plaintext);
     Ok(armored.expect("a vector takes all").into_bytes())
+}
+
+/// For backups, which have any size. The caller must call `finish` on the result. Panics without recipients.
+pub fn encrypting<W: Write>(recipients: &[String], out: W) -> io::Result<StreamWriter<W>> {
+    let recipients: Vec<_> = recipients
+        .iter()
+        .map(|it| parse_recipient(it))
+        .collect::<Result<_, _>>()
+        .map_err(io::Error::other)?;
+    let encryptor = Encryptor::with_recipients(recipients.iter().map(|it| it as &dyn Recipient));
+    encryptor.expect("there is a recipient").wrap_output(out)
+}
+
+pub fn decrypting<R: Read>(
+    identity_file: &str,
+    age_file: R,
+) -> Result<impl Read + use<R>, CryptoError> {
+    let identities = read_identities(identity_file)?;
+    let decryptor = Decryptor::new(age_file).map_err(|e| refusal(&e))?;
+    decryptor
+        .decrypt(identities.iter().map(|it| it as &dyn Identity))
+        .map_err(|e| refusal(&e))
 }
 
 pub fn check_recipient(recipient: &str) -> Result<(), CryptoError> {

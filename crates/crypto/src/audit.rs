@@ -27,12 +27,27 @@ pub fn checkpoint(
     size: u64,
     root: &[u8; 32],
 ) -> Result<String, CryptoError> {
+    extended_checkpoint(seed, origin, size, root, "")
+}
+
+/// Each of the further `lines` must end with a line feed, and none may be empty.
+pub fn extended_checkpoint(
+    seed: &AuditSigningSeed,
+    origin: &str,
+    size: u64,
+    root: &[u8; 32],
+    lines: &str,
+) -> Result<String, CryptoError> {
     check_origin(origin)?;
     Ok(sign_note(
         seed,
         origin,
-        &format!("{origin}\n{size}\n{}\n", STANDARD.encode(root)),
+        &format!("{origin}\n{size}\n{}\n{lines}", STANDARD.encode(root)),
     ))
+}
+
+pub fn check_verifier_key(verifier_key: &str) -> Result<(), CryptoError> {
+    Verifier::parse(verifier_key).map(drop)
 }
 
 /// The format is `origin+hex key id+base64(0x01 ‖ public key)`.

@@ -64,7 +64,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     deactivate_old_versions destination_aad destination_context destination_key digest expected_key exportable force \
     from_end label labels lifetime method newest page_size page_token pre_active prefix protection public_key purpose \
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
-    learner replaces tiebreaker waiting_period without_plaintext without_private_key";
+    learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

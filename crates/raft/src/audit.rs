@@ -1,11 +1,18 @@
 //! Reads the audit log and its indexes from this node's disk.
 
 use crate::error::RaftError;
+use crate::machine::Export;
 use crate::replica::Replica;
 use conclave_core::history::Erasure;
-use conclave_core::{AuditSequence, KeyId, audit};
+use conclave_core::{AuditSequence, KeyId, State, audit};
 
 impl Replica {
+    /// The state and the audit log for a backup, with only the roots of the first segments. Nothing is applied while the state is
+    /// copied, and `look` sees the same state.
+    pub fn export<R>(&self, segments_held: u64, look: impl FnOnce(&State) -> R) -> (Export, R) {
+        self.core().machine.export(segments_held, look)
+    }
+
     /// Returns the records as they are stored.
     pub fn audit_records(
         &self,

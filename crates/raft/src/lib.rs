@@ -41,6 +41,7 @@ pub use config::ReplicaConfig;
 pub use error::{EraseError, ProposeError, RaftError, ReadError};
 pub use identity::{Identity, format, identity};
 pub use level::TooOld;
+pub use machine::{Export, Restoring, export_survivor};
 pub use peers::PeerApi;
 pub use replica::Replica;
 pub use status::{ReplicaStatus, Role};

@@ -9,7 +9,7 @@ use conclave_env::Batch;
 /// Prefix of the rows with notes. The note's name follows the prefix.
 const NOTE_ROW: &[u8] = b"note-";
 
-fn row(name: &str) -> Vec<u8> {
+pub(crate) fn row(name: &str) -> Vec<u8> {
     [NOTE_ROW, name.as_bytes()].concat()
 }
 

@@ -7,7 +7,7 @@ use crate::fault::Fault;
 use crate::identity::{self, Identity};
 use crate::limits::{KEPT_LOG_PARTS, LEADER_PAUSE, MESSAGE_BYTES_MAX};
 use crate::log::{LOG, LogStore};
-use crate::machine::{STATE, StateMachine};
+use crate::machine::{STATE, StateMachine, Tile};
 use crate::members::steward::{Steward, closest};
 use crate::members::{Roster, claim};
 use crate::peers::{Dialer, Doubts, Links, PeerApi, Peers, scrub};
@@ -51,6 +51,8 @@ pub(crate) struct Core {
     pub(crate) led_at: Mutex<Instant>,
     /// How many bytes of the last snapshot have arrived, and its size.
     pub(crate) arrival: Mutex<Option<(u64, u64)>>,
+    /// Tiles that were fetched for a snapshot, by segment. The next attempt need not read them all again.
+    pub(crate) fetched: Mutex<BTreeMap<u64, Vec<Tile>>>,
     status: Arc<watch::Sender<ReplicaStatus>>,
     /// Tasks that run as long as openraft does. They publish the status, compare clocks and states, and purge the log.
     tasks: Mutex<JoinSet<()>>,
@@ -188,6 +190,7 @@ impl Replica {
             is_seated: AtomicBool::new(false),
             led_at: Mutex::new(Instant::now()),
             arrival: Mutex::default(),
+            fetched: Mutex::default(),
             append_gate: RwLock::new(()),
             transfers: watch::Sender::default(),
             erasing: watch::Sender::new(LogIndex(0)),

@@ -50,6 +50,7 @@ pub struct NodeContext {
     pub(crate) items: crate::callers::Turns,
     /// Bytes for requests and unread answers.
     pub(crate) memory: Pool,
+    pub(crate) backups: crate::callers::Turns,
 }
 
 impl NodeContext {

@@ -17,6 +17,7 @@ mod material;
 mod node;
 mod pipeline;
 mod replica;
+pub mod restore;
 mod serve;
 mod services;
 mod stopping;

@@ -200,3 +200,9 @@ pub const LEADER_TRANSFER_MAX: Duration = Duration::from_secs(2);
 pub const RENEWAL_KEYS_EXAMINED_MAX: usize = 1_000;
 /// The pause after each part of a renewal, so that uses go on.
 pub const RENEWAL_REST: Duration = Duration::from_millis(20);
+/// Pieces of a backup that a node reads ahead of its caller.
+pub const BACKUP_PIECES_AHEAD: usize = 4;
+/// A backup ends if its caller reads nothing for this long. A caller may be uploading a segment meanwhile.
+pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(300);
+/// Backups that a node sends at the same time, one for each principal. Each has a copy of the state in memory.
+pub const BACKUPS_MAX: usize = 2;

@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::context::NodeContext;
 use crate::jobs;
 use crate::limits::{
-    BATCH_ITEMS_EACH, CALLS_IN_FLIGHT_MAX, READ_AT_ONCE_BYTES, REQUESTS_BYTES_MAX,
+    BACKUPS_MAX, BATCH_ITEMS_EACH, CALLS_IN_FLIGHT_MAX, READ_AT_ONCE_BYTES, REQUESTS_BYTES_MAX,
     SESSION_USES_EACH, SHUTDOWN_MAX,
 };
 use crate::material::Seal;
@@ -117,6 +117,11 @@ impl Node {
                 None,
             ),
             memory: Pool::new(REQUESTS_BYTES_MAX),
+            backups: crate::callers::Turns::new(
+                "other backups were under way",
+                1,
+                Some(BACKUPS_MAX),
+            ),
             config,
             env,
         });

@@ -41,6 +41,12 @@ fn record() -> AuditRecord {
         exported_to: vec![15; 32],
         personal_data_hash: vec![16; 32],
         forgotten_records: vec![17, 300],
+        grant: Some(conclave_core::RecordedGrant {
+            principal: "p".to_owned(),
+            keyring: "k".to_owned(),
+            role: "user".to_owned(),
+        }),
+        due_ms: 34,
     }
 }
 
@@ -81,6 +87,12 @@ fn expected() -> Published {
         exported_to: vec![15; 32],
         personal_data_hash: vec![16; 32],
         forgotten_records: vec![17, 300],
+        grant: Some(conclave_proto::store::v1::RecordedGrant {
+            principal: "p".to_owned(),
+            keyring: "k".to_owned(),
+            role: "user".to_owned(),
+        }),
+        due_ms: 34,
     }
 }
 

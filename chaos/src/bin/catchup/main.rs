@@ -1,13 +1,14 @@
-//! The program `catchup`: a node that was away gets a large state over a slow link that breaks, while clients write.
+//! The program `catchup`: a new member gets a large state over a slow link that breaks, while clients write.
 //! See docs/havoc.md.
 
 #![expect(clippy::print_stdout, reason = "a program that reports")]
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
-use conclave_chaos::real::{Cluster, HsmKind, Options, Relay, requests};
+use conclave_chaos::real::{Cluster, Options, Relay, free_address, requests, until};
 use conclave_client::Client;
-use conclave_client::v1::NodeStatus;
+use conclave_client::v1::{NodeStatus, RaftRole};
+use conclave_server::config::JoinFile;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,26 +17,26 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-const AWAY: u64 = 3;
+const LOST: u64 = 3;
 const KEY: &str = "demo/large";
-/// Large, because the audit record of each use keeps its context: that is how the state grows.
-const CONTEXT_BYTES: usize = 7_000;
-const FILLERS: usize = 64;
+/// Large, because the audit record of each use keeps its context: that is how the state grows. Nodes slow down larger ones.
+const CONTEXT_BYTES: usize = 1_700;
+const FILLERS: usize = 128;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LINE_EVERY: u32 = 20;
 
-/// Lets a node come back to a cluster whose state is large, over a slow link.
+/// Lets a new member join a cluster whose state is large, over a slow link.
 ///
-/// Starts three nodes with RocksDB on loopback, stops one, lets the audit log grow, and starts the node behind a link that
+/// Starts three nodes with RocksDB on loopback, stops one, lets the audit log grow, and starts its successor behind a link that
 /// carries few bytes and breaks on the way. Clients write all the time. Ends with 0 if the node caught up.
 #[derive(Parser)]
 #[command(name = "catchup", version)]
 struct Arguments {
-    /// How large the state becomes before the node comes back, in MiB.
-    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    /// How large the state becomes before the node joins, in MiB.
+    #[arg(long, default_value_t = 5_120, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     state_mib: u64,
     /// What the link carries towards the node, in KiB a second.
-    #[arg(long, default_value_t = 20_480, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    #[arg(long, default_value_t = 12_207, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     link_kib: u64,
     /// How often the link breaks while the snapshot is on its way. Every second time the node is killed, too.
     #[arg(long, default_value_t = 2)]
@@ -44,7 +45,7 @@ struct Arguments {
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     uses: u64,
     /// Log entries from one snapshot to the next.
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(10..))]
+    #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(10..))]
     snapshot_every: u64,
     /// Longest time for all of it, in minutes.
     #[arg(long, default_value_t = 60)]
@@ -129,42 +130,50 @@ async fn grow(cluster: &Cluster, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Starts a cluster whose other nodes reach node 3 only through a relay.
-async fn start(arguments: &Arguments) -> Result<(Cluster, Relay)> {
-    let options = Options {
-        snapshot: (arguments.snapshot_every, 16 << 20),
-        hsm: HsmKind::Software,
-        ..Options::default()
-    };
-    let mut cluster = Cluster::prepare(options)?;
-    let peer = cluster.layout().peer(AWAY).to_owned();
-    let relay = Relay::start(peer.clone()).await?;
-    for id in Cluster::others(AWAY) {
-        cluster.layout().edit_config(id, &peer, relay.address())?;
+/// Replaces the lost node by one that talks to the others only through a relay.
+async fn join(cluster: &mut Cluster) -> Result<(u64, Relay)> {
+    let own = free_address()?;
+    let mut relay = Relay::start(own.clone()).await?;
+    let new = cluster
+        .join(
+            &format!("replace {LOST} --with new"),
+            relay.address().to_owned(),
+        )
+        .await?;
+    let path = JoinFile::path_in(&cluster.layout().data_dir(new));
+    let mut file = JoinFile::load(&path)?;
+    for (id, member) in &mut file.members {
+        member.peer = if id.0 == new {
+            own.clone()
+        } else {
+            relay.way_out(member.peer.clone()).await?
+        };
     }
-    cluster.boot_all().await?;
-    cluster.found().await?;
-    let admin = cluster.client("admin")?;
-    admin.create_key(requests::create_key(KEY)).await?;
-    Ok((cluster, relay))
+    fs::write(path, file.to_text())?;
+    Ok((new, relay))
 }
 
-async fn disturb(cluster: &mut Cluster, relay: &Relay, number: u64) -> Result<()> {
+async fn disturb(cluster: &mut Cluster, new: u64, relay: &Relay, number: u64) -> Result<()> {
     relay.cut();
     if number % 2 == 1 {
-        cluster.node(AWAY).kill()?;
-        cluster.boot(AWAY).await?;
+        cluster.node(new).kill()?;
+        cluster.boot(new).await?;
     }
     Ok(())
 }
 
 /// Waits until the node is fewer than 100 entries behind. Breaks the link on the way.
-async fn catch_up(arguments: &Arguments, cluster: &mut Cluster, relay: &Relay) -> Result<()> {
+async fn catch_up(
+    arguments: &Arguments,
+    cluster: &mut Cluster,
+    new: u64,
+    relay: &Relay,
+) -> Result<()> {
     let end = Instant::now() + Duration::from_secs(arguments.minutes * 60);
     let (size, before) = (state_bytes(cluster, 1), relay.carried());
     let mut breaks = 0;
     for look in 0_u32.. {
-        let (leader, away) = (cluster.status(1).await?, cluster.status(AWAY).await.ok());
+        let (leader, away) = (cluster.status(1).await?, cluster.status(new).await.ok());
         let applied = away.as_ref().map_or(0, |it: &NodeStatus| it.applied_index);
         let carried = relay.carried() - before;
         if look.is_multiple_of(LINE_EVERY) {
@@ -176,7 +185,7 @@ async fn catch_up(arguments: &Arguments, cluster: &mut Cluster, relay: &Relay) -
         }
         if breaks < arguments.breaks && carried > size / (arguments.breaks + 1) * (breaks + 1) {
             println!("the link breaks after {} MiB", mib(carried));
-            disturb(cluster, relay, breaks).await?;
+            disturb(cluster, new, relay, breaks).await?;
             breaks += 1;
         }
         ensure!(Instant::now() < end, "the node did not catch up");
@@ -186,25 +195,42 @@ async fn catch_up(arguments: &Arguments, cluster: &mut Cluster, relay: &Relay) -
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
-    let (mut cluster, relay) = start(&arguments).await?;
-    cluster.node(AWAY).terminate().await?;
+    let options = Options {
+        snapshot: (arguments.snapshot_every, 128 << 20),
+        ..Options::default()
+    };
+    let mut cluster = Cluster::start(options).await?;
+    cluster
+        .client("admin")?
+        .create_key(requests::create_key(KEY))
+        .await?;
+    cluster.node(LOST).terminate().await?;
     grow(&cluster, arguments.state_mib << 20).await?;
     let size = state_bytes(&cluster, 1);
     let before = cluster.status(1).await?;
+    let (new, relay) = join(&mut cluster).await?;
     relay.limit(arguments.link_kib << 10);
 
     let seen = Arc::<Seen>::default();
     let client = cluster.client_from("app", 1)?;
     let writer = tokio::spawn(write(client, arguments.uses, Arc::clone(&seen)));
     let (begun, carried) = (Instant::now(), relay.carried());
-    cluster.boot(AWAY).await?;
-    catch_up(&arguments, &mut cluster, &relay).await?;
+    cluster.boot(new).await?;
+    catch_up(&arguments, &mut cluster, new, &relay).await?;
     let (took, carried) = (begun.elapsed(), relay.carried() - carried);
     seen.is_over.store(true, Ordering::Relaxed);
     writer.await?.context("a client was refused")?;
 
     relay.limit(0);
-    cluster.catches_up(AWAY).await?;
+    cluster.catches_up(new).await?;
+    until("the new node's vote", async || {
+        cluster
+            .status(new)
+            .await
+            .ok()
+            .filter(|it| it.role() != RaftRole::Learner)
+    })
+    .await?;
     let after = cluster.status(1).await?;
     println!(
         "a state of {} MiB, {} MiB sent at {} KiB/s with {} breaks: {} s. Meanwhile {} uses, the slowest in {} ms, and {} \

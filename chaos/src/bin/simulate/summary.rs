@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 46] = [
+const RARE: [&str; 48] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -57,6 +57,8 @@ const RARE: [&str; 46] = [
     "handover",
     "handover after a new root key",
     "old KEK dropped",
+    "restore from a backup",
+    "restore from a survivor",
 ];
 
 pub(crate) struct Summary {

@@ -59,7 +59,11 @@ impl Custodians {
         if elapsed() > self.shared.plan.healing_from() * 4 / 5 || !self.rng.random_ratio(1, 6) {
             return None;
         }
-        if let Some(old) = status.old_sets.first() {
+        if let Some(old) = status
+            .old_sets
+            .first()
+            .filter(|it| it.set_id != status.backup_set_id)
+        {
             let request = v1::DiscardShareRequest {
                 request_id: Vec::new(),
                 set_id: old.set_id.clone(),
@@ -100,7 +104,7 @@ impl Custodians {
         status: &v1::CustodyStatus,
         digest: &[u8],
     ) -> Option<()> {
-        let mut shares = self.shares_of(&status.set_id);
+        let mut shares = self.desk.shares_of(&status.set_id);
         shares.shuffle(&mut self.rng);
         for share in shares.into_iter().take(status.threshold.try_into().ok()?) {
             let client = self.client(&share.custodian, node);
@@ -130,19 +134,11 @@ impl Custodians {
         client.custody_confirm(request).await.ok().map(drop)
     }
 
-    pub(super) fn shares_of(&self, set: &[u8]) -> Vec<v1::SubmitShareRequest> {
-        self.files
-            .get(set)
-            .into_iter()
-            .flatten()
-            .map(submission)
-            .collect()
-    }
-
     pub(super) fn keep(&mut self, file: ShareFile) {
         let (set, count) = (file.set.set_id.0.to_vec(), file.set.count);
         let files = self.files.entry(set.clone()).or_default();
         if files.iter().all(|it| it.custodian != file.custodian) {
+            self.desk.0.lock().shares.push(submission(&file));
             files.push(file);
             if files.len() == usize::from(count) {
                 self.note_secrets(&self.files[&set]);

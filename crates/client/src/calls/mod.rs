@@ -8,6 +8,7 @@ mod keys;
 mod uses;
 
 pub use audit::AuditTail;
+pub use cluster::BackupStream;
 pub(crate) use conclave_proto::ApiRequest;
 pub(crate) use uses::Use;
 pub use uses::{DataKey, DataKeyPair, Decrypted, SharedSecret};

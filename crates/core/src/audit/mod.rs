@@ -7,7 +7,9 @@ mod tree;
 
 pub use personal::forgotten_by;
 pub(crate) use personal::{forgotten_mark, personal_data};
-pub use proof::{SEGMENT_LEVEL, Subtree, TILE_LEVEL, inclusion_path, root_by_path, root_over};
-pub use record::{AuditOutcome, AuditRecord, CreatedKey};
+pub use proof::{
+    SEGMENT_LEVEL, Subtree, TILE_LEVEL, inclusion_path, root_by_path, root_over, root_up_to,
+};
+pub use record::{AuditOutcome, AuditRecord, CreatedKey, RecordedGrant};
 pub(crate) use record::{use_leaf, words_for};
 pub use tree::{AuditTree, Hash, leaf_hash};

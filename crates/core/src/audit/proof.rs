@@ -74,6 +74,25 @@ pub fn inclusion_path<E>(
     Ok(path)
 }
 
+/// The root that the log had when `leaf` was its last leaf, from the leaf's path in a log of `size` leaves. So a valid path also
+/// proves that the longer log begins with the shorter one.
+pub fn root_up_to(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> Hash {
+    let (mut around, mut are_left) = (0..size, Vec::new());
+    while let Some(middle) = middle_of(&around) {
+        are_left.push(sequence >= middle);
+        around = if sequence < middle {
+            around.start..middle
+        } else {
+            middle..around.end
+        };
+    }
+    let siblings = path
+        .iter()
+        .zip(are_left.into_iter().rev())
+        .filter(|(_, is_left)| *is_left);
+    siblings.fold(leaf_hash(leaf), |right, (left, _)| node_hash(left, &right))
+}
+
 /// Where RFC 6962 splits a range: the left part has the largest power of two that leaves at least one leaf on the right. `None`
 /// for a single leaf.
 fn middle_of(range: &Range<u64>) -> Option<u64> {

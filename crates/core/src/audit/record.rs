@@ -1,9 +1,10 @@
 //! One audit record, in the protobuf form that others can read: `conclave.store.v1.AuditRecord`. A test of the server checks
 //! that the fields here match `proto/conclave/store/v1/audit.proto`.
 
+use crate::access::{Grant, Role, Scope};
 use crate::change::KeySpec;
-use crate::ids::{NodeId, TimeMs};
-use crate::names::KeyName;
+use crate::ids::{NodeId, Revision, TimeMs};
+use crate::names::{KeyName, KeyringName, PrincipalName};
 use crate::period::RotationPeriod;
 use crate::uses::{UseRecord, UsedKey};
 use prost::Message as _;
@@ -99,6 +100,46 @@ pub struct AuditRecord {
     /// The records whose personal data was forgotten.
     #[prost(uint64, repeated, tag = "32")]
     pub forgotten_records: Vec<u64>,
+    #[prost(message, optional, tag = "33")]
+    pub grant: Option<RecordedGrant>,
+    /// When a scheduled destruction is due.
+    #[prost(uint64, tag = "34")]
+    pub due_ms: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RecordedGrant {
+    #[prost(string, tag = "1")]
+    pub principal: String,
+    #[prost(string, tag = "2")]
+    pub keyring: String,
+    #[prost(string, tag = "3")]
+    pub role: String,
+}
+
+impl From<&Grant> for RecordedGrant {
+    fn from(it: &Grant) -> Self {
+        Self {
+            principal: it.principal.to_string(),
+            keyring: it.scope.to_string(),
+            role: it.role.to_string(),
+        }
+    }
+}
+
+impl RecordedGrant {
+    pub(crate) fn parse(&self) -> Option<Grant> {
+        Some(Grant {
+            principal: PrincipalName::new(&self.principal).ok()?,
+            scope: match self.keyring.as_str() {
+                "*" => Scope::All,
+                name => Scope::Keyring(KeyringName::new(name).ok()?),
+            },
+            role: Role::ALL
+                .into_iter()
+                .find(|it| it.to_string() == self.role)?,
+        })
+    }
 }
 
 /// The properties of a new key.
@@ -139,6 +180,14 @@ pub enum AuditOutcome {
 }
 
 impl AuditRecord {
+    pub fn newest_revision(&self) -> Revision {
+        Revision(
+            self.key_revision
+                .max(self.access_revision)
+                .max(self.destruction_revision),
+        )
+    }
+
     /// The bytes that are stored and hashed.
     pub fn to_leaf(&self) -> Vec<u8> {
         self.encode_to_vec()
@@ -311,6 +360,8 @@ mod tests {
             exported_to: it.exported_to.map(Vec::from).unwrap_or_default(),
             personal_data_hash: personal_data_hash.to_vec(),
             forgotten_records: Vec::new(),
+            grant: None,
+            due_ms: 0,
         }
     }
 

@@ -55,7 +55,7 @@ impl AuditTree {
     }
 
     /// Adds a complete subtree of 2^`level` leaves. The size of this tree must be a multiple of 2^`level`.
-    fn append_subtree(&mut self, level: u32, root: Hash) -> Vec<(Subtree, Hash)> {
+    pub fn append_subtree(&mut self, level: u32, root: Hash) -> Vec<(Subtree, Hash)> {
         let mut kept = Vec::new();
         let mut hash = root;
         let mut above = level;

@@ -89,6 +89,28 @@ impl State {
 
     /// Destroys a whole key or one version. Returns the number of destroyed versions, but at least 1.
     fn destroy(&mut self, place: Place, name: &KeyName, version: Option<VersionNumber>) -> usize {
+        let note = self.key_note(name, version, String::new());
+        let (asked, versions) = self.remove_material(place, name, version);
+        let done = Note {
+            detail: format!(
+                "{} -> {}, as record {asked} asked",
+                KeyState::DestroyScheduled,
+                KeyState::Destroyed
+            ),
+            destruction_revision: place.revision.0,
+            ..note
+        };
+        self.journal_node_event(place, Transition::Destroy.operation(), done);
+        versions
+    }
+
+    /// The next audit record must say so. Returns the record of the request, and the number of versions.
+    pub(super) fn remove_material(
+        &mut self,
+        place: Place,
+        name: &KeyName,
+        version: Option<VersionNumber>,
+    ) -> (AuditSequence, usize) {
         let key = self.keys.get(name).expect("what is scheduled is there");
         let scheduled = match version {
             None => &key.info.destruction,
@@ -102,7 +124,6 @@ impl State {
         let asked = scheduled
             .as_ref()
             .map_or(AuditSequence(0), |scheduled| scheduled.asked);
-        let note = self.key_note(name, version, String::new());
         let destruction = Box::new(Destruction {
             at: place.time,
             asked,
@@ -111,30 +132,20 @@ impl State {
                 revision: place.revision,
             }),
         });
-        let from = self
-            .step(
-                place,
-                name,
-                version,
-                Transition::Destroy,
-                Some(destruction.clone()),
-            )
-            .expect("only what can be destroyed waits for its date");
+        self.step(
+            place,
+            name,
+            version,
+            Transition::Destroy,
+            Some(destruction.clone()),
+        )
+        .expect("only what can be destroyed waits for its date");
         let versions = match version {
             None => self.destroy_versions(name, &destruction),
             Some(_) => 1,
         };
         self.destroyed = place.revision;
-        let to = Transition::Destroy.target();
-        let detail = format!("{from} -> {to}, as record {asked} asked");
-        let operation = Transition::Destroy.operation();
-        let done = Note {
-            detail,
-            destruction_revision: place.revision.0,
-            ..note
-        };
-        self.journal_node_event(place, operation, done);
-        versions
+        (asked, versions)
     }
 
     fn destroy_versions(&mut self, name: &KeyName, destruction: &Destruction) -> usize {

@@ -13,33 +13,51 @@ use crate::members::Members;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
+/// Takes the table, the name and the value of a row.
+type Take<'a> = &'a mut dyn FnMut(Table, &[u8], &[u8]);
+
 /// Hashes rows. For each row, it hashes the table's name, the row's name and the value, each after its length.
-struct Rows(Sha256);
+#[derive(Clone, Default)]
+pub struct RowsDigest(Sha256);
 
-impl Rows {
-    fn add<T: Serialize>(&mut self, table: Table, key: &[u8], value: &T) {
-        self.add_bytes(table, key, &codec::encode(value));
-    }
-
-    fn add_bytes(&mut self, table: Table, key: &[u8], value: &[u8]) {
+impl RowsDigest {
+    pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         for part in [table.name().as_bytes(), key, value] {
             let length = u64::try_from(part.len()).expect("a length fits into 64 bits");
             self.0.update(length.to_be_bytes());
             self.0.update(part);
         }
     }
+
+    pub fn finish(self) -> Hash {
+        self.0.finalize().into()
+    }
+}
+
+struct Rows<'a>(Take<'a>);
+
+impl Rows<'_> {
+    fn add<T: Serialize>(&mut self, table: Table, key: &[u8], value: &T) {
+        (self.0)(table, key, &codec::encode(value));
+    }
 }
 
 impl State {
-    /// SHA-256 over the rows that [`State::load`] reads, sorted by table and name. The rows are computed from memory,
-    /// because the rows on the disk were read only once.
     pub fn digest(&self) -> Hash {
-        let mut rows = Rows(Sha256::new());
+        let mut digest = RowsDigest::default();
+        self.each_row(&mut |table, key, value| digest.add(table, key, value));
+        digest.finish()
+    }
+
+    /// The rows that [`State::load`] reads, sorted by table and name. They are computed from memory, because the rows on the disk
+    /// were read only once.
+    pub fn each_row(&self, take: Take<'_>) {
+        let mut rows = Rows(take);
         // Sorted by id, like their rows.
         let keys = self.names.values().filter_map(|name| self.keys.get(name));
         let keys: Vec<&Key> = keys.collect();
         if self.level > Level::FIRST {
-            rows.add_bytes(Table::Meta, Level::ROW, &self.level.to_row());
+            (rows.0)(Table::Meta, Level::ROW, &self.level.to_row());
         }
         if self.members != Members::default() {
             rows.add(Table::Meta, MEMBERS_ROW, &self.members);
@@ -78,11 +96,10 @@ impl State {
         for (id, job) in &self.imports {
             rows.add(Table::Imports, id.as_bytes(), job);
         }
-        rows.0.finalize().into()
     }
 
     /// Adds the access rules and the custody.
-    fn add_people(&self, rows: &mut Rows) {
+    fn add_people(&self, rows: &mut Rows<'_>) {
         let mut grants: Vec<_> = self.access.grants().map(codec::encode).collect();
         grants.sort_unstable();
         for grant in &grants {
@@ -107,7 +124,7 @@ impl State {
     }
 
     /// Adds the remembered answers and verdicts.
-    fn add_memories(&self, rows: &mut Rows) {
+    fn add_memories(&self, rows: &mut Rows<'_>) {
         for (number, it) in self.requests.answers() {
             rows.add(Table::Requests, &number.to_be_bytes(), it);
         }

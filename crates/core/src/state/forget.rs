@@ -30,7 +30,7 @@ impl State {
     }
 
     /// The nodes erase the personal data from their disks in the next round, or with the next destroyed key.
-    pub(super) fn forget_personal_data(
+    pub(super) fn forget_records(
         &mut self,
         place: Place,
         records: &BTreeSet<AuditSequence>,

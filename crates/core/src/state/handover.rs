@@ -57,11 +57,8 @@ impl State {
                 self.succession.handover = Some(new);
             }
             HandoverStep::Abandon { id } => {
-                // Custodians may have fetched these shares, and they open the same keys as the present ones.
-                if let Some(drawn) = self.handover(*id)?.drawn.take() {
-                    self.retire(place, &drawn.custody).is_abandoned = true;
-                }
-                self.succession.handover = None;
+                self.handover(*id)?;
+                self.abandon_handover(place);
             }
             HandoverStep::Approve { id } => {
                 let (name, handover) = (principal_of(actor)?, self.handover(*id)?);
@@ -92,11 +89,22 @@ impl State {
                 let own = sets
                     .find(|it| it.set == *set)
                     .and_then(|it| it.discarded.get_mut(name));
-                *own.ok_or(HandoverRefusal::NoOldShare(*set))? = true;
+                let own = own.ok_or(HandoverRefusal::NoOldShare(*set))?;
+                if self.succession.backup.is_some_and(|it| it.set == *set) {
+                    return Err(HandoverRefusal::BackupNeedsSet.into());
+                }
+                *own = true;
             }
         }
         self.save_succession();
         Ok(Written::Done)
+    }
+
+    pub(super) fn abandon_handover(&mut self, place: Place) {
+        // Custodians may have fetched these shares, and they open the same keys as the present ones.
+        if let Some(drawn) = self.succession.handover.take().and_then(|it| it.drawn) {
+            self.retire(place, &drawn.custody).is_abandoned = true;
+        }
     }
 
     fn handover(&mut self, id: SetId) -> Result<&mut Handover, HandoverRefusal> {
@@ -208,7 +216,7 @@ impl State {
 
     fn retire(&mut self, place: Place, custody: &Custody) -> &mut OldSet {
         // The nodes erase the encrypted shares of the handover from their disks.
-        self.destroyed = place.revision;
+        self.destroyed = self.destroyed.max(place.revision);
         let custodians = custody.custodians.iter();
         self.succession.old_sets.push(OldSet {
             set: custody.set,

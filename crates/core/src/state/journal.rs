@@ -1,7 +1,7 @@
 //! Writes the audit log.
 
 use super::{Place, State};
-use crate::audit::{AuditOutcome, AuditRecord, CreatedKey, words_for};
+use crate::audit::{AuditOutcome, AuditRecord, CreatedKey, RecordedGrant, words_for};
 use crate::change::Change;
 use crate::command::{Actor, Write};
 use crate::context::EncryptionContext;
@@ -24,6 +24,8 @@ pub(super) struct Note {
     pub(super) alias: String,
     pub(super) destruction_revision: u64,
     pub(super) forgotten_records: Vec<u64>,
+    pub(super) grant: Option<RecordedGrant>,
+    pub(super) due_ms: u64,
     /// Another key whose history also gets the record.
     pub(super) also: Option<KeyId>,
 }
@@ -128,6 +130,8 @@ impl State {
             destruction_revision: note.destruction_revision,
             personal_data_hash: self.keep_personal_data(place, &write.source, [&no_context; 2]),
             forgotten_records: note.forgotten_records,
+            grant: note.grant,
+            due_ms: note.due_ms,
             ..AuditRecord::default()
         };
         let told = KeyId::from_slice(&record.key_id);

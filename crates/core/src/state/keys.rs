@@ -72,6 +72,7 @@ impl State {
             exportable: spec.exportable,
             rewrap: spec.rewrap,
             rewrap_below: VersionNumber(0),
+            last_lost: VersionNumber(0),
             destruction: None,
             revision: place.revision,
             later: Later::default(),

@@ -173,9 +173,7 @@ impl Loader {
                 self.grants_changed
                     .insert(name.ok_or_else(bad_name)?, parse_one(table, key, value)?);
             }
-            Table::Custody if key == CUSTODY_ROW => {
-                self.custody = Some(parse(table, key, value)?);
-            }
+            Table::Custody if key == CUSTODY_ROW => self.custody = Some(parse(table, key, value)?),
             Table::Custody if key == SUCCESSION_ROW => self.succession = parse(table, key, value)?,
             Table::Custody => {
                 let name = key.strip_prefix(JOINED_ROW).and_then(text);

@@ -15,13 +15,7 @@ impl State {
 
     /// Applies an entry with which `leader` changes Raft's configuration.
     pub fn apply_membership(&mut self, index: LogIndex, leader: NodeId, now: &Membership) {
-        let place = Place {
-            revision: Revision(index.0),
-            node: leader,
-            time: self.time,
-            clock: self.time,
-            seed: [0; 32],
-        };
+        let place = self.place_at(Revision(index.0), leader);
         for (operation, node) in self.members.follow(now) {
             self.journal_node_event(place, operation, Note::of(format!("node {node}")));
             if self.members.is_removed(node) {

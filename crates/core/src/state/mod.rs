@@ -24,6 +24,7 @@ mod load;
 mod members;
 mod renewal;
 mod requests;
+mod restore;
 mod rewrap;
 mod rows;
 mod schedule;
@@ -34,6 +35,7 @@ mod writes;
 
 pub use aliases::AliasPage;
 pub use decide::{Denial, UsePermit};
+pub use digest::RowsDigest;
 pub(crate) use labels::describe_labels;
 pub use list::{KeyFilter, KeyListing, KeyPage, LabelFilter, SeenKeyrings};
 pub use load::CorruptRow;
@@ -152,6 +154,17 @@ impl State {
         self.complete_handover(place);
         self.save_meta();
         outcome
+    }
+
+    /// For a change without a command.
+    fn place_at(&self, revision: Revision, node: NodeId) -> Place {
+        Place {
+            revision,
+            node,
+            time: self.time,
+            clock: self.time,
+            seed: [0; 32],
+        }
     }
 
     /// Only the first `Form` with an admin counts. A cluster without an admin could never get one.

@@ -135,6 +135,9 @@ impl State {
                 ..Note::default()
             },
         };
+        if let Change::Grant(grant) | Change::Revoke(grant) = change {
+            note.grant = Some(grant.into());
+        }
         if let Change::Erased { through } = change {
             note.destruction_revision = through.0;
         }
@@ -307,11 +310,10 @@ impl State {
             Change::ConfirmShare { set, proof } => self.confirm_share(place, actor, *set, proof),
             Change::Members(change) => self.change_members(place, change, note),
             Change::Handover(step) => self.step_handover(place, actor, step, note),
+            Change::Backup(step) => self.step_backup(step),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
-            Change::ForgetPersonalData { records } => {
-                self.forget_personal_data(place, records, note)
-            }
+            Change::ForgetPersonalData { records } => self.forget_records(place, records, note),
             #[cfg(feature = "next-level")]
             Change::SetNote(it) => self.set_note(place, it),
         }
@@ -346,6 +348,7 @@ impl State {
             ""
         };
         let to = Transition::ScheduleDestruction.target();
+        note.due_ms = after.after(place.time).0;
         note.detail = format!("{from} -> {to}, in {after}{insisted}");
         self.key_answer(name)
     }

@@ -1,17 +1,19 @@
 //! Commands that change the members and the custody.
 
 use crate::values::{CUSTODIANS, PROOF, by, custody, principal, wrapped, write};
+use conclave_core::backup::{Backup, BackupStep};
 use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
 use conclave_core::members::{Goal, Member, MemberChange, MemberRefusal};
 use conclave_core::{
-    Action, Actor, Change, Command, DiskId, KekNumber, KeyId, NodeId, Refusal, SetId, VersionNumber,
+    Action, Actor, Change, Command, DiskId, KekNumber, KeyId, LogIndex, NodeId, Refusal, SetId,
+    TimeMs, VersionNumber,
 };
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let members = members()
         .into_iter()
         .map(|(name, actor, it)| (name, actor, Change::Members(it)));
-    let all = members.chain(handovers()).zip(110..);
+    let all = members.chain(handovers()).chain(backups()).zip(110..);
     all.map(|((name, actor, change), request)| (name, write(request, actor, change)))
         .collect()
 }
@@ -61,6 +63,20 @@ fn members() -> Vec<(&'static str, Actor, MemberChange)> {
 }
 
 type Asked = (&'static str, Actor, Change);
+
+fn backups() -> [Asked; 2] {
+    let backup = Backup {
+        index: LogIndex(7),
+        time: TimeMs(8),
+        set: SetId([9; 16]),
+        ..Backup::default()
+    };
+    [
+        ("take-backup", BackupStep::Take),
+        ("confirm-backup", BackupStep::Confirm(backup)),
+    ]
+    .map(|(name, step)| (name, by("root"), Change::Backup(step)))
+}
 
 fn step(name: &'static str, actor: Actor, step: HandoverStep) -> Asked {
     (name, actor, Change::Handover(step))

@@ -120,9 +120,11 @@ fn rows_are_read_and_written_as_before() {
         };
     }
     let tables: BTreeSet<Table> = rows.keys().map(|(table, _)| *table).collect();
-    // The first root of a subtree is stored with 256 records. Another test covers its row.
+    // The first root of a subtree is stored with 256 records. Another test covers its row. The state writes no tiles.
     let all = Table::ALL.into_iter();
-    let all = all.filter(|table| *table != Table::AuditTree).collect();
+    let all = all
+        .filter(|table| ![Table::AuditTree, Table::Tiles].contains(table))
+        .collect();
     assert_eq!(tables, all, "a row of each table");
     let written = rows.iter().map(|((table, key), value)| {
         let length = u32::try_from(key.len()).expect("short").to_be_bytes();
@@ -176,6 +178,12 @@ fn audit_record_is_read_and_written_as_before() {
         exported_to: vec![8; 32],
         personal_data_hash: vec![4; 32],
         forgotten_records: vec![1, 300],
+        grant: Some(conclave_core::RecordedGrant {
+            principal: "p".to_owned(),
+            keyring: "k".to_owned(),
+            role: "user".to_owned(),
+        }),
+        due_ms: 34,
     };
     let written = [("record".to_owned(), record.encode_to_vec())];
     let bytes = golden("audit.txt", &written).remove(0);

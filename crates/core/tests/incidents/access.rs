@@ -85,6 +85,7 @@ fn wrong_permission_checked() {
         Action::RotateKey
         | Action::ChangeState
         | Action::TransferLeader
+        | Action::TakeBackup
         | Action::Seal
         | Action::ReadAudit
         | Action::LabelKey => matches!(role, Role::Admin | Role::Operator),

@@ -1,10 +1,11 @@
 //! A handover needs a quorum, takes effect at one entry, and loses no key.
 
 use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, key, who, wrapped};
+use conclave_core::backup::{Backup, BackupStep};
 use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
 use conclave_core::{
-    Actor, Body, Change, Custodian, Generation, KekNumber, Later, Outcome, Refusal, RequestId,
-    Revision, SetId, TimeMs, VersionNumber, Wrapped, Write,
+    Actor, Body, Change, Custodian, Generation, KekNumber, Later, LogIndex, Outcome, Refusal,
+    RequestId, Revision, SetId, TimeMs, VersionNumber, Wrapped, Write,
 };
 
 const ID: SetId = SetId([9; 16]);
@@ -163,9 +164,14 @@ fn the_old_kek_stays_until_it_wraps_nothing() {
     by_node(&mut cluster, rewrap.clone()).unwrap();
     assert_eq!(by_node(&mut cluster, rewrap), Err("CONFLICT"));
     assert!(cluster.state.sets_that_open(Revision(1)).is_empty());
+    assert_eq!(
+        cluster.state.check_backup(),
+        Err(HandoverRefusal::NoBackupNow.into())
+    );
 
     by_node(&mut cluster, HandoverStep::DropOldKek { kek: KEK }).unwrap();
     assert_eq!(cluster.state.custody().unwrap().old_kek(), None);
+    cluster.must("root", Change::Backup(BackupStep::Take));
     assert_eq!(
         cluster.write("root", create("a/late", 2, None)),
         Err(Refusal::Conflict)
@@ -229,4 +235,40 @@ fn a_custodian_counts_for_a_year_unless_lost() {
     assert!(!counts(&cluster, 0));
     cluster.confirm(cluster.state.custody().unwrap().set);
     assert!(counts(&cluster, 0));
+}
+
+#[test]
+fn old_shares_stay_until_a_backup_opens_without_them() {
+    let mut cluster = drawn();
+    let old = cluster.state.custody().unwrap().set;
+    let confirm = |index, set| {
+        Change::Backup(BackupStep::Confirm(Backup {
+            index: LogIndex(index),
+            set,
+            ..Backup::default()
+        }))
+    };
+    let discard = || Change::Handover(HandoverStep::Discard { set: old });
+    cluster.must("root", confirm(5, old));
+    assert_eq!(
+        cluster.write("root", Change::Backup(BackupStep::Take)),
+        Err(HandoverRefusal::NoBackupNow.into())
+    );
+    for name in NEW {
+        cluster.must(
+            name,
+            Change::ConfirmShare {
+                set: ID,
+                proof: PROOF,
+            },
+        );
+    }
+    assert_eq!(
+        cluster.write("emil", discard()),
+        Err(HandoverRefusal::BackupNeedsSet.into())
+    );
+
+    cluster.must("root", confirm(50, ID));
+    cluster.must("root", confirm(5, old));
+    cluster.must("emil", discard());
 }

@@ -13,3 +13,4 @@ mod log;
 mod names;
 mod personal_data;
 mod purposes;
+mod restore;

@@ -145,6 +145,7 @@ impl Model {
             | Change::ForgetPersonalData { .. }
             | Change::Members(_)
             | Change::Handover(_)
+            | Change::Backup(_)
             | Change::Custody(_) => return Ok(()),
         };
         if self.aliases.contains_key(name.as_str()) {

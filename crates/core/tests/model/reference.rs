@@ -421,6 +421,7 @@ pub(crate) fn roles(action: Action) -> &'static [Role] {
         Action::RotateKey
         | Action::ChangeState
         | Action::TransferLeader
+        | Action::TakeBackup
         | Action::Seal
         | Action::ReadAudit
         | Action::LabelKey => &[Admin, Operator],

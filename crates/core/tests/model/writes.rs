@@ -136,6 +136,7 @@ impl Model {
             | Change::ForgetPersonalData { .. }
             | Change::Members(_)
             | Change::Handover(_)
+            | Change::Backup(_)
             | Change::Custody(CustodyEvent::Resumed) => (&[Admin], None),
             Change::JoinCustody { .. } => return true,
             Change::Custody(_) | Change::ConfirmShare { .. } => {
@@ -236,7 +237,7 @@ impl Model {
             Change::Revoke(grant) => self.revoke(index, grant),
             Change::InitCustody(custody) => self.init_custody(custody),
             Change::Custody(event) => self.custody_event(event),
-            Change::Members(_) | Change::Handover(_) => {
+            Change::Members(_) | Change::Handover(_) | Change::Backup(_) => {
                 unreachable!("the model does not draw these changes")
             }
             Change::CorrectTime => self.correct_time(),
@@ -362,6 +363,7 @@ fn asked(change: &Change) -> String {
         | Change::ForgetPersonalData { .. }
         | Change::Members(_)
         | Change::Handover(_)
+        | Change::Backup(_)
         | Change::Custody(_) => {
             format!("{change:?}")
         }

@@ -31,4 +31,4 @@ pub use pkcs11::{Escape, Import, Pin, Pkcs11Config, Pkcs11Hsm, Residency};
 pub use priority::stand_back;
 #[cfg(feature = "rocksdb")]
 pub use rocks::RocksStorage;
-pub use tls::{PrivateKey, TlsError, TlsFiles};
+pub use tls::{PrivateKey, TlsError, TlsFiles, share_tls_provider};

@@ -407,3 +407,9 @@ fn server_config(
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config
 }
+
+/// Lets libraries that make their own TLS connections use our provider.
+pub fn share_tls_provider() {
+    // This fails only if it was done before.
+    drop(default_provider().install_default());
+}

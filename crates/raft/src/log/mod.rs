@@ -4,7 +4,7 @@ mod marks;
 mod recent;
 mod store;
 
-pub(crate) use store::{LogStore, PURGED_ROW, VOTE_ROW};
+pub(crate) use store::{COMMITTED_ROW, LogStore, PURGED_ROW, VOTE_ROW, read_meta};
 
 use conclave_env::Database;
 

@@ -22,7 +22,7 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 pub(crate) const VOTE_ROW: &[u8] = b"vote";
-const COMMITTED_ROW: &[u8] = b"committed";
+pub(crate) const COMMITTED_ROW: &[u8] = b"committed";
 pub(crate) const PURGED_ROW: &[u8] = b"purged";
 /// Prefix of the rows that say how many bytes the log had up to an entry. The entry's index follows the prefix.
 const MARK_ROW: &[u8] = b"mark-";
@@ -73,7 +73,10 @@ fn row(index: u64) -> Vec<u8> {
     index.to_be_bytes().to_vec()
 }
 
-fn read_meta<T: DeserializeOwned>(slot: &StoreSlot, row: &[u8]) -> Result<Option<T>, StoreError> {
+pub(crate) fn read_meta<T: DeserializeOwned>(
+    slot: &StoreSlot,
+    row: &[u8],
+) -> Result<Option<T>, StoreError> {
     let Some(bytes) = slot.with(|store| store.read(META, row))? else {
         return Ok(None);
     };

@@ -1,8 +1,10 @@
 //! The replicated state and its snapshots, kept in a [`Store`](conclave_env::Store).
 
 mod apply;
+mod export;
 mod history;
 mod proof;
+mod restore;
 mod rows;
 mod runs;
 mod segments;
@@ -10,6 +12,8 @@ mod sending;
 mod snapshot;
 
 pub(crate) use apply::StateMachine;
+pub use export::Export;
+pub use restore::{Restoring, export_survivor};
 pub(crate) use rows::STATE;
 pub use runs::{Run, decode_run, encode_run};
 pub(crate) use segments::Tile;

@@ -27,7 +27,7 @@ pub(super) struct Place {
     /// The files of this database contain no personal data that was forgotten up to here. So a node does not rewrite all personal
     /// data again after a start. Nodes differ in this.
     pub(super) forgotten: Revision,
-    later: Later<()>,
+    pub(super) later: Later<()>,
 }
 
 pub(super) fn batch(

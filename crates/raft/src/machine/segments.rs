@@ -51,11 +51,11 @@ impl Tile {
         self.index / SEGMENT_TILES
     }
 
-    /// `None` if the segment does not have these leaves.
-    pub(crate) fn read(&self, slot: &StoreSlot) -> Result<Option<Run>, StoreError> {
+    /// `None` if the segment does not have these leaves. A sector that cannot be read does not stop the replica: it is written again.
+    pub(crate) fn read(&self, slot: &StoreSlot) -> Option<Run> {
         let bytes =
-            slot.with(|store| store.read_segment(self.segment(), self.start, self.bytes))?;
-        Ok(decode_run(&bytes).filter(|leaves| self.has(leaves)))
+            slot.with_foreign(|store| store.read_segment(self.segment(), self.start, self.bytes));
+        decode_run(&bytes.ok()?).filter(|leaves| self.has(leaves))
     }
 
     /// Writes nothing, and returns false, if the bytes are not those of this tile.
@@ -173,7 +173,7 @@ impl Machine {
         {
             return Ok(Arc::clone(leaves));
         }
-        let Some(leaves) = tile.read(&self.slot)?.map(Arc::new) else {
+        let Some(leaves) = tile.read(&self.slot).map(Arc::new) else {
             self.damaged_segment.send_replace(tile.segment());
             return Err(StoreError::Io {
                 path: format!("segment {} of the audit log", tile.segment()),

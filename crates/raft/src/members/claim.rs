@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 /// The names of this node's notes.
 const DISK: &str = "disk";
-const SEATED: &str = "seated";
+pub(crate) const SEATED: &str = "seated";
 
 /// Returns the work that is left to do, if any.
 pub(crate) async fn begin(

@@ -292,7 +292,19 @@ impl PeerApi {
             |tile: &Tile| self.0.arrival.lock().get_or_insert_default().0 += tile.bytes as u64;
         let segments: Vec<_> = tiles.chunk_by(|a, b| a.segment() == b.segment()).collect();
         for segment in segments {
-            self.0.complete(segment, &sources, &arrived).await?;
+            let number = segment[0].segment();
+            if self
+                .0
+                .fetched
+                .lock()
+                .remove(&number)
+                .is_some_and(|it| it == segment)
+            {
+                segment.iter().for_each(arrived);
+            } else {
+                self.0.complete(segment, &sources, &arrived).await?;
+            }
+            self.0.fetched.lock().insert(number, segment.to_vec());
         }
         Ok(())
     }
@@ -340,6 +352,7 @@ impl PeerApi {
             meta: offer.meta.clone(),
             snapshot,
         };
+        self.0.fetched.lock().clear();
         let installed = self
             .0
             .raft

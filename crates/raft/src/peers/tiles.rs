@@ -56,18 +56,15 @@ impl Core {
         let (slot, all) = (Arc::clone(self.machine.slot()), tiles.to_vec());
         let are_here = aside(move || {
             all.iter()
-                .map(|it| Ok(it.read(&slot)?.is_some()))
-                .collect::<Result<Vec<_>, _>>()
+                .map(|it| it.read(&slot).is_some())
+                .collect::<Vec<_>>()
         });
         let mut missing = Vec::new();
-        for (tile, is_here) in tiles
-            .iter()
-            .zip(are_here.await.map_err(|error| failed(&error))?)
-        {
+        for (tile, is_here) in tiles.iter().zip(are_here.await) {
             if is_here {
-                arrived(tile)
+                arrived(tile);
             } else {
-                missing.push(*tile)
+                missing.push(*tile);
             }
         }
         let mut rest = missing.as_slice();

@@ -101,6 +101,7 @@ async fn a_transfer_that_breaks_goes_on_where_it_ended() {
     let received = store.checkpoints().unwrap();
     let received = received.iter().find(|it| it.name.starts_with("r-"));
     let size: u64 = received.unwrap().files.iter().map(|file| file.size).sum();
+    let size = size + cluster.disks[&away].durable_segment_bytes(STATE.name, 0) as u64;
     assert!(size > 600_000, "{size} bytes");
     assert!(
         carried < size + 250_000,

@@ -225,6 +225,25 @@ impl Config {
         Self::parse_with(&read(path)?, path, joining)
     }
 
+    /// For the first node of a new incarnation. The restore replaces its id and its incarnation.
+    pub fn load_to_restore(path: &Path, first: Member) -> Result<Self, ConfigError> {
+        let text = read(path)?;
+        let id = toml::from_str(&text)
+            .ok()
+            .and_then(|it: File| file::parse_cluster_id(&it.cluster.id));
+        let (cluster, node) = (id.unwrap_or_default(), NodeId(1));
+        Self::parse_with(
+            &text,
+            path,
+            Some(JoinFile {
+                cluster,
+                incarnation: cluster,
+                node,
+                members: [(node, first)].into(),
+            }),
+        )
+    }
+
     /// `path` is the file that the text came from: errors name it, and relative paths are relative to its directory.
     pub fn parse(text: &str, path: &Path) -> Result<Self, ConfigError> {
         Self::parse_with(text, path, None)
@@ -282,7 +301,8 @@ impl Config {
             cluster: id,
             incarnation,
             joins,
-            may_be_alone: file.cluster.may_be_alone || members.len() == 1,
+            // A join file is in the data directory, so it cannot vouch for that directory.
+            may_be_alone: file.cluster.may_be_alone || (!joins && members.len() == 1),
             admins,
             members,
             node,

@@ -26,8 +26,8 @@ use crate::limits::{
 };
 pub(crate) use attempt::Attempt;
 use conclave_core::{
-    Algorithm, ClusterId, Custody, Generation, KekNumber, KeyId, KeyName, Protection, SetId,
-    VersionNumber, Wrapped,
+    Algorithm, AuditTree, ClusterId, Custody, Generation, KekNumber, KeyId, KeyName, Protection,
+    SetId, VersionNumber, Wrapped,
 };
 use conclave_crypto::{AuditSigningSeed, Binding, IntegrityKey, KeyMaterial, Secret, audit, root};
 use conclave_env::hsm::WrappedPair;
@@ -316,6 +316,17 @@ impl Unsealed {
     /// A signed checkpoint of the audit log.
     pub fn checkpoint(&self, size: u64, root: &[u8; 32]) -> String {
         audit::checkpoint(&self.audit_seed, &origin(self.cluster), size, root).expect(GOOD_ORIGIN)
+    }
+
+    pub(crate) fn manifest(&self, log: &AuditTree, lines: &str) -> String {
+        audit::extended_checkpoint(
+            &self.audit_seed,
+            &origin(self.cluster),
+            log.size(),
+            &log.root(),
+            lines,
+        )
+        .expect(GOOD_ORIGIN)
     }
 
     /// Checks that the HSM still holds the KEKs.

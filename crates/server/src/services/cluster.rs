@@ -1,9 +1,11 @@
 //! `ClusterService`: the nodes, their status, and the level of the cluster.
 
+use super::backup::Pieces;
 use super::custody_status::warning;
 use crate::config::Hsm;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
+use crate::intake::Certified;
 use crate::jobs::{certificate_end, warnings};
 use crate::replica::Slot;
 use crate::time::timestamp;
@@ -198,6 +200,28 @@ impl ClusterService for ClusterApi {
         Ok(Response::new(
             self.set_goal(&caller, request.into_inner()).await?,
         ))
+    }
+
+    type TakeBackupStream = Pieces;
+
+    async fn take_backup(
+        &self,
+        request: Request<wire::TakeBackupRequest>,
+    ) -> Result<Response<Pieces>, Status> {
+        let (caller, certified) = (self.0.admit(&request)?, Certified::of(&request));
+        Ok(Response::new(
+            self.take(caller, certified, request.get_ref().segments_held)
+                .await?,
+        ))
+    }
+
+    async fn confirm_backup(
+        &self,
+        request: Request<wire::ConfirmBackupRequest>,
+    ) -> Result<Response<wire::ConfirmBackupResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        self.confirm(&caller, &request.get_ref().manifest).await?;
+        Ok(Response::new(wire::ConfirmBackupResponse {}))
     }
 
     async fn transfer_leader(

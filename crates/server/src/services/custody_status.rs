@@ -74,6 +74,11 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
             .map(old_set)
             .filter(|it| !it.kept_by.is_empty())
             .collect(),
+        backup_set_id: succession
+            .backup
+            .map(|it| it.set.0.to_vec())
+            .unwrap_or_default(),
+        backup_at: succession.backup.map(|it| timestamp(it.time)),
         warning: warning(context, state).unwrap_or_default(),
         ..common
     }

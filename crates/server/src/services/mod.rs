@@ -3,6 +3,7 @@
 mod access;
 mod aliases;
 mod audit;
+mod backup;
 mod cluster;
 mod convert;
 mod crypto;

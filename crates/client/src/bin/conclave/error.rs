@@ -1,5 +1,6 @@
 //! The errors of commands.
 
+use conclave_backup::BackupError;
 use conclave_client::ClientError;
 use conclave_client::proof::ProofError;
 use conclave_crypto::CryptoError;
@@ -13,6 +14,8 @@ pub(crate) enum CliError {
     /// The cluster refused, or could not be reached.
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     /// A file could not be read or written.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
@@ -103,6 +106,7 @@ impl CliError {
             Self::Client(error) => error.reason(),
             Self::File { .. } | Self::BrokenPipe => "IO_FAILED",
             Self::Exists { .. } => "FILE_EXISTS",
+            Self::Backup(_) => "BACKUP_FAILED",
             Self::TooLarge { .. } => "FILE_TOO_LARGE",
             Self::Custody { .. } => "SHARE_UNREADABLE",
             Self::NoKey { .. } => "KEY_UNREADABLE",
@@ -143,6 +147,9 @@ impl CliError {
                 "add --out FILE, or send it into a pipe; encrypt writes text with --base64"
             }
             Self::BrokenPipe => "nothing",
+            Self::Backup(_) => {
+                "do not rely on this backup until the command succeeds; see docs/backup.md"
+            }
             Self::Interrupted => "run it again",
         }
     }
@@ -165,6 +172,7 @@ impl CliError {
             | Self::TooLarge { .. }
             | Self::Custody { .. }
             | Self::NoKey { .. }
+            | Self::Backup(_)
             | Self::Proof { .. }
             | Self::Nodes { .. }
             | Self::NothingDone { .. }

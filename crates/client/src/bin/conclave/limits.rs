@@ -43,3 +43,7 @@ pub(crate) const MEMBERS_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) const CATCHING_UP_LAG_MIN: u64 = 1_000;
 /// Rates are given for one such pause.
 pub(crate) const CATCHING_UP_PAUSE: Duration = Duration::from_secs(1);
+/// How often a backup begins again, because a node failed or a segment was missing.
+pub(crate) const BACKUP_ATTEMPTS_MAX: u32 = 4;
+/// The longest time between two backups of a schedule.
+pub(crate) const SCHEDULE_SECONDS_MAX: u64 = 366 * 86_400;

@@ -64,6 +64,27 @@ pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// `30s`, `5m`, `6h`, `1d`: how often something is repeated.
+pub(crate) fn interval(text: &str) -> Result<Duration, String> {
+    let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
+    let seconds = units.into_iter().find_map(|(unit, seconds)| {
+        text.strip_suffix(unit)?
+            .parse::<u64>()
+            .ok()?
+            .checked_mul(seconds)
+    });
+    let seconds = seconds.filter(|it| (1..=crate::limits::SCHEDULE_SECONDS_MAX).contains(it));
+    seconds
+        .map(Duration::from_secs)
+        .ok_or_else(|| "write a second to a year, as in 30s, 5m, 6h or 1d".to_owned())
+}
+
+pub(crate) fn recipient(text: &str) -> Result<String, String> {
+    conclave_crypto::check_recipient(text)
+        .map(|()| text.to_owned())
+        .map_err(|error| error.to_string())
+}
+
 /// `12h`, `90d`: a rotation period.
 pub(crate) fn period(text: &str) -> Result<prost_types::Duration, String> {
     length(text, |ms| RotationPeriod::from_ms(ms).is_ok())

@@ -418,6 +418,6 @@ async fn nothing_but_files_is_stored_as_a_leader_sends_it() {
         payload: crate::codec::encode_payload(&(offer.vote, &offer.meta, checkpoint)).into(),
         ..Frame::default()
     };
-    let opened = PeerApi::open(frame).unwrap();
+    let opened = PeerApi::open(frame, String::new()).unwrap();
     assert_eq!(opened.checkpoint, offer.checkpoint);
 }

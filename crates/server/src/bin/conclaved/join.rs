@@ -6,6 +6,7 @@ use conclave_raft::RaftError;
 use conclave_server::config::{Config, JoinFile, TlsKey};
 use std::fs::{self, File};
 use std::io;
+use std::path::Path;
 
 /// Can be repeated, also with a newer file for the same id.
 pub(crate) async fn join(config: &Config) -> anyhow::Result<()> {
@@ -15,12 +16,18 @@ pub(crate) async fn join(config: &Config) -> anyhow::Result<()> {
             if (node, cluster) == (config.node, config.incarnation) => {}
         formatted => formatted?,
     }
-    finish(config).await
+    let file = JoinFile {
+        cluster: config.cluster,
+        incarnation: config.incarnation,
+        node: config.node,
+        members: config.members.clone(),
+    };
+    keep(&config.data_dir, &file)
+        .with_context(|| format!("{} cannot be written", config.data_dir.display()))?;
+    ask_for_certificate(config).await
 }
 
-/// Writes who this node is into its data directory, and asks for its certificate.
-pub(crate) async fn finish(config: &Config) -> anyhow::Result<()> {
-    keep(config).with_context(|| format!("{} cannot be written", config.data_dir.display()))?;
+pub(crate) async fn ask_for_certificate(config: &Config) -> anyhow::Result<()> {
     if matches!(config.tls.key, TlsKey::Hsm(_)) {
         crate::request_certificate(config).await?;
     }
@@ -34,17 +41,12 @@ pub(crate) async fn finish(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn keep(config: &Config) -> io::Result<()> {
-    let file = JoinFile {
-        cluster: config.cluster,
-        incarnation: config.incarnation,
-        node: config.node,
-        members: config.members.clone(),
-    };
-    let path = JoinFile::path_in(&config.data_dir);
+/// Writes who this node is into its data directory.
+pub(crate) fn keep(data_dir: &Path, file: &JoinFile) -> io::Result<()> {
+    let path = JoinFile::path_in(data_dir);
     let draft = path.with_extension("new");
     fs::write(&draft, file.to_text())?;
     File::open(&draft)?.sync_all()?;
     fs::rename(draft, path)?;
-    File::open(&config.data_dir)?.sync_all()
+    File::open(data_dir)?.sync_all()
 }

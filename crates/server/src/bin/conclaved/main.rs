@@ -1,6 +1,7 @@
 //! `conclaved`: a node. Parses the command line, builds the real environment, and runs until it is told to stop.
 
 mod join;
+mod restore;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
@@ -62,6 +63,13 @@ enum Task {
         #[arg(long, value_name = "FILE")]
         file: PathBuf,
     },
+    /// Make the first node of a new incarnation of a lost cluster. The other nodes then join it.
+    ///
+    /// The data directory must be empty, and the configuration must have neither node.id nor cluster.members. Like `join`, the
+    /// command prints a certificate request if tls.key is "hsm:LABEL". docs/backup.md has all steps.
+    Restore(restore::RestoreArgs),
+    /// Restore into a temporary directory, start a node there, and delete it again. Needs no configuration.
+    Drill(restore::OriginArgs),
     /// Check the configuration, the certificates and the HSM, and start nothing.
     Check {
         /// Instead, try every way in which a thief on an unsealed node might take keys out of the HSM, and print the results.
@@ -81,14 +89,20 @@ enum Task {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let hardened = harden_process();
+    if let Some(Task::Drill(args)) = &arguments.command {
+        return complete(restore::drill(args));
+    }
     let Some(path) = arguments.config else {
         return fail(2, "--config FILE is needed: see `conclaved --help`");
     };
-    let joining = match &arguments.command {
-        Some(Task::Join { file }) => JoinFile::load(file).map(Some),
-        _ => Ok(None),
+    let loaded = match &arguments.command {
+        Some(Task::Join { file }) => {
+            JoinFile::load(file).and_then(|it| Config::load_with(&path, Some(it)))
+        }
+        Some(Task::Restore(args)) => Config::load_to_restore(&path, args.member()),
+        _ => Config::load(&path),
     };
-    let config = match joining.and_then(|it| Config::load_with(&path, it)) {
+    let config = match loaded {
         Ok(config) => config,
         Err(error) => return fail(2, &error.to_string()),
     };
@@ -102,17 +116,11 @@ fn main() -> ExitCode {
             "one protection of the process could not be switched on"
         );
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers())
-        .enable_all()
-        .build()
-    {
-        Ok(runtime) => runtime,
-        Err(error) => return fail(1, &format!("the runtime does not start: {error}")),
-    };
-    let done = runtime.block_on(async {
+    complete(async {
         match arguments.command {
             None => run(config).await,
+            Some(Task::Restore(args)) => restore::restore(&args, config).await,
+            Some(Task::Drill(_)) => unreachable!("a drill needs no configuration, and has ended"),
             Some(Task::Format) => format(&config).await,
             Some(Task::Join { .. }) => join::join(&config).await,
             Some(Task::Check {
@@ -121,8 +129,19 @@ fn main() -> ExitCode {
             Some(Task::Check { hsm_contract: true }) => check_hsm(&config.hsm),
             Some(Task::CertificateRequest) => request_certificate(&config).await,
         }
-    });
-    match done {
+    })
+}
+
+fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(workers())
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(1, &format!("the runtime does not start: {error}")),
+    };
+    match runtime.block_on(task) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(1, &format!("{error:#}")),
     }

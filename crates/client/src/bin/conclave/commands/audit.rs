@@ -25,6 +25,9 @@ Examples:
         /// How many at most
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
+        /// Read what the node itself has, even if it has no quorum
+        #[arg(long)]
+        local: bool,
     },
     /// Show each record as it is committed, until interrupted
     #[command(after_help = "\
@@ -80,7 +83,11 @@ Examples:
 
 pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), CliError> {
     match command {
-        AuditCommand::List { start, limit } => list(start, limit, session).await,
+        AuditCommand::List {
+            start,
+            limit,
+            local,
+        } => list(start, limit, local, session).await,
         AuditCommand::Tail { start } => tail(start, session).await,
         AuditCommand::Root { all: false } => root(session).await,
         AuditCommand::Root { all: true } => roots(session).await,
@@ -92,12 +99,26 @@ pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), 
 
 /// Prints page by page, so that a long list needs no more memory than a short one; as JSON, one
 /// object a line.
-async fn list(start: Option<u64>, limit: u32, session: &Session) -> Result<(), CliError> {
+async fn list(
+    start: Option<u64>,
+    limit: u32,
+    local: bool,
+    session: &Session,
+) -> Result<(), CliError> {
     let client = session.client()?;
+    let consistency = if local {
+        v1::ReadConsistency::Local
+    } else {
+        v1::ReadConsistency::Linearizable
+    }
+    .into();
     let mut next = if let Some(start) = start {
         start
     } else {
-        let size = client.audit_root(newest()).await?.size;
+        let size = client
+            .audit_root(v1::AuditRootRequest { consistency })
+            .await?
+            .size;
         if size > limit.into() {
             let text = format!("note: the newest {limit} of {size} records; see --limit");
             session.output.note(&text);
@@ -110,6 +131,7 @@ async fn list(start: Option<u64>, limit: u32, session: &Session) -> Result<(), C
         let request = v1::ListAuditRequest {
             start: next,
             page_size,
+            consistency,
             ..Default::default()
         };
         let page = client.list_audit(request).await?;

@@ -1,5 +1,6 @@
 //! `conclave cluster`.
 
+use super::backup::{drill, take};
 use super::members::{self, MembersCommand};
 use crate::error::CliError;
 use crate::session::Session;
@@ -12,6 +13,12 @@ use serde_json::json;
 pub(crate) enum ClusterCommand {
     #[command(flatten)]
     Members(MembersCommand),
+    /// Take a backup, once or on a schedule
+    #[command(after_help = take::HELP)]
+    Backup(take::TakeArgs),
+    /// Restore a backup into a throwaway node, and show how long this takes and what would be lost
+    #[command(after_help = drill::HELP)]
+    Drill(super::backup::SourceArgs),
     /// Set recorded time back after the clocks of most nodes were ahead
     #[command(after_help = CORRECT_TIME_HELP)]
     CorrectTime,
@@ -46,6 +53,8 @@ no node can go back to the old version.";
 pub(crate) async fn run(command: &ClusterCommand, session: &Session) -> Result<(), CliError> {
     match command {
         ClusterCommand::Members(command) => members::run(command, session).await,
+        ClusterCommand::Backup(args) => take::run(args, session).await,
+        ClusterCommand::Drill(args) => drill::run(args, session).await,
         ClusterCommand::CorrectTime => correct_time(session).await,
         ClusterCommand::Level { raise: false } => level(session).await,
         ClusterCommand::Level { raise: true } => raise_level(session).await,

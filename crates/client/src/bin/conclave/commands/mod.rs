@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod alias;
 pub(crate) mod audit;
+mod backup;
 mod catching_up;
 pub(crate) mod cluster;
 pub(crate) mod completions;
@@ -71,9 +72,12 @@ pub(crate) enum Command {
     /// The audit log: every use of every key
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// The nodes
+    /// The nodes, and backups of the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Check backups, without a cluster
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Who may do what
     #[command(subcommand)]
     Access(access::AccessCommand),
@@ -102,6 +106,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Random(args) => random::run(&args, session).await,
         Command::Audit(command) => audit::run(command, session).await,
         Command::Cluster(command) => cluster::run(&command, session).await,
+        Command::Backup(command) => backup::run(&command, session),
         Command::Access(command) => access::run(command, session).await,
         Command::Completions(args) => completions::run(&args),
     }

@@ -1,6 +1,7 @@
 //! Shows how far a handover is, and who must do what next.
 
 use super::nodes::names;
+use crate::show;
 use conclave_client::v1;
 use serde_json::{Value, json};
 
@@ -52,13 +53,29 @@ pub(super) fn texts(status: &v1::CustodyStatus) -> Vec<String> {
             .as_ref()
             .map(|it| renewal_text(it, status.kek)),
     );
-    texts.extend(status.old_sets.iter().map(old_set_text));
+    texts.extend(
+        status
+            .old_sets
+            .iter()
+            .map(|it| old_set_text(it, &status.backup_set_id)),
+    );
+    texts.extend(
+        status
+            .backup_at
+            .map(|at| format!("the newest backup is from {}", show::time(Some(&at)))),
+    );
     texts.extend((!status.warning.is_empty()).then(|| format!("warning: {}", status.warning)));
     texts
 }
 
-fn old_set_text(it: &v1::OldSet) -> String {
+fn old_set_text(it: &v1::OldSet, backup_set: &[u8]) -> String {
     let (id, names) = (hex::encode(&it.set_id), it.kept_by.join(", "));
+    if it.set_id == backup_set {
+        return format!(
+            "set {id} was replaced, but the newest backup needs it: {names} must KEEP its shares for now\n  \
+             an operator runs: conclave cluster backup"
+        );
+    }
     let fate = if it.abandoned {
         "is from an ABANDONED handover"
     } else {
@@ -154,6 +171,8 @@ fn renewal_text(it: &v1::Renewal, kek: u32) -> String {
 }
 
 pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
+    shown["backup_at"] = json!(status.backup_at.map(|at| at.to_string()));
+    shown["backup_set_id"] = json!(hex::encode(&status.backup_set_id));
     shown["kek"] = json!(status.kek);
     shown["needs_new_shares"] = json!(status.needs_new_shares);
     shown["warning"] = json!(status.warning);

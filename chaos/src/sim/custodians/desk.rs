@@ -1,0 +1,60 @@
+//! What the rest of the simulator knows about the custodians.
+
+use conclave_client::v1;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Connects the custodians with the rest of the simulator: requests of the nemesis, counts for the report, and the
+/// secrets to search for on disks.
+#[derive(Clone, Default)]
+pub(crate) struct Desk(pub(super) Arc<Mutex<Papers>>);
+
+#[derive(Default)]
+pub(super) struct Papers {
+    pub(super) seals: Vec<u64>,
+    pub(super) busy: Vec<u64>,
+    pub(super) secrets: Vec<(&'static str, Vec<u8>)>,
+    seen: BTreeMap<&'static str, u64>,
+    pub(super) is_hurried: bool,
+    pub(super) shares: Vec<v1::SubmitShareRequest>,
+}
+
+impl Desk {
+    pub(crate) fn ask_to_seal(&self, node: u64) {
+        self.0.lock().seals.push(node);
+    }
+
+    /// Nodes that are being unsealed or hold the ceremony now.
+    pub(crate) fn busy(&self) -> Vec<u64> {
+        self.0.lock().busy.clone()
+    }
+
+    /// All shares that were ever given out, and their root keys.
+    pub(crate) fn secrets(&self) -> Vec<(&'static str, Vec<u8>)> {
+        self.0.lock().secrets.clone()
+    }
+
+    pub(crate) fn seen(&self) -> BTreeMap<&'static str, u64> {
+        self.0.lock().seen.clone()
+    }
+
+    /// From now on custodians make only short pauses.
+    pub(crate) fn hurry(&self) {
+        self.0.lock().is_hurried = true;
+    }
+
+    pub(crate) fn shares_of(&self, set: &[u8]) -> Vec<v1::SubmitShareRequest> {
+        self.0
+            .lock()
+            .shares
+            .iter()
+            .filter(|it| it.set_id == set)
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn count(&self, what: &'static str) {
+        *self.0.lock().seen.entry(what).or_default() += 1;
+    }
+}

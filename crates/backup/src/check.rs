@@ -1,0 +1,254 @@
+//! Verifies a backup while its pieces pass: the signature, the digest, the whole audit tree, and that every row loads.
+
+use crate::error::BackupError::{self, Damaged};
+use crate::limits::{ROW_BYTES, WAITING_BYTES_MAX};
+use crate::manifest::{Manifest, Packer};
+use crate::source::read_text;
+use crate::{Pieces, Sink};
+use conclave_core::audit::{Hash, SEGMENT_LEVEL};
+use conclave_core::backup::Backup;
+use conclave_core::{AuditTree, Level, LogIndex, RowChange, State, Table};
+use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
+use conclave_proto::v1::{BackupPiece, BackupRow};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// What the operator knows about the cluster from somewhere else than the backup.
+#[derive(Clone)]
+pub struct Trust {
+    pub(crate) verifier_key: String,
+    /// The roots of the audit log, by its size.
+    pub(crate) roots: BTreeMap<u64, Hash>,
+    /// The highest level that this program supports. Only tests change it.
+    pub level: Level,
+}
+
+impl Trust {
+    pub fn new(verifier_key: &str) -> Result<Self, BackupError> {
+        let verifier_key = verifier_key.trim().to_owned();
+        check_verifier_key(&verifier_key).map_err(BackupError::VerifierKey)?;
+        Ok(Self {
+            verifier_key,
+            roots: BTreeMap::new(),
+            level: Level::NEWEST,
+        })
+    }
+
+    pub fn add_checkpoint(&mut self, text: &str) -> Result<(), BackupError> {
+        let (size, root) = verify_checkpoint(&self.verifier_key, text)
+            .map_err(BackupError::foreign("the checkpoint"))?;
+        if *self.roots.entry(size).or_insert(root) == root {
+            Ok(())
+        } else {
+            Err(BackupError::Contradicts(size))
+        }
+    }
+
+    /// Takes a bare checkpoint, or what `conclave audit root` prints in either format.
+    pub fn read_checkpoint(&mut self, path: &Path) -> Result<(), BackupError> {
+        let text = read_text(path)?.replace('\r', "");
+        let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        let printed = text
+            .strip_prefix("size:")
+            .and_then(|it| it.split_once("\n\n"))
+            .map(|(_, it)| it);
+        let checkpoint = json["checkpoint"].as_str().or(printed).unwrap_or(&text);
+        self.add_checkpoint(&format!("{}\n", checkpoint.trim()))
+            .map_err(BackupError::at(path.display()))
+    }
+
+    /// The size and the root of the longest log.
+    pub fn newest(&self) -> Option<(u64, Hash)> {
+        self.roots
+            .last_key_value()
+            .map(|(size, root)| (*size, *root))
+    }
+
+    /// Whether a checkpoint has signed exactly this log.
+    pub fn signs(&self, log: &AuditTree) -> Result<bool, BackupError> {
+        match self.roots.get(&log.size()) {
+            Some(root) if *root != log.root() => Err(BackupError::Contradicts(log.size())),
+            found => Ok(found.is_some()),
+        }
+    }
+}
+
+/// A state whose audit log was read from its first record to its last.
+pub struct Verified {
+    pub state: State,
+    pub index: LogIndex,
+    /// `None` for a surviving node.
+    pub backup: Option<Backup>,
+}
+
+impl Verified {
+    pub fn backup(pieces: Pieces, trust: &Trust, sink: Sink<'_>) -> Result<Self, BackupError> {
+        Check::all(pieces, trust, sink)?.finish()
+    }
+
+    /// Nobody has signed the data directory of a node. The operator vouches for it.
+    pub fn survivor(
+        pieces: Pieces,
+        index: LogIndex,
+        trust: &Trust,
+        sink: Sink<'_>,
+    ) -> Result<Self, BackupError> {
+        Check::all(pieces, trust, sink)?.load(index)
+    }
+}
+
+pub(crate) struct Check<'a> {
+    trust: &'a Trust,
+    rows: Vec<(Table, Vec<u8>, Vec<u8>)>,
+    packer: Packer,
+    waiting: Waiting,
+    pub(crate) log: AuditTree,
+    pub(crate) manifest: String,
+}
+
+impl<'a> Check<'a> {
+    pub(crate) fn new(trust: &'a Trust) -> Self {
+        Self {
+            trust,
+            rows: Vec::new(),
+            packer: Packer::default(),
+            waiting: Waiting::default(),
+            log: AuditTree::default(),
+            manifest: String::new(),
+        }
+    }
+
+    fn all(pieces: Pieces, trust: &'a Trust, sink: Sink<'_>) -> Result<Self, BackupError> {
+        let mut check = Self::new(trust);
+        for piece in pieces {
+            sink(check.push(piece?)?)?;
+        }
+        Ok(check)
+    }
+
+    /// Returns the rows of the audit log and of its indexes.
+    pub(crate) fn push(&mut self, piece: BackupPiece) -> Result<Vec<RowChange>, BackupError> {
+        if !self.manifest.is_empty() {
+            return Err(Damaged("something follows its manifest"));
+        }
+        if piece.table.is_empty() {
+            self.manifest = piece.checkpoint;
+            return Ok(Vec::new());
+        }
+        let is_named =
+            |it: &Table| it.name() == piece.table && ![Table::AuditTree, Table::Tiles].contains(it);
+        let table = Table::ALL
+            .into_iter()
+            .find(is_named)
+            .ok_or(Damaged("it has an unknown table"))?;
+        self.packer.hash(table, &piece.rows);
+        let mut logged = Vec::new();
+        for row in piece.rows {
+            if !Table::ON_DISK_ONLY.contains(&table) {
+                self.waiting.add(&row)?;
+                self.rows.push((table, row.name, row.value));
+                continue;
+            }
+            if table == Table::PersonalData {
+                record_of(&row)?;
+            } else if table == Table::Audit {
+                logged.extend(self.append(&row)?);
+            }
+            logged.push(RowChange {
+                table,
+                key: row.name,
+                value: Some(row.value),
+            });
+        }
+        Ok(logged)
+    }
+
+    fn append(
+        &mut self,
+        leaf: &BackupRow,
+    ) -> Result<impl Iterator<Item = RowChange> + use<>, BackupError> {
+        if record_of(leaf)? != self.log.size() {
+            return Err(Damaged("its audit log has a gap"));
+        }
+        let roots = self.log.append(&leaf.value).into_iter();
+        self.trust.signs(&self.log)?;
+        Ok(roots.map(|(it, root)| RowChange {
+            table: Table::AuditTree,
+            key: it.row(),
+            value: Some(root.to_vec()),
+        }))
+    }
+
+    /// Only for a segment that was verified when it was stored.
+    pub(crate) fn skip_segment(&mut self, root: &[u8]) -> Result<(), BackupError> {
+        let root = root
+            .try_into()
+            .ok()
+            .filter(|_| self.log.size().is_multiple_of(1 << SEGMENT_LEVEL));
+        self.log.append_subtree(
+            SEGMENT_LEVEL,
+            root.ok_or(Damaged("its audit log has a gap"))?,
+        );
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Verified, BackupError> {
+        if self.manifest.is_empty() {
+            return Err(Damaged("it ends before its manifest"));
+        }
+        let manifest = Manifest::verify(&self.trust.verifier_key, &self.manifest)?;
+        if manifest.log != (self.log.size(), self.log.root()) {
+            return Err(Damaged("its audit log does not match its manifest"));
+        }
+        if manifest.digest != std::mem::take(&mut self.packer).digest() {
+            return Err(Damaged("its rows do not match its manifest"));
+        }
+        Ok(Verified {
+            backup: Some(manifest.backup),
+            ..self.load(manifest.backup.index)?
+        })
+    }
+
+    fn load(self, index: LogIndex) -> Result<Verified, BackupError> {
+        let state = State::load(self.rows)?;
+        if state.level() > self.trust.level {
+            return Err(BackupError::TooNew(state.level()));
+        }
+        if state
+            .custody()
+            .is_none_or(|it| it.audit_verifier_key != self.trust.verifier_key)
+        {
+            return Err(BackupError::foreign("the state")("it names another key"));
+        }
+        if *state.audit() != self.log {
+            return Err(Damaged("its audit log does not match its state"));
+        }
+        Ok(Verified {
+            state,
+            index,
+            backup: None,
+        })
+    }
+}
+
+/// Counts the memory of rows that nothing has verified yet.
+#[derive(Default)]
+pub(crate) struct Waiting(u64);
+
+impl Waiting {
+    pub(crate) fn add(&mut self, row: &BackupRow) -> Result<(), BackupError> {
+        self.0 += ROW_BYTES + (row.name.len() + row.value.len()) as u64;
+        if self.0 > WAITING_BYTES_MAX {
+            return Err(Damaged("it has too many rows"));
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn record_of(row: &BackupRow) -> Result<u64, BackupError> {
+    row.name
+        .as_slice()
+        .try_into()
+        .map(u64::from_be_bytes)
+        .map_err(|_| Damaged("a record has no number"))
+}

@@ -1,0 +1,187 @@
+//! [`Deposit`]: verifies and stores a backup while a node sends it.
+
+use crate::check::{Check, Trust, Verified};
+use crate::error::BackupError;
+use crate::file::Writer;
+use crate::limits::SEGMENTS_READ_AGAIN;
+use crate::report::moment;
+use crate::repository::{
+    BACKUP, Repository, backups, beginning_with, numbers_in, segment_suffix, tag,
+};
+use conclave_core::Table;
+use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
+use conclave_proto::v1::BackupPiece;
+use std::collections::BTreeSet;
+
+pub struct Deposit<'a> {
+    trust: &'a Trust,
+    check: Check<'a>,
+    repository: Repository,
+    /// `Some` for a single file, which shares no segments.
+    name: Option<String>,
+    present: BTreeSet<String>,
+    writer: Writer,
+    /// The leaves of the segment that is not complete yet.
+    leaves: Vec<BackupPiece>,
+    bytes: u64,
+}
+
+pub struct Deposited {
+    pub name: String,
+    pub place: String,
+    /// Of all new files.
+    pub bytes: u64,
+    pub manifest: String,
+    pub verified: Verified,
+}
+
+impl<'a> Deposit<'a> {
+    pub fn as_file(
+        path: &str,
+        recipients: &[String],
+        trust: &'a Trust,
+    ) -> Result<Self, BackupError> {
+        let (repository, name) = Repository::around(path, recipients)?;
+        Self::new(repository, Some(name), BTreeSet::new(), trust)
+    }
+
+    pub fn in_repository(repository: &Repository, trust: &'a Trust) -> Result<Self, BackupError> {
+        let mut deposit = Self::new(repository.clone(), None, repository.list()?, trust)?;
+        let held = deposit.segments_held();
+        for turn in 0..held.min(SEGMENTS_READ_AGAIN) {
+            let prefix = repository.segment_prefix(
+                (deposit.serial() * SEGMENTS_READ_AGAIN + turn) % held,
+                trust,
+            );
+            for name in deposit
+                .present
+                .iter()
+                .filter(|it| it.starts_with(&prefix))
+                .cloned()
+                .collect::<Vec<_>>()
+            {
+                if repository.drop_if_damaged(&name)? {
+                    deposit.present.remove(&name);
+                }
+            }
+        }
+        Ok(deposit)
+    }
+
+    fn serial(&self) -> u64 {
+        backups(&self.present, self.trust)
+            .next_back()
+            .and_then(|it| numbers_in(it))
+            .map_or(1, |(last, _)| last + 1)
+    }
+
+    fn new(
+        repository: Repository,
+        name: Option<String>,
+        present: BTreeSet<String>,
+        trust: &'a Trust,
+    ) -> Result<Self, BackupError> {
+        let writer = repository.writer()?;
+        Ok(Self {
+            trust,
+            check: Check::new(trust),
+            repository,
+            name,
+            present,
+            writer,
+            leaves: Vec::new(),
+            bytes: 0,
+        })
+    }
+
+    /// After a restore that lost records, a stored segment may have other records than the node's. [`Deposit::push`] then fails
+    /// with [`BackupError::SegmentMissing`].
+    pub fn segments_held(&self) -> u64 {
+        let is_held = |prefix: &String| beginning_with(&self.present, prefix).is_some();
+        (0..u64::MAX)
+            .map(|number| self.repository.segment_prefix(number, self.trust))
+            .take_while(is_held)
+            .count() as u64
+    }
+
+    pub fn push(&mut self, piece: BackupPiece) -> Result<(), BackupError> {
+        let segment = Subtree {
+            level: SEGMENT_LEVEL,
+            index: self.check.log.size() >> SEGMENT_LEVEL,
+        };
+        if let (true, [root]) = (
+            piece.table == Table::AuditTree.name(),
+            piece.rows.as_slice(),
+        ) {
+            self.check.skip_segment(&root.value)?;
+            return self.share(segment.index, &root.value);
+        }
+        // Only this side names files.
+        let piece = BackupPiece {
+            segment_file: String::new(),
+            ..piece
+        };
+        let rows = self.check.push(piece.clone())?;
+        if self.name.is_some() || piece.table != Table::Audit.name() {
+            return self
+                .leaves
+                .drain(..)
+                .chain([piece])
+                .try_for_each(|it| self.writer.push(&it));
+        }
+        self.leaves.push(piece);
+        let root = rows
+            .into_iter()
+            .find(|it| it.table == Table::AuditTree && it.key == segment.row());
+        root.and_then(|it| it.value)
+            .map_or(Ok(()), |root| self.share(segment.index, &root))
+    }
+
+    fn share(&mut self, number: u64, root: &[u8]) -> Result<(), BackupError> {
+        let segment_file = format!(
+            "{}{}",
+            self.repository.segment_prefix(number, self.trust),
+            hex::encode(root)
+        );
+        let leaves = std::mem::take(&mut self.leaves);
+        if !self.check.log.size().is_multiple_of(1 << SEGMENT_LEVEL) {
+            return Err(BackupError::Damaged("a piece has leaves of two segments"));
+        }
+        if beginning_with(&self.present, &segment_file).is_none() {
+            if leaves.iter().map(|it| it.rows.len()).sum::<usize>() != 1 << SEGMENT_LEVEL {
+                return Err(BackupError::SegmentMissing(number));
+            }
+            let mut writer = self.repository.writer()?;
+            leaves.iter().try_for_each(|it| writer.push(it))?;
+            self.bytes += self
+                .repository
+                .put(|it| segment_file.clone() + &segment_suffix(it), writer)?;
+        }
+        self.writer.push(&BackupPiece {
+            segment_file,
+            ..BackupPiece::default()
+        })
+    }
+
+    /// Only now does the backup get its name.
+    pub fn finish(self) -> Result<Deposited, BackupError> {
+        let (manifest, serial) = (self.check.manifest.clone(), self.serial());
+        let verified = self.check.finish()?;
+        let time = moment(verified.state.time()).replace(['-', ':'], "");
+        let name = self.name.unwrap_or_else(|| {
+            format!(
+                "{}-{serial:09}-{time}-{}{BACKUP}",
+                tag(&self.trust.verifier_key),
+                verified.state.audit().size()
+            )
+        });
+        let bytes = self.bytes + self.repository.put(|_| name.clone(), self.writer)?;
+        Ok(Deposited {
+            place: self.repository.place(&name),
+            name,
+            bytes,
+            manifest,
+            verified,
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! Why a backup cannot be written, or is refused.
+
+use conclave_core::{CorruptRow, Level};
+use conclave_crypto::CryptoError;
+use std::fmt::Display;
+use thiserror::Error;
+
+#[derive(Debug, Error)]
+pub enum BackupError {
+    /// A disk, a store or a node has failed, or a file cannot be read.
+    #[error("{place}: {why}")]
+    At { place: String, why: String },
+    #[error("the backup was changed or cut ({0}): use another backup")]
+    Damaged(&'static str),
+    #[error(
+        "the backup has a row that this version cannot load ({0}): use the version that took the backup"
+    )]
+    Row(#[from] CorruptRow),
+    #[error("the backup is from a cluster at level {0}: use a newer version")]
+    TooNew(Level),
+    #[error("{0}: give the whole key, as `conclave audit root` prints it")]
+    VerifierKey(CryptoError),
+    #[error("{what} was changed, or is not from the cluster with this verifier key ({why})")]
+    Foreign { what: &'static str, why: String },
+    #[error(
+        "a signed checkpoint of {0} records contradicts the audit log here: the records were changed, or they and the \
+         checkpoint are from different incarnations of the cluster (see docs/backup.md)"
+    )]
+    Contradicts(u64),
+    #[error("the repository lacks segment {0} of the audit log")]
+    SegmentMissing(u64),
+}
+
+impl BackupError {
+    /// For `map_err`.
+    pub fn at<E: Display>(place: impl Display) -> impl Fn(E) -> Self {
+        move |why| Self::At {
+            place: place.to_string(),
+            why: why.to_string(),
+        }
+    }
+
+    pub(crate) fn foreign<E: Display>(what: &'static str) -> impl Fn(E) -> Self {
+        move |why| Self::Foreign {
+            what,
+            why: why.to_string(),
+        }
+    }
+}

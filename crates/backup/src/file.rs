@@ -1,0 +1,175 @@
+//! Writes pieces to a file, compressed and perhaps encrypted, and reads them again.
+
+use crate::Pieces;
+use crate::error::BackupError;
+use crate::limits::{PIECE_BYTES_MAX, TEXT_BYTES_MAX};
+use crate::replay::pieces_of_entries;
+use crate::source::Identity;
+use conclave_crypto::CryptoError;
+use conclave_crypto::age_file::{StreamWriter, decrypting, encrypting};
+use conclave_proto::v1::{AuditEntry, BackupPiece};
+use lz4_flex::block;
+use prost::Message as _;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::path::Path;
+use tempfile::NamedTempFile;
+
+const MAGIC: &[u8] = b"conclave backup 1\n";
+const CHANGED: &str = "the file was changed or cut: use another copy";
+
+/// A temporary file that only its owner can read. It disappears unless a repository takes it.
+pub struct Writer {
+    out: Out,
+    dir: String,
+}
+
+enum Out {
+    Plain(NamedTempFile),
+    Encrypted(StreamWriter<NamedTempFile>),
+}
+
+impl Writer {
+    pub(crate) fn new(dir: &Path, recipients: &[String]) -> Result<Self, BackupError> {
+        let failed = BackupError::at(dir.display());
+        let file = NamedTempFile::with_prefix_in(".unfinished-", dir).map_err(&failed)?;
+        let out = if recipients.is_empty() {
+            Out::Plain(file)
+        } else {
+            Out::Encrypted(encrypting(recipients, file).map_err(&failed)?)
+        };
+        let mut writer = Self {
+            out,
+            dir: dir.display().to_string(),
+        };
+        writer.write(MAGIC)?;
+        Ok(writer)
+    }
+
+    pub fn push(&mut self, piece: &BackupPiece) -> Result<(), BackupError> {
+        let raw = piece.encode_to_vec();
+        let packed = block::compress(&raw);
+        let lengths = [packed.len(), raw.len()].map(|it| {
+            u32::try_from(it)
+                .expect("a piece was one message")
+                .to_be_bytes()
+        });
+        self.write(&[lengths.as_flattened(), &packed].concat())
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
+        let written = match &mut self.out {
+            Out::Plain(out) => out.write_all(bytes),
+            Out::Encrypted(out) => out.write_all(bytes),
+        };
+        written.map_err(BackupError::at(&self.dir))
+    }
+
+    pub(crate) fn finish(self) -> io::Result<NamedTempFile> {
+        match self.out {
+            Out::Plain(file) => Ok(file),
+            Out::Encrypted(out) => out.finish(),
+        }
+    }
+}
+
+/// Also reads the lines of `conclave audit tail --output json`. `place` is for errors.
+pub(crate) fn read(
+    file: Box<dyn Read>,
+    identity: &Identity,
+    place: String,
+) -> Result<Pieces, BackupError> {
+    let failed = move |error: io::Error| {
+        let is_changed = matches!(
+            error.kind(),
+            ErrorKind::UnexpectedEof | ErrorKind::InvalidData
+        );
+        BackupError::at(&place)(if is_changed {
+            CHANGED.to_owned()
+        } else {
+            error.to_string()
+        })
+    };
+    let (mut file, is_json) = open(file, identity).map_err(&failed)?;
+    let mut next = move || match file.fill_buf()? {
+        [] => Ok(None),
+        _ if is_json => next_line(&mut file).map(Some),
+        _ => Ok(Some(vec![next_piece(&mut file)?])),
+    };
+    Ok(Box::new(
+        std::iter::from_fn(move || next().transpose()).flat_map(move |read| match read {
+            Ok(pieces) => pieces.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(failed(error))],
+        }),
+    ))
+}
+
+fn open(file: Box<dyn Read>, identity: &Identity) -> io::Result<(BufReader<Box<dyn Read>>, bool)> {
+    let mut file = BufReader::new(file);
+    if file.fill_buf()?.starts_with(b"age-encryption.org/") {
+        let identity = identity
+            .0
+            .as_ref()
+            .ok_or_else(|| io::Error::other("the file is encrypted: add --identity FILE"))?;
+        let opened = match decrypting(identity, file) {
+            Err(CryptoError::AgeOtherRecipient) => Err(io::Error::other(
+                "the file is encrypted for another identity",
+            )),
+            opened => opened.map_err(|_| ErrorKind::InvalidData.into()),
+        };
+        file = BufReader::new(Box::new(opened?));
+    }
+    let begin = file.fill_buf()?;
+    let is_json = matches!(begin, [] | [b'{', ..]);
+    if !is_json && !begin.starts_with(MAGIC) {
+        return Err(io::Error::other(
+            "this is neither a backup that this version can read, nor audit records as JSON",
+        ));
+    }
+    file.consume(if is_json { 0 } else { MAGIC.len() });
+    Ok((file, is_json))
+}
+
+fn next_piece(file: &mut impl Read) -> io::Result<BackupPiece> {
+    let mut lengths = [[0; 4]; 2];
+    file.read_exact(lengths.as_flattened_mut())?;
+    let [packed, raw] = lengths.map(|it| u32::from_be_bytes(it) as usize);
+    if packed.max(raw) > PIECE_BYTES_MAX {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    let mut bytes = vec![0; packed];
+    file.read_exact(&mut bytes)?;
+    let bytes = block::decompress(&bytes, raw)
+        .ok()
+        .filter(|it| it.len() == raw);
+    Ok(bytes
+        .and_then(|it| BackupPiece::decode(it.as_slice()).ok())
+        .ok_or(ErrorKind::InvalidData)?)
+}
+
+fn next_line(file: &mut impl BufRead) -> io::Result<Vec<BackupPiece>> {
+    let mut line = Vec::new();
+    file.by_ref()
+        .take(TEXT_BYTES_MAX)
+        .read_until(b'\n', &mut line)?;
+    let json: serde_json::Value = serde_json::from_slice(&line).unwrap_or_default();
+    let bytes = |name: &str| hex::decode(json[name].as_str()?).ok();
+    let (Some(sequence), Some(leaf)) = (json["sequence"].as_u64(), bytes("leaf")) else {
+        // The disaster may have cut the last line.
+        let is_cut = !line.ends_with(b"\n") && file.fill_buf()?.is_empty();
+        return if is_cut || line.trim_ascii().is_empty() {
+            Ok(Vec::new())
+        } else {
+            Err(io::Error::other(
+                "a line is not a record as `conclave audit list --output json` prints it",
+            ))
+        };
+    };
+    let personal = bytes("personal").unwrap_or_default();
+    Ok(pieces_of_entries(vec![AuditEntry {
+        sequence,
+        leaf,
+        personal,
+        ..AuditEntry::default()
+    }])
+    .into())
+}

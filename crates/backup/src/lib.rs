@@ -1,0 +1,32 @@
+//! Backups: their format, where they are kept, and what a restore makes of them (docs/format/backup.md). The command line and
+//! the node use this crate. It sees no key in clear.
+
+mod check;
+mod deposit;
+mod error;
+mod file;
+mod limits;
+mod manifest;
+mod replay;
+mod report;
+mod repository;
+mod s3;
+mod source;
+
+pub use check::{Trust, Verified};
+pub use deposit::{Deposit, Deposited};
+pub use error::BackupError;
+pub use file::Writer;
+pub use manifest::{Manifest, Packer};
+pub use replay::{Replay, pieces_of_entries};
+pub use report::Report;
+pub use repository::Repository;
+pub use source::{Identity, Source};
+
+use conclave_core::RowChange;
+use conclave_proto::v1::BackupPiece;
+
+pub type Pieces = Box<dyn Iterator<Item = Result<BackupPiece, BackupError>>>;
+
+/// Takes rows for the disk of a new node. They may still turn out to be forged.
+pub type Sink<'a> = &'a mut dyn FnMut(Vec<RowChange>) -> Result<(), BackupError>;

@@ -1,0 +1,22 @@
+//! All limits of this crate.
+
+/// More than a node sends in one message.
+pub(crate) const PIECE_BYTES_MAX: usize = 32 << 20;
+/// For a file with a checkpoint or with identities, and for a line with one record.
+pub(crate) const TEXT_BYTES_MAX: u64 = 1 << 20;
+/// S3 takes 10,000 parts, so one file can have 312 GiB.
+pub(crate) const S3_PART_BYTES: u64 = 32 << 20;
+pub(crate) const S3_RETRIES_MAX: usize = 5;
+/// How long the store may take for one part.
+pub(crate) const S3_PATIENCE: std::time::Duration = std::time::Duration::from_secs(240);
+/// A report names this many things of each kind, and counts the others.
+pub(crate) const NAMED_MAX: usize = 20;
+/// The log of a new incarnation begins about this far after the last known entry, and its ids come from there. So nothing gets
+/// the id of something that was lost.
+pub(crate) const INDEX_GAP: u64 = 10_000_000_000;
+/// Rows wait in memory until their signature comes. No real state has this many bytes.
+pub(crate) const WAITING_BYTES_MAX: u64 = 3 << 30;
+/// The memory of such a row, besides its name and its value.
+pub(crate) const ROW_BYTES: u64 = 64;
+/// Each backup reads this many of the shared segments again, in turn.
+pub(crate) const SEGMENTS_READ_AGAIN: u64 = 16;

@@ -1,0 +1,234 @@
+//! [`Replay`]: brings a verified backup up to date with the audit records that came after it.
+
+use crate::check::{Trust, Verified, Waiting, record_of};
+use crate::error::BackupError;
+use crate::limits::INDEX_GAP;
+use crate::manifest::piece_of;
+use crate::report::Report;
+use crate::source::Source;
+use crate::{Pieces, Sink};
+use conclave_core::backup::{Backup, Replayed};
+use conclave_core::members::Member;
+use conclave_core::{AuditRecord, LogIndex, NodeId, State, Table, TimeMs, sha256};
+use conclave_proto::v1::{AuditEntry, BackupPiece};
+use prost::Message as _;
+use std::collections::BTreeMap;
+
+pub struct Replay {
+    state: State,
+    trust: Trust,
+    report: Report,
+    backup: Option<Backup>,
+    waiting: Waiting,
+    /// The highest index or id that the old incarnation is known to have given.
+    highest: u64,
+    /// Personal data comes before its record.
+    personal: BTreeMap<u64, Vec<u8>>,
+}
+
+impl Replay {
+    pub fn new(
+        Verified {
+            state,
+            index,
+            backup,
+        }: Verified,
+        trust: Trust,
+    ) -> Self {
+        // A surviving node is usually ahead of all checkpoints. A backup always comes with one.
+        let has_checkpoint = trust
+            .newest()
+            .is_some_and(|(size, _)| backup.is_none() || size >= state.audit().size());
+        let report = Report::new(&state, index, has_checkpoint);
+        let highest = state
+            .members()
+            .seats()
+            .keys()
+            .fold(index.0, |highest, id| highest.max(id.0));
+        Self {
+            state,
+            trust,
+            report,
+            highest,
+            personal: BTreeMap::new(),
+            backup,
+            waiting: Waiting::default(),
+        }
+    }
+
+    /// Takes the records that continue the log, and skips all other rows. So a newer backup will do, too.
+    pub fn read(&mut self, pieces: Pieces, sink: Sink<'_>) -> Result<(), BackupError> {
+        for piece in pieces {
+            self.push(piece?)?;
+            sink(self.state.take_changes())?;
+        }
+        self.personal.clear();
+        Ok(())
+    }
+
+    /// Reads what the repository has after the backup. Others can write there, so a file counts only if it ends with a signature.
+    pub fn read_stored(&mut self, source: &Source, sink: Sink<'_>) -> Result<(), BackupError> {
+        for (name, size) in source.later_files() {
+            self.report.known = self.report.known.max(size);
+            if size <= self.size() {
+                continue;
+            }
+            match self.is_continued_by(source.read(name)) {
+                Ok(false) => {}
+                Ok(true) => {
+                    self.read(source.read(name), sink)?;
+                    if self.report.signed != self.size() {
+                        return Err(BackupError::at(name)("the file changed while it was read"));
+                    }
+                }
+                Err(why) => drop(self.report.skipped.insert(name.to_owned(), why.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// False if there is a gap before these records.
+    fn is_continued_by(&self, pieces: Pieces) -> Result<bool, BackupError> {
+        let (mut log, mut trust) = (self.state.audit().clone(), self.trust.clone());
+        for piece in pieces {
+            let piece = piece?;
+            for leaf in piece
+                .rows
+                .iter()
+                .filter(|_| piece.table == Table::Audit.name())
+            {
+                if record_of(leaf)? == log.size() {
+                    log.append(&leaf.value);
+                    trust.signs(&log)?;
+                }
+            }
+            if !piece.checkpoint.is_empty() {
+                trust.add_checkpoint(&piece.checkpoint)?;
+            }
+        }
+        let has_grown = log.size() > self.size();
+        if has_grown && !trust.signs(&log)? {
+            return Err(BackupError::Damaged("its last records are not signed"));
+        }
+        Ok(has_grown)
+    }
+
+    /// The last leaves of a surviving node may never have been committed. They count as unsigned, unless a checkpoint covers them.
+    pub fn doubt(&mut self, leaves: &[Vec<u8>]) {
+        let covered = self
+            .trust
+            .roots
+            .range(..=self.size())
+            .next_back()
+            .map_or(0, |(size, _)| *size);
+        let records = leaves
+            .iter()
+            .filter_map(|it| AuditRecord::decode(it.as_slice()).ok());
+        for record in records.filter(|it| it.sequence >= covered) {
+            self.report.signed = self.report.signed.min(record.sequence);
+            self.report.note(&record, Replayed::Done);
+        }
+    }
+
+    fn push(&mut self, piece: BackupPiece) -> Result<(), BackupError> {
+        if !piece.checkpoint.is_empty() {
+            self.trust.add_checkpoint(&piece.checkpoint)?;
+            return self.note_signed();
+        }
+        let [are_leaves, is_personal] =
+            [Table::Audit, Table::PersonalData].map(|it| it.name() == piece.table);
+        for row in piece.rows.into_iter().filter(|_| are_leaves || is_personal) {
+            let (sequence, size) = (record_of(&row)?, self.size());
+            self.report.known = self.report.known.max(sequence.saturating_add(1));
+            if is_personal && sequence >= size {
+                self.waiting.add(&row)?;
+                self.personal.insert(sequence, row.value);
+            } else if sequence == size {
+                self.append(row.value)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, leaf: Vec<u8>) -> Result<(), BackupError> {
+        let record = AuditRecord::decode(leaf.as_slice())
+            .ok()
+            .filter(|it| it.sequence == self.size());
+        let record = record.ok_or_else(|| {
+            BackupError::at(format!("record {}", self.size()))("it was changed: use another copy")
+        })?;
+        let personal = self
+            .personal
+            .remove(&record.sequence)
+            .filter(|it| record.personal_data_hash == sha256(it));
+        self.waiting = Waiting::default();
+        self.report.without_personal_data +=
+            u64::from(personal.is_none() && !record.personal_data_hash.is_empty());
+        let replayed = self.state.replay(&record, leaf, personal);
+        self.report.note(&record, replayed);
+        self.highest = self
+            .highest
+            .max(record.node_id)
+            .max(record.newest_revision().0);
+        self.note_signed()
+    }
+
+    fn note_signed(&mut self) -> Result<(), BackupError> {
+        if self.trust.signs(self.state.audit())? {
+            self.report.signed = self.size();
+        }
+        Ok(())
+    }
+
+    /// The number of records so far.
+    pub fn size(&self) -> u64 {
+        self.state.audit().size()
+    }
+
+    pub fn root(&self) -> [u8; 32] {
+        self.state.audit().root()
+    }
+
+    /// Later reports list only the changes from here on.
+    pub fn forget_changes(&mut self) {
+        self.report.changes.clear();
+    }
+
+    pub fn report(&self) -> Report {
+        self.report
+            .clone()
+            .ending_with(&self.state, self.trust.roots.keys().next_back().copied())
+    }
+
+    /// Returns the state of the new incarnation, and the id of its first node.
+    pub fn finish(mut self, first: Member, now: TimeMs) -> Result<(State, NodeId), BackupError> {
+        // The index becomes the node's id. It is rounded because people type it, and limited so that it fits in a join file.
+        let index = self.highest.saturating_add(INDEX_GAP) / (INDEX_GAP / 10) * (INDEX_GAP / 10);
+        if index > u64::MAX / 4 {
+            return Err(BackupError::at("the records")(
+                "they name an impossible entry of the log: use another copy",
+            ));
+        }
+        let report = self.report();
+        if report.has_loss() {
+            self.state.postpone_destructions(now);
+        }
+        self.state
+            .reincarnate(LogIndex(index), first, self.backup, report.for_audit_log());
+        Ok((self.state, NodeId(index)))
+    }
+}
+
+/// The personal data of the records, and their leaves.
+pub fn pieces_of_entries(entries: Vec<AuditEntry>) -> [BackupPiece; 2] {
+    let rows = entries.into_iter().map(|it| {
+        [it.personal, it.leaf]
+            .map(|value| (it.sequence.to_be_bytes().to_vec(), value))
+            .into()
+    });
+    let (personal, leaves) = rows.unzip();
+    [
+        piece_of(Table::PersonalData, personal),
+        piece_of(Table::Audit, leaves),
+    ]
+}

@@ -1,0 +1,245 @@
+//! [`Repository`]: a directory or an S3 prefix with backups, the segments that they share, and the records after each backup.
+//! Its files never change.
+
+use crate::Pieces;
+use crate::check::Trust;
+use crate::error::BackupError;
+use crate::file::{self, Writer};
+use crate::s3::Bucket;
+use crate::source::Identity;
+use conclave_core::sha256;
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt as _;
+
+pub(crate) const BACKUP: &str = ".backup";
+const RECORDS: &str = ".records";
+
+#[derive(Clone)]
+pub struct Repository {
+    location: String,
+    bucket: Option<Bucket>,
+    /// New files are encrypted to these age recipients, if there are any.
+    recipients: Vec<String>,
+}
+
+impl Repository {
+    /// `location` is a directory, or `s3://BUCKET/PREFIX`.
+    pub fn create(location: &str, recipients: &[String]) -> Result<Self, BackupError> {
+        let repository = Self::open(location, recipients)?;
+        if repository.bucket.is_none() {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(location)
+                .map_err(BackupError::at(location))?;
+        }
+        Ok(repository)
+    }
+
+    pub(crate) fn open(location: &str, recipients: &[String]) -> Result<Self, BackupError> {
+        let bucket = match location.split_once("://") {
+            None if !location.is_empty() => None,
+            Some(("s3", path)) => Some(Bucket::open(path).map_err(BackupError::at(location))?),
+            _ => {
+                return Err(BackupError::at(format!("{location:?}"))(
+                    "name a directory, or s3://BUCKET/PREFIX",
+                ));
+            }
+        };
+        let mut recipients = recipients.to_vec();
+        recipients.sort();
+        Ok(Self {
+            location: location.trim_end_matches('/').to_owned(),
+            bucket,
+            recipients,
+        })
+    }
+
+    /// The place of a file, and its name there.
+    pub(crate) fn around(file: &str, recipients: &[String]) -> Result<(Self, String), BackupError> {
+        let (dir, name) = file.rsplit_once('/').unwrap_or((".", file));
+        Ok((Self::open(&format!("{dir}/"), recipients)?, name.to_owned()))
+    }
+
+    pub fn writer(&self) -> Result<Writer, BackupError> {
+        let dir = if self.bucket.is_some() {
+            std::env::temp_dir()
+        } else {
+            self.place("").into()
+        };
+        Writer::new(&dir, &self.recipients)
+    }
+
+    /// Stores records that came after a backup. `size` is the size of the log with them.
+    pub fn put_records(&self, backup: &str, size: u64, records: Writer) -> Result<(), BackupError> {
+        self.put(|_| format!("{backup}-{size:020}{RECORDS}"), records)
+            .map(drop)
+    }
+
+    /// Keeps `newest` and the `count - 1` backups before it. Deletes this cluster's older backups and their records, but no segments.
+    pub fn keep(&self, count: usize, newest: &str, trust: &Trust) -> Result<(), BackupError> {
+        let names = self.list()?;
+        for backup in backups(&names, trust)
+            .rev()
+            .filter(|it| it.as_str() < newest)
+            .skip(count.saturating_sub(1))
+        {
+            // A longer log is from another incarnation, and may have keys that this one lacks.
+            if numbers_in(backup).map(|it| it.1) > numbers_in(newest).map(|it| it.1) {
+                continue;
+            }
+            // The backup goes first, so that no backup is ever left without its records.
+            for name in [backup].into_iter().chain(records_after(&names, backup)) {
+                self.delete(name)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn delete(&self, name: &str) -> Result<(), BackupError> {
+        let deleted = self
+            .bucket
+            .as_ref()
+            .map_or_else(|| fs::remove_file(self.place(name)), |it| it.delete(name));
+        deleted.map_err(BackupError::at(self.place(name)))
+    }
+
+    /// Deletes a segment whose bytes do not match its name, so that it is written again. Returns whether it did.
+    pub(crate) fn drop_if_damaged(&self, segment: &str) -> Result<bool, BackupError> {
+        let (_, found) = self
+            .get(segment)
+            .and_then(digest)
+            .map_err(BackupError::at(self.place(segment)))?;
+        let is_damaged = !segment.ends_with(&segment_suffix(&found));
+        if is_damaged {
+            self.delete(segment)?;
+        }
+        Ok(is_damaged)
+    }
+
+    pub(crate) fn place(&self, name: &str) -> String {
+        format!("{}/{name}", self.location)
+    }
+
+    /// Only backups for the same recipients can share a segment.
+    pub(crate) fn segment_prefix(&self, number: u64, trust: &Trust) -> String {
+        format!(
+            "{}-audit-{}-{number:010}-",
+            tag(&trust.verifier_key),
+            tag(&self.recipients.concat())
+        )
+    }
+
+    pub(crate) fn list(&self) -> Result<BTreeSet<String>, BackupError> {
+        let local = || {
+            fs::read_dir(self.place(""))?
+                .map(|it| Ok(it?.file_name().to_string_lossy().into_owned()))
+                .collect()
+        };
+        let names = self.bucket.as_ref().map_or_else(local, Bucket::list);
+        names
+            .map(BTreeSet::from_iter)
+            .map_err(BackupError::at(&self.location))
+    }
+
+    pub(crate) fn read(&self, name: &str, identity: &Identity) -> Result<Pieces, BackupError> {
+        file::read(
+            self.get(name).map_err(BackupError::at(self.place(name)))?,
+            identity,
+            self.place(name),
+        )
+    }
+
+    /// Stores a file durably, and reads it back. `name` gets the file's digest. Returns the file's size.
+    pub(crate) fn put(
+        &self,
+        name: impl FnOnce(&[u8]) -> String,
+        writer: Writer,
+    ) -> Result<u64, BackupError> {
+        let put = || {
+            let file = writer.finish()?;
+            let written = digest(file.reopen()?)?;
+            let name = name(&written.1);
+            if let Some(bucket) = &self.bucket {
+                bucket.put(&name, &file.reopen()?)?;
+            } else {
+                file.as_file().sync_all()?;
+                file.persist_noclobber(self.place(&name))?;
+                File::open(self.place(""))?.sync_all()?;
+            }
+            if digest(self.get(&name)?)? != written {
+                drop(self.delete(&name));
+                return Err(io::Error::other(
+                    "a stored file differed from what was written: check the storage",
+                ));
+            }
+            Ok(written.0)
+        };
+        put().map_err(BackupError::at(&self.location))
+    }
+
+    fn get(&self, name: &str) -> io::Result<Box<dyn Read>> {
+        Ok(match &self.bucket {
+            Some(bucket) => Box::new(bucket.get(name)?),
+            None => Box::new(File::open(self.place(name))?),
+        })
+    }
+}
+
+/// The names of a cluster's files begin with the tag of its verifier key. So clusters can share a repository.
+pub(crate) fn tag(text: &str) -> String {
+    hex::encode(&sha256(text.as_bytes())[..6])
+}
+
+/// The oldest first.
+pub(crate) fn backups<'a>(
+    names: &'a BTreeSet<String>,
+    trust: &Trust,
+) -> impl DoubleEndedIterator<Item = &'a String> {
+    let tag = tag(&trust.verifier_key);
+    names
+        .iter()
+        .filter(move |it| it.starts_with(&tag) && it.ends_with(BACKUP) && numbers_in(it).is_some())
+}
+
+fn records_after<'a>(
+    names: &'a BTreeSet<String>,
+    backup: &str,
+) -> impl Iterator<Item = &'a String> {
+    names
+        .iter()
+        .filter(move |it| it.starts_with(backup) && it.ends_with(RECORDS))
+}
+
+/// For a backup, or the records after it: the serial number of the backup, and the size of the audit log with this file. Neither
+/// times nor indexes put backups in order, because both can go back.
+pub(crate) fn numbers_in(name: &str) -> Option<(u64, u64)> {
+    let stem = name.strip_suffix(BACKUP).or(name.strip_suffix(RECORDS))?;
+    let mut parts = stem
+        .split('-')
+        .filter(|_| name.bytes().all(|it| it.is_ascii_graphic()));
+    Some((
+        parts.nth(1).filter(|it| it.len() == 9)?.parse().ok()?,
+        parts.next_back()?.parse().ok()?,
+    ))
+}
+
+/// With this digest, a writer can check an encrypted segment without the identity.
+pub(crate) fn segment_suffix(digest: &[u8]) -> String {
+    format!("-{}.segment", hex::encode(&digest[..8]))
+}
+
+pub(crate) fn beginning_with<'a>(names: &'a BTreeSet<String>, prefix: &str) -> Option<&'a String> {
+    names
+        .range(prefix.to_owned()..)
+        .next()
+        .filter(|it| it.starts_with(prefix))
+}
+
+fn digest(mut file: impl Read) -> io::Result<(u64, [u8; 32])> {
+    let mut hash = Sha256::new();
+    Ok((io::copy(&mut file, &mut hash)?, hash.finalize().into()))
+}

@@ -1,0 +1,117 @@
+//! A prefix in a store that speaks S3. The usual `AWS_…` variables name the endpoint and the credentials.
+
+use crate::limits::{S3_PART_BYTES, S3_PATIENCE, S3_RETRIES_MAX};
+use bytes::{Buf as _, Bytes};
+use conclave_env::os::share_tls_provider;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{ClientConfigKey, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use std::fs::File;
+use std::io::{self, Read};
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
+
+const SETTINGS: &str = "Check the bucket, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT. An endpoint \
+    without TLS needs AWS_ALLOW_HTTP=true.";
+
+/// Its calls block, and need a runtime with several threads.
+#[derive(Clone)]
+pub(crate) struct Bucket(Arc<PrefixStore<AmazonS3>>);
+
+impl Bucket {
+    /// `path` is `BUCKET/PREFIX`.
+    pub(crate) fn open(path: &str) -> io::Result<Self> {
+        share_tls_provider();
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        if bucket.is_empty()
+            || !bucket
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it))
+        {
+            return Err(io::Error::other("write s3://BUCKET/PREFIX"));
+        }
+        let store = AmazonS3Builder::from_env()
+            .with_bucket_name(bucket)
+            .with_retry(RetryConfig {
+                max_retries: S3_RETRIES_MAX,
+                ..RetryConfig::default()
+            })
+            .with_config(
+                AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
+                format!("{}s", S3_PATIENCE.as_secs()),
+            );
+        Ok(Self(Arc::new(PrefixStore::new(store.build()?, prefix))))
+    }
+
+    pub(crate) fn list(&self) -> io::Result<Vec<String>> {
+        let found = wait(self.0.list_with_delimiter(None))?.objects;
+        Ok(found
+            .iter()
+            .filter_map(|it| it.location.filename())
+            .map(str::to_owned)
+            .collect())
+    }
+
+    pub(crate) fn get(&self, name: &str) -> io::Result<impl Read + use<>> {
+        let path = Path::from(name);
+        let rest = 0..wait(self.0.head(&path))?.size;
+        Ok(Download {
+            bucket: self.clone(),
+            path,
+            rest,
+            part: Bytes::new(),
+        })
+    }
+
+    pub(crate) fn put(&self, name: &str, file: &File) -> io::Result<()> {
+        let (path, parts) = (
+            Path::from(name),
+            file.metadata()?.len().div_ceil(S3_PART_BYTES),
+        );
+        let next = || {
+            let mut part = Vec::new();
+            file.take(S3_PART_BYTES)
+                .read_to_end(&mut part)
+                .map(|_| part.into())
+        };
+        if parts <= 1 {
+            return wait(self.0.put(&path, next()?)).map(drop);
+        }
+        let mut upload = wait(self.0.put_multipart(&path))?;
+        let sent = (0..parts)
+            .try_for_each(|_| wait(upload.put_part(next()?)))
+            .and_then(|()| wait(upload.complete()));
+        sent.map(drop).inspect_err(|_| drop(wait(upload.abort())))
+    }
+
+    pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
+        wait(self.0.delete(&Path::from(name)))
+    }
+}
+
+/// Asks for one part at a time, so that no request waits for a slow reader.
+struct Download {
+    bucket: Bucket,
+    path: Path,
+    rest: Range<u64>,
+    part: Bytes,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.part.is_empty() && !self.rest.is_empty() {
+            let end = self.rest.end.min(self.rest.start + S3_PART_BYTES);
+            self.part = wait(self.bucket.0.get_range(&self.path, self.rest.start..end))?;
+            self.rest.start = end;
+        }
+        (&mut self.part).reader().read(buffer)
+    }
+}
+
+fn wait<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+    block_in_place(|| Handle::current().block_on(call))
+        .map_err(|why| io::Error::other(format!("{why}\n{SETTINGS}")))
+}

@@ -1,0 +1,131 @@
+//! [`Source`]: finds the backup that an operator names, with its segments and the records after it.
+
+use crate::Pieces;
+use crate::check::Trust;
+use crate::error::BackupError;
+use crate::limits::TEXT_BYTES_MAX;
+use crate::repository::{BACKUP, Repository, backups, beginning_with, numbers_in, tag};
+use conclave_crypto::recipient_of;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read as _;
+use std::iter::once;
+use std::path::Path;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// The age identities that open encrypted files, if the operator has given any.
+#[derive(Clone, Default)]
+pub struct Identity(pub(crate) Option<Arc<Zeroizing<String>>>);
+
+impl Identity {
+    pub fn read(path: Option<&Path>) -> Result<Self, BackupError> {
+        let Some(path) = path else {
+            return Ok(Self(None));
+        };
+        let text = read_text(path)?;
+        recipient_of(&text).map_err(BackupError::at(path.display()))?;
+        Ok(Self(Some(Arc::new(text))))
+    }
+}
+
+#[derive(Clone)]
+pub struct Source {
+    repository: Repository,
+    name: String,
+    /// All files of this cluster in the repository.
+    names: Arc<BTreeSet<String>>,
+    identity: Identity,
+}
+
+impl Source {
+    /// `location` is a file. Or it is a repository, and stands for the newest backup of the cluster there.
+    pub fn find(location: &str, identity: Identity, trust: &Trust) -> Result<Self, BackupError> {
+        let is_repository = Path::new(location).is_dir()
+            || (location.contains("://") && !location.ends_with(BACKUP));
+        let (repository, name) = if is_repository {
+            let repository = Repository::open(location, &[])?;
+            let newest = backups(&repository.list()?, trust).next_back().cloned();
+            let none = || {
+                BackupError::at(location)(
+                    "found no repository with a backup for this verifier key: check the path and the key, or name a backup file",
+                )
+            };
+            (repository, newest.ok_or_else(none)?)
+        } else {
+            Repository::around(location, &[])?
+        };
+        // A single file needs no permission to list its directory.
+        let mut names = if numbers_in(&name).is_some() {
+            repository.list()?
+        } else {
+            BTreeSet::new()
+        };
+        let tag = tag(&trust.verifier_key);
+        names.retain(|it| it.starts_with(&tag));
+        Ok(Self {
+            repository,
+            name,
+            names: Arc::new(names),
+            identity,
+        })
+    }
+
+    pub fn place(&self) -> String {
+        self.repository.place(&self.name)
+    }
+
+    pub fn pieces(&self) -> Pieces {
+        self.read(&self.name)
+    }
+
+    /// The later records and the later backups, with the size of the audit log that their names claim.
+    pub(crate) fn later_files(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.names
+            .iter()
+            .filter(|it| **it > self.name)
+            .filter_map(|it| Some((it.as_str(), numbers_in(it)?.1)))
+    }
+
+    /// The pieces of a file, with those of its segments.
+    pub(crate) fn read(&self, name: &str) -> Pieces {
+        let source = self.clone();
+        Box::new(
+            or_error(self.repository.read(name, &self.identity)).flat_map(
+                move |piece| match piece {
+                    Ok(it) if !it.segment_file.is_empty() => {
+                        or_error(source.segment(&it.segment_file))
+                    }
+                    other => Box::new(once(other)),
+                },
+            ),
+        )
+    }
+
+    /// Nobody has signed `prefix`, so it is only looked up, and never used as a path.
+    fn segment(&self, prefix: &str) -> Result<Pieces, BackupError> {
+        let missing = || {
+            BackupError::at(self.place())(
+                "a .segment file of this backup is missing: copy the whole repository, with its names",
+            )
+        };
+        self.repository.read(
+            beginning_with(&self.names, prefix).ok_or_else(missing)?,
+            &self.identity,
+        )
+    }
+}
+
+fn or_error(pieces: Result<Pieces, BackupError>) -> Pieces {
+    pieces.unwrap_or_else(|error| Box::new(once(Err(error))))
+}
+
+pub(crate) fn read_text(path: &Path) -> Result<Zeroizing<String>, BackupError> {
+    // Reserves enough at once: a text that grows would leave copies in freed memory.
+    let mut text = Zeroizing::new(String::with_capacity(
+        TEXT_BYTES_MAX.try_into().unwrap_or(0),
+    ));
+    let read =
+        File::open(path).and_then(|file| file.take(TEXT_BYTES_MAX).read_to_string(&mut text));
+    read.map(|_| text).map_err(BackupError::at(path.display()))
+}

@@ -1,0 +1,341 @@
+//! Stores backups of a made-up cluster, changes them, and reads them again.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use conclave_backup::{
+    BackupError, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Source, Trust,
+    Verified,
+};
+use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
+use conclave_core::backup::Backup;
+use conclave_core::{
+    Actor, AuditRecord, Authentication, Body, Change, ClusterId, Command, Custodian, Custody,
+    Generation, Later, LogIndex, NodeId, PrincipalName, RequestId, RootWrapped, SetId, State,
+    Table, Wrapped, Write,
+};
+use conclave_crypto::{AuditSigningSeed, audit, generate_identity};
+use conclave_proto::v1::BackupPiece;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+const SEGMENT: u64 = 1 << SEGMENT_LEVEL;
+
+#[derive(Clone)]
+struct Cluster {
+    seed: u8,
+    state: State,
+    /// Leaves, and roots of subtrees.
+    log: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
+}
+
+impl Cluster {
+    fn new(seed: u8) -> Self {
+        let mut cluster = Self {
+            seed,
+            state: State::new(),
+            log: BTreeMap::new(),
+        };
+        let names = ["ann", "bob"].map(|it| PrincipalName::new(it).unwrap());
+        let wrapped = || Wrapped {
+            blob: vec![1],
+            ..Wrapped::nothing()
+        };
+        let custody = Custody {
+            set: SetId::default(),
+            generation: Generation(1),
+            threshold: 2,
+            custodians: names
+                .clone()
+                .map(|it| Custodian::new(it, "age1".to_owned(), &[0; 32]))
+                .into(),
+            check_value: [0; 32],
+            wrapped: RootWrapped {
+                hsm_kek: wrapped(),
+                software_kek: wrapped(),
+                integrity_key: wrapped(),
+                audit_signing_key: wrapped(),
+            },
+            audit_verifier_key: audit::verifier_key(&cluster.seed(), "test").unwrap(),
+            later: Later::default(),
+        };
+        let write = |request: u8, change| {
+            Body::Write(Write {
+                request: RequestId([request; 16]),
+                attempt: 0,
+                actor: Actor::Principal(
+                    names[usize::from(request % 2)].clone(),
+                    Authentication::Certificate([1; 32]),
+                ),
+                source: String::new(),
+                change,
+                later: Later::default(),
+            })
+        };
+        let join = || Change::JoinCustody {
+            recipient: "age1".to_owned(),
+        };
+        let form = Body::Form {
+            cluster: ClusterId([seed; 16]),
+            admins: names.to_vec(),
+        };
+        for body in [
+            form,
+            write(0, join()),
+            write(1, join()),
+            write(2, Change::InitCustody(Box::new(custody))),
+        ] {
+            cluster
+                .state
+                .apply(LogIndex(1), Command::new(NodeId(1), body));
+        }
+        cluster.grow(5, "a");
+        cluster
+    }
+
+    fn seed(&self) -> AuditSigningSeed {
+        AuditSigningSeed::from_slice(&[self.seed; 32]).unwrap()
+    }
+
+    fn trust(&self) -> Trust {
+        Trust::new(&self.state.custody().unwrap().audit_verifier_key).unwrap()
+    }
+
+    fn grow(&mut self, size: u64, detail: &str) {
+        for sequence in self.state.audit().size()..size {
+            let record = AuditRecord {
+                sequence,
+                detail: detail.to_owned(),
+                ..AuditRecord::default()
+            };
+            self.state.replay(&record, record.to_leaf(), None);
+        }
+        self.log.extend(
+            self.state
+                .take_changes()
+                .into_iter()
+                .map(|it| ((it.table, it.key), it.value.unwrap())),
+        );
+    }
+
+    fn sign(&self, lines: &str) -> String {
+        let log = self.state.audit();
+        audit::extended_checkpoint(&self.seed(), "test", log.size(), &log.root(), lines).unwrap()
+    }
+
+    fn row(&self, table: Table, name: &[u8]) -> (Vec<u8>, Vec<u8>) {
+        (name.to_vec(), self.log[&(table, name.to_vec())].clone())
+    }
+
+    /// Like a node.
+    fn send(&self, mut deposit: Deposit<'_>, held: u64) -> Result<Deposited, BackupError> {
+        let (mut packer, size) = (Packer::default(), self.state.audit().size());
+        self.state.each_row(&mut |table, name, value| {
+            deposit
+                .push(packer.pack((table, vec![(name.to_vec(), value.to_vec())])))
+                .unwrap();
+        });
+        for index in 0..held {
+            let root = self.row(
+                Table::AuditTree,
+                &Subtree {
+                    level: SEGMENT_LEVEL,
+                    index,
+                }
+                .row(),
+            );
+            deposit.push(packer.pack((Table::AuditTree, vec![root])))?;
+        }
+        let leaves: Vec<_> = (held * SEGMENT..size)
+            .map(|it| self.row(Table::Audit, &it.to_be_bytes()))
+            .collect();
+        leaves
+            .chunks(256)
+            .try_for_each(|it| deposit.push(packer.pack((Table::Audit, it.to_vec()))))?;
+        let checkpoint = self.sign(&packer.lines(Backup {
+            index: LogIndex(size),
+            ..Backup::default()
+        }));
+        deposit.push(BackupPiece {
+            checkpoint,
+            ..BackupPiece::default()
+        })?;
+        deposit.finish()
+    }
+
+    fn save(&self, path: &Path, recipients: &[String]) {
+        self.send(
+            Deposit::as_file(path.to_str().unwrap(), recipients, &self.trust()).unwrap(),
+            0,
+        )
+        .unwrap();
+    }
+
+    fn store(&self, repository: &Repository, held_max: u64) -> Result<Deposited, BackupError> {
+        let trust = self.trust();
+        let deposit = Deposit::in_repository(repository, &trust)?;
+        let held = deposit.segments_held().min(held_max);
+        self.send(deposit, held)
+    }
+
+    fn lines(&self, records: impl IntoIterator<Item = u64>) -> String {
+        let line = |it: u64| serde_json::json!({ "sequence": it, "leaf": hex::encode(self.row(Table::Audit, &it.to_be_bytes()).1) });
+        records
+            .into_iter()
+            .map(|it| line(it).to_string() + "\n")
+            .collect()
+    }
+}
+
+fn read(path: &Path, identity: Option<&Path>, trust: &Trust) -> Result<Verified, BackupError> {
+    let source = Source::find(path.to_str().unwrap(), Identity::read(identity)?, trust)?;
+    Verified::backup(source.pieces(), trust, &mut |_| Ok(()))
+}
+
+#[test]
+fn a_foreign_changed_or_cut_backup_is_refused() {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let (path, trust) = (dir.path().join("file"), cluster.trust());
+    cluster.save(&path, &[]);
+    assert_eq!(read(&path, None, &trust).unwrap().state, cluster.state);
+    assert!(matches!(
+        read(&path, None, &Cluster::new(2).trust()),
+        Err(BackupError::Foreign { .. })
+    ));
+
+    let whole = fs::read(&path).unwrap();
+    let try_with = |bytes: &[u8]| {
+        fs::write(&path, bytes).unwrap();
+        read(&path, None, &trust).ok().map(|it| it.state)
+    };
+    for at in 0..whole.len() {
+        assert_eq!(try_with(&whole[..at]), None, "cut at {at}");
+        let mut changed = whole.clone();
+        changed[at] ^= 1 << (at % 8);
+        // A few bits of LZ4 do not change what it decompresses to.
+        assert!(
+            try_with(&changed).is_none_or(|it| it == cluster.state),
+            "changed at {at}"
+        );
+    }
+    assert_eq!(try_with(&[whole.as_slice(), &whole[18..]].concat()), None);
+}
+
+#[test]
+fn an_encrypted_backup_opens_for_each_recipient_and_for_nobody_else() {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let ([path, identity], people) = (
+        ["file", "identity"].map(|it| dir.path().join(it)),
+        [(); 3].map(|()| generate_identity()),
+    );
+    cluster.save(&path, &[people[0].1.clone(), people[1].1.clone()]);
+    assert!(read(&path, None, &cluster.trust()).is_err());
+    let opens = people.map(|(secret, _)| {
+        fs::write(&identity, secret.expose()).unwrap();
+        read(&path, Some(&identity), &cluster.trust()).is_ok()
+    });
+    assert_eq!(opens, [true, true, false]);
+}
+
+#[test]
+fn backups_share_the_segments_of_their_own_history_and_old_ones_go() {
+    let (dir, mut cluster, neighbour) = (
+        tempfile::tempdir().unwrap(),
+        Cluster::new(1),
+        Cluster::new(2),
+    );
+    let (repository, trust, mut fork) = (
+        Repository::create(dir.path().to_str().unwrap(), &[]).unwrap(),
+        cluster.trust(),
+        cluster.clone(),
+    );
+    neighbour.store(&repository, 9).unwrap();
+    let [first, second] = [SEGMENT, SEGMENT + 9].map(|size| {
+        cluster.grow(size, "a");
+        cluster.store(&repository, 9).unwrap()
+    });
+    assert!(second.bytes * 100 < first.bytes);
+    assert_eq!(read(dir.path(), None, &trust).unwrap().state, cluster.state);
+
+    // The next backup mends a damaged segment, also for the earlier backups.
+    let mut files = fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path());
+    fs::write(
+        files
+            .find(|it| it.extension().unwrap() == "segment")
+            .unwrap(),
+        b"",
+    )
+    .unwrap();
+    assert!(read(dir.path(), None, &trust).is_err());
+    cluster.store(&repository, 9).unwrap();
+
+    fork.grow(SEGMENT + 1, "b");
+    assert!(matches!(
+        fork.store(&repository, 9),
+        Err(BackupError::SegmentMissing(0))
+    ));
+    let third = fork.store(&repository, 0).unwrap();
+    repository.keep(3, &third.name, &trust).unwrap();
+    assert_eq!(
+        [first, second, third].map(|it| read(Path::new(&it.place), None, &trust).is_ok()),
+        [false, true, true]
+    );
+    assert!(read(dir.path(), None, &neighbour.trust()).is_ok());
+}
+
+#[test]
+fn later_records_count_as_far_as_a_checkpoint_signs_them() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let ([backup, records], mut fork) = (
+        ["backup", "records"].map(|it| dir.path().join(it)),
+        cluster.clone(),
+    );
+    cluster.save(&backup, &[]);
+    cluster.grow(10, "a");
+    let mut trust = cluster.trust();
+    trust.add_checkpoint(&cluster.sign("")).unwrap();
+    cluster.grow(12, "a");
+    fork.grow(10, "b");
+
+    let replay = |lines: String| {
+        fs::write(&records, lines).unwrap();
+        let mut replay = Replay::new(read(&backup, None, &trust)?, trust.clone());
+        replay.read(
+            Source::find(records.to_str().unwrap(), Identity::default(), &trust)?.pieces(),
+            &mut |_| Ok(()),
+        )?;
+        let report: Report = replay.report();
+        Ok::<_, BackupError>((report.missing_records(), report.has_unsigned_records()))
+    };
+    assert_eq!(
+        replay(cluster.lines(2..10) + "{\"leaf").unwrap(),
+        (0, false)
+    );
+    assert_eq!(replay(String::new()).unwrap(), (5, false));
+    assert_eq!(replay(cluster.lines([5, 6, 8, 9])).unwrap(), (3, true));
+    assert_eq!(replay(cluster.lines(5..12)).unwrap(), (0, true));
+    assert!(matches!(
+        replay(fork.lines(5..10)),
+        Err(BackupError::Contradicts(10))
+    ));
+}
+
+#[test]
+fn stored_records_count_only_with_their_signature() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let (repository, trust, mut forger) = (
+        Repository::create(dir.path().to_str().unwrap(), &[]).unwrap(),
+        cluster.trust(),
+        cluster.clone(),
+    );
+    let first = cluster.store(&repository, 0).unwrap();
+    forger.grow(7, "forged");
+    fs::write(format!("{}-7.records", first.place), forger.lines(5..7)).unwrap();
+    cluster.grow(9, "a");
+    cluster.store(&repository, 0).unwrap();
+
+    let source = Source::find(&first.place, Identity::default(), &trust).unwrap();
+    let mut replay = Replay::new(first.verified, trust);
+    replay.read_stored(&source, &mut |_| Ok(())).unwrap();
+    assert_eq!(replay.root(), cluster.state.audit().root());
+    assert_eq!(replay.report().skipped.len(), 1);
+}

@@ -1,0 +1,164 @@
+//! `conclave backup verify`, and what it shares with the commands that take backups and drill.
+
+mod checkpoint;
+pub(super) mod drill;
+pub(super) mod take;
+
+use crate::error::CliError;
+use crate::limits::RECORDS_PER_PAGE;
+use crate::session::Session;
+use crate::show;
+use clap::{Args, Subcommand};
+use conclave_backup::{BackupError, Identity, Replay, Source, Trust, Verified};
+use conclave_client::{Client, ClientError, v1};
+use serde_json::{Value, json};
+use std::ops::Range;
+use std::path::PathBuf;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Verify a backup: its signature, its whole audit log, and that every row loads
+    #[command(after_help = "\
+Get the verifier key from somebody whom you trust, and not from where the backup is. `conclave audit root` prints it.
+
+Example:
+  conclave backup verify monday.backup --verifier-key 'conclave.example/…+c74f20a3+ARpc…'")]
+    Verify {
+        #[command(flatten)]
+        source: SourceArgs,
+        /// The cluster's verifier key
+        #[arg(long, value_name = "KEY")]
+        verifier_key: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SourceArgs {
+    /// A backup, or a repository (a directory or `s3://BUCKET/PREFIX`) for its newest backup
+    place: String,
+    /// The age identity that opens an encrypted backup
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+}
+
+/// A verified backup, with the records that its repository has after it.
+struct Opened {
+    place: String,
+    shown: Value,
+    replay: Replay,
+}
+
+impl SourceArgs {
+    fn open(&self, trust: Trust) -> Result<Opened, BackupError> {
+        let source = Source::find(
+            &self.place,
+            Identity::read(self.identity.as_deref())?,
+            &trust,
+        )?;
+        let verified = Verified::backup(source.pieces(), &trust, &mut |_| Ok(()))?;
+        let (place, size) = (source.place(), verified.state.audit().size());
+        let mut shown = describe(&place, &verified);
+        let mut replay = Replay::new(verified, trust);
+        replay.read_stored(&source, &mut |_| Ok(()))?;
+        let report = replay.report();
+        if !report.skipped.is_empty() || report.missing_records() > 0 {
+            let why = report
+                .skipped
+                .first_key_value()
+                .map_or("a file is missing".to_owned(), |(file, why)| {
+                    format!("{file}: {why}")
+                });
+            return Err(BackupError::at(place)(format!(
+                "the backup is whole, but not the later records ({why})"
+            )));
+        }
+        shown["later_records"] = json!(replay.size() - size);
+        Ok(Opened {
+            place,
+            shown,
+            replay,
+        })
+    }
+}
+
+pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), CliError> {
+    let BackupCommand::Verify {
+        source,
+        verifier_key,
+    } = command;
+    let Opened { shown, .. } = source.open(Trust::new(verifier_key)?)?;
+    session.output.print(|| text(&shown), || shown.clone())
+}
+
+fn describe(place: &str, Verified { state, index, .. }: &Verified) -> Value {
+    let shares = state.custody().map(|it| {
+        let names: Vec<_> = it.custodians.iter().map(|it| it.name.as_str()).collect();
+        format!("{} of {} (set {})", it.threshold, names.join(", "), it.set)
+    });
+    json!({
+        "verified": place,
+        "cluster": state.cluster().unwrap_or_default().to_string(),
+        "taken": show::time_ms(state.time().0),
+        "index": index.0,
+        "keys": state.keys("", None).count(),
+        "records": state.audit().size(),
+        "shares": shares,
+    })
+}
+
+fn text(shown: &Value) -> String {
+    let fields = [
+        "verified",
+        "cluster",
+        "taken",
+        "keys",
+        "records",
+        "later_records",
+        "shares",
+        "bytes_written",
+    ];
+    let lines = fields.into_iter().filter_map(|field| {
+        let value = shown.get(field)?;
+        Some(format!(
+            "{:<15}{}\n",
+            field.replace('_', " ") + ":",
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned)
+        ))
+    });
+    lines.collect()
+}
+
+/// The root of the audit log, and the verifier key that comes with it. TLS vouches for the node.
+async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
+    let root = client.audit_root(v1::AuditRootRequest::default()).await?;
+    if root.verifier_key.is_empty() {
+        return Err(CliError::NothingDone {
+            problem: "the cluster has no root key yet".to_owned(),
+            remedy: "run `conclave custody init` first",
+        });
+    }
+    let trust = Trust::new(&root.verifier_key)?;
+    Ok((root, trust))
+}
+
+/// The first of these records: at least one.
+async fn page(client: &Client, records: Range<u64>) -> Result<Vec<v1::AuditEntry>, ClientError> {
+    let request = v1::ListAuditRequest {
+        start: records.start,
+        page_size: RECORDS_PER_PAGE,
+        ..Default::default()
+    };
+    let mut entries = client.list_audit(request).await?.entries;
+    entries.retain(|it| it.sequence < records.end);
+    if entries
+        .first()
+        .is_none_or(|it| it.sequence != records.start)
+    {
+        return Err(ClientError::BadAnswer {
+            what: "the audit log has a gap",
+        });
+    }
+    Ok(entries)
+}

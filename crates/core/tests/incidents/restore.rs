@@ -1,0 +1,37 @@
+//! A restore destroys no key that somebody may have saved.
+
+use crate::cluster::{Cluster, create, destroy, transition};
+use conclave_core::backup::Replayed;
+use conclave_core::{Body, KeyState, TimeMs, Transition};
+
+const DAY_MS: u64 = 86_400_000;
+
+#[test]
+fn a_cancellation_is_replayed_or_can_be_made_again() {
+    let mut old = Cluster::with_custody();
+    for change in [
+        create("a/one", 1, None),
+        transition("a/one", Transition::Deactivate),
+        destroy("a/one", None, 1),
+    ] {
+        old.must("root", change);
+    }
+    old.leaves();
+    let (mut whole, mut lossy) = (old.clone(), old.clone());
+    old.must("root", transition("a/one", Transition::CancelDestruction));
+
+    let record = old.leaves().remove(0);
+    assert_eq!(
+        whole.state.replay(&record, record.to_leaf(), None),
+        Replayed::Done
+    );
+    lossy.state.postpone_destructions(TimeMs(9 * DAY_MS));
+    let at = |cluster: &mut Cluster, time| {
+        cluster.time = time;
+        cluster.apply(Body::Tick);
+        cluster.key_state("a/one")
+    };
+    assert_eq!(at(&mut whole, 10 * DAY_MS), KeyState::Deactivated);
+    assert_eq!(at(&mut lossy, 10 * DAY_MS - 1), KeyState::DestroyScheduled);
+    assert_eq!(at(&mut lossy, 10 * DAY_MS), KeyState::Destroyed);
+}

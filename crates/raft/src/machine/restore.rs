@@ -1,0 +1,182 @@
+//! Reads the data directory of a surviving node. Writes the data directory for the first node of a new incarnation.
+
+use super::apply::StateMachine;
+use super::export::{Export, pieces_of};
+use super::rows::{self, Place, STATE};
+use super::segments::move_tiles;
+use crate::error::RaftError;
+use crate::fault::Fault;
+use crate::identity::{self, Identity};
+use crate::inspect::{LogContent, log_entry};
+use crate::log::{COMMITTED_ROW, ENTRIES, LOG, META, PURGED_ROW, VOTE_ROW, read_meta};
+use crate::members::claim::SEATED;
+use crate::slot::StoreSlot;
+use crate::types::{LogId, RaftMembership, StoredMembership, Vote};
+use crate::{codec, notes};
+use conclave_core::audit::SEGMENT_LEVEL;
+use conclave_core::{ClusterId, Command, Level, LogIndex, RowChange, State, Table};
+use conclave_env::{Batch, Storage};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// Exports a node that does not run. The node does not know whether the last entries of its
+/// log were committed. Unless `only_committed` is set, they count, because the cluster may have acknowledged them.
+pub fn export_survivor(
+    storage: &dyn Storage,
+    newest: Level,
+    only_committed: bool,
+) -> Result<Export, RaftError> {
+    let log = StoreSlot::open(storage, LOG, Fault::none())?;
+    log.with(identity::read)?
+        .ok_or_else(|| RaftError::NotFormatted {
+            location: storage.location(),
+        })?;
+    let machine = recover(storage, read_meta(&log, PURGED_ROW)?, newest)?;
+    let mut applied = machine.0.place.lock().applied;
+    let (committed, mut unsure) = (
+        read_meta::<Option<LogId>>(&log, COMMITTED_ROW)?.flatten(),
+        Vec::new(),
+    );
+    let mut state = std::mem::take(&mut *machine.0.state.write());
+    let (size, mut unwritten) = (state.audit().size(), VecDeque::new());
+    while let Some(bytes) =
+        log.with(|store| store.read(ENTRIES, &applied.map_or(0, |it| it.index + 1).to_be_bytes()))?
+    {
+        let entry = log_entry(&bytes).map_err(|error| log.corrupt(&error))?;
+        let id = Some(LogId::new(
+            Vote::new(entry.leader.0, entry.leader.1.0).leader_id,
+            entry.index.0,
+        ));
+        // A snapshot of a later leader may have overtaken this entry.
+        if id < applied || (only_committed && id > committed) {
+            break;
+        }
+        applied = id;
+        match entry.content {
+            LogContent::Blank => {}
+            LogContent::Membership(now) => {
+                state.apply_membership(entry.index, entry.leader.1, &now);
+            }
+            LogContent::Command(it) => drop(state.apply(
+                entry.index,
+                Command::decode(&it).map_err(|error| log.corrupt(&error))?,
+            )),
+        }
+        let changes = state.take_changes();
+        let leaves = changes
+            .iter()
+            .filter(|it| it.table == Table::Audit && id > committed);
+        unsure.extend(leaves.filter_map(|it| it.value.clone()));
+        let logged = changes
+            .into_iter()
+            .filter(|it| [Table::Audit, Table::PersonalData, Table::History].contains(&it.table));
+        unwritten.extend(logged.filter_map(|it| Some((it.table, vec![(it.key, it.value?)]))));
+    }
+    let mut export = Export::new(
+        machine,
+        &state,
+        LogIndex(applied.map_or(0, |it| it.index)),
+        size,
+    );
+    (export.unwritten, export.unsure) = (unwritten, unsure);
+    Ok(export)
+}
+
+/// After a power failure, the rows may end before the log begins. Then the node's snapshot replaces them, as at a start.
+fn recover(
+    storage: &dyn Storage,
+    purged: Option<LogId>,
+    newest: Level,
+) -> Result<StateMachine, RaftError> {
+    let slot = StoreSlot::open(storage, STATE, Fault::none())?;
+    let machine = StateMachine::load(Arc::clone(&slot), newest)?;
+    machine.check_reaches(purged)?;
+    let is_behind = machine.0.place.lock().applied < purged;
+    let Some(held) = machine.0.held.lock().clone().filter(|_| is_behind) else {
+        return Ok(machine);
+    };
+    slot.with(|store| store.install(&held.data(&slot).checkpoint.name))?;
+    StateMachine::load(slot, newest)
+}
+
+/// An empty data directory that is being filled. No node starts on it before [`Restoring::finish`].
+pub struct Restoring<'a> {
+    storage: &'a dyn Storage,
+    slot: Arc<StoreSlot>,
+    records: u64,
+}
+
+impl<'a> Restoring<'a> {
+    pub fn begin(storage: &'a dyn Storage) -> Result<Self, RaftError> {
+        if let Some(Identity { cluster, node }) = identity::identity(storage)? {
+            return Err(RaftError::AlreadyFormatted {
+                location: storage.location(),
+                node,
+                cluster,
+            });
+        }
+        Ok(Self {
+            storage,
+            slot: StoreSlot::open(storage, STATE, Fault::none())?,
+            records: 0,
+        })
+    }
+
+    /// Writes only the audit log and its indexes. The other rows may have material that a later record destroys.
+    pub fn write(&mut self, mut changes: Vec<RowChange>) -> Result<(), RaftError> {
+        changes.retain(|it| Table::ON_DISK_ONLY.contains(&it.table));
+        self.records += changes.iter().filter(|it| it.table == Table::Audit).count() as u64;
+        self.put(changes, &Place::default())?;
+        Ok(move_tiles(
+            &self.slot,
+            self.records >> SEGMENT_LEVEL << SEGMENT_LEVEL,
+        )?)
+    }
+
+    /// `state` is the result of [`State::reincarnate`]. The log begins after it, as if the node had installed a snapshot.
+    pub async fn finish(
+        mut self,
+        mut state: State,
+        incarnation: ClusterId,
+    ) -> Result<(), RaftError> {
+        self.write(state.take_changes())?;
+        let (&node, seat) = state
+            .members()
+            .seats()
+            .first_key_value()
+            .expect("the first node is a member");
+        let vote = Vote::new(1, node.0);
+        let last = LogId::new(vote.leader_id, node.0);
+        let members = RaftMembership::from(BTreeMap::from([(node.0, seat.member.clone())]));
+        let place = Place {
+            applied: Some(last),
+            membership: StoredMembership::new(Some(last), members),
+            ..Place::default()
+        };
+        for (table, rows) in pieces_of(&state) {
+            self.put(
+                rows.into_iter()
+                    .map(|(key, value)| RowChange {
+                        table,
+                        key,
+                        value: Some(value),
+                    })
+                    .collect(),
+                &place,
+            )?;
+        }
+        self.slot.sync().await?;
+
+        let mut batch = Batch::new();
+        batch.put(META, VOTE_ROW, codec::encode(&vote));
+        batch.put(META, PURGED_ROW, codec::encode(&last));
+        batch.put(META, notes::row(SEATED), codec::encode(&""));
+        self.storage.open(LOG)?.write(batch)?;
+        identity::format(self.storage, incarnation, node).await
+    }
+
+    fn put(&self, changes: Vec<RowChange>, place: &Place) -> Result<(), RaftError> {
+        let batch = rows::batch(&*self.slot, changes, place)?;
+        Ok(self.slot.with(|store| store.write(batch))?)
+    }
+}

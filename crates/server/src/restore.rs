@@ -1,0 +1,130 @@
+//! Makes the first node of a new incarnation from a backup, or from a node that has outlived its cluster (docs/backup.md).
+
+use crate::config::JoinFile;
+use conclave_backup::{BackupError, Packer, Pieces, Replay, Report, Sink, Source, Trust, Verified};
+use conclave_core::members::Member;
+use conclave_core::{ClusterId, TimeMs};
+use conclave_env::{Entropy, Storage};
+use conclave_raft::{RaftError, Restoring, export_survivor};
+use thiserror::Error;
+
+pub struct Restore {
+    pub origin: Origin,
+    /// The oldest first.
+    pub records: Vec<Pieces>,
+    /// Their repositories may have later records.
+    pub sources: Vec<Source>,
+    pub now: TimeMs,
+    pub trust: Trust,
+    /// From the configuration. `None` for a drill.
+    pub cluster: Option<ClusterId>,
+    pub first: Member,
+    pub accepts_loss: bool,
+    pub trusts_records: bool,
+}
+
+pub enum Origin {
+    Backup(Pieces),
+    Survivor {
+        storage: Box<dyn Storage>,
+        only_committed: bool,
+    },
+}
+
+#[derive(Debug, Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Storage(#[from] RaftError),
+    #[error("the backup is from cluster {0}: write this id into cluster.id, or use another backup")]
+    Foreign(ClusterId),
+    #[error(
+        "some records are not signed.\n{0}Add a newer --checkpoint. If there is none, and you have read these records from \
+         one of your own nodes, add --trust-records."
+    )]
+    Unsigned(Box<Report>),
+    #[error(
+        "this restore may lose changes that the old cluster has confirmed to clients.\n{0}Use the newest backup, with the \
+         newest --checkpoint and the --records up to that checkpoint. If you cannot find anything newer, add --accept-loss."
+    )]
+    Loss(Box<Report>),
+}
+
+impl Restore {
+    /// `storage` must be empty. After an error it has no identity, so no node starts on it, and the caller must empty it.
+    pub async fn run(
+        self,
+        storage: &dyn Storage,
+        entropy: &dyn Entropy,
+    ) -> Result<(JoinFile, Report), RestoreError> {
+        let mut restoring = Restoring::begin(storage)?;
+        let sink = &mut |rows| {
+            restoring
+                .write(rows)
+                .map_err(BackupError::at("the new node"))
+        };
+        let (verified, unsure) = self.origin.read(&self.trust, sink)?;
+        let cluster = verified.state.cluster().unwrap_or_default();
+        if self.cluster.is_some_and(|it| it != cluster) {
+            return Err(RestoreError::Foreign(cluster));
+        }
+        let mut replay = Replay::new(verified, self.trust);
+        replay.doubt(&unsure);
+        // The stored records come first, because they are signed. And again later, because each file may close a gap.
+        for records in [Box::new(std::iter::empty()) as Pieces]
+            .into_iter()
+            .chain(self.records)
+        {
+            replay.read(records, sink)?;
+            self.sources
+                .iter()
+                .try_for_each(|it| replay.read_stored(it, sink))?;
+        }
+        let report = replay.report();
+        if report.has_unsigned_records() && !self.trusts_records {
+            return Err(RestoreError::Unsigned(Box::new(report)));
+        }
+        if report.has_loss() && !self.accepts_loss {
+            return Err(RestoreError::Loss(Box::new(report)));
+        }
+
+        let (state, node) = replay.finish(self.first.clone(), self.now)?;
+        let mut incarnation = ClusterId::default();
+        entropy.fill(&mut incarnation.0);
+        restoring.finish(state, incarnation).await?;
+        Ok((
+            JoinFile {
+                cluster,
+                incarnation,
+                node,
+                members: [(node, self.first)].into(),
+            },
+            report,
+        ))
+    }
+}
+
+impl Origin {
+    /// Also returns the leaves that may never have been committed.
+    fn read(self, trust: &Trust, sink: Sink<'_>) -> Result<(Verified, Vec<Vec<u8>>), BackupError> {
+        match self {
+            Self::Backup(pieces) => Ok((Verified::backup(pieces, trust, sink)?, Vec::new())),
+            Self::Survivor {
+                storage,
+                only_committed,
+            } => {
+                let failed = BackupError::at("the old node");
+                let export =
+                    export_survivor(&*storage, trust.level, only_committed).map_err(&failed)?;
+                let (index, unsure, mut packer) =
+                    (export.index, export.unsure.clone(), Packer::default());
+                let pieces = export.map(move |rows| Ok(packer.pack(rows.map_err(&failed)?)));
+                Ok((
+                    Verified::survivor(Box::new(pieces), index, trust, sink)?,
+                    unsure,
+                ))
+            }
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The calls of `ClusterService` for backups (docs/adr/0029).
+
+use super::ClusterApi;
+use crate::callers::{Caller, parallel};
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::intake::Certified;
+use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
+use conclave_backup::{Manifest, Packer};
+use conclave_core::backup::{Backup, BackupStep};
+use conclave_core::{Action, Change, Refusal, Scope, State};
+use conclave_proto::v1::BackupPiece;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+pub(super) type Pieces = ReceiverStream<Result<BackupPiece, Status>>;
+
+impl ClusterApi {
+    pub(super) async fn take(
+        &self,
+        caller: Caller,
+        certified: Certified,
+        segments_held: u64,
+    ) -> Result<Pieces, ServiceError> {
+        let (context, change) = (Arc::clone(&self.0), Change::Backup(BackupStep::Take));
+        context.authorise(&caller, &change).await?;
+        context
+            .signer(&context.replica.get()?, caller.deadline)
+            .await?;
+        let turn = context.backups.take(&caller.asker(), 1).await?;
+        context.write_here(&caller, change).await?;
+
+        let (pieces, stream) = mpsc::channel(BACKUP_PIECES_AHEAD);
+        let sender = Sender {
+            context,
+            caller,
+            certified,
+            pieces,
+        };
+        // Not joined: the task ends with its caller's connection.
+        tokio::spawn(async move {
+            let sent = sender.send_all(segments_held).await;
+            drop(turn);
+            if let Err(error) = sent {
+                drop(sender.pieces.send(Err(error.after_commit().into())).await);
+            }
+        });
+        Ok(ReceiverStream::new(stream))
+    }
+
+    pub(super) async fn confirm(
+        &self,
+        caller: &Caller,
+        manifest: &str,
+    ) -> Result<(), ServiceError> {
+        let change = |backup| Change::Backup(BackupStep::Confirm(backup));
+        self.0.authorise(caller, &change(Backup::default())).await?;
+        let key = self
+            .0
+            .replica
+            .get()?
+            .with_state(|state| state.custody().map(|it| it.audit_verifier_key.clone()));
+        let manifest = Manifest::verify(&key.ok_or(ServiceError::NoCustody)?, manifest);
+        let manifest = manifest.map_err(|why| ServiceError::invalid("manifest", why))?;
+        self.0
+            .write(caller, change(manifest.backup))
+            .await
+            .map(drop)
+    }
+}
+
+struct Sender {
+    context: Arc<NodeContext>,
+    caller: Caller,
+    certified: Certified,
+    pieces: mpsc::Sender<Result<BackupPiece, Status>>,
+}
+
+impl Sender {
+    async fn send_all(&self, segments_held: u64) -> Result<(), ServiceError> {
+        let look = |state: &State| {
+            // Again, because the state has moved on since the request was recorded.
+            state.check_backup()?;
+            Ok::<_, Refusal>((
+                state.audit().clone(),
+                state.time(),
+                state.custody().ok_or(Refusal::NoCustody)?.set,
+            ))
+        };
+        let replica = self.context.replica.get()?;
+        let (mut export, seen) = parallel::aside(|| replica.export(segments_held, look));
+        let ((log, time, set), mut packer) = (seen?, Packer::default());
+        while let Some(piece) =
+            parallel::aside(|| Some(export.next()?.map(|rows| packer.pack(rows))))
+        {
+            self.send(piece?).await?;
+        }
+        let lines = packer.lines(Backup {
+            index: export.index,
+            time,
+            set,
+            ..Backup::default()
+        });
+        let checkpoint = self
+            .context
+            .signer(&replica, Instant::now() + DEADLINE_DEFAULT)
+            .await?
+            .manifest(&log, &lines);
+        self.send(BackupPiece {
+            checkpoint,
+            ..BackupPiece::default()
+        })
+        .await
+    }
+
+    /// A backup can take hours, so the caller is checked for each piece.
+    async fn send(&self, piece: BackupPiece) -> Result<(), ServiceError> {
+        self.certified.check()?;
+        let may = |state: &State| {
+            NodeContext::require(
+                state.access(),
+                &self.caller,
+                Action::TakeBackup,
+                &Scope::All,
+            )
+        };
+        self.context.replica.get()?.with_state(may)?;
+        if *self.context.stopping.borrow() {
+            return Err(ServiceError::Stopping);
+        }
+        let sent = self
+            .pieces
+            .send_timeout(Ok(piece), BACKUP_SILENCE_MAX)
+            .await;
+        sent.map_err(|_| ServiceError::Deadline {
+            why: "the caller stopped reading the backup".to_owned(),
+        })
+    }
+}
