@@ -51,6 +51,7 @@ where
         under_way: VecDeque::new(),
         held: None,
         has_failed: false,
+        has_succeeded: false,
     };
     let answers = stream::unfold(appends, |mut appends| async move {
         appends.next().await.map(|answer| (answer, appends))
@@ -90,6 +91,7 @@ struct Appends<S> {
     /// A request that only has the news of a commit, and the latest time to send it.
     held: Option<(AppendEntriesRequest<Types>, Instant)>,
     has_failed: bool,
+    has_succeeded: bool,
 }
 
 impl<S> Appends<S>
@@ -102,6 +104,7 @@ where
         }
         let answer = self.work().await?;
         self.has_failed |= !matches!(answer, Ok(Ok(_)));
+        self.has_succeeded = !self.has_failed;
         Some(answer)
     }
 
@@ -244,10 +247,14 @@ where
             let why = Status::out_of_range("it is too far behind, and needs a snapshot");
             return Err(unreachable(&why).into());
         }
-        // No honest follower says this, but openraft would believe it.
+        // openraft would believe these answers.
         let wrong = match answer {
             AppendEntriesResponse::Conflict if prev.is_none() => {
                 Some("it refuses to begin at the beginning")
+            }
+            // The follower has just confirmed `prev`, so this request has overtaken the one before. openraft would panic.
+            AppendEntriesResponse::Conflict if self.has_succeeded => {
+                Some("it took appends out of order")
             }
             AppendEntriesResponse::PartialSuccess(_) => Some("it says that it took a part"),
             AppendEntriesResponse::Success

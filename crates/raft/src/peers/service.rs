@@ -237,7 +237,8 @@ impl PeerService for PeerApi {
             })
             .map(|parsed| async {
                 let (api, frame, request, waits) = parsed?;
-                PeerApi::append(&api, frame, request, waits).await
+                // Otherwise tokio pauses some requests of a burst, and later ones reach the replica before them.
+                tokio::task::coop::unconstrained(PeerApi::append(&api, frame, request, waits)).await
             })
             .buffered(APPENDS_IN_FLIGHT_MAX)
             .take_until(async move { fault.happened().await });

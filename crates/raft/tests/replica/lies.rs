@@ -114,6 +114,42 @@ async fn an_entry_that_cannot_be_read_does_not_enter_a_log() {
     cluster.converge().await;
 }
 
+/// A follower that catches up gets many appends at once. If it refused one whose predecessor it has confirmed, the leader would
+/// conclude that the follower has lost entries, and would stop.
+#[tokio::test]
+async fn a_burst_of_appends_is_taken_in_order() {
+    const BLANK: u8 = 0;
+    const SUCCESS: u8 = 0;
+    let cluster = Cluster::start(3).await;
+    cluster.converge().await;
+    let leader = cluster.leader().await;
+    let status = cluster.replica(leader).status();
+    let mut last: LogId = ((status.term, leader), status.last_log);
+    let appends = (0..2_000).map(move |_| {
+        let next: LogId = ((LATER, 3), last.1 + 1);
+        let before = std::mem::replace(&mut last, next);
+        frame_to(
+            2,
+            3,
+            Kind::AppendEntries,
+            &((next.0, true), Some(before), vec![(next, BLANK)], NO_ENTRY),
+        )
+    });
+    let mut peer = client(&cluster, 3, 2).await;
+    let mut answers = peer
+        .append(stream::iter(appends))
+        .await
+        .unwrap()
+        .into_inner();
+    for number in 0..2_000 {
+        assert_eq!(
+            answers.message().await.unwrap().unwrap().payload[..],
+            [SUCCESS],
+            "append {number}"
+        );
+    }
+}
+
 /// Node 3, which answers every question with the last term.
 struct Liar;
 
