@@ -111,7 +111,8 @@ async fn grow(cluster: &Cluster, bytes: u64) -> Result<()> {
         fillers.spawn(fill(client, Arc::clone(&is_full)));
     }
     for look in 0_u32.. {
-        let now = state_bytes(cluster, 1);
+        // A compaction makes a state look larger for a while, but seldom both at once.
+        let now = state_bytes(cluster, 1).min(state_bytes(cluster, 2));
         if look.is_multiple_of(LINE_EVERY) {
             println!("the state has {} MiB", mib(now));
         }
