@@ -1,7 +1,8 @@
 //! Benchmarks how the replicated state machine applies batches of use records.
 
 use conclave_benches::uses::{Batches, RECORDS, formed, with_keys};
-use conclave_core::Outcome;
+use conclave_core::approval::no_signatures;
+use conclave_core::{Access, Act, Call, KeyName, Outcome, Pairs, PrincipalName, Target};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ fn batches(c: &mut Criterion) {
             b.iter_batched(
                 || (state.clone(), command.clone()),
                 |(mut state, command)| {
-                    let outcome = state.apply(index, command);
+                    let outcome = state.apply(index, command, no_signatures);
                     assert!(
                         matches!(outcome, Outcome::Verdicts(_)),
                         "the batch is recorded"
@@ -42,11 +43,54 @@ fn digest(c: &mut Criterion) {
     });
 }
 
+/// 10,000 rules: 100 principals with 5 rules each, on each of 20 keyrings. Each decision is for another principal and keyring.
+fn decide(c: &mut Criterion) {
+    let lines = (0..10_000).map(|n| {
+        format!(
+            "allow app-{} decrypt on ring-{} when context.tenant = t{}",
+            n % 100,
+            n / 500,
+            n / 100 % 5
+        )
+    });
+    let access: Access = lines
+        .chain(["deny * export on *".to_owned()])
+        .map(|it| it.parse().expect("a good rule"))
+        .collect();
+    let names = (0..2_000).filter_map(|n| {
+        Some((
+            PrincipalName::new(&format!("app-{}", n * 37 / 20 % 100)).ok()?,
+            KeyName::new(&format!("ring-{}/k", n % 20)).ok()?,
+        ))
+    });
+    let names: Vec<_> = names.collect();
+    for (outcome, tenant) in [("allowed", "t4"), ("refused", "t5")] {
+        let (context, mut names) = (
+            Pairs::new([("tenant".into(), tenant.into())].into()).ok(),
+            names.iter().cycle(),
+        );
+        c.bench_function(&format!("decide/{outcome}"), |b| {
+            b.iter(|| {
+                let (who, key) = names.next().expect("a cycle has no end");
+                let decided = access.decide(
+                    &Call {
+                        context: context.as_ref(),
+                        ..Call::of(who)
+                    },
+                    Act::Decrypt,
+                    Target::key(key, None),
+                );
+                assert_eq!(decided.is_ok(), outcome == "allowed");
+            });
+        });
+    }
+}
+
 fn short() -> Criterion {
     Criterion::default()
         .warm_up_time(Duration::from_millis(500))
         .measurement_time(Duration::from_secs(2))
 }
 
-criterion_group! { name = benches; config = short(); targets = batches, digest }
+criterion_group! { name = benches; config = short(); targets = batches, digest, decide }
 criterion_main!(benches);

@@ -1,11 +1,12 @@
 //! The state of a small cluster, and batches of uses of its key as a node proposes them. The micro-benchmarks use them.
 
+use conclave_core::approval::no_signatures;
 use conclave_core::{
-    Actor, Algorithm, AuditOutcome, AuditRecord, Authentication, BatchId, Body, Change, ClusterId,
-    Command, Custodian, Custody, Direction, EncryptionContext, Generation, Grant, KekNumber, KeyId,
-    KeyName, KeySpec, Labels, Later, LogIndex, NodeId, Operation, PrincipalName, Protection,
-    RequestId, Role, RootWrapped, Scope, SetId, State, TimeMs, UseBatch, UseRecord, UsedKey,
-    VersionNumber, Wrapped, Write,
+    Actor, Algorithm, AuditOutcome, AuditRecord, Authentication, BatchId, Body, Call, Change,
+    ClusterId, Command, Custodian, Custody, Direction, EncryptionContext, Generation, KekNumber,
+    KeyId, KeyName, KeySpec, Labels, Later, LogIndex, NodeId, Operation, PrincipalName, Protection,
+    RequestId, RootWrapped, SetId, State, TimeMs, UseBatch, UseRecord, UsedKey, VersionNumber,
+    Wrapped, Write,
 };
 
 /// Records in one batch: one, as many as callers that usually wait, and as many as fit.
@@ -98,11 +99,7 @@ fn create(name: KeyName, id: KeyId) -> Change {
 /// After these commands, principal `app` may use the key `payments/card-pan`. Revisions are places in the log, so the
 /// commands must be applied in this order, from index 1 on.
 pub fn forming() -> Vec<Command> {
-    let grant = Grant {
-        principal: principal("app"),
-        scope: Scope::Keyring(key_name().keyring()),
-        role: Role::User,
-    };
+    let grant = "allow app user on payments".parse().expect("a good rule");
     let create = create(key_name(), KEY);
     let mut all = vec![command(Body::Form {
         cluster: ClusterId([1; 16]),
@@ -117,7 +114,7 @@ pub fn forming() -> Vec<Command> {
         let (set, proof) = (SET, PROOF);
         write(5, name, Change::ConfirmShare { set, proof })
     }));
-    all.push(write(2, "admin", Change::Grant(grant)));
+    all.push(write(2, "admin", Change::add_rule(grant)));
     all.push(write(3, "admin", create));
     all
 }
@@ -126,7 +123,7 @@ pub fn forming() -> Vec<Command> {
 pub fn formed() -> (State, LogIndex) {
     let (mut state, mut next) = (State::new(), LogIndex(1));
     for command in forming() {
-        state.apply(next, command);
+        state.apply(next, command, no_signatures);
         next.0 += 1;
     }
     state.take_changes();
@@ -144,7 +141,7 @@ pub fn with_keys(count: u32) -> State {
         if let Body::Write(write) = &mut command.body {
             write.request = RequestId(id);
         }
-        state.apply(next, command);
+        state.apply(next, command, no_signatures);
         next.0 += 1;
         state.take_changes();
     }
@@ -168,7 +165,7 @@ impl Batches {
     pub fn new() -> Self {
         let (state, _) = formed();
         let permit = state.decide_use(
-            &principal("app"),
+            &Call::of(&principal("app")),
             Operation::Encrypt,
             Direction::Protect,
             &key_name(),
@@ -202,6 +199,7 @@ impl Batches {
             later: Later::default(),
             authentication: Authentication::Certificate([1; 32]),
             exported_to: None,
+            holds: None,
         }
     }
 
@@ -246,7 +244,7 @@ mod tests {
     #[test]
     fn batches_are_recorded_and_leaves_are_like_those_of_apply() {
         let (mut state, index) = formed();
-        let outcome = state.apply(index, Batches::new().next(64));
+        let outcome = state.apply(index, Batches::new().next(64), no_signatures);
         let Outcome::Verdicts(verdicts) = outcome else {
             panic!("{outcome:?}");
         };

@@ -4,7 +4,6 @@ use anyhow::Result;
 use clap::Parser;
 use conclave_benches::load::{Plan, Report, run, write_table};
 use conclave_chaos::real::{Cluster, HsmKind, NODES, Options, requests};
-use conclave_client::v1::Role;
 
 #[derive(Parser)]
 struct Arguments {
@@ -38,9 +37,9 @@ async fn a_load_is_put_on_and_reported() {
     };
     let mut cluster = Cluster::start(options).await.unwrap();
     let admin = cluster.client("admin").unwrap();
-    for role in [Role::User, Role::Admin] {
+    for role in ["user", "admin"] {
         let grant = requests::grant(PRINCIPAL, PRINCIPAL, role);
-        admin.grant(grant).await.unwrap();
+        admin.change_rules(grant).await.unwrap();
     }
     for (line, items) in [
         ("--requests 300 --callers 16 --connections 2", 300),

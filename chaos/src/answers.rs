@@ -30,7 +30,7 @@ fn is_final(code: Code, reason: &str) -> bool {
         | Code::PermissionDenied
         | Code::FailedPrecondition
         | Code::DataLoss => true,
-        Code::ResourceExhausted => reason == "LIMIT_REACHED",
+        Code::ResourceExhausted => ["LIMIT_REACHED", "QUOTA_EXCEEDED"].contains(&reason),
         Code::Ok
         | Code::Cancelled
         | Code::Unknown

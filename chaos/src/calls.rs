@@ -7,10 +7,11 @@ mod uses;
 pub(crate) mod worker;
 
 use crate::answers;
-use crate::history::{Answer, Asked, CallId, DataKey, Encrypted, Proof, Recorder, Right};
+use crate::history::{Answer, Asked, CallId, DataKey, Encrypted, Proof, Recorder};
 use crate::named::material_of;
+use crate::real::requests;
 use conclave_client::{Client, v1};
-use conclave_core::{Role, Transition};
+use conclave_core::Transition;
 use std::time::Duration;
 
 /// Returns the time since the run began.
@@ -22,20 +23,6 @@ pub struct Caller {
     pub client: Client,
     pub recorder: Recorder,
     pub now: Stopwatch,
-}
-
-fn wire_grant(right: &Right) -> v1::Grant {
-    let role = match right.role {
-        Role::Admin => v1::Role::Admin,
-        Role::Operator => v1::Role::Operator,
-        Role::User => v1::Role::User,
-        Role::UseCompromised => v1::Role::UseCompromised,
-    };
-    v1::Grant {
-        principal: right.principal.clone(),
-        keyring: right.keyring.clone(),
-        role: role.into(),
-    }
 }
 
 /// Waiting period of every key destruction.
@@ -207,15 +194,8 @@ impl Caller {
             }
             Asked::DeleteAlias { alias } => self.delete_alias(request, alias).await,
             Asked::Forget { sequence } => self.forget(request, *sequence).await,
-            Asked::Grant(right) => {
-                let grant = Some(wire_grant(right));
-                answers::done(&client.grant(v1::GrantRequest { request_id, grant }).await)
-            }
-            Asked::Revoke(right) => {
-                let grant = Some(wire_grant(right));
-                let request = v1::RevokeRequest { request_id, grant };
-                answers::done(&client.revoke(request).await)
-            }
+            Asked::Grant(line) => self.change(request_id, requests::add_rule(line)).await,
+            Asked::Revoke(line) => self.change(request_id, requests::remove_rule(line)).await,
             Asked::Encrypt { .. }
             | Asked::DataKey { .. }
             | Asked::Decrypt { .. }
@@ -230,6 +210,11 @@ impl Caller {
             | Asked::GetKey { .. }
             | Asked::ReadRoot => unreachable!("not a write"),
         }
+    }
+
+    async fn change(&self, request_id: Vec<u8>, mut rules: v1::ChangeRulesRequest) -> Answer {
+        rules.request_id = request_id;
+        answers::done(&self.client.change_rules(rules).await)
     }
 
     async fn step(

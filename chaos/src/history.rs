@@ -9,7 +9,7 @@
 mod asked;
 mod recorder;
 
-use conclave_core::{KeyState, Role};
+use conclave_core::KeyState;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,14 +23,6 @@ pub struct Moment {
     pub order: u64,
     /// Time since the run began.
     pub at: Duration,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Right {
-    pub principal: String,
-    /// `*`: all keyrings.
-    pub keyring: String,
-    pub role: Role,
 }
 
 /// An index into [`History::messages`].

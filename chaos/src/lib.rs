@@ -12,6 +12,7 @@ compile_error!(
 );
 
 pub mod answers;
+pub mod approver;
 pub mod calls;
 pub mod evidence;
 pub mod history;
@@ -21,5 +22,6 @@ mod model;
 mod named;
 pub mod planted;
 pub mod real;
+pub mod rules;
 mod shares;
 pub mod sim;

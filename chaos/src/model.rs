@@ -1,34 +1,32 @@
 //! A second implementation of the rules, independent of the product. It replays the audit log and keeps the keys,
 //! versions and roles that the records make. The invariants compare it with what the product allowed or refused.
 //!
-//! Sources: NIST SP 800-57 part 1 section 7 for the states; docs/architecture.md for the roles.
+//! Sources: NIST SP 800-57 part 1 section 7 for the states; docs/access.md for the rules.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "few calls say more than their record"
 )]
 
+mod access;
 mod changes;
 mod kept;
 
 use crate::calls::plain::PlainUse;
 use crate::evidence::Leaf;
-use crate::history::{Asked, History, KeySeen, Right};
-use crate::named::{keyring_of, purpose_of};
-use conclave_core::{AuditRecord, KeyState, Purpose, Role};
+use crate::history::{Asked, History, KeySeen};
+use crate::named::purpose_of;
+use crate::rules::Rules;
+use conclave_core::{AuditRecord, KeyState, Purpose};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The roles that allow each group of operations.
-const USE: &[Role] = &[Role::User];
-const USE_COMPROMISED: &[Role] = &[Role::UseCompromised];
-const ADMINISTER: &[Role] = &[Role::Admin];
-const OPERATE: &[Role] = &[Role::Admin, Role::Operator];
-
-/// Keys and roles at one place of the audit log.
+/// Keys and rules at one place of the audit log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
     pub(crate) keys: BTreeMap<String, KeySeen>,
-    rights: BTreeSet<Right>,
+    rules: Rules,
+    /// For each limit: the items of a principal in a window, by its length and its number.
+    counted: BTreeMap<String, BTreeMap<(String, u64, u64), u64>>,
     /// Keys and versions that were used.
     used: BTreeSet<(String, u32)>,
     /// When a scheduled destruction is due, by key and version (0: the whole key).
@@ -63,38 +61,28 @@ fn processes(state: KeyState) -> bool {
 impl Model {
     /// The model of a new cluster, whose `admins` have the role admin on all keyrings.
     pub(crate) fn new(admins: &[String]) -> Self {
-        let right = |principal: &String| Right {
-            principal: principal.clone(),
-            keyring: "*".to_owned(),
-            role: Role::Admin,
-        };
         Self {
             keys: BTreeMap::new(),
-            rights: admins.iter().map(right).collect(),
+            rules: Rules(
+                admins
+                    .iter()
+                    .map(|it| format!("allow {it} admin on *"))
+                    .collect(),
+            ),
             ..Self::default()
         }
-    }
-
-    fn holds(&self, principal: &str, keyring: &str, roles: &[Role]) -> bool {
-        self.rights.iter().any(|right| {
-            right.principal == principal
-                && (right.keyring == "*" || right.keyring == keyring)
-                && roles.contains(&right.role)
-        })
     }
 
     /// Returns the version that a use of a key for `purpose` takes, or the reason to refuse the use. `protect` tells
     /// whether the use protects new data, as encrypting and signing do.
     pub(crate) fn decide(
         &self,
-        principal: &str,
+        record: &AuditRecord,
         key: &str,
         version: Option<u32>,
         (purpose, protect): (Purpose, bool),
     ) -> Result<u32, Reason> {
-        if !self.holds(principal, keyring_of(key), USE) {
-            return Err("PERMISSION_DENIED");
-        }
+        self.may(record, access::act_of(&record.operation, protect), key)?;
         let found = self.keys.get(key).ok_or("KEY_NOT_FOUND")?;
         if purpose_of(key) != purpose {
             return Err("KEY_PURPOSE");
@@ -113,9 +101,8 @@ impl Model {
             if protect || state != KeyState::Compromised {
                 return Err("KEY_STATE");
             }
-            if !self.holds(principal, keyring_of(key), USE_COMPROMISED) {
-                return Err("KEY_COMPROMISED");
-            }
+            self.may(record, "use-compromised", key)
+                .or(Err("KEY_COMPROMISED"))?;
         }
         Ok(number)
     }
@@ -133,7 +120,7 @@ impl Model {
             }
             "Decrypt" | "VerifyMac" | "Verify" | "DecryptDataKey" => self.judge_processing(record),
             "ReEncrypt" => self.judge_re_encryption(record),
-            "GenerateRandom" => self.judge_random(record),
+            "GenerateRandom" => self.may(record, "random", "*"),
             operation => match PlainUse::of(operation) {
                 Some(it) => self.judge_choice(record, history, it.protects),
                 None => match self.change(operation, record, history) {
@@ -144,7 +131,9 @@ impl Model {
             },
         };
         let expected = match judged {
-            Ok(()) if leaf.is_use() => self.check_alias(&record.alias, &record.key),
+            Ok(()) if leaf.is_use() => self
+                .check_alias(&record.alias, &record.key)
+                .and_then(|()| self.charge(record)),
             judged => judged,
         };
         let said = if leaf.is_allowed() {
@@ -168,7 +157,7 @@ impl Model {
             (Err(expected), Err(said)) if expected == said => Ok(()),
             // A repeated call that registers a data key opens the existing one, and is refused like a call that opens
             // it.
-            (Err("KEY_STATE"), Err("KEY_COMPROMISED"))
+            (Err("KEY_STATE"), Err("KEY_COMPROMISED" | "QUOTA_EXCEEDED"))
                 if record.operation == "GenerateDataKey" && self.wraps_data_keys(&record.key) =>
             {
                 Ok(())
@@ -187,23 +176,7 @@ impl Model {
     fn judge_processing(&self, record: &AuditRecord) -> Result<(), Reason> {
         let version = Some(record.version).filter(|number| *number != 0);
         let what = (purpose_for(&record.operation), false);
-        self.decide(&record.principal, &record.key, version, what)
-            .map(drop)
-    }
-
-    /// Random bytes need the role `User` on any keyring.
-    fn judge_random(&self, record: &AuditRecord) -> Result<(), Reason> {
-        let own = |right: &&Right| right.principal == record.principal;
-        if self
-            .rights
-            .iter()
-            .filter(own)
-            .any(|right| USE.contains(&right.role))
-        {
-            Ok(())
-        } else {
-            Err("PERMISSION_DENIED")
-        }
+        self.decide(record, &record.key, version, what).map(drop)
     }
 
     /// Checks a use for which the caller may name a version. Otherwise the use must take the primary version. `protect`
@@ -223,7 +196,7 @@ impl Model {
                 _ => None,
             });
         let what = (purpose_for(&record.operation), protect);
-        let chosen = self.decide(&record.principal, &record.key, named, what)?;
+        let chosen = self.decide(record, &record.key, named, what)?;
         if record.version != 0 && record.version != chosen {
             return Err("NOT_THE_PRIMARY_VERSION");
         }
@@ -233,7 +206,7 @@ impl Model {
     fn judge_re_encryption(&self, record: &AuditRecord) -> Result<(), Reason> {
         self.judge_processing(record)?;
         let what = (Purpose::Encrypt, true);
-        let chosen = self.decide(&record.principal, &record.destination_key, None, what)?;
+        let chosen = self.decide(record, &record.destination_key, None, what)?;
         if record.destination_version != 0 && record.destination_version != chosen {
             return Err("NOT_THE_PRIMARY_VERSION");
         }
@@ -243,25 +216,20 @@ impl Model {
 
 #[cfg(test)]
 mod tests {
-    use super::changes::right_of;
     use super::*;
 
-    #[test]
-    fn rights_are_read_as_the_log_writes_them() {
-        let right = right_of("user on demo for app").unwrap();
-        assert_eq!(
-            (right.principal.as_str(), right.keyring.as_str()),
-            ("app", "demo")
-        );
-        assert_eq!(right_of("king on demo for app"), None);
+    fn by(principal: &str) -> AuditRecord {
+        AuditRecord {
+            principal: principal.to_owned(),
+            operation: "ReEncrypt".to_owned(),
+            ..AuditRecord::default()
+        }
     }
 
     #[test]
     fn a_suspended_key_opens_and_does_not_seal() {
         let mut model = Model::new(&["admin".to_owned()]);
-        model
-            .rights
-            .insert(right_of("user on demo for app").unwrap());
+        model.rules.0.insert("allow app user on demo".to_owned());
         let key = KeySeen {
             state: KeyState::Suspended,
             primary: 1,
@@ -269,19 +237,19 @@ mod tests {
         };
         model.keys.insert("demo/a".to_owned(), key);
         assert_eq!(
-            model.decide("app", "demo/a", None, (Purpose::Encrypt, false)),
+            model.decide(&by("app"), "demo/a", None, (Purpose::Encrypt, false)),
             Ok(1)
         );
         assert_eq!(
-            model.decide("app", "demo/a", None, (Purpose::Encrypt, true)),
+            model.decide(&by("app"), "demo/a", None, (Purpose::Encrypt, true)),
             Err("KEY_STATE")
         );
         assert_eq!(
-            model.decide("admin", "demo/a", None, (Purpose::Encrypt, false)),
+            model.decide(&by("admin"), "demo/a", None, (Purpose::Encrypt, false)),
             Err("PERMISSION_DENIED")
         );
         assert_eq!(
-            model.decide("app", "demo/b", None, (Purpose::Encrypt, true)),
+            model.decide(&by("app"), "demo/b", None, (Purpose::Encrypt, true)),
             Err("KEY_NOT_FOUND")
         );
     }
@@ -290,11 +258,11 @@ mod tests {
     fn a_compromised_version_opens_for_those_who_may() {
         let mut model = Model::new(&["admin".to_owned()]);
         for right in [
-            "user on demo for app",
-            "user on demo for guest",
-            "use-compromised on * for guest",
+            "allow app user on demo",
+            "allow guest user on demo",
+            "allow guest use-compromised on *",
         ] {
-            model.rights.insert(right_of(right).unwrap());
+            model.rules.0.insert(right.to_owned());
         }
         let key = KeySeen {
             state: KeyState::Active,
@@ -303,12 +271,12 @@ mod tests {
         };
         model.keys.insert("demo/a".to_owned(), key);
         let decide =
-            |who, protect| model.decide(who, "demo/a", Some(1), (Purpose::Encrypt, protect));
+            |who, protect| model.decide(&by(who), "demo/a", Some(1), (Purpose::Encrypt, protect));
         assert_eq!(decide("app", false), Err("KEY_COMPROMISED"));
         assert_eq!(decide("guest", false), Ok(1));
         assert_eq!(decide("guest", true), Err("KEY_STATE"));
         assert_eq!(
-            model.decide("app", "demo/a", None, (Purpose::Encrypt, false)),
+            model.decide(&by("app"), "demo/a", None, (Purpose::Encrypt, false)),
             Ok(2)
         );
     }

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use conclave_chaos::real::{
     Cluster, NODES, Options, audit_log, free_address, refusal, requests, until,
 };
-use conclave_client::v1::{self, KeyState, Protection, Role};
+use conclave_client::v1::{self, KeyState, Protection};
 use conclave_crypto::generate_identity;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
@@ -72,7 +72,7 @@ async fn end_things(cluster: &Cluster) -> Result<()> {
         run(cluster, line).await?;
     }
     admin
-        .revoke(requests::revoke("former", "demo", Role::User))
+        .change_rules(requests::revoke("former", "demo", "user"))
         .await?;
     NODES
         .into_iter()
@@ -137,7 +137,7 @@ async fn what_was_destroyed_stays_destroyed() -> Result<()> {
         message(&cluster, "demo/stays").await?,
     );
     admin
-        .grant(requests::grant("former", "demo", Role::User))
+        .change_rules(requests::grant("former", "demo", "user"))
         .await?;
     run(&cluster, &format!("cluster backup --out {dir}/old")).await?;
     run(&cluster, &format!("backup verify {dir}/old {key}")).await?;

@@ -221,8 +221,8 @@ async fn a_name_that_breaks_the_grammar_is_refused_at_the_door() -> Result<()> {
         }
     }
     for (principal, keyring) in BAD_GRANTS {
-        let request = requests::grant(principal, keyring, v1::Role::User);
-        refusal(admin.grant(request).await)?.must_be(
+        let request = requests::grant(principal, keyring, "user");
+        refusal(admin.change_rules(request).await)?.must_be(
             Code::InvalidArgument,
             "INVALID_REQUEST",
             "",

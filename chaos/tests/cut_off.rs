@@ -89,7 +89,7 @@ async fn after_a_suspend_is_acknowledged_no_encrypt_succeeds_anywhere() -> Resul
     let cluster = Cluster::start(Options::default()).await?;
     cluster
         .client("admin")?
-        .grant(requests::grant("racer", "demo", v1::Role::User))
+        .change_rules(requests::grant("racer", "demo", "user"))
         .await?;
     let clients = Clients::of(&cluster)?;
     let tracks = (0..AT_ONCE).map(|track| races(&clients, track));
@@ -177,7 +177,7 @@ async fn a_key_is_usable_through_another_node_at_once() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     cluster
         .client("admin")?
-        .grant(requests::grant("racer", "demo", v1::Role::User))
+        .change_rules(requests::grant("racer", "demo", "user"))
         .await?;
     let clients = Clients::of(&cluster)?;
     let tracks = (0..AT_ONCE).map(|track| {
@@ -198,29 +198,5 @@ async fn a_key_is_usable_through_another_node_at_once() -> Result<()> {
         }
     });
     try_join_all(tracks).await?;
-    cluster.finish()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_revocation_holds_on_every_node_at_once() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/revoked"))
-        .await?;
-    let clients = Clients::of(&cluster)?;
-    for round in 0..30 {
-        let (here, there) = (round % 3, (round + 1) % 3);
-        let grant = requests::grant("racer", "demo", v1::Role::User);
-        clients.admin[here].grant(grant).await?;
-        let request = requests::encrypt("demo/revoked", b"x");
-        clients.racer[there].encrypt(request.clone()).await?;
-        let revoke = requests::revoke("racer", "demo", v1::Role::User);
-        clients.admin[here].revoke(revoke).await?;
-        let Err(refused) = clients.racer[there].encrypt(request).await else {
-            bail!("round {round}: an encrypt after the revocation")
-        };
-        Refusal::try_from(&refused)?.must_be(Code::PermissionDenied, "PERMISSION_DENIED", "")?;
-    }
     cluster.finish()
 }

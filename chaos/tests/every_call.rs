@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use conclave_chaos::real::every_call::{Made, Must, administration, every_call, prepare};
 use conclave_chaos::real::{BareTls, Cluster, Options, Pki, channel, refusal, requests};
-use conclave_client::v1::{self, Role};
+use conclave_client::v1::{self};
 use std::sync::Arc;
 use tonic::Code;
 
@@ -15,10 +15,7 @@ fn all_refused(who: &str, made: Vec<Made>) -> Result<()> {
                 let what = format!("{call} by {who}: {refused:?}");
                 ensure!(refused.code == Code::PermissionDenied, what);
                 ensure!(refused.reason == "PERMISSION_DENIED", what);
-                ensure!(
-                    refused.message.contains("role") || refused.message.contains("needs"),
-                    what
-                );
+                ensure!(refused.message.contains("needs"), what);
             }
             (_, Ok(_)) => anyhow::bail!("{call} by {who} was allowed"),
             (Must::ShowNothing, Err(refused)) => anyhow::bail!("{call} by {who}: {refused:?}"),
@@ -28,15 +25,15 @@ fn all_refused(who: &str, made: Vec<Made>) -> Result<()> {
 }
 
 /// What none of the calls may change.
-async fn state(cluster: &Cluster) -> Result<(Vec<v1::Key>, Vec<v1::Grant>)> {
+async fn state(cluster: &Cluster) -> Result<(Vec<v1::Key>, Vec<v1::ListedRule>)> {
     let admin = cluster.client("admin")?;
     let keys = admin.list_keys(v1::ListKeysRequest::default()).await?.keys;
     Ok((
         keys,
         admin
-            .list_grants(v1::ListGrantsRequest::default())
+            .list_rules(v1::ListRulesRequest::default())
             .await?
-            .grants,
+            .rules,
     ))
 }
 
@@ -48,9 +45,9 @@ async fn nobody_does_what_was_not_granted() -> Result<()> {
         .create_key(requests::create_key("demo/target"))
         .await?;
     let target = prepare(&cluster, "demo/target").await?;
-    for role in [Role::Admin, Role::Operator, Role::User] {
+    for role in ["admin", "operator", "user"] {
         admin
-            .grant(requests::grant("tenant", "other", role))
+            .change_rules(requests::grant("tenant", "other", role))
             .await?;
     }
     let mine = requests::create_key("other/mine");
@@ -116,7 +113,7 @@ async fn a_tenant_rules_its_own(cluster: &Cluster) -> Result<()> {
         .rotate_key(requests::rotate_key("other/mine"))
         .await?;
     tenant
-        .grant(requests::grant("mate", "other", Role::User))
+        .change_rules(requests::grant("mate", "other", "user"))
         .await?;
     let blob = cluster
         .client("mate")?

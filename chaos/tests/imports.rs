@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, Result, ensure};
 use conclave_chaos::real::{Canary, Cli, Cluster, Options, Ran, requests};
-use conclave_client::v1::Role;
 use conclave_crypto::{Hash, KeyMaterial, mac};
 use serde_json::Value;
 use std::fs;
@@ -66,7 +65,7 @@ async fn keys_come_from_elsewhere_and_go_there() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client("admin")?;
     admin
-        .grant(requests::grant("admin", "demo", Role::User))
+        .change_rules(requests::grant("admin", "demo", "user"))
         .await?;
     let cli = cluster.cli("admin", &[1, 2, 3])?;
     let dir = tempfile::tempdir()?;
@@ -162,7 +161,7 @@ async fn keys_come_into_the_hsm() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client("admin")?;
     admin
-        .grant(requests::grant("admin", "demo", Role::User))
+        .change_rules(requests::grant("admin", "demo", "user"))
         .await?;
     let clis = [1, 2, 3].map(|id| cluster.cli("admin", &[id]));
     let [one, two, three] = clis;

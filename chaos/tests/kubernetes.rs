@@ -6,7 +6,6 @@ use base64::prelude::BASE64_STANDARD;
 use conclave_chaos::real::{
     Cluster, NODES, Options, audit_log, binary, records_of, refusal, requests, until, until_in,
 };
-use conclave_client::v1::Role;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::fs;
@@ -176,7 +175,7 @@ async fn an_api_server_keeps_its_seeds_under_a_key() -> Result<()> {
     plugin.opens(&new).await?;
 
     admin
-        .revoke(requests::revoke("app", "demo", Role::User))
+        .change_rules(requests::revoke("app", "demo", "user"))
         .await?;
     let denied = json!({"code": "PERMISSION_DENIED"});
     let answer = plugin.decrypt(&new).await?;

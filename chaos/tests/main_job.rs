@@ -329,7 +329,7 @@ async fn a_compromised_version_is_left_behind() -> Result<()> {
     let refused = refusal(app.decrypt(requests::decrypt(&old)).await)?;
     refused.must_be(Code::PermissionDenied, "KEY_COMPROMISED", "use-compromised")?;
     admin
-        .grant(requests::grant("app", "demo", v1::Role::UseCompromised))
+        .change_rules(requests::grant("app", "demo", "use-compromised"))
         .await?;
     let new = app.re_encrypt(requests::re_encrypt(&old)).await?;
     ensure!((new.source_version, new.version) == (1, 2));

@@ -79,6 +79,7 @@ find_missing() {
         find_python cryptography >/dev/null || packages+=(python3 python3-cryptography)
         find_python grpc >/dev/null || packages+=(python3 python3-grpcio)
         has_ip || packages+=(iproute2)
+        has ssh-keygen || packages+=(openssh-client)
         has git || packages+=(git)
         has_softokn || packages+=(libnss3)
         has faketime || packages+=(faketime)

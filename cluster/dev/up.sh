@@ -346,8 +346,8 @@ make_demo_key() {
         say "the key $demo_key is there already"
         return
     fi
-    conclave access grant admin user '*' >/dev/null
-    conclave access grant app user demo >/dev/null
+    conclave access add 'allow admin user on *' >/dev/null
+    conclave access add 'allow app user on demo' >/dev/null
     conclave key create "$demo_key" --protection hsm >/dev/null
     say "granted the role user to admin (on *) and app (on demo), and created the key $demo_key (protection HSM)"
 }

@@ -7,9 +7,9 @@ mod proving;
 pub(crate) use kinds::{Kind, kinds};
 
 use super::Caller;
-use crate::history::{Asked, CallId, History, MessageId, Recorder, Right};
+use crate::history::{Asked, CallId, History, MessageId, Recorder};
 use crate::named::{keyring_of, purpose_of};
-use conclave_core::{Purpose, Role, Transition};
+use conclave_core::{Purpose, Transition};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
@@ -211,22 +211,18 @@ impl Worker {
         (self.now.time_ms + self.rng.random_range(0..40_000)).saturating_sub(2_000)
     }
 
-    fn right(&mut self) -> Right {
+    fn right(&mut self) -> String {
         let (principal, keyring) = match self.rng.random_range(0..6) {
             0 => ("app", "pay"),
             1 | 2 => ("guest", "pay"),
             _ => ("guest", "demo"),
         };
         let role = if self.rng.random_ratio(1, 3) {
-            Role::UseCompromised
+            "use-compromised"
         } else {
-            Role::User
+            "user"
         };
-        Right {
-            principal: principal.to_owned(),
-            keyring: keyring.to_owned(),
-            role,
-        }
+        format!("allow {principal} {role} on {keyring}")
     }
 
     fn encrypt(&mut self, items: u64) -> Option<Asked> {

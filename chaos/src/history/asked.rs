@@ -1,6 +1,6 @@
 //! The calls that clients make, with their arguments.
 
-use super::{Changed, DataKeyPlace, MessageId, ProofId, ProofKind, Right};
+use super::{Changed, DataKeyPlace, MessageId, ProofId, ProofKind};
 use crate::calls::plain;
 use conclave_core::Transition;
 
@@ -34,8 +34,8 @@ pub enum Asked {
         /// Destroys the key even if it was used recently.
         force: bool,
     },
-    Grant(Right),
-    Revoke(Right),
+    Grant(String),
+    Revoke(String),
     Encrypt {
         /// A key or an alias.
         key: String,
@@ -119,8 +119,7 @@ impl Asked {
             Self::RotateKey { .. } => "RotateKey",
             Self::Transition { transition, .. } => transition.operation(),
             Self::Destroy { .. } => Transition::ScheduleDestruction.operation(),
-            Self::Grant(_) => "Grant",
-            Self::Revoke(_) => "Revoke",
+            Self::Grant(_) | Self::Revoke(_) => "ChangeRules",
             Self::Encrypt { .. } => "Encrypt",
             Self::DataKey { .. } | Self::Register { .. } => "GenerateDataKey",
             Self::OpenDataKey(_) => "DecryptDataKey",

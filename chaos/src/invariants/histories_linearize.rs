@@ -149,8 +149,7 @@ fn touched<'a>(call: &'a Call, history: &'a History) -> Vec<(&'a str, Option<u32
         Some(Answer::Encrypted(given)) => given.first().map(|id| history.messages[id.0].version),
         _ => None,
     };
-    let denied =
-        matches!(call.answer(), Some(Answer::Refused(reason)) if reason == "PERMISSION_DENIED");
+    let denied = matches!(call.answer(), Some(Answer::Refused(reason)) if ["PERMISSION_DENIED", "QUOTA_EXCEEDED"].contains(&reason.as_str()));
     if denied {
         return Vec::new();
     }

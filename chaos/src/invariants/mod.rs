@@ -6,6 +6,7 @@
 
 mod acknowledged_after_commit;
 mod acknowledged_is_recorded;
+pub(crate) mod approvals_are_given;
 mod histories_linearize;
 pub mod inside;
 mod keys_wait_for_custodians;
@@ -50,9 +51,10 @@ pub struct Invariant {
     pub check: fn(&Evidence) -> Vec<String>,
 }
 
-pub const OUTSIDE: [Invariant; 17] = [
+pub const OUTSIDE: [Invariant; 18] = [
     acknowledged_after_commit::INVARIANT,
     acknowledged_is_recorded::INVARIANT,
+    approvals_are_given::INVARIANT,
     histories_linearize::INVARIANT,
     keys_wait_for_custodians::INVARIANT,
     log_is_in_order::INVARIANT,

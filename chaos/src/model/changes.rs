@@ -1,9 +1,9 @@
 //! The model's rules for changes of keys and roles.
 
-use super::{ADMINISTER, Model, OPERATE, Reason};
-use crate::history::{Asked, History, KeySeen, Right};
-use crate::named::keyring_of;
-use conclave_core::{AuditRecord, KeyState, Role, Transition};
+use super::{Model, Reason};
+use crate::history::{Asked, History, KeySeen};
+use crate::invariants::approvals_are_given;
+use conclave_core::{AuditRecord, KeyState, Transition};
 use std::collections::BTreeMap;
 
 /// Waiting period of every destruction in these runs.
@@ -43,24 +43,6 @@ fn transition_of(operation: &str) -> Option<Transition> {
     })
 }
 
-/// Reads a text like `user on demo for app`.
-pub(super) fn right_of(detail: &str) -> Option<Right> {
-    let (role, rest) = detail.split_once(" on ")?;
-    let (keyring, principal) = rest.split_once(" for ")?;
-    let role = match role {
-        "admin" => Role::Admin,
-        "operator" => Role::Operator,
-        "user" => Role::User,
-        "use-compromised" => Role::UseCompromised,
-        _ => return None,
-    };
-    Some(Right {
-        principal: principal.to_owned(),
-        keyring: keyring.to_owned(),
-        role,
-    })
-}
-
 impl Model {
     /// Applies a change by the rules. `None` if the operation is not a change of keys, aliases or roles.
     pub(super) fn change(
@@ -70,21 +52,18 @@ impl Model {
         history: &History,
     ) -> Option<Result<(), Reason>> {
         let own = record.authentication == "node";
-        let may = |model: &Self, roles| {
-            own || model.holds(&record.principal, keyring_of(&record.key), roles)
-        };
+        let may = |model: &Self, act| own || model.may(record, act, &record.key).is_ok();
         if let Some(transition) = transition_of(operation) {
-            if !may(self, OPERATE) {
+            if !may(self, "state") {
                 return Some(Err("PERMISSION_DENIED"));
             }
             return Some(self.transition(&record.key, record.version, transition));
         }
         Some(match operation {
-            "CreateKey" | "ScheduleKeyDestruction" if !may(self, ADMINISTER) => {
-                Err("PERMISSION_DENIED")
-            }
+            "CreateKey" if !may(self, "create") => Err("PERMISSION_DENIED"),
+            "ScheduleKeyDestruction" if !may(self, "destroy") => Err("PERMISSION_DENIED"),
             "CreateKey" => self.create(record, history),
-            "RotateKey" | "SetKeyRotation" if !may(self, OPERATE) => Err("PERMISSION_DENIED"),
+            "RotateKey" | "SetKeyRotation" if !may(self, "rotate") => Err("PERMISSION_DENIED"),
             "RotateKey" if own && !self.is_due(record) => Err("NOT_ITS_DATE"),
             "RotateKey" => self.rotate(record),
             "SetKeyRotation" => self.set_rotation(record, history),
@@ -96,9 +75,11 @@ impl Model {
             "RewrapDataKeys" => self.judge_rewrap(record),
             "CreateAlias" | "UpdateAlias" => self.set_alias(record, operation == "UpdateAlias"),
             "DeleteAlias" => self.delete_alias(record),
-            "Grant" | "Revoke" => self.change_right(record, operation == "Grant"),
+            "ChangeRules" if record.keyring != approvals_are_given::KEYRING => {
+                self.change_rule(record)
+            }
             // The record names no key, so only an admin of all keyrings may do this.
-            "ForgetPersonalData" if !may(self, ADMINISTER) => Err("PERMISSION_DENIED"),
+            "ForgetPersonalData" if !may(self, "forget") => Err("PERMISSION_DENIED"),
             "ForgetPersonalData" => Ok(()),
             _ => return None,
         })
@@ -234,23 +215,6 @@ impl Model {
                 .values_mut()
                 .for_each(|it| *it = KeyState::Destroyed);
         }
-        Ok(())
-    }
-
-    fn change_right(&mut self, record: &AuditRecord, gives: bool) -> Result<(), Reason> {
-        let right = right_of(&record.detail).ok_or("UNREADABLE")?;
-        if !self.holds(&record.principal, &right.keyring, ADMINISTER) {
-            return Err("PERMISSION_DENIED");
-        }
-        if gives {
-            self.rights.insert(right);
-            return Ok(());
-        }
-        let is_admin = |it: &&Right| it.keyring == "*" && it.role == Role::Admin;
-        if is_admin(&&right) && self.rights.iter().filter(is_admin).all(|it| *it == right) {
-            return Err("LAST_ADMIN");
-        }
-        self.rights.remove(&right);
         Ok(())
     }
 }

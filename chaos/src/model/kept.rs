@@ -1,7 +1,6 @@
 //! The model's rules for registered data keys and aliases.
 
-use super::{ADMINISTER, Model, Reason};
-use crate::named::keyring_of;
+use super::{Model, Reason};
 use conclave_core::{AuditRecord, KeyState, Purpose};
 
 #[derive(Clone, Debug)]
@@ -22,9 +21,7 @@ impl Model {
 
     pub(super) fn set_alias(&mut self, record: &AuditRecord, moves: bool) -> Result<(), Reason> {
         let alias = record.alias.as_str();
-        if !self.holds(&record.principal, keyring_of(alias), ADMINISTER) {
-            return Err("PERMISSION_DENIED");
-        }
+        self.may(record, "alias", alias)?;
         let key = self.keys.get(&record.key).ok_or("KEY_NOT_FOUND")?;
         match (moves, self.aliases.contains_key(alias)) {
             (false, true) => return Err("ALIAS_EXISTS"),
@@ -40,9 +37,7 @@ impl Model {
 
     pub(super) fn delete_alias(&mut self, record: &AuditRecord) -> Result<(), Reason> {
         let alias = record.alias.as_str();
-        if !self.holds(&record.principal, keyring_of(alias), ADMINISTER) {
-            return Err("PERMISSION_DENIED");
-        }
+        self.may(record, "alias", alias)?;
         self.aliases
             .remove(alias)
             .map(drop)
@@ -59,7 +54,7 @@ impl Model {
             };
         }
         let what = (Purpose::Encrypt, true);
-        let chosen = self.decide(&record.principal, &record.key, None, what)?;
+        let chosen = self.decide(record, &record.key, None, what)?;
         if record.version != chosen {
             return Err("NOT_THE_PRIMARY_VERSION");
         }
@@ -83,10 +78,8 @@ impl Model {
         let found = self.data_keys.get_mut(&record.data_key_id);
         let found = found.filter(|it| !it.is_deleted);
         // Nobody knows the keyring of a missing data key, so only a role on all keyrings allows the deletion.
-        let keyring = found.as_ref().map(|it| keyring_of(&it.key).to_owned());
-        if !self.holds(&record.principal, &keyring.unwrap_or_default(), ADMINISTER) {
-            return Err("PERMISSION_DENIED");
-        }
+        let key = found.map(|it| it.key.clone());
+        self.may(record, "delete-data-key", &key.unwrap_or_default())?;
         let found = self.data_keys.get_mut(&record.data_key_id);
         let found = found.filter(|it| !it.is_deleted);
         found.ok_or("DATA_KEY_NOT_FOUND")?.is_deleted = true;

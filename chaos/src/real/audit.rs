@@ -10,6 +10,7 @@ pub async fn audit_log(client: &Client) -> Result<Vec<AuditEntry>> {
     let mut entries: Vec<AuditEntry> = Vec::new();
     loop {
         let request = ListAuditRequest {
+            keyring: String::new(),
             start: u64::try_from(entries.len())?,
             page_size: 1_000,
             newest: false,

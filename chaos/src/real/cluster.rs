@@ -9,7 +9,7 @@ use super::poll::until;
 use super::ports::free_address;
 use super::requests;
 use anyhow::{Context as _, Result, bail, ensure};
-use conclave_client::v1::{ClusterStatusRequest, NodeStatus, RaftRole, Role, SealState};
+use conclave_client::v1::{ClusterStatusRequest, NodeStatus, RaftRole, SealState};
 use conclave_client::{Client, ClientConfig};
 use conclave_env::os::{OsEntropy, TlsNetwork};
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ impl Cluster {
         }
         let admin = self.client("admin")?;
         admin
-            .grant(requests::grant("app", "demo", Role::User))
+            .change_rules(requests::grant("app", "demo", "user"))
             .await?;
         Ok(())
     }

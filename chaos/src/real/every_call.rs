@@ -36,8 +36,9 @@ const OPEN: [&str; 7] = [
     "CustodyService.Status",
 ];
 /// Lists with only those things that the caller may see.
-const LISTS: [&str; 4] = [
-    "AccessService.ListGrants",
+const LISTS: [&str; 5] = [
+    "AccessService.ListProposals",
+    "AccessService.ListRules",
     "KeyService.ListAliases",
     "KeyService.ListImportJobs",
     "KeyService.ListKeys",
@@ -105,15 +106,17 @@ pub async fn every_call(channel: &Channel, of_others: &Examples) -> Vec<Made> {
     let of_key = of_others
         .clone()
         .with("ListAliasesRequest.key", &of_others.0["key"]);
-    let admin = of_others.clone().with("principal", "admin");
-    let admin = admin.with("keyring", "*").with("role", "1");
+    let admin = of_others.clone().with("add", "allow tenant admin on *");
+    let audit = of_others
+        .clone()
+        .with("ListAuditRequest.keyring", &of_others.0["keyring"]);
     let mut calls = calls(of_others, |name| name != SEALED_ONLY);
     for (name, what, examples) in [
         ("CryptoService.Encrypt", "by alias", &by_alias),
         ("KeyService.GetKey", "by alias", &by_alias),
         ("KeyService.ListAliases", "of a key", &of_key),
-        ("AccessService.Grant", "on all keyrings", &admin),
-        ("AccessService.Revoke", "on all keyrings", &admin),
+        ("AccessService.ChangeRules", "on all keyrings", &admin),
+        ("AuditService.List", "of a keyring", &audit),
     ] {
         let call = examples::call(name);
         let request = examples.request(&call);

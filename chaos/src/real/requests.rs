@@ -70,19 +70,24 @@ pub fn data_key(key: &str) -> v1::GenerateDataKeyRequest {
     }
 }
 
-pub fn grant(principal: &str, keyring: &str, role: v1::Role) -> v1::GrantRequest {
-    let grant = v1::Grant {
-        principal: principal.to_owned(),
-        keyring: keyring.to_owned(),
-        role: role.into(),
-    };
-    v1::GrantRequest {
-        grant: Some(grant),
-        ..v1::GrantRequest::default()
+pub fn add_rule(line: &str) -> v1::ChangeRulesRequest {
+    v1::ChangeRulesRequest {
+        add: vec![line.to_owned()],
+        ..Default::default()
     }
 }
 
-pub fn revoke(principal: &str, keyring: &str, role: v1::Role) -> v1::RevokeRequest {
-    let v1::GrantRequest { request_id, grant } = grant(principal, keyring, role);
-    v1::RevokeRequest { request_id, grant }
+pub fn remove_rule(line: &str) -> v1::ChangeRulesRequest {
+    v1::ChangeRulesRequest {
+        remove: vec![line.to_owned()],
+        ..Default::default()
+    }
+}
+
+pub fn grant(principal: &str, keyring: &str, role: &str) -> v1::ChangeRulesRequest {
+    add_rule(&format!("allow {principal} {role} on {keyring}"))
+}
+
+pub fn revoke(principal: &str, keyring: &str, role: &str) -> v1::ChangeRulesRequest {
+    remove_rule(&format!("allow {principal} {role} on {keyring}"))
 }

@@ -9,11 +9,10 @@ pub(crate) use desk::Desk;
 use super::plan::{Stream, rng};
 use super::shared::{Shared, elapsed};
 use crate::calls::{Caller, Stopwatch};
-use crate::history::{Asked, History, Right};
+use crate::history::{Asked, History};
 use crate::shares::confirmation;
 use conclave_client::v1::{self, SealState};
 use conclave_client::{Client, ClientError};
-use conclave_core::Role;
 use conclave_crypto::{ShareFile, decrypt_with, generate_identity, share};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, RngCore as _};
@@ -331,11 +330,7 @@ impl Custodians {
         while !desk.0.lock().is_hurried {
             sleep(Duration::from_millis(50)).await;
         }
-        let write = Asked::Grant(Right {
-            principal: "guest".to_owned(),
-            keyring: "demo".to_owned(),
-            role: Role::User,
-        });
+        let write = Asked::Grant("allow guest user on demo".to_owned());
         for (principal, asked) in [("admin", write), ("app", Asked::Random)] {
             let client = shared.client(principal, 0, entropy.next_u64(), Duration::from_secs(2));
             let caller = Caller {
@@ -360,16 +355,12 @@ impl Custodians {
             now: elapsed as Stopwatch,
         };
         let rights = [
-            ("ops", "*", Role::Operator),
-            ("app", "demo", Role::User),
-            ("app", "pay", Role::User),
+            ("ops", "*", "operator"),
+            ("app", "demo", "user"),
+            ("app", "pay", "user"),
         ];
         for (principal, keyring, role) in rights {
-            let right = Right {
-                principal: principal.to_owned(),
-                keyring: keyring.to_owned(),
-                role,
-            };
+            let right = format!("allow {principal} {role} on {keyring}");
             until_answered(&caller, &Asked::Grant(right)).await;
         }
         self.shared.is_founded.store(true, Ordering::Relaxed);

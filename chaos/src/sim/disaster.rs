@@ -339,7 +339,7 @@ impl Recovery {
         {
             sleep(PAUSE).await;
         }
-        self.insist(async |it| it.grant(requests::grant("heir", "*", v1::Role::User)).await)
+        self.insist(async |it| it.change_rules(requests::grant("heir", "*", "user")).await)
             .await;
     }
 

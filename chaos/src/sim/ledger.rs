@@ -61,7 +61,7 @@ fn apply(state: &mut State, entry: &LogEntry) -> Option<Outcome> {
         LogContent::Membership(now) => state.apply_membership(entry.index, entry.leader.1, now),
         LogContent::Command(command) => {
             let command = Command::decode(command).expect("a committed command was decoded before");
-            return Some(state.apply(entry.index, command));
+            return Some(state.apply(entry.index, command, conclave_crypto::approval::verify));
         }
     }
     None

@@ -14,6 +14,7 @@ mod links;
 mod machine;
 mod nemesis;
 mod network;
+mod officers;
 pub mod operator;
 pub mod plan;
 pub mod process;

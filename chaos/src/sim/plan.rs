@@ -43,6 +43,7 @@ pub enum Stream {
     Liar,
     /// Whether and when nodes are upgraded.
     Upgrades,
+    Officers,
     /// How the members are changed.
     Acts,
     Operator,
@@ -67,6 +68,7 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Operator => 10,
         Stream::Backups => 11,
         Stream::Disaster => 12,
+        Stream::Officers => 13,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -120,6 +122,8 @@ pub struct Plan {
     pub has_handovers: bool,
     /// Whether backups are taken, and the cluster is lost and restored at the end.
     pub has_disaster: bool,
+    /// Whether conditions, denials, limits and approvals are drawn.
+    pub has_officers: bool,
     pub tick: Duration,
     /// The greatest latency of a healthy link.
     pub latency_max: Duration,
@@ -213,6 +217,7 @@ impl Plan {
             founders,
             acts,
             has_handovers: wish.seed.is_multiple_of(3),
+            has_officers: self::rng(wish.seed, Stream::Officers).random(),
             has_disaster: self::rng(wish.seed, Stream::Disaster).random(),
             tick: Duration::from_millis(tick),
             latency_max: millis(rng, 5..=25),

@@ -20,6 +20,7 @@ use crate::history::{Answer, History, Recorder};
 use crate::invariants::Violation;
 use crate::invariants::inside::{broken, time_is_of_most_clocks};
 use conclave_core::TimeMs;
+use futures::future::OptionFuture;
 use rand::RngCore as _;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -187,19 +188,20 @@ impl Run {
                     let is_first = number == 0;
                     let custodians =
                         is_first.then(|| Custodians::new(shared.clone(), desk.clone()));
-                    let custodians =
-                        futures::future::OptionFuture::from(custodians.map(Custodians::run));
+                    let custodians = OptionFuture::from(custodians.map(Custodians::run));
                     let liar = is_first.then(|| Liar::new(shared.clone()).run());
-                    let liar = futures::future::OptionFuture::from(liar);
+                    let liar = OptionFuture::from(liar);
                     let raiser = is_first.then(|| raise_level(shared.clone()));
-                    let raiser = futures::future::OptionFuture::from(raiser);
-                    let keeper = futures::future::OptionFuture::from(
-                        is_first.then(|| take_backups(shared.clone())),
-                    );
+                    let raiser = OptionFuture::from(raiser);
+                    let keeper = OptionFuture::from(is_first.then(|| take_backups(shared.clone())));
+                    let officers =
+                        OptionFuture::from(is_first.then(|| super::officers::run(shared.clone())));
                     let prober = is_first.then(|| Custodians::probe(shared, desk));
-                    let prober = futures::future::OptionFuture::from(prober);
-                    let operator = futures::future::OptionFuture::from(operator);
-                    futures::join!(workers, operator, custodians, liar, raiser, prober, keeper);
+                    let prober = OptionFuture::from(prober);
+                    let operator = OptionFuture::from(operator);
+                    futures::join!(
+                        workers, operator, custodians, liar, raiser, prober, keeper, officers
+                    );
                     Ok(())
                 }
             });

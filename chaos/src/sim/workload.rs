@@ -39,7 +39,7 @@ fn worker(shared: &Shared, number: u64) -> Worker {
     }
 }
 
-fn now(shared: &Shared) -> Now {
+pub(super) fn now(shared: &Shared) -> Now {
     let (elapsed, leaps) = (elapsed(), &shared.leaps);
     let time = elapsed + leaps.ahead();
     Now {

@@ -7,7 +7,6 @@ mod shell;
 
 use anyhow::{Result, ensure};
 use conclave_chaos::real::{Cluster, Options, requests};
-use conclave_client::v1::Role;
 use guide::Guide;
 use shell::follow;
 
@@ -15,7 +14,7 @@ use shell::follow;
 async fn as_after_make_up(cluster: &Cluster) -> Result<()> {
     let admin = cluster.client("admin")?;
     admin
-        .grant(requests::grant("admin", "*", Role::User))
+        .change_rules(requests::grant("admin", "*", "user"))
         .await?;
     admin.create_key(requests::create_key("demo/first")).await?;
     Ok(())

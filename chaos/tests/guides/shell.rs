@@ -15,7 +15,9 @@ use tokio::time::timeout;
 
 /// The principals behind `--profile` in the guides, as in `cluster/dev/lib.sh`. They have only the roles that `make up`
 /// and the guides themselves grant.
-const PROFILES: [&str; 5] = ["app", "clerk", "lead", "migrator", "operator"];
+const PROFILES: [&str; 7] = [
+    "app", "ciso", "clerk", "dpo", "lead", "migrator", "operator",
+];
 /// Replaces `cargo run … --example NAME`: runs only the example, which is built already.
 const CARGO: &str = "cargo() { \"$EXAMPLES/${*: -1}\"; }\n";
 const GUIDE_MAX: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use conclave_chaos::real::every_call::{call_until_settled, is_passing, prepare};
 use conclave_chaos::real::{Cluster, Options, requests};
 use conclave_client::Client;
-use conclave_client::v1::{self, Algorithm, Role};
+use conclave_client::v1::{self, Algorithm};
 use conclave_proto::examples::{self, Examples};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,15 +20,15 @@ const KEYRING: &str = "demo";
 /// Holds all roles, so that every refusal has another reason.
 const MASTER: &str = "admin";
 /// Principals with one role each: first on the keyring, then on all keyrings.
-const ON_KEYRING: [(&str, Role); 3] = [
-    ("user", Role::User),
-    ("operator", Role::Operator),
-    ("admin-of-keyring", Role::Admin),
+const ON_KEYRING: [(&str, &str); 3] = [
+    ("user", "user"),
+    ("operator", "operator"),
+    ("admin-of-keyring", "admin"),
 ];
-const ON_ALL: [(&str, Role); 3] = [
-    ("user-of-all", Role::User),
-    ("operator-of-all", Role::Operator),
-    ("admin-of-all", Role::Admin),
+const ON_ALL: [(&str, &str); 3] = [
+    ("user-of-all", "user"),
+    ("operator-of-all", "operator"),
+    ("admin-of-all", "admin"),
 ];
 
 /// For the keys that are deactivated. There is at least one for each purpose.
@@ -87,14 +87,18 @@ pub(crate) async fn find_out(api: &Api) -> Result<BTreeMap<(String, String), Kno
 impl World {
     async fn prepare(&self) -> Result<Examples> {
         let admin = self.cluster.client("admin")?;
-        for role in [Role::User, Role::Operator] {
-            admin.grant(requests::grant(MASTER, "*", role)).await?;
+        for role in ["user", "operator"] {
+            admin
+                .change_rules(requests::grant(MASTER, "*", role))
+                .await?;
         }
         for (name, role) in ON_KEYRING {
-            admin.grant(requests::grant(name, KEYRING, role)).await?;
+            admin
+                .change_rules(requests::grant(name, KEYRING, role))
+                .await?;
         }
         for (name, role) in ON_ALL {
-            admin.grant(requests::grant(name, "*", role)).await?;
+            admin.change_rules(requests::grant(name, "*", role)).await?;
         }
         let key = format!("{KEYRING}/target");
         admin.create_key(requests::create_key(&key)).await?;
@@ -201,6 +205,10 @@ impl World {
     /// Says in words who may call. Callers with the fewest rights come first, because a refused call changes nothing.
     async fn takes(&self, node: u64, call: &str, good: &Examples) -> Result<String> {
         let seen = self.call("nobody", node, call, good).await?;
+        if ["AccessService.Approve", "AccessService.WithdrawProposal"].contains(&call) {
+            ensure!(seen.contains(DENIED));
+            return Ok("a principal whom the proposal names".to_owned());
+        }
         if seen.is_empty() {
             return Ok("nothing".to_owned());
         }
@@ -222,11 +230,7 @@ impl World {
             let mut roles = Vec::new();
             for (caller, role) in callers {
                 if allowed(caller).await? {
-                    roles.push(
-                        role.as_str_name()
-                            .trim_start_matches("ROLE_")
-                            .to_lowercase(),
-                    );
+                    roles.push(role);
                 }
             }
             if !roles.is_empty() {

@@ -1,13 +1,14 @@
 //! One sample of each kind of error that a call can end with. A new kind does not compile until it is added here,
 //! behind another one.
 
+use conclave_core::approval::ApprovalRefusal;
 use conclave_core::handover::HandoverRefusal;
 use conclave_core::members::MemberRefusal;
 use conclave_core::outcome::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
-    Action, Algorithm, AuditSequence, DataKeyId, Denial, Generation, ImportJobId, KeyName,
-    KeyState, KeyringName, Level, Missing, NodeId, Operation, PrincipalName, Protection, Purpose,
-    Refusal, TimeMs, Transition, VersionNumber,
+    Act, Algorithm, AuditSequence, DataKeyId, Denial, Generation, ImportJobId, KeyName, KeyState,
+    KeyringName, Level, Missing, NodeId, Operation, PrincipalName, ProposalId, Protection, Purpose,
+    Refusal, Rule, TimeMs, Transition, VersionNumber,
 };
 use conclave_crypto::CryptoError;
 use conclave_env::HsmError;
@@ -30,8 +31,8 @@ fn alias() -> KeyName {
     name("payments/current")
 }
 
-fn keyring() -> String {
-    "payments".to_owned()
+fn rule(line: &str) -> Rule {
+    line.parse().expect("it is one")
 }
 
 fn custodian() -> String {
@@ -55,10 +56,13 @@ pub(crate) fn all() -> Vec<ServiceError> {
     let first = ServiceError::invalid("context", rule);
     let own = successors(Some(first), after);
     let denials = successors(
-        Some(Denial::Permission { keyring: keyring() }),
+        Some(Denial::Permission {
+            why: Act::Decrypt.into(),
+            keyring: Some(key().keyring()),
+        }),
         after_denial,
     );
-    let created = Refusal::PermissionDenied(Action::CreateKey);
+    let created = Refusal::PermissionDenied(Act::CreateKey.into());
     let refusals = successors(Some(created), after_refusal);
     let first = ShareProblem::OtherCluster {
         custodian: custodian(),
@@ -81,7 +85,7 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Invalid { .. } => It::PageToken(PageTokenError::OtherList),
         It::PageToken(_) => It::Forbidden {
             action: "send large requests",
-            takes: "a role on some keyring",
+            takes: "a rule that allows some act",
         },
         It::Forbidden { .. } => It::CertificateEnded {
             at: TimeMs(20_000 * DAY_MS),
@@ -157,13 +161,15 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         },
         It::LevelNotSupported { .. } => It::Stopping,
         It::Stopping => It::Outdated,
-        It::Outdated | It::Denied(_) | It::Refused(_) | It::Share(_) => return None,
+        It::Outdated | It::Unapproved(_) | It::Denied(_) | It::Refused(_) | It::Share(_) => {
+            return None;
+        }
     })
 }
 
 fn after_denial(it: &Denial) -> Option<Denial> {
     use Denial as It;
-    let (name, keyring) = (key(), keyring());
+    let name = key();
     Some(match it {
         It::Permission { .. } => It::KeyNotFound(name),
         It::KeyNotFound(_) => It::VersionNotFound {
@@ -185,10 +191,13 @@ fn after_denial(it: &Denial) -> Option<Denial> {
             algorithm: Algorithm::Aes256Gcm,
         },
         It::NoPublicKey { .. } => It::NotExportable(name),
-        It::NotExportable(_) => It::Export { keyring },
-        It::Export { .. } => It::Compromised {
+        It::NotExportable(_) => It::Quota {
+            rule: rule("limit portal decrypt 200/s on payments").into(),
+            advice: "try again in a second",
+        },
+        It::Quota { .. } => It::Compromised {
             what: what(),
-            keyring,
+            why: Act::UseCompromised.into(),
         },
         It::Compromised { .. } => return None,
     })
@@ -288,7 +297,10 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::Members(it) => {
             after_member_refusal(it).map_or(HandoverRefusal::Renewing.into(), Into::into)
         }
-        It::Handover(it) => after_handover_refusal(it)?.into(),
+        It::Handover(it) => after_handover_refusal(it).map_or(It::RulesChanged, Into::into),
+        It::RulesChanged => It::RuleNotFound(rule("allow portal user on payments").into()),
+        It::RuleNotFound(_) => ApprovalRefusal::Expired.into(),
+        It::Approval(it) => after_approval_refusal(it)?.into(),
     })
 }
 
@@ -331,6 +343,28 @@ fn after_member_refusal(it: &MemberRefusal) -> Option<MemberRefusal> {
         },
         It::NoMajority { .. } => It::Claimed(NODE),
         It::Claimed(_) => return None,
+    })
+}
+
+fn after_approval_refusal(it: &ApprovalRefusal) -> Option<ApprovalRefusal> {
+    use ApprovalRefusal as It;
+    let rule = rule("require 2 of ciso,dpo,platform for access on payments").into();
+    Some(match it {
+        It::Expired => It::Outdated,
+        It::Outdated => It::Needed {
+            id: ProposalId(4_711),
+            rule,
+        },
+        It::Needed { .. } => It::TooFewKeys(rule),
+        It::TooFewKeys(_) => It::Open(rule),
+        It::Open(_) => It::Own,
+        It::Own => It::Invalid,
+        It::Invalid => It::NotEnrolled("SHA256:…".to_owned()),
+        It::NotEnrolled(_) => It::NotTouched,
+        It::NotTouched => It::ForeignPage,
+        It::ForeignPage => It::TouchOnPage,
+        It::TouchOnPage => It::Twice,
+        It::Twice => return None,
     })
 }
 

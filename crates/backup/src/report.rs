@@ -26,7 +26,7 @@ pub struct Report {
     pub skipped: BTreeMap<String, String>,
     pub(crate) without_personal_data: u64,
     keys: usize,
-    grants: usize,
+    rules: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -107,7 +107,7 @@ impl Report {
     pub(crate) fn ending_with(mut self, state: &State, checkpoint: Option<u64>) -> Self {
         self.last = (state.audit().size(), state.time());
         self.known = self.known.max(checkpoint.unwrap_or(0));
-        self.grants = state.access().len();
+        self.rules = state.access().len();
         for Key { info, versions } in state
             .keys("", None)
             .filter(|it| it.info.state != KeyState::Destroyed)
@@ -160,7 +160,7 @@ impl Report {
         self.signed < self.last.0
     }
 
-    /// Whether a change is lost, or records may be missing. Without them, destroyed keys and revoked grants can come back.
+    /// Whether a change is lost, or records may be missing. Without them, destroyed keys and removed rules can come back.
     pub fn has_loss(&self) -> bool {
         self.gap().is_some() || self.count(Replayed::Lost) > 0
     }
@@ -233,7 +233,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self { keys, grants, .. }, end) = (self, moment(self.last.1));
+        let (Self { keys, rules, .. }, end) = (self, moment(self.last.1));
         writeln!(
             f,
             "The state is from {}, and has {} audit records.",
@@ -263,7 +263,7 @@ impl fmt::Display for Report {
             writeln!(f, "WARNING: {gap}.")?;
             writeln!(
                 f,
-                "{keys} keys and {grants} grants come back as they were at {end}, even if somebody has since suspended, \
+                "{keys} keys and {rules} rules come back as they were at {end}, even if somebody has since suspended, \
                  revoked or destroyed them, or marked them as compromised. Personal data that was forgotten since comes back, too."
             )?;
         }

@@ -5,6 +5,7 @@ use conclave_backup::{
     BackupError, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Source, Trust,
     Verified,
 };
+use conclave_core::approval::no_signatures;
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
 use conclave_core::backup::Backup;
 use conclave_core::{
@@ -86,7 +87,7 @@ impl Cluster {
         ] {
             cluster
                 .state
-                .apply(LogIndex(1), Command::new(NodeId(1), body));
+                .apply(LogIndex(1), Command::new(NodeId(1), body), no_signatures);
         }
         cluster.grow(5, "a");
         cluster

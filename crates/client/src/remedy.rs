@@ -5,6 +5,7 @@ use tonic::Code;
 /// Advice for a failed call, by its stable reason or else by its code.
 pub fn remedy(reason: &str, code: Code) -> &'static str {
     of_keys(reason)
+        .or_else(|| of_rules(reason))
         .or_else(|| of_imports(reason))
         .or_else(|| of_nodes(reason))
         .or_else(|| of_changes(reason))
@@ -33,7 +34,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
              same files by itself"
         }
         "PERMISSION_DENIED" => {
-            "see your roles with `conclave access whoami`, and ask an administrator"
+            "see your rules with `conclave access whoami`, and ask an administrator"
         }
         "CIPHERTEXT_INVALID" => {
             "check that the ciphertext is whole, and that you give the context that it was encrypted with (for a public key: the version and the OAEP label)"
@@ -48,7 +49,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         }
         "KEY_PURPOSE" => "name a key with an algorithm for this operation: see `conclave key list`",
         "KEY_COMPROMISED" => {
-            "ask an administrator of the keyring: `conclave access grant NAME use-compromised KEYRING`"
+            "ask an administrator for the rule `allow NAME use-compromised on KEYRING`"
         }
         "SIGNATURE_INVALID" => {
             "check that the message is whole, and name the --version and the --scheme that it was signed with"
@@ -111,7 +112,7 @@ fn of_nodes(reason: &str) -> Option<&'static str> {
         "CLUSTER_NOT_FORMED" => "try again when `conclave status` shows a leader",
         "NODE_STOPPING" => "name another node, or try again when it runs",
         "NODE_OUTDATED" => "upgrade the node, or name another one",
-        "LAST_ADMIN" => "grant admin on '*' to another principal first",
+
         "REQUEST_ID_REUSED" => "use a new request id for each request",
         "SHARE_MANGLED" => {
             "submit the share file as the ceremony made it; if the file is damaged, use another \
@@ -164,6 +165,33 @@ fn of_changes(reason: &str) -> Option<&'static str> {
         }
         "MAJORITY_AT_RISK" => {
             "use `conclave cluster replace`, or change two voters at once (see `conclave cluster add --help`); --force accepts the risk"
+        }
+        _ => return None,
+    })
+}
+
+fn of_rules(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        "LAST_ADMIN" => "see who is an admin with `conclave access list`",
+        "RULE_NOT_FOUND" => "copy the whole rule from `conclave access list`",
+        "RULES_CHANGED" => "read the rules again, and repeat your change",
+        "QUOTA_EXCEEDED" => {
+            "see your limits with `conclave access whoami`; an administrator can raise them"
+        }
+        "APPROVAL_NEEDED" => {
+            "ask the approvers to run `conclave approve NUMBER`; for `touch`, run it yourself"
+        }
+        "APPROVERS_MISSING" | "KEY_NOT_ENROLLED" => {
+            "see the `enrol` rules with `conclave access list`, and compare them with `ssh-keygen -l`"
+        }
+        "KEYRING_OPEN" => "see `conclave access close --help`",
+        "PROPOSAL_VOID" => "ask the requester to repeat the command",
+        "APPROVAL_NOT_COUNTED" => "ask another approver: see `conclave proposal list`",
+        "APPROVAL_INVALID" => {
+            "sign with `conclave approve`, and with a key of type ed25519-sk, ecdsa-sk or ed25519"
+        }
+        "TOUCH_MISSING" => {
+            "sign with `conclave approve`, and with a FIDO key that asks for a touch"
         }
         _ => return None,
     })

@@ -1,6 +1,6 @@
 //! What the cluster knows about its backups, and what a restore can make of an audit record (docs/adr/0029).
 
-use crate::access::{Action, Scope};
+use crate::access::{Act, Scope};
 use crate::change::{About, Descriptor};
 use crate::codec::Later;
 use crate::ids::{LogIndex, SetId, TimeMs};
@@ -26,8 +26,7 @@ pub enum BackupStep {
 
 impl BackupStep {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
-        let of =
-            |operation| Descriptor::new(operation, Action::TakeBackup, About::Scope(Scope::All));
+        let of = |operation| Descriptor::new(operation, Act::TakeBackup, About::Scope(Scope::All));
         match self {
             // A repeated request gets another backup, so it needs another record.
             Self::Take => of("TakeBackup").not_remembered(),

@@ -4,9 +4,10 @@ mod descriptor;
 
 pub(crate) use descriptor::{About, By, Descriptor};
 
-use crate::access::{Action, Grant, Scope};
+use crate::access::{Act, RulesChange, Scope};
 use crate::algorithm::{Algorithm, Protection};
 use crate::alias::ExpectedAlias;
+use crate::approval::ApprovalStep;
 use crate::backup::BackupStep;
 use crate::codec::{self, Later};
 use crate::context::Labels;
@@ -53,8 +54,7 @@ pub enum Change {
         version: Option<VersionNumber>,
         transition: Transition,
     },
-    Grant(Grant),
-    Revoke(Grant),
+    Rules(RulesChange),
     /// The result of the ceremony.
     InitCustody(Box<Custody>),
     Custody(CustodyEvent),
@@ -150,6 +150,7 @@ pub enum Change {
     Members(MemberChange),
     Handover(HandoverStep),
     Backup(BackupStep),
+    Approval(ApprovalStep),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -247,7 +248,7 @@ pub struct KeySpec {
 impl Change {
     #[rustfmt::skip]
     pub(crate) fn describe(&self) -> Descriptor<'_> {
-        use Action as May;
+        use Act as May;
         let of = Descriptor::new;
         let (key, version) = (|name| About::Key(name, None), About::Key);
         let cluster = About::Scope(Scope::All);
@@ -277,6 +278,8 @@ impl Change {
             Self::RewrapDataKeys { name, to, .. } =>
                 of("RewrapDataKeys", May::RotateKey, version(name, Some(*to))).by(By::Node).not_in_history(),
             Self::RequestRewrap { name } => of("RequestRewrap", May::RotateKey, key(name)),
+            Self::SetRewrap { name, policy } if policy.deactivate_old =>
+                of("SetRewrapPolicy", May::ChangeState, key(name)).detail(policy.to_string()),
             Self::SetRewrap { name, policy } =>
                 of("SetRewrapPolicy", May::RotateKey, key(name)).detail(policy.to_string()),
 
@@ -292,8 +295,7 @@ impl Change {
                 }
             }
 
-            Self::Grant(it) => of("Grant", May::ManageAccess, About::Scope(it.scope.clone())).detail(it.describe()),
-            Self::Revoke(it) => of("Revoke", May::ManageAccess, About::Scope(it.scope.clone())).detail(it.describe()),
+            Self::Rules(change) => change.describe(),
 
             // A repeated ceremony makes new shares, so the first answer would be wrong.
             Self::InitCustody(it) => of("InitCustody", May::InitCustody, cluster).not_remembered()
@@ -306,6 +308,7 @@ impl Change {
             Self::Members(change) => change.describe(),
             Self::Handover(step) => step.describe(),
             Self::Backup(step) => step.describe(),
+            Self::Approval(step) => step.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),
@@ -385,12 +388,6 @@ impl NewImportJob {
         let (method, protection) = (self.method.as_str(), self.protection.as_str());
         let (id, keyring) = (self.id, &self.keyring);
         format!("{id} of keyring {keyring}, {method}, protection {protection}")
-    }
-}
-
-impl Grant {
-    fn describe(&self) -> String {
-        format!("{} on {} for {}", self.role, self.scope, self.principal)
     }
 }
 

@@ -88,7 +88,7 @@ pub enum Body {
     Uses(UseBatch),
     /// Does the work that is due at this time.
     Tick,
-    /// Writes that a node refused because the caller lacks the role. They share one audit record.
+    /// Writes that a node refused because the caller lacks the permission. They share one audit record.
     Refused {
         /// The first refused write. It has no key material, because a node makes material only for allowed writes.
         first: Write,

@@ -1,6 +1,6 @@
 //! The public part of the root key's custody: who holds the shares, and the wrapped keys that depend on the root key.
 
-use crate::access::{Action, Scope};
+use crate::access::{Act, Scope};
 use crate::change::{About, By, Descriptor};
 use crate::codec::Later;
 use crate::ids::{AttemptId, Generation, SetId};
@@ -184,35 +184,35 @@ pub enum CustodyEvent {
 
 impl CustodyEvent {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
-        let of = |operation, action, detail| {
-            Descriptor::new(operation, action, About::Scope(Scope::All)).detail(detail)
+        let of = |operation, act, detail| {
+            Descriptor::new(operation, act, About::Scope(Scope::All)).detail(detail)
         };
         match self {
             Self::ShareAccepted { set, attempt } => {
                 let detail = format!("set {set}, attempt {attempt}");
                 // A repeated share may count again, for another attempt or after a restart of the node, so it needs a
                 // new audit record.
-                of("SubmitShare", Action::Unseal, detail).not_remembered()
+                of("SubmitShare", Act::Unseal, detail).not_remembered()
             }
             Self::ShareRefused { custodian, .. } => {
                 let whose = custodian.as_ref().map_or("nobody known", |it| it.as_str());
-                of("SubmitShare", Action::Unseal, format!("share of {whose}"))
+                of("SubmitShare", Act::Unseal, format!("share of {whose}"))
             }
             Self::Unsealed { set, attempt } => {
                 let detail = format!("set {set}, attempt {attempt}");
-                of("Unseal", Action::Unseal, detail)
+                of("Unseal", Act::Unseal, detail)
             }
             Self::Resumed => {
                 let detail = "KEKs found on the token".to_owned();
-                of("ResumeUnsealed", Action::InitCustody, detail).by(By::PermittedOrNode)
+                of("ResumeUnsealed", Act::InitCustody, detail).by(By::PermittedOrNode)
             }
             Self::Cancelled { attempt } => {
                 let is_known = *attempt != AttemptId::default();
                 let detail = is_known.then(|| format!("attempt {attempt}"));
-                of("CancelUnseal", Action::Seal, detail.unwrap_or_default())
+                of("CancelUnseal", Act::Seal, detail.unwrap_or_default())
             }
             Self::Sealed { reason } => {
-                of("Seal", Action::Seal, reason.clone()).by(By::PermittedOrNode)
+                of("Seal", Act::Seal, reason.clone()).by(By::PermittedOrNode)
             }
         }
     }

@@ -3,7 +3,7 @@
 //! An administrator proposes a handover. A quorum of the custodians approves it with their shares, and a node draws the new
 //! custody. When all new custodians have confirmed their shares, one log entry replaces the old custody with the new one.
 
-use crate::access::{Action, Scope};
+use crate::access::{Act, Scope};
 use crate::backup::Backup;
 use crate::change::{About, By, Descriptor};
 use crate::codec::Later;
@@ -220,22 +220,22 @@ pub enum HandoverStep {
 
 impl HandoverStep {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
-        let of = |operation, action, detail| {
-            Descriptor::new(operation, action, About::Scope(Scope::All)).detail(detail)
+        let of = |operation, act, detail| {
+            Descriptor::new(operation, act, About::Scope(Scope::All)).detail(detail)
         };
-        let by_node = |operation, detail| of(operation, Action::ChangeCustody, detail).by(By::Node);
+        let by_node = |operation, detail| of(operation, Act::ChangeCustody, detail).by(By::Node);
         match self {
             Self::Propose { kind, .. } => of(
                 "ProposeHandover",
-                Action::ChangeCustody,
+                Act::ChangeCustody,
                 kind.as_str().to_owned(),
             ),
             Self::Abandon { id } => of(
                 "AbandonHandover",
-                Action::ChangeCustody,
+                Act::ChangeCustody,
                 format!("handover {id}"),
             ),
-            Self::Approve { id } => of("ApproveHandover", Action::Unseal, format!("handover {id}")),
+            Self::Approve { id } => of("ApproveHandover", Act::Unseal, format!("handover {id}")),
             Self::Draw { id, .. } => by_node("DrawHandover", format!("handover {id}")),
             Self::NodeRenewed { kek } => by_node(
                 "RenewNode",
@@ -247,10 +247,10 @@ impl HandoverStep {
             Self::DropOldKek { kek } => by_node("DropOldKek", format!("only KEK {kek} is left")),
             Self::DeclareLost { custodian } => of(
                 "DeclareCustodianLost",
-                Action::ChangeCustody,
+                Act::ChangeCustody,
                 custodian.to_string(),
             ),
-            Self::Discard { set } => of("DiscardShare", Action::Unseal, format!("set {set}")),
+            Self::Discard { set } => of("DiscardShare", Act::Unseal, format!("set {set}")),
         }
     }
 

@@ -52,6 +52,11 @@ number!(
     AuditSequence(u64)
 );
 
+number!(
+    /// The index of the log entry that made a proposal.
+    ProposalId(u64)
+);
+
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

@@ -17,6 +17,7 @@
 pub mod access;
 pub mod algorithm;
 pub mod alias;
+pub mod approval;
 pub mod audit;
 mod authentication;
 pub mod backup;
@@ -43,10 +44,10 @@ mod period;
 mod state;
 pub mod uses;
 
-pub use access::{Access, Action, Grant, Role, Scope};
+pub use access::{Access, Act, Call, Forbidden, Rule, RulesChange, Scope, Target};
 pub use algorithm::{Algorithm, Protection, Purpose};
 pub use alias::{Alias, AliasView, ExpectedAlias};
-pub use audit::{AuditOutcome, AuditRecord, AuditTree, CreatedKey, RecordedGrant};
+pub use audit::{AuditOutcome, AuditRecord, AuditTree, CreatedKey};
 pub use authentication::Authentication;
 pub use change::{Change, ImportTarget, KeySpec, NewImportJob};
 pub use codec::{DecodeError, Later, sha256};
@@ -57,7 +58,7 @@ pub use data_key::{DataKey, DataKeyUse, NewDataKey, RewrapPolicy, Rewrapped};
 pub use destruction::{Destroyed, Destruction};
 pub use ids::{
     AttemptId, AuditSequence, ClusterId, DataKeyId, DiskId, Generation, ImportJobId, KekNumber,
-    KeyId, LogIndex, NodeId, RequestId, Revision, SetId, TimeMs, VersionNumber,
+    KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId, TimeMs, VersionNumber,
 };
 pub use import::{ImportJob, ImportMethod};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Material, Usage, VersionView, Versions, Wrapped};
@@ -71,6 +72,6 @@ pub use period::{
 };
 pub use state::{
     AliasPage, CorruptRow, Denial, DueRewrap, KeyFilter, KeyListing, KeyPage, LabelFilter,
-    RowChange, RowsDigest, SeenKeyrings, State, Table, UsePermit,
+    RowChange, RowsDigest, State, Table, UsePermit,
 };
 pub use uses::{BatchId, Direction, Operation, UseBatch, UseRecord, UseRefusal, UsedKey, Verdict};

@@ -34,7 +34,22 @@ pub const ALIASES_PER_KEY_MAX: usize = 100;
 pub const IMPORT_JOBS_MAX: usize = 1_000;
 /// 10 minutes to 7 days.
 pub const IMPORT_LIFE_MS: RangeInclusive<u64> = 600_000..=7 * 86_400_000;
-pub const GRANTS_MAX: usize = 100_000;
+/// Keyrings share this room. Rules on `*` are accepted even if it is full.
+pub const RULES_MAX: usize = 100_000;
+pub const RULES_PER_KEYRING_MAX: usize = 10_000;
+/// For one principal, or for `*`, on one keyring and its keys. This bounds the time of a decision.
+pub const RULES_PER_SUBJECT_MAX: usize = 100;
+/// How many of these rules can be limits. `apply` counts a use under each of them.
+pub const LIMITS_PER_SUBJECT_MAX: usize = 8;
+pub const RULES_PER_CHANGE_MAX: usize = 100;
+pub const RULE_BYTES_MAX: usize = 512;
+pub const RULE_CONDITIONS_MAX: usize = 8;
+/// Refusals wait for a second to share a record. So the log takes a refusal for this long after its quota has room again.
+pub const QUOTA_REFUSAL_LATE_MS: u64 = 3_000;
+/// An hour is unusual with this many times the items of the busiest earlier hour.
+pub const UNUSUAL_FACTOR: u64 = 5;
+/// An hour with fewer items is never unusual.
+pub const UNUSUAL_ITEMS_MIN: u64 = 100;
 /// Answers remembered for one principal; the oldest is forgotten first.
 pub const REQUESTS_PER_PRINCIPAL_MAX: usize = 1_024;
 /// Answers remembered in the cluster; the oldest is forgotten first.
@@ -93,3 +108,16 @@ pub const ENCRYPTED_SHARE_BYTES_MAX: usize = 4 * 1024;
 pub const OLD_SETS_MAX: usize = 1_000;
 /// The cluster counts on a custodian who has proved their share within this time.
 pub const SHARE_PROVED_WITHIN_MS: u64 = 365 * 86_400_000;
+pub const PROPOSALS_MAX: usize = 1_000;
+pub const PROPOSALS_PER_KEYRING_MAX: usize = 100;
+pub const PROPOSALS_PER_PRINCIPAL_MAX: usize = 16;
+pub const PROPOSAL_LIFE_MS: u64 = 86_400_000;
+/// How long an expired proposal is still listed.
+pub const PROPOSAL_KEPT_MS: u64 = 3_600_000;
+/// Approvers in one `require` rule.
+pub const APPROVERS_MAX: usize = 16;
+/// Signatures of one person for one proposal.
+pub const APPROVALS_MAX: usize = 4;
+pub const SIGNATURE_BYTES_MAX: usize = 2 * 1024;
+/// A statement is part of an audit record, and a tile of 256 records must fit into one message between nodes.
+pub const STATEMENT_BYTES_MAX: usize = 32 * 1024;

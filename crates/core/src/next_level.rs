@@ -9,7 +9,7 @@ pub use with_feature::{KeyFields, SetNote};
 
 #[cfg(feature = "next-level")]
 mod with_feature {
-    use crate::access::Action;
+    use crate::access::Act;
     use crate::change::{About, Descriptor};
     use crate::codec::Later;
     use crate::ids::Revision;
@@ -34,7 +34,7 @@ mod with_feature {
     impl SetNote {
         pub(crate) fn describe(&self) -> Descriptor<'_> {
             let about = About::Key(&self.name, None);
-            let it = Descriptor::new("SetKeyNote", Action::LabelKey, about);
+            let it = Descriptor::new("SetKeyNote", Act::LabelKey, about);
             Descriptor {
                 since: Level::FIRST.next(),
                 ..it

@@ -1,8 +1,9 @@
 //! The outcomes of commands: what `apply` returns, and why it refuses a write.
 
-use crate::access::Action;
+use crate::access::{Forbidden, Rule};
 use crate::algorithm::{Protection, Purpose};
 use crate::alias::AliasView;
+use crate::approval::ApprovalRefusal;
 use crate::codec::{self, DecodeError};
 use crate::custody::Missing;
 use crate::handover::HandoverRefusal;
@@ -51,13 +52,15 @@ pub enum Written {
     /// The alias right after the write, or right before it was deleted.
     Alias(Box<AliasView>),
     ImportJob(ImportJobId),
+    /// This was the last approval, and the proposed change is done.
+    Approved,
 }
 
-/// Why a write was not done. Only the audit log changed.
+/// Why a write was not done. Only the audit log changed, and perhaps the proposals.
 #[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
-    #[error("the caller may not {}: this needs {}", .0.words(), .0.needs())]
-    PermissionDenied(Action),
+    #[error(transparent)]
+    PermissionDenied(#[from] Forbidden),
     #[error("the cluster is not formed yet: retry when it has a leader")]
     NotFormed,
     #[error("there is no key {0}")]
@@ -104,9 +107,8 @@ pub enum Refusal {
     NoCustody,
     #[error("the shares belong to a set that was replaced: use the shares of the last ceremony")]
     StaleSet,
-    /// Without this grant, nobody could administer the cluster.
     #[error(
-        "this principal is the last admin on '*': grant admin on '*' to another principal first"
+        "after this change, nobody could change these rules any more: first allow `admin` there to another principal"
     )]
     LastAdmin,
     #[error("this request id was used for another request: use a new request id for each request")]
@@ -149,7 +151,7 @@ pub enum Refusal {
     NamedByAlias { alias: KeyName, key: KeyName },
     #[error(
         "alias {alias} and key {key} are in different keyrings: an alias must be in the keyring of \
-         its key, because the roles on that keyring say who may use the alias"
+         its key, because the rules on that keyring say who may use the alias"
     )]
     AliasKeyring { alias: KeyName, key: KeyName },
     #[error(
@@ -239,6 +241,12 @@ pub enum Refusal {
     Members(#[from] MemberRefusal),
     #[error(transparent)]
     Handover(#[from] HandoverRefusal),
+    #[error("there is no rule `{0}`, so nothing was changed")]
+    RuleNotFound(Box<Rule>),
+    #[error("somebody has changed these rules since you read them, so nothing was changed")]
+    RulesChanged,
+    #[error(transparent)]
+    Approval(#[from] ApprovalRefusal),
 }
 
 struct Length(u64);
@@ -269,22 +277,34 @@ fn impossible(transition: Transition) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LimitedThing {
     Versions,
-    Grants,
+    RulesOfKeyring,
     Labels,
     /// Names and values together.
     LabelBytes,
     AliasesOfKey,
     Joined,
+    RulesOfSubject,
+    LimitsOfSubject,
+    Proposals,
+    ProposalsOfPrincipal,
+    StatementBytes,
 }
 
 impl std::fmt::Display for LimitedThing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Versions => "versions for a key: create another key",
-            Self::Grants => "grants in the cluster",
+            Self::RulesOfKeyring => "rules on one keyring, or on `*`: remove some",
+            Self::RulesOfSubject => {
+                "rules for one principal on one keyring: name many keys by a label"
+            }
+            Self::LimitsOfSubject => "`limit` rules for one principal on one keyring: remove some",
             Self::Labels => "labels for a key: remove some",
             Self::AliasesOfKey => "aliases for a key: delete some",
             Self::LabelBytes => "bytes for all labels of a key together: remove some",
+            Self::Proposals => "proposals on this keyring: approve or withdraw some",
+            Self::ProposalsOfPrincipal => "proposals for one principal: withdraw some",
+            Self::StatementBytes => "bytes for the text of a proposal: change less at a time",
             Self::Joined => "principals who have joined as custodians",
         })
     }
@@ -300,7 +320,7 @@ pub enum SharedThing {
     Aliases,
     /// Includes used jobs until they expire.
     ImportJobs,
-    Grants,
+    Rules,
     /// In KiB: keys, versions and registered data keys, with their texts.
     Memory,
 }
@@ -313,7 +333,7 @@ impl std::fmt::Display for SharedThing {
             Self::DataKeys => "registered data keys",
             Self::Aliases => "aliases",
             Self::ImportJobs => "import jobs",
-            Self::Grants => "grants",
+            Self::Rules => "rules",
             Self::Memory => "KiB of keys, data keys, labels and encryption contexts",
         })
     }
@@ -331,6 +351,7 @@ pub enum Malformation {
     Labels,
     Exportable,
     ForgottenRecords,
+    Rules,
 }
 
 impl std::fmt::Display for Malformation {
@@ -349,6 +370,9 @@ impl std::fmt::Display for Malformation {
             }
             Self::AlgorithmProtection => {
                 "the algorithm is offered at protection SOFTWARE only: no HSM has it"
+            }
+            Self::Rules => {
+                "one change has 1 to 100 different rules, all on the same keyring or all on `*`"
             }
             Self::Exportable => "keys of protection HSM are never exportable",
             Self::ForgottenRecords => {
@@ -406,6 +430,9 @@ impl Refusal {
             Self::RecordNotFound { .. } => "RECORD_NOT_FOUND",
             Self::Members(it) => it.reason(),
             Self::Handover(_) => "HANDOVER_STATE",
+            Self::RuleNotFound(_) => "RULE_NOT_FOUND",
+            Self::RulesChanged => "RULES_CHANGED",
+            Self::Approval(it) => it.reason(),
         }
     }
 }

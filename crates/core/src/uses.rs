@@ -1,17 +1,19 @@
 //! Uses of keys: the operations, the records that nodes propose, and the verdicts of `apply`.
 
+use crate::access::Act;
 use crate::algorithm::{Algorithm, Mechanism, Purpose, ReceivingKind};
 use crate::authentication::Authentication;
 use crate::codec::{self, Later};
 use crate::context::EncryptionContext;
 use crate::data_key::DataKeyUse;
-use crate::ids::{AuditSequence, KeyId, RequestId, Revision, VersionNumber};
+use crate::ids::{AuditSequence, KeyId, RequestId, Revision, TimeMs, VersionNumber};
 use crate::level::Level;
 use crate::names::{KeyName, PrincipalName};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 macro_rules! operations {
-    ($($operation:ident, $since:literal, $purpose:expr;)+) => {
+    ($($operation:ident, $since:literal, $act:ident, $purpose:expr;)+) => {
         /// An operation that touches key material, or the HSM's random generator. Stored by its place in this list, so new
         /// operations come last.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -22,32 +24,32 @@ macro_rules! operations {
         impl Operation {
             pub const ALL: &[Self] = &[$(Self::$operation,)+];
 
-            fn row(self) -> (&'static str, u32, Option<Purpose>) {
+            fn row(self) -> (&'static str, u32, Option<Purpose>, Act) {
                 match self {
-                    $(Self::$operation => (stringify!($operation), $since, $purpose),)+
+                    $(Self::$operation => (stringify!($operation), $since, $purpose, Act::$act),)+
                 }
             }
         }
     };
 }
 
-// The name in the audit log, the level of the cluster that brought the operation, and the purpose of its keys.
+// The name in the audit log, the level of the cluster that brought the operation, its act, and the purpose of its keys.
 operations! {
-    Encrypt,             1, Some(Purpose::Encrypt);
-    Decrypt,             1, Some(Purpose::Encrypt);
-    GenerateDataKey,     1, Some(Purpose::Encrypt);
-    ReEncrypt,           1, Some(Purpose::Encrypt);
-    GenerateRandom,      1, None;
-    GenerateMac,         1, Some(Purpose::Mac);
-    VerifyMac,           1, Some(Purpose::Mac);
-    Sign,                1, Some(Purpose::Sign);
-    Verify,              1, Some(Purpose::Sign);
-    DecryptDataKey,      1, Some(Purpose::Encrypt);
-    ExportKey,           1, None;
-    AsymmetricDecrypt,   1, Some(Purpose::AsymmetricDecrypt);
-    Decapsulate,         1, Some(Purpose::AsymmetricDecrypt);
-    DeriveSharedSecret,  1, Some(Purpose::Agree);
-    GenerateDataKeyPair, 1, Some(Purpose::Encrypt);
+    Encrypt,             1, Encrypt,   Some(Purpose::Encrypt);
+    Decrypt,             1, Decrypt,   Some(Purpose::Encrypt);
+    GenerateDataKey,     1, Encrypt,   Some(Purpose::Encrypt);
+    ReEncrypt,           1, Decrypt,   Some(Purpose::Encrypt);
+    GenerateRandom,      1, Random,    None;
+    GenerateMac,         1, Mac,       Some(Purpose::Mac);
+    VerifyMac,           1, Verify,    Some(Purpose::Mac);
+    Sign,                1, Sign,      Some(Purpose::Sign);
+    Verify,              1, Verify,    Some(Purpose::Sign);
+    DecryptDataKey,      1, Decrypt,   Some(Purpose::Encrypt);
+    ExportKey,           1, ExportKey, None;
+    AsymmetricDecrypt,   1, Decrypt,   Some(Purpose::AsymmetricDecrypt);
+    Decapsulate,         1, Decrypt,   Some(Purpose::AsymmetricDecrypt);
+    DeriveSharedSecret,  1, Agree,     Some(Purpose::Agree);
+    GenerateDataKeyPair, 1, Encrypt,   Some(Purpose::Encrypt);
 }
 
 impl Operation {
@@ -57,6 +59,11 @@ impl Operation {
 
     pub fn since(self) -> Level {
         Level::new(self.row().1).expect("levels begin at 1")
+    }
+
+    /// What the caller does with the first key. With a second key, the caller encrypts.
+    pub fn act(self) -> Act {
+        self.row().3
     }
 
     /// `None` if every purpose is allowed, or no key is needed.
@@ -113,7 +120,7 @@ pub enum UseRefusal {
     MaterialTampered,
     /// The ciphertext belongs to another key than the one in the request.
     KeyMismatch,
-    /// The key or the version is compromised, and the caller lacks the role use-compromised.
+    /// The key or the version is compromised, and the caller lacks the act `use-compromised`.
     KeyCompromised,
     KeyPurpose,
     MacInvalid,
@@ -125,6 +132,7 @@ pub enum UseRefusal {
     KeyNotExportable,
     /// The key cannot agree on a secret with this public key.
     PublicKeyInvalid,
+    QuotaExceeded,
 }
 
 impl UseRefusal {
@@ -146,6 +154,7 @@ impl UseRefusal {
             Self::ContextMismatch => "CONTEXT_MISMATCH",
             Self::KeyNotExportable => "KEY_NOT_EXPORTABLE",
             Self::PublicKeyInvalid => "PUBLIC_KEY_INVALID",
+            Self::QuotaExceeded => "QUOTA_EXCEEDED",
         }
     }
 
@@ -158,6 +167,7 @@ impl UseRefusal {
             | Self::KeyState
             | Self::KeyCompromised
             | Self::KeyPurpose
+            | Self::QuotaExceeded
             | Self::KeyNotExportable => true,
             Self::CiphertextInvalid
             | Self::MaterialTampered
@@ -200,10 +210,27 @@ pub struct UseRecord {
     pub refusal: Option<UseRefusal>,
     /// Only for an export to a public key: its SHA-256.
     pub exported_to: Option<[u8; 32]>,
+    /// If the decision depends on the time: the recorded times at which it is right.
+    pub holds: Option<Range<TimeMs>>,
     pub later: Later<()>,
 }
 
 impl UseRecord {
+    /// `apply` will accept the decision only at these times.
+    pub fn hold_during(&mut self, times: Range<TimeMs>) {
+        let known = self.holds.take().unwrap_or(times.clone());
+        self.holds = Some(known.start.max(times.start)..known.end.min(times.end));
+    }
+
+    /// An export has only one context, and it belongs to the wrapping key.
+    pub(crate) fn context_of_destination(&self) -> &EncryptionContext {
+        if self.operation == Operation::ExportKey {
+            &self.context
+        } else {
+            &self.destination_context
+        }
+    }
+
     /// The bytes that the record adds to a batch.
     pub fn encoded_bytes(&self) -> usize {
         codec::encoded_bytes(self)

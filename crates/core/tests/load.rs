@@ -1,5 +1,6 @@
 //! Tests loading the state. Rows that are damaged, or that do not fit each other, give an error that names the row.
 
+use conclave_core::approval::no_signatures;
 use conclave_core::{
     Actor, Algorithm, Authentication, BatchId, Body, Change, ClusterId, Command, CorruptRow,
     Custodian, Custody, Generation, KekNumber, KeyId, KeyName, KeySpec, Later, LogIndex, NodeId,
@@ -24,6 +25,7 @@ fn apply(state: &mut State, index: u64, body: Body) -> Outcome {
             seed: [0; 32],
             body,
         },
+        no_signatures,
     )
 }
 

@@ -8,7 +8,7 @@ mod cluster;
 use cluster::{Cluster, batch, create, grant, key, ring, use_record, who, wrapped};
 use conclave_core::limits::{DATA_KEY_BYTES, KEY_BYTES, PAIR_BYTES, VERSION_BYTES};
 use conclave_core::{
-    Change, DataKeyId, DataKeyUse, Direction, KeyId, Later, NewDataKey, Operation, Pairs, Role,
+    Call, Change, DataKeyId, DataKeyUse, Direction, KeyId, Later, NewDataKey, Operation, Pairs,
     UseRecord,
 };
 
@@ -74,7 +74,13 @@ fn rotate(cluster: &mut Cluster, count: usize) {
 fn register(cluster: &mut Cluster, numbers: std::ops::Range<usize>, with: &Pairs) {
     let (operation, direction) = (Operation::GenerateDataKey, Direction::Protect);
     let state = &cluster.state;
-    let permit = state.decide_use(&who("ann"), operation, direction, &key("a/k"), None);
+    let permit = state.decide_use(
+        &Call::of(&who("ann")),
+        operation,
+        direction,
+        &key("a/k"),
+        None,
+    );
     let used = permit.expect("ann may").used_key();
     for n in numbers {
         let new = NewDataKey {
@@ -99,7 +105,7 @@ fn register(cluster: &mut Cluster, numbers: std::ops::Range<usize>, with: &Pairs
 fn entries_take_what_is_counted_for_them() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 255, None));
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     let mut check = |count: usize, counted: usize, make: &dyn Fn(&mut Cluster)| {
         let before = memory();
         make(&mut cluster);

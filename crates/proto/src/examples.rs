@@ -12,11 +12,13 @@ use std::sync::LazyLock;
 pub use calling::{Failed, make};
 pub use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
 
-/// The values of fields, by name. `GrantRequest.role` is the field `role` of one message only. Numbers are written in
+/// The values of fields, by name. `AddMemberRequest.name` is the field `name` of one message only. Numbers are written in
 /// digits, and commas separate the items of a list. Messages and maps are filled if they have any value here.
 static VALUES: &[(&str, &[u8])] = &[
     ("AddMemberRequest.name", b"node9"),
     ("GenerateDataKeyPairRequest.algorithm", b"6"),
+    ("act", b"encrypt"),
+    ("add", b"allow guest user on demo"),
     ("api_address", b"kms9:7101"),
     ("ciphertext", &[1; 120]),
     ("cluster_id", &[1; 16]),
@@ -25,7 +27,6 @@ static VALUES: &[(&str, &[u8])] = &[
     ("data_key_id", &[1; 16]),
     ("generation", b"1"),
     ("goal", b"1"),
-    ("grant", b"filled"),
     ("handover_id", &[1; 16]),
     ("import_job_id", &[1; 16]),
     ("items", b"filled"),
@@ -43,7 +44,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("principal", b"guest"),
     ("proof", &[1; 32]),
     ("recipient", RECIPIENT),
-    ("role", b"3"),
+    ("proposal_id", b"1"),
     ("sequences", b"1"),
     ("set", b"cards"),
     ("set_id", &[1; 16]),
@@ -54,7 +55,9 @@ static VALUES: &[(&str, &[u8])] = &[
     // With these, the calls would mean something else, or need another right.
     ("ImportKeyRequest.key", b""),
     ("ListAliasesRequest.key", b""),
-    ("ListGrantsRequest.principal", b""),
+    ("ListRulesRequest.principal", b""),
+    ("ListAuditRequest.keyring", b""),
+    ("ApproveRequest.signature", b""),
     ("ListImportJobsRequest.keyring", b""),
     ("handover_digest", b""),
 ];
@@ -64,7 +67,8 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     deactivate_old_versions destination_aad destination_context destination_key digest expected_key exportable force \
     from_end label labels lifetime method newest page_size page_token pre_active prefix protection public_key purpose \
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
-    learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key";
+    learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key \
+    expected_revision source time";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [
@@ -113,7 +117,9 @@ impl Examples {
         let named = named
             .iter()
             .fold(Self::default(), |it, field| it.with(field, key));
-        let named = named.with("keyring", keyring);
+        let named = named
+            .with("keyring", keyring)
+            .with("add", format!("allow guest user on {keyring}"));
         named
             .with("alias", format!("{key}-alias"))
             .creating(&format!("{key}-new"))

@@ -2,6 +2,7 @@
 
 use crate::error::RaftError;
 use crate::limits::APPEND_ENTRIES_MAX;
+use conclave_core::approval::Verify;
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId};
 use openraft::{Config, SnapshotPolicy};
@@ -31,6 +32,7 @@ pub struct ReplicaConfig {
     pub keep_log_bytes: u64,
     /// The highest level that this node supports: [`Level::NEWEST`], except in tests.
     pub level: Level,
+    pub verify: Verify,
     /// Seed of the random timeouts. Must differ at each start; otherwise the node repeats its earlier timeouts.
     pub seed: u64,
 }

@@ -7,6 +7,7 @@ use crate::machine::{STATE, StateMachine};
 use crate::slot::StoreSlot;
 use crate::types::{Entry, LogId, Opaque, Payload, Proposal, Types};
 use conclave_core::Level;
+use conclave_core::approval::no_signatures;
 use conclave_env::{Storage, StoreError};
 use futures::stream;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
@@ -69,6 +70,7 @@ impl BareMachine {
         let machine = StateMachine::load(
             StoreSlot::open(storage, STATE, Fault::none())?,
             Level::NEWEST,
+            no_signatures,
         )?;
         let next = machine.applied().borrow().0 + 1;
         Ok(Self { machine, next })

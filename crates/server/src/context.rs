@@ -8,9 +8,10 @@ use crate::limits::{DEADLINE_DEFAULT, DECISIONS_MAX, WRITE_BYTES_MIN};
 use crate::material::{Seal, Unsealed};
 use crate::pipeline::{Judged, Refusals, Refused, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
+use conclave_core::access::Effect;
 use conclave_core::{
-    Access, Action, Actor, Body, Change, Command, Later, LogIndex, Outcome, PrincipalName, Refusal,
-    RequestId, Scope, Write, Written,
+    Actor, Body, Change, Command, Later, LogIndex, Outcome, PrincipalName, Refusal, RequestId,
+    Write, Written,
 };
 use conclave_env::{Env, Turns};
 use conclave_proto::ApiRequest;
@@ -72,7 +73,7 @@ impl NodeContext {
         terms: &Terms<'_>,
     ) -> Result<Caller, ServiceError> {
         let place = self.place(party.principal())?;
-        Caller::new(party, terms, &*self.env.entropy, place)
+        Caller::new(party, terms, &self.env, place)
     }
 
     fn place(&self, principal: &PrincipalName) -> Result<Place, ServiceError> {
@@ -108,15 +109,21 @@ impl NodeContext {
         })
     }
 
-    /// Refuses a principal without any role, before the node reads the request.
+    /// Refuses a principal whom no rule allows anything, before the node reads the request.
     pub(crate) async fn check_role(&self, principal: &PrincipalName) -> Result<(), ServiceError> {
         let replica = self.replica.get()?;
-        let holds_any =
-            || replica.with_state(|state| state.access().of(principal).next().is_some());
+        let holds_any = || {
+            replica.with_state(|state| {
+                state
+                    .access()
+                    .of(principal)
+                    .any(|it| it.effect == Effect::Allow)
+            })
+        };
         if holds_any() {
             return Ok(());
         }
-        // There may be a grant that this node has not applied yet.
+        // There may be a rule that this node has not applied yet.
         self.catch_up(&replica, Instant::now() + DEADLINE_DEFAULT)
             .await?;
         if holds_any() {
@@ -124,7 +131,7 @@ impl NodeContext {
         }
         Err(ServiceError::Forbidden {
             action: "send large requests",
-            takes: "a role on some keyring",
+            takes: "a rule that allows some act",
         })
     }
 
@@ -246,18 +253,6 @@ impl NodeContext {
         }
     }
 
-    pub fn require(
-        access: &Access,
-        caller: &Caller,
-        action: Action,
-        scope: &Scope,
-    ) -> Result<(), ServiceError> {
-        if access.permits(&caller.principal, action, scope) {
-            return Ok(());
-        }
-        Err(Refusal::PermissionDenied(action).into())
-    }
-
     /// Refuses a change that the caller may not make, before the node does any work for it. The refusal is recorded
     /// first. `apply` decides again later.
     ///
@@ -273,7 +268,7 @@ impl NodeContext {
             // Without an audit record, because some nodes may not be able to read the change.
             replica.with_state(|state| state.check_level(change.since()))?;
             let checked = replica
-                .with_state(|state| state.check_write(&caller.principal, caller.request, change));
+                .with_state(|state| state.check_write(&caller.call(state), caller.request, change));
             let refusal = match checked {
                 Ok(earlier) => return Ok(earlier),
                 Err(refusal) => refusal,

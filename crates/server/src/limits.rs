@@ -206,3 +206,5 @@ pub const BACKUP_PIECES_AHEAD: usize = 4;
 pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(300);
 /// Backups that a node sends at the same time, one for each principal. Each has a copy of the state in memory.
 pub const BACKUPS_MAX: usize = 2;
+/// A page of one keyring's audit records ends after this many records of the whole log.
+pub const RECORDS_EXAMINED_PER_PAGE: u64 = 5_000;

@@ -41,6 +41,7 @@ pub struct Node {
 
 pub(crate) fn replica_config(config: &Config, seed: u64) -> ReplicaConfig {
     ReplicaConfig {
+        verify: conclave_crypto::approval::verify,
         cluster: config.incarnation,
         node: config.node,
         members: config.members.clone(),

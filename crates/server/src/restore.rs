@@ -115,8 +115,13 @@ impl Origin {
                 only_committed,
             } => {
                 let failed = BackupError::at("the old node");
-                let export =
-                    export_survivor(&*storage, trust.level, only_committed).map_err(&failed)?;
+                let export = export_survivor(
+                    &*storage,
+                    trust.level,
+                    conclave_crypto::approval::verify,
+                    only_committed,
+                )
+                .map_err(&failed)?;
                 let (index, unsure, mut packer) =
                     (export.index, export.unsure.clone(), Packer::default());
                 let pieces = export.map(move |rows| Ok(packer.pack(rows.map_err(&failed)?)));

@@ -4,7 +4,6 @@ use crate::command::Command;
 use crate::trial;
 use anyhow::Result;
 use conclave_chaos::real::{Cluster, HsmKind, NODES, Options, requests};
-use conclave_client::v1::Role;
 use serde_json::{Value, json};
 
 /// The principal that puts on load. It may use and create keys, but only in the keyring of the same name.
@@ -25,9 +24,9 @@ impl World {
         };
         let cluster = Cluster::start(options).await?;
         let admin = cluster.client("admin")?;
-        for role in [Role::User, Role::Admin] {
+        for role in ["user", "admin"] {
             admin
-                .grant(requests::grant(PRINCIPAL, PRINCIPAL, role))
+                .change_rules(requests::grant(PRINCIPAL, PRINCIPAL, role))
                 .await?;
         }
         admin.create_key(requests::create_key(KEY)).await?;

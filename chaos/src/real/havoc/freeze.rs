@@ -7,10 +7,10 @@ use super::report::Report;
 use super::workload::caller;
 use super::{Kind, Settings, trials};
 use crate::calls::Caller;
-use crate::history::{Answer, Asked, CallId, Recorder, Right};
+use crate::history::{Answer, Asked, CallId, Recorder};
 use crate::real::{Cluster, NODES, Options};
 use anyhow::{Context as _, Result, ensure};
-use conclave_core::{Role, Transition};
+use conclave_core::Transition;
 use futures::future::join_all;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -150,12 +150,8 @@ impl Probe {
             .collect()
     }
 
-    fn right(principal: &str) -> Right {
-        Right {
-            principal: principal.to_owned(),
-            keyring: "frozen".to_owned(),
-            role: Role::User,
-        }
+    fn right(principal: &str) -> String {
+        format!("allow {principal} user on frozen")
     }
 
     fn encrypt(&self, text: &str) -> Asked {

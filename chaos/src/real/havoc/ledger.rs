@@ -24,6 +24,7 @@ impl Ledger {
         loop {
             let start = u64::try_from(self.leaves.len())?;
             let request = ListAuditRequest {
+                keyring: String::new(),
                 start,
                 page_size: PAGE,
                 newest: false,

@@ -4,10 +4,9 @@
 use super::draws::Draws;
 use crate::calls::worker::{Now, PRINCIPALS, Worker, kinds};
 use crate::calls::{Caller, Stopwatch};
-use crate::history::{Asked, History, Recorder, Right};
+use crate::history::{Asked, History, Recorder};
 use crate::real::{Cluster, NODES};
 use anyhow::Result;
-use conclave_core::Role;
 use conclave_env::clock::Clock as _;
 use conclave_env::os::OsClock;
 use rand::Rng as _;
@@ -82,15 +81,11 @@ impl Workload {
         }
         let admin = caller(cluster, "admin", None, &shared.recorder)?;
         for (principal, keyring, role) in [
-            ("ops", "*", Role::Operator),
-            ("app", "pay", Role::User),
-            ("guest", "demo", Role::User),
+            ("ops", "*", "operator"),
+            ("app", "pay", "user"),
+            ("guest", "demo", "user"),
         ] {
-            let right = Right {
-                principal: principal.to_owned(),
-                keyring: keyring.to_owned(),
-                role,
-            };
+            let right = format!("allow {principal} {role} on {keyring}");
             admin.call(Asked::Grant(right)).await;
         }
         // A short trial may draw no new key.

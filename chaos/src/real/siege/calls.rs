@@ -10,7 +10,7 @@ use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::v1::key_service_client::KeyServiceClient;
 use conclave_client::v1::use_reply::Result as Reply;
 use conclave_client::v1::use_request::Use;
-use conclave_client::v1::{self, Role};
+use conclave_client::v1::{self};
 use conclave_proto::examples::Examples;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -145,11 +145,11 @@ pub(super) async fn own_rules(attacker: &mut Attacker<'_>) -> Result<()> {
     let call = |channel, number| {
         let mut access = AccessServiceClient::new(channel);
         let who = format!("somebody-{number}");
-        let grant = requests::grant(&who, "eve", Role::User);
-        let revoke = requests::revoke(&who, "eve", Role::User);
+        let grant = requests::grant(&who, "eve", "user");
+        let revoke = requests::revoke(&who, "eve", "user");
         async move {
-            let granted = outcome(&access.grant(grant).await);
-            vec![granted, outcome(&access.revoke(revoke).await)]
+            let granted = outcome(&access.change_rules(grant).await);
+            vec![granted, outcome(&access.change_rules(revoke).await)]
         }
         .boxed()
     };

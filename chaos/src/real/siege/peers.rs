@@ -5,8 +5,7 @@ use super::attacker::{Attacker, NO_ANSWER, outcome};
 use crate::real::{BareTls, channel};
 use anyhow::Result;
 use conclave_core::{
-    Actor, Authentication, Body, Change, Command, Grant, Later, NodeId, PrincipalName, RequestId,
-    Role, Scope, Write,
+    Actor, Authentication, Body, Change, Command, Later, NodeId, PrincipalName, RequestId, Write,
 };
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
 use conclave_proto::peer::v1::{Frame, Kind, ProposeRequest};
@@ -102,11 +101,7 @@ pub(super) async fn pose(attacker: &mut Attacker<'_>) -> Result<()> {
 
 /// A command that makes a stranger an administrator.
 fn coup(node: NodeId, number: u64) -> Result<Command> {
-    let grant = Grant {
-        principal: PrincipalName::new("stranger")?,
-        scope: Scope::All,
-        role: Role::Admin,
-    };
+    let grant = "allow stranger admin on *".parse()?;
     let mut request = [0x51; 16];
     request[..8].copy_from_slice(&number.to_be_bytes());
     Ok(Command::new(
@@ -119,7 +114,7 @@ fn coup(node: NodeId, number: u64) -> Result<Command> {
                 Authentication::Certificate([1; 32]),
             ),
             source: "127.0.0.1".to_owned(),
-            change: Change::Grant(grant),
+            change: Change::add_rule(grant),
             later: Later::default(),
         }),
     ))

@@ -6,7 +6,6 @@ use super::{good, heavy};
 use crate::real::every_call;
 use crate::real::{Cluster, Credentials, NODES, Options, requests};
 use anyhow::Result;
-use conclave_client::v1::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -47,10 +46,10 @@ impl Target {
         let admin = cluster.client("admin")?;
         admin.create_key(requests::create_key(good::KEY)).await?;
         admin
-            .grant(requests::grant("eve", "eve", Role::Admin))
+            .change_rules(requests::grant("eve", "eve", "admin"))
             .await?;
         admin
-            .grant(requests::grant("eve", "eve", Role::User))
+            .change_rules(requests::grant("eve", "eve", "user"))
             .await?;
         heavy::prepare(&cluster).await?;
         let of_others = every_call::prepare(&cluster, good::KEY).await?.0;

@@ -4,12 +4,18 @@ use super::unary;
 use crate::v1::access_service_client::AccessServiceClient;
 
 unary! { AccessServiceClient<_>:
-    /// Grants a role.
-    grant = grant(GrantRequest) -> GrantResponse;
-    /// Takes a role back.
-    revoke = revoke(RevokeRequest) -> RevokeResponse;
-    /// The grants that the caller may see.
-    list_grants = list_grants(ListGrantsRequest) -> ListGrantsResponse;
-    /// The caller's principal, and its grants.
+    /// Adds and removes rules of one keyring, or rules on `*`.
+    change_rules = change_rules(ChangeRulesRequest) -> ChangeRulesResponse;
+    /// One page of the rules that the caller may see.
+    list_rules = list_rules(ListRulesRequest) -> ListRulesResponse;
+    /// Says whether the rules allow an act, and why.
+    test_access = test_access(TestAccessRequest) -> TestAccessResponse;
+    /// One page of the proposals that the caller has made or can approve.
+    list_proposals = list_proposals(ListProposalsRequest) -> ListProposalsResponse;
+    /// Adds the caller's signature to a proposal.
+    approve = approve(ApproveRequest) -> ApproveResponse;
+    /// Ends a proposal that the caller has made.
+    withdraw_proposal = withdraw_proposal(WithdrawProposalRequest) -> WithdrawProposalResponse;
+    /// The caller's principal.
     who_am_i = who_am_i(WhoAmIRequest) -> WhoAmIResponse;
 }

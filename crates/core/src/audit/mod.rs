@@ -10,6 +10,6 @@ pub(crate) use personal::{forgotten_mark, personal_data};
 pub use proof::{
     SEGMENT_LEVEL, Subtree, TILE_LEVEL, inclusion_path, root_by_path, root_over, root_up_to,
 };
-pub use record::{AuditOutcome, AuditRecord, CreatedKey, RecordedGrant};
+pub use record::{AuditOutcome, AuditRecord, CreatedKey};
 pub(crate) use record::{use_leaf, words_for};
 pub use tree::{AuditTree, Hash, leaf_hash};

@@ -1,14 +1,15 @@
 //! One audit record, in the protobuf form that others can read: `conclave.store.v1.AuditRecord`. A test of the server checks
 //! that the fields here match `proto/conclave/store/v1/audit.proto`.
 
-use crate::access::{Grant, Role, Scope};
+use crate::approval::Signature;
 use crate::change::KeySpec;
 use crate::ids::{NodeId, Revision, TimeMs};
-use crate::names::{KeyName, KeyringName, PrincipalName};
+use crate::names::KeyName;
 use crate::period::RotationPeriod;
 use crate::uses::{UseRecord, UsedKey};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
+use std::collections::BTreeMap;
 
 /// A leaf of the audit log. Its bytes are the same on every node: prost writes fields in the order
 /// of their tags, and the context in the order of its names.
@@ -100,46 +101,27 @@ pub struct AuditRecord {
     /// The records whose personal data was forgotten.
     #[prost(uint64, repeated, tag = "32")]
     pub forgotten_records: Vec<u64>,
-    #[prost(message, optional, tag = "33")]
-    pub grant: Option<RecordedGrant>,
+    /// The keyring, or `*`, if the record is about no single key.
+    #[prost(string, tag = "33")]
+    pub keyring: String,
     /// When a scheduled destruction is due.
     #[prost(uint64, tag = "34")]
     pub due_ms: u64,
-}
-
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct RecordedGrant {
-    #[prost(string, tag = "1")]
-    pub principal: String,
-    #[prost(string, tag = "2")]
-    pub keyring: String,
-    #[prost(string, tag = "3")]
-    pub role: String,
-}
-
-impl From<&Grant> for RecordedGrant {
-    fn from(it: &Grant) -> Self {
-        Self {
-            principal: it.principal.to_string(),
-            keyring: it.scope.to_string(),
-            role: it.role.to_string(),
-        }
-    }
-}
-
-impl RecordedGrant {
-    pub(crate) fn parse(&self) -> Option<Grant> {
-        Some(Grant {
-            principal: PrincipalName::new(&self.principal).ok()?,
-            scope: match self.keyring.as_str() {
-                "*" => Scope::All,
-                name => Scope::Keyring(KeyringName::new(name).ok()?),
-            },
-            role: Role::ALL
-                .into_iter()
-                .find(|it| it.to_string() == self.role)?,
-        })
-    }
+    #[prost(string, repeated, tag = "35")]
+    pub added_rules: Vec<String>,
+    #[prost(string, repeated, tag = "36")]
+    pub removed_rules: Vec<String>,
+    #[prost(uint64, tag = "37")]
+    pub proposal_id: u64,
+    /// Only in the record that makes a proposal.
+    #[prost(string, tag = "38")]
+    pub statement: String,
+    #[prost(message, optional, tag = "39")]
+    pub signature: Option<Signature>,
+    #[prost(btree_map = "string, string", tag = "40")]
+    pub set_labels: BTreeMap<String, String>,
+    #[prost(string, repeated, tag = "41")]
+    pub removed_labels: Vec<String>,
 }
 
 /// The properties of a new key.
@@ -360,8 +342,7 @@ mod tests {
             exported_to: it.exported_to.map(Vec::from).unwrap_or_default(),
             personal_data_hash: personal_data_hash.to_vec(),
             forgotten_records: Vec::new(),
-            grant: None,
-            due_ms: 0,
+            ..AuditRecord::default()
         }
     }
 
@@ -402,6 +383,7 @@ mod tests {
                 Box::new(DataKeyUse::Of { id, revision })
             });
             UseRecord {
+                holds: None,
                 request: RequestId(request),
                 attempt,
                 principal: PrincipalName::new(&principal).unwrap(),

@@ -1,7 +1,7 @@
 //! What the rules and the audit log need to know of a change.
 
-use crate::access::{Action, Scope};
-use crate::audit::CreatedKey;
+use crate::access::{Act, Scope};
+
 use crate::change::KeySpec;
 use crate::ids::{DataKeyId, VersionNumber};
 use crate::level::Level;
@@ -12,13 +12,13 @@ pub(crate) struct Descriptor<'a> {
     /// The name in the audit log.
     pub(crate) operation: &'static str,
     /// What the caller must be allowed to do.
-    pub(crate) action: Action,
+    pub(crate) act: Act,
     pub(crate) about: About<'a>,
     pub(crate) by: By,
     /// For the audit log, as far as it is known before the change.
     pub(crate) detail: String,
-    /// For the audit log: the key that the change creates.
-    pub(crate) created: Option<CreatedKey>,
+    /// The key that the change creates.
+    pub(crate) created: Option<&'a KeySpec>,
     /// Whether the cluster remembers the first answer and returns it for a repeated request. Then a caller who lost the
     /// answer can safely repeat the request.
     pub(crate) is_remembered: bool,
@@ -40,7 +40,7 @@ pub(crate) enum About<'a> {
 /// Who can make a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum By {
-    /// Principals who are allowed the action.
+    /// Principals who are allowed the act.
     Permitted,
     /// Also nodes, by themselves.
     PermittedOrNode,
@@ -49,10 +49,10 @@ pub(crate) enum By {
 }
 
 impl<'a> Descriptor<'a> {
-    pub(crate) fn new(operation: &'static str, action: Action, about: About<'a>) -> Self {
+    pub(crate) fn new(operation: &'static str, act: Act, about: About<'a>) -> Self {
         Self {
             operation,
-            action,
+            act,
             about,
             by: By::Permitted,
             detail: String::new(),
@@ -71,8 +71,8 @@ impl<'a> Descriptor<'a> {
         Self { detail, ..self }
     }
 
-    pub(crate) fn created(self, spec: &KeySpec) -> Self {
-        let created = Some(spec.into());
+    pub(crate) fn created(self, spec: &'a KeySpec) -> Self {
+        let created = Some(spec);
         let since = self.since.max(spec.algorithm.since());
         Self {
             created,

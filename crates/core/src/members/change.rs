@@ -1,7 +1,7 @@
 //! What administrators can ask about the members, and which requests are refused.
 
 use super::{Goal, Member, Members, Seat};
-use crate::access::{Action, Scope};
+use crate::access::{Act, Scope};
 use crate::change::{About, By, Descriptor};
 use crate::codec::Later;
 use crate::ids::{DiskId, NodeId, Revision};
@@ -127,8 +127,8 @@ impl MemberChange {
 
     pub(crate) fn describe(&self) -> Descriptor<'static> {
         let forced = if self.is_forced() { ", forced" } else { "" };
-        let of = |operation, action, detail: String| {
-            Descriptor::new(operation, action, About::Scope(Scope::All)).detail(detail + forced)
+        let of = |operation, act, detail: String| {
+            Descriptor::new(operation, act, About::Scope(Scope::All)).detail(detail + forced)
         };
         match self {
             Self::Add {
@@ -150,7 +150,7 @@ impl MemberChange {
                     .unwrap_or_default();
                 of(
                     "AddMember",
-                    Action::ManageMembers,
+                    Act::ManageMembers,
                     format!("{kind} {name} at {api} and {peer}{old}"),
                 )
             }
@@ -161,16 +161,16 @@ impl MemberChange {
                     Goal::Leave => "RemoveMembers",
                 };
                 let nodes: Vec<_> = nodes.iter().map(|id| format!("node {id}")).collect();
-                of(operation, Action::ManageMembers, nodes.join(", "))
+                of(operation, Act::ManageMembers, nodes.join(", "))
             }
             Self::TransferLeader { to } => of(
                 "TransferLeader",
-                Action::TransferLeader,
+                Act::TransferLeader,
                 format!("to node {to}"),
             ),
             Self::Claim { node, disk } => of(
                 "JoinCluster",
-                Action::ManageMembers,
+                Act::ManageMembers,
                 format!("node {node}, data directory {disk}"),
             )
             .by(By::Node),

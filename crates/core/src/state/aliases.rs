@@ -2,9 +2,9 @@
 //! was decided through the alias is decided again (docs/adr/0012).
 
 use super::journal::Note;
-use super::list::SeenKeyrings;
 use super::writes::{Answer, limit};
 use super::{Place, State};
+use crate::access::{Act, Call};
 use crate::alias::{Alias, AliasView, ExpectedAlias};
 use crate::change::{About, By, Change};
 use crate::codec::{self, Later};
@@ -104,19 +104,24 @@ impl State {
         codec::digest(&("history", key))
     }
 
-    /// Lists the aliases after `after` that begin with `prefix`, on keyrings that the caller may see. With `key`, lists
+    /// Lists the aliases after `after` that begin with `prefix`, of keys that the caller may see. With `key`, lists
     /// only the aliases of this key.
     pub fn alias_page(
         &self,
         prefix: &str,
         key: Option<KeyId>,
-        seen: &SeenKeyrings,
+        call: &Call<'_>,
         after: Option<&KeyName>,
         size: usize,
     ) -> AliasPage {
         let mut page = AliasPage::default();
-        for prefix in seen.within(prefix, after) {
-            for name in self.alias_names(&prefix, key, after, size) {
+        let may_see = |name: &&KeyName| {
+            self.access
+                .decide(call, Act::ReadKey, self.target(name))
+                .is_ok()
+        };
+        for prefix in self.seen_by(call).within(prefix, after) {
+            for name in self.alias_names(&prefix, key, after, size, may_see) {
                 let Some(view) = self.alias(name) else {
                     continue;
                 };
@@ -136,6 +141,7 @@ impl State {
         key: Option<KeyId>,
         after: Option<&KeyName>,
         size: usize,
+        may_see: impl Fn(&&KeyName) -> bool,
     ) -> Vec<&'s KeyName> {
         let is_wanted = |name: &&KeyName| {
             name.as_str().starts_with(prefix) && after.is_none_or(|after| *name > after)
@@ -146,10 +152,17 @@ impl State {
                 Some(_) | None => Included(prefix),
             };
             let all = self.aliases.by_name.range::<str, _>((from, Unbounded));
-            let found = all.map(|(name, _)| name).take_while(is_wanted);
+            let found = all
+                .map(|(name, _)| name)
+                .take_while(is_wanted)
+                .filter(may_see);
             return found.take(size.saturating_add(1)).collect();
         };
-        self.aliases.of(key).filter(is_wanted).collect()
+        self.aliases
+            .of(key)
+            .filter(is_wanted)
+            .filter(may_see)
+            .collect()
     }
 
     /// The revision of the key with this name. If the name is now an alias, returns the alias's revision, so that an

@@ -22,6 +22,8 @@ impl State {
         self.time = to;
         self.correct_requests(to);
         self.correct_import_jobs(to);
+        // Their statements name a time of expiry that is now too far away.
+        self.forget_proposals(TimeMs(u64::MAX));
         let mut keys = std::mem::take(&mut self.keys);
         for key in keys.values_mut() {
             self.correct_key(key, to);

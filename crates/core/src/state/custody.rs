@@ -2,7 +2,7 @@
 
 use super::writes::{Answer, limit};
 use super::{Place, State};
-use crate::access::Action;
+use crate::access::Act;
 use crate::command::Actor;
 use crate::custody::{Custodian, Custody, CustodyEvent, Missing};
 use crate::ids::SetId;
@@ -173,6 +173,6 @@ impl State {
 pub(super) fn principal_of(actor: &Actor) -> Result<&PrincipalName, Refusal> {
     match actor {
         Actor::Principal(name, _) => Ok(name),
-        Actor::Node => Err(Refusal::PermissionDenied(Action::Unseal)),
+        Actor::Node => Err(Refusal::PermissionDenied(Act::Unseal.into())),
     }
 }

@@ -1,12 +1,12 @@
 //! Decides whether a use is allowed, on the state that the node has. `apply` later checks whether that state was current.
 
 use super::State;
-use crate::access::{Action, Scope};
+use crate::access::{Act, Call, Forbidden, Rule, Target};
 use crate::algorithm::Algorithm;
 use crate::ids::{Revision, VersionNumber};
 use crate::key::{Key, KeyInfo, KeyVersion, Wrapped};
 use crate::lifecycle::KeyState;
-use crate::names::{KeyName, PrincipalName};
+use crate::names::{KeyName, KeyringName};
 use crate::uses::{Direction, Operation, UseRefusal, UsedKey};
 use thiserror::Error;
 
@@ -39,8 +39,16 @@ impl UsePermit<'_> {
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Denial {
-    #[error("the caller may not use keys of keyring {keyring}: this needs {}", Action::UseKey.needs())]
-    Permission { keyring: String },
+    #[error("{why}{}", .keyring.as_ref().map(|it| format!(" (keyring {it})")).unwrap_or_default())]
+    Permission {
+        why: Forbidden,
+        keyring: Option<KeyringName>,
+    },
+    #[error("the call exceeds the quota `{rule}`: {advice}")]
+    Quota {
+        rule: Box<Rule>,
+        advice: &'static str,
+    },
     #[error("there is no key {0}")]
     KeyNotFound(KeyName),
     #[error("key {name} has no version {version}")]
@@ -73,17 +81,11 @@ pub enum Denial {
          changed"
     )]
     NotExportable(KeyName),
-    #[error("the caller may not export keys of keyring {keyring}: this needs {}", Action::ExportKey.needs())]
-    Export { keyring: String },
-    #[error(
-        "{what} is COMPROMISED: to process the data that it protected, the caller needs {} on \
-         keyring {keyring} as well as {}",
-        Action::UseCompromised.needs(), Action::UseKey.needs()
-    )]
+    #[error("{what} is COMPROMISED, and {why}")]
     Compromised {
         /// The key, or a version of it.
         what: String,
-        keyring: String,
+        why: Forbidden,
     },
 }
 
@@ -100,7 +102,8 @@ impl Denial {
     /// The reason for the audit log.
     pub fn refusal(&self) -> UseRefusal {
         match self {
-            Self::Permission { .. } | Self::Export { .. } => UseRefusal::PermissionDenied,
+            Self::Permission { .. } => UseRefusal::PermissionDenied,
+            Self::Quota { .. } => UseRefusal::QuotaExceeded,
             Self::NotExportable(_) => UseRefusal::KeyNotExportable,
             Self::KeyNotFound(_) => UseRefusal::KeyNotFound,
             Self::VersionNotFound { .. } => UseRefusal::VersionNotFound,
@@ -113,25 +116,25 @@ impl Denial {
 
 impl State {
     /// Decides a use of the key `name`, which may be an alias. A re-encryption needs two decisions, one for each key. A
-    /// caller without a role on the keyring does not learn whether the key exists.
+    /// caller without the permission does not learn whether the key exists.
     pub fn decide_use(
         &self,
-        principal: &PrincipalName,
+        call: &Call<'_>,
         operation: Operation,
         direction: Direction,
         name: &KeyName,
         version: Option<VersionNumber>,
     ) -> Result<UsePermit<'_>, Denial> {
-        let keyring = name.keyring();
-        let scope = Scope::Keyring(keyring.clone());
-        if !self.access.permits(principal, Action::UseKey, &scope) {
-            return Err(Denial::Permission {
-                keyring: keyring.to_string(),
-            });
-        }
-        let (key, alias) = self
-            .named(name)
-            .ok_or_else(|| Denial::KeyNotFound(name.clone()))?;
+        let is_destination = operation == Operation::ReEncrypt && direction == Direction::Protect;
+        let (key, alias) = self.find_for(
+            call,
+            if is_destination {
+                Act::Encrypt
+            } else {
+                operation.act()
+            },
+            name,
+        )?;
         let name = &key.info.name;
         let algorithm = key.info.algorithm;
         if !operation.takes(algorithm) {
@@ -141,38 +144,46 @@ impl State {
                 operation,
             });
         }
-        self.permit(principal, (key, alias), direction, version)
+        self.permit(call, (key, alias), direction, version)
     }
 
-    /// Decides whether the caller may export a version's material. The caller must be an admin, the key must be
-    /// exportable, and its state must allow processing. A caller without the role does not learn whether the key
-    /// exists.
+    /// Decides whether the caller may export a version's material. The key must be exportable, and its state must
+    /// allow processing.
     pub fn decide_export(
         &self,
-        principal: &PrincipalName,
+        call: &Call<'_>,
         name: &KeyName,
         version: Option<VersionNumber>,
     ) -> Result<UsePermit<'_>, Denial> {
-        let keyring = name.keyring();
-        let scope = Scope::Keyring(keyring.clone());
-        if !self.access.permits(principal, Action::ExportKey, &scope) {
-            return Err(Denial::Export {
-                keyring: keyring.to_string(),
-            });
-        }
-        let missing = || Denial::KeyNotFound(name.clone());
-        let (key, alias) = self.named(name).ok_or_else(missing)?;
+        let (key, alias) = self.find_for(call, Act::ExportKey, name)?;
         if !key.info.exportable {
             return Err(Denial::NotExportable(key.info.name.clone()));
         }
-        self.permit(principal, (key, alias), Direction::Process, version)
+        self.permit(call, (key, alias), Direction::Process, version)
+    }
+
+    fn find_for(
+        &self,
+        call: &Call<'_>,
+        act: Act,
+        name: &KeyName,
+    ) -> Result<(&Key, Option<&KeyName>), Denial> {
+        let found = self.named(name);
+        let target = found.map_or_else(|| Target::key(name, None), |(key, _)| key.into());
+        self.access
+            .decide(call, act, target)
+            .map_err(|why| Denial::Permission {
+                why,
+                keyring: Some(name.keyring()),
+            })?;
+        found.ok_or_else(|| Denial::KeyNotFound(name.clone()))
     }
 
     /// Permits the use of a version, if the states of the key and of the version allow it. The default is the primary
     /// version.
     fn permit<'a>(
         &self,
-        principal: &PrincipalName,
+        call: &Call<'_>,
         (key, alias): (&'a Key, Option<&'a KeyName>),
         direction: Direction,
         version: Option<VersionNumber>,
@@ -184,9 +195,9 @@ impl State {
         };
         let version = key.versions.get(number).ok_or_else(missing)?;
         let may_use_compromised = || {
-            let scope = Scope::Keyring(key.info.name.keyring());
             self.access
-                .permits(principal, Action::UseCompromised, &scope)
+                .decide(call, Act::UseCompromised, key.into())
+                .map(drop)
         };
         check_state(key, number, version, direction, may_use_compromised)?;
         // Only DESTROYED versions have no material, and those were refused above.
@@ -221,7 +232,7 @@ fn check_state(
     number: VersionNumber,
     version: &KeyVersion,
     direction: Direction,
-    may_use_compromised: impl Fn() -> bool,
+    may_use_compromised: impl Fn() -> Result<(), Forbidden>,
 ) -> Result<(), Denial> {
     let (allows, operation): (fn(KeyState) -> bool, _) = match direction {
         Direction::Protect => (KeyState::protects, "protect new data"),
@@ -229,24 +240,17 @@ fn check_state(
     };
     let name = &key.info.name;
     let check = |state: KeyState, what: &dyn Fn() -> String| {
-        let processes_compromised =
-            direction == Direction::Process && state == KeyState::Compromised;
-        if allows(state) || (processes_compromised && may_use_compromised()) {
-            return Ok(());
-        }
-        let what = what();
-        Err(if processes_compromised {
-            Denial::Compromised {
-                what,
-                keyring: name.keyring().to_string(),
-            }
+        if allows(state) {
+            Ok(())
+        } else if direction == Direction::Process && state == KeyState::Compromised {
+            may_use_compromised().map_err(|why| Denial::Compromised { what: what(), why })
         } else {
-            Denial::State {
-                what,
+            Err(Denial::State {
+                what: what(),
                 state,
                 operation,
-            }
-        })
+            })
+        }
     };
     check(key.info.state, &|| format!("key {name}"))?;
     check(version.state, &|| format!("version {number} of key {name}"))

@@ -1,7 +1,7 @@
 //! Destruction of keys: scheduled, done at its date, and then erased by every node.
 
 use super::journal::Note;
-use super::keys::{describe, state_of};
+use super::keys::describe;
 use super::writes::Answer;
 use super::{Place, State};
 use crate::destruction::{Destroyed, Destruction};
@@ -24,13 +24,7 @@ impl State {
         after: WaitingPeriod,
         unused_for_ms: Option<u64>,
     ) -> Result<KeyState, Refusal> {
-        if let (Some(unused_for_ms), Some(key)) = (unused_for_ms, self.keys.get(name))
-            // If the state forbids the destruction, the code below reports that reason instead.
-            && state_of(key, version)?.after(Transition::ScheduleDestruction).is_some()
-        {
-            check_unused(key, version, place.time, unused_for_ms)?;
-            self.check_no_data_keys(name, version)?;
-        }
+        self.check_destruction(place, name, version, unused_for_ms)?;
         let destruction = Destruction {
             at: after.after(place.time),
             // The next audit record is the one of this write.
@@ -44,6 +38,21 @@ impl State {
             Transition::ScheduleDestruction,
             Some(Box::new(destruction)),
         )
+    }
+
+    pub(super) fn check_destruction(
+        &self,
+        place: Place,
+        name: &KeyName,
+        version: Option<VersionNumber>,
+        unused_for_ms: Option<u64>,
+    ) -> Result<(), Refusal> {
+        self.check_step(name, version, Transition::ScheduleDestruction)?;
+        if let (Some(unused_for_ms), Some(key)) = (unused_for_ms, self.keys.get(name)) {
+            check_unused(key, version, place.time, unused_for_ms)?;
+            self.check_no_data_keys(name, version)?;
+        }
+        Ok(())
     }
 
     /// Keys and versions to be destroyed at `clock`, the earliest first. What becomes due after the current round waits

@@ -12,6 +12,7 @@ use crate::level::Level;
 use crate::members::Members;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 
 /// Takes the table, the name and the value of a row.
 type Take<'a> = &'a mut dyn FnMut(Table, &[u8], &[u8]);
@@ -100,17 +101,27 @@ impl State {
 
     /// Adds the access rules and the custody.
     fn add_people(&self, rows: &mut Rows<'_>) {
-        let mut grants: Vec<_> = self.access.grants().map(codec::encode).collect();
-        grants.sort_unstable();
-        for grant in &grants {
-            rows.add(Table::Grants, grant, &Later(()));
+        let mut rules: Vec<_> = self.access.rules().map(codec::encode).collect();
+        rules.sort_unstable();
+        for rule in &rules {
+            rows.add(Table::Rules, rule, &Later(()));
         }
         for (keyring, changed) in self.access.keyrings() {
             rows.add(
-                Table::GrantsChanged,
-                keyring.as_str().as_bytes(),
+                Table::RulesChanged,
+                keyring.as_bytes(),
                 &(changed, Later(())),
             );
+        }
+        let meters = self.meters.iter().flat_map(|(rule, all)| {
+            all.iter()
+                .map(move |(who, it)| (codec::encode(&(rule, who)), it))
+        });
+        for (name, meter) in meters.collect::<BTreeMap<_, _>>() {
+            rows.add(Table::Meters, &name, meter);
+        }
+        for (id, proposal) in &self.proposals {
+            rows.add(Table::Proposals, &id.0.to_be_bytes(), proposal);
         }
         for (name, recipient) in &self.joined {
             rows.add(Table::Custody, &joined_row(name), &(recipient, Later(())));

@@ -1,10 +1,11 @@
 //! Writes the audit log.
 
 use super::{Place, State};
-use crate::audit::{AuditOutcome, AuditRecord, CreatedKey, RecordedGrant, words_for};
+use crate::approval::Signature;
+use crate::audit::{AuditOutcome, AuditRecord, CreatedKey, words_for};
 use crate::change::Change;
 use crate::command::{Actor, Write};
-use crate::context::EncryptionContext;
+use crate::context::{EncryptionContext, Labels};
 use crate::ids::{AuditSequence, KeyId};
 
 /// The details of a write for the audit log. The caller and the request come from the command.
@@ -24,7 +25,14 @@ pub(super) struct Note {
     pub(super) alias: String,
     pub(super) destruction_revision: u64,
     pub(super) forgotten_records: Vec<u64>,
-    pub(super) grant: Option<RecordedGrant>,
+    pub(super) keyring: String,
+    pub(super) added_rules: Vec<String>,
+    pub(super) removed_rules: Vec<String>,
+    pub(super) set_labels: Labels,
+    pub(super) removed_labels: Vec<String>,
+    pub(super) proposal: u64,
+    pub(super) statement: String,
+    pub(super) signature: Option<Signature>,
     pub(super) due_ms: u64,
     /// Another key whose history also gets the record.
     pub(super) also: Option<KeyId>,
@@ -70,6 +78,7 @@ impl State {
             key_id: note.key_id,
             version: note.version,
             count: 1,
+            keyring: note.keyring,
             key_revision: note.key_revision,
             access_revision: note.access_revision,
             detail: note.detail,
@@ -130,8 +139,15 @@ impl State {
             destruction_revision: note.destruction_revision,
             personal_data_hash: self.keep_personal_data(place, &write.source, [&no_context; 2]),
             forgotten_records: note.forgotten_records,
-            grant: note.grant,
+            keyring: note.keyring,
+            added_rules: note.added_rules,
+            removed_rules: note.removed_rules,
             due_ms: note.due_ms,
+            set_labels: note.set_labels.into(),
+            removed_labels: note.removed_labels,
+            proposal_id: note.proposal,
+            statement: note.statement,
+            signature: note.signature,
             ..AuditRecord::default()
         };
         let told = KeyId::from_slice(&record.key_id);

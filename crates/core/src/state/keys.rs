@@ -168,16 +168,8 @@ impl State {
         transition: Transition,
         destruction: Option<Box<Destruction>>,
     ) -> Result<KeyState, Refusal> {
-        let key = self
-            .keys
-            .get_mut(name)
-            .ok_or_else(|| Refusal::KeyNotFound(name.clone()))?;
-        let from = state_of(key, version)?;
-        let to = from.after(transition).ok_or_else(|| Refusal::WrongState {
-            what: describe(name, version),
-            from,
-            transition,
-        })?;
+        let (from, to) = self.check_step(name, version, transition)?;
+        let key = self.keys.get_mut(name).expect("the check has found it");
         self.schedule.remove(key);
         key.info.revision = place.revision;
         let versions = &mut key.versions;
@@ -205,6 +197,26 @@ impl State {
         }
         self.refresh_rewraps(info.id);
         Ok(from)
+    }
+
+    /// The states before and after a transition.
+    pub(super) fn check_step(
+        &self,
+        name: &KeyName,
+        version: Option<VersionNumber>,
+        transition: Transition,
+    ) -> Result<(KeyState, KeyState), Refusal> {
+        let key = self
+            .keys
+            .get(name)
+            .ok_or_else(|| Refusal::KeyNotFound(name.clone()))?;
+        let from = state_of(key, version)?;
+        let to = from.after(transition).ok_or_else(|| Refusal::WrongState {
+            what: describe(name, version),
+            from,
+            transition,
+        })?;
+        Ok((from, to))
     }
 
     /// If the new period has already passed, the rotation is due at once.

@@ -1,5 +1,6 @@
 //! Changes of key labels.
 
+use super::journal::Note;
 use super::writes::{Answer, limit};
 use super::{Place, State};
 use crate::context::{Labels, PairsError};
@@ -16,11 +17,9 @@ impl State {
         name: &KeyName,
         set: &Labels,
         remove: &BTreeSet<String>,
+        note: &mut Note,
     ) -> Answer {
-        let both = set.iter().any(|(label, _)| remove.contains(label));
-        if both || !is_bounded(remove) {
-            return Err(Refusal::Malformed(Malformation::Labels));
-        }
+        check_change(set, remove)?;
         let keyring = name.keyring();
         let room = self.check_memory(&keyring);
         let key = self
@@ -45,13 +44,20 @@ impl State {
             let info = key.info.clone();
             self.save_key(&info);
         }
+        (note.set_labels, note.removed_labels) = (set.clone(), remove.iter().cloned().collect());
         self.key_answer(name)
     }
 }
 
-fn is_bounded(names: &BTreeSet<String>) -> bool {
-    let bytes: usize = names.iter().map(String::len).sum();
-    names.len() <= PAIRS_MAX && bytes <= PAIRS_BYTES_MAX
+pub(super) fn check_change(set: &Labels, remove: &BTreeSet<String>) -> Result<(), Refusal> {
+    let bytes: usize = remove.iter().map(String::len).sum();
+    if remove.len() > PAIRS_MAX
+        || bytes > PAIRS_BYTES_MAX
+        || set.iter().any(|(label, _)| remove.contains(label))
+    {
+        return Err(Refusal::Malformed(Malformation::Labels));
+    }
+    Ok(())
 }
 
 /// A short text for the audit log: `team=cards, tier=1, without env`.

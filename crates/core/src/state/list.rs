@@ -4,7 +4,7 @@
 //! in between cause no duplicates or gaps.
 
 use super::State;
-use crate::access::Scope;
+use crate::access::{Act, Call, Scope};
 use crate::algorithm::{Algorithm, Protection, Purpose};
 use crate::codec;
 use crate::context::Labels;
@@ -64,10 +64,8 @@ impl KeyListing {
     }
 }
 
-/// The keyrings whose keys the caller may see. Other keyrings are not examined, so the end of a page reveals nothing
-/// about them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SeenKeyrings {
+/// The keyrings on which the caller may see some keys. Other keyrings are not examined.
+pub(super) enum SeenKeyrings {
     All,
     /// Prefixes of key names, such as `payments/`.
     Some(BTreeSet<String>),
@@ -79,7 +77,7 @@ impl<'a> FromIterator<&'a Scope> for SeenKeyrings {
         for scope in scopes {
             match scope {
                 Scope::All => return Self::All,
-                Scope::Keyring(name) => some.insert(format!("{name}/")),
+                Scope::Keyring(_) | Scope::Key(_) => some.insert(format!("{}/", scope.keyring())),
             };
         }
         Self::Some(some)
@@ -113,17 +111,24 @@ impl SeenKeyrings {
 pub struct KeyPage<'a> {
     /// Sorted by name.
     pub keys: Vec<&'a Key>,
-    /// The next page begins after this name. `None` if there are no more.
+    /// The next page begins after this name, which the caller may not be allowed to see. `None` if there are no more.
     pub next: Option<KeyName>,
 }
 
 impl State {
+    pub(super) fn seen_by(&self, call: &Call<'_>) -> SeenKeyrings {
+        self.access
+            .allowing(call.principal, Act::ReadKey)
+            .map(|it| &it.scope)
+            .collect()
+    }
+
     /// Returns at most `size` keys after `after`. Examines at most `examined_max` keys, to limit the work when few keys
     /// match. So a page can be short or empty although it is not the last one.
     pub fn key_page(
         &self,
         wanted: &KeyListing,
-        seen: &SeenKeyrings,
+        call: &Call<'_>,
         after: Option<&KeyName>,
         size: usize,
         examined_max: usize,
@@ -131,7 +136,7 @@ impl State {
         let mut page = KeyPage::default();
         let mut last: Option<&KeyName> = None;
         let mut examined = 0_usize;
-        for prefix in seen.within(&wanted.prefix, after) {
+        for prefix in self.seen_by(call).within(&wanted.prefix, after) {
             for key in self.keys(&prefix, after) {
                 if page.keys.len() >= size || examined >= examined_max {
                     page.next = last.cloned();
@@ -139,7 +144,9 @@ impl State {
                 }
                 examined = examined.saturating_add(1);
                 last = Some(&key.info.name);
-                if wanted.filter.fits(key) {
+                if wanted.filter.fits(key)
+                    && self.access.decide(call, Act::ReadKey, key.into()).is_ok()
+                {
                     page.keys.push(key);
                 }
             }

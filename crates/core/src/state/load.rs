@@ -2,28 +2,30 @@
 
 use super::State;
 use super::batches::{AppliedBatch, BatchMemory, Incarnations};
+use super::quotas::Meters;
 use super::requests::{Remembered, RequestMemory};
 use super::rows::{
     CUSTODY_ROW, JOINED_ROW, MEMBERS_ROW, META_ROW, Meta, SUCCESSION_ROW, Table, version_row,
 };
-use crate::access::{Access, Grant};
+use crate::access::{Access, Rule};
 use crate::alias::Alias;
+use crate::approval::Proposal;
 use crate::codec::{self, DecodeError, Later};
 use crate::custody::Custody;
 use crate::data_key::DataKey;
 use crate::destruction::Destruction;
 use crate::handover::Succession;
-use crate::ids::{DataKeyId, ImportJobId, KeyId, NodeId, Revision, VersionNumber};
+use crate::ids::{DataKeyId, ImportJobId, KeyId, NodeId, ProposalId, Revision, VersionNumber};
 use crate::import::ImportJob;
 use crate::key::{Key, KeyInfo, Usage, Versions};
 use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::members::Members;
-use crate::names::{KeyName, KeyringName, PrincipalName};
+use crate::names::{KeyName, PrincipalName};
 use crate::outcome::SharedThing;
 use crate::uses::BatchId;
 use serde::de::DeserializeOwned;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use thiserror::Error;
 
@@ -75,8 +77,10 @@ struct Loader {
     data_keys: BTreeMap<DataKeyId, DataKey>,
     aliases: BTreeMap<KeyName, Alias>,
     imports: BTreeMap<ImportJobId, ImportJob>,
-    grants: BTreeSet<Grant>,
-    grants_changed: BTreeMap<KeyringName, Revision>,
+    rules: Vec<Rule>,
+    rules_changed: BTreeMap<String, Revision>,
+    meters: Meters,
+    proposals: BTreeMap<ProposalId, Proposal>,
     custody: Option<Custody>,
     succession: Succession,
     joined: BTreeMap<PrincipalName, String>,
@@ -118,6 +122,7 @@ fn parse_one<T: DeserializeOwned>(table: Table, key: &[u8], value: &[u8]) -> Res
 }
 
 impl Loader {
+    #[expect(clippy::too_many_lines, reason = "one arm for each table")]
     fn row(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), CorruptRow> {
         let bad_name = || corrupt(table, key, "the row's name is malformed");
         match table {
@@ -164,14 +169,26 @@ impl Loader {
                 let id = ImportJobId::from_slice(key).ok_or_else(bad_name)?;
                 self.imports.insert(id, parse(table, key, value)?);
             }
-            Table::Grants => {
+            Table::Rules => {
                 parse::<Later<()>>(table, key, value)?;
-                self.grants.insert(parse(table, key, key)?);
+                self.rules.push(parse(table, key, key)?);
             }
-            Table::GrantsChanged => {
-                let name = text(key).and_then(|name| KeyringName::new(name).ok());
-                self.grants_changed
-                    .insert(name.ok_or_else(bad_name)?, parse_one(table, key, value)?);
+            Table::RulesChanged => {
+                let name = text(key).ok_or_else(bad_name)?.to_owned();
+                self.rules_changed
+                    .insert(name, parse_one(table, key, value)?);
+            }
+            Table::Proposals => {
+                let [id] = numbers(key).ok_or_else(bad_name)?;
+                self.proposals
+                    .insert(ProposalId(id), parse(table, key, value)?);
+            }
+            Table::Meters => {
+                let (rule, principal) = parse(table, key, key)?;
+                self.meters
+                    .entry(rule)
+                    .or_default()
+                    .insert(principal, parse(table, key, value)?);
             }
             Table::Custody if key == CUSTODY_ROW => self.custody = Some(parse(table, key, value)?),
             Table::Custody if key == SUCCESSION_ROW => self.succession = parse(table, key, value)?,
@@ -218,8 +235,8 @@ impl Loader {
             && self.data_keys.is_empty()
             && self.aliases.is_empty()
             && self.imports.is_empty()
-            && self.grants.is_empty()
-            && self.grants_changed.is_empty()
+            && self.rules.is_empty()
+            && self.rules_changed.is_empty()
             && self.custody.is_none()
             && self.joined.is_empty()
             && self.requests.is_empty()
@@ -229,12 +246,14 @@ impl Loader {
             None if nothing => Meta::default(),
             None => return Err(corrupt(Table::Meta, META_ROW, "the row is missing")),
         };
-        let access = Access::restore(self.grants, meta.access_revision, self.grants_changed);
-        let access = access.ok_or_else(|| {
-            let detail = "a keyring has grants without a revision, or a revision without grants";
-            corrupt(Table::GrantsChanged, &[], detail)
-        })?;
+        let access = Access::restore(self.rules, meta.access_revision, self.rules_changed);
+        let access = access.filter(|it| self.meters.keys().all(|rule| it.contains(rule)));
+        let detail = "the rules do not fit their revisions or their meters";
+        let access = access.ok_or_else(|| corrupt(Table::RulesChanged, &[], detail))?;
+
         let mut state = State {
+            meters: self.meters,
+            proposals: self.proposals,
             cluster: meta.cluster,
             level: self.level,
             members: self.members,

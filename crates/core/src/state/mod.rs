@@ -5,6 +5,7 @@
 //! with the applied log id.
 
 mod aliases;
+mod approvals;
 mod batches;
 mod correct;
 mod custody;
@@ -22,11 +23,14 @@ mod level;
 mod list;
 mod load;
 mod members;
+mod proposals;
+mod quotas;
 mod renewal;
 mod requests;
 mod restore;
 mod rewrap;
 mod rows;
+mod rules;
 mod schedule;
 mod shares;
 mod tick;
@@ -37,21 +41,22 @@ pub use aliases::AliasPage;
 pub use decide::{Denial, UsePermit};
 pub use digest::RowsDigest;
 pub(crate) use labels::describe_labels;
-pub use list::{KeyFilter, KeyListing, KeyPage, LabelFilter, SeenKeyrings};
+pub use list::{KeyFilter, KeyListing, KeyPage, LabelFilter};
 pub use load::CorruptRow;
 pub use rewrap::DueRewrap;
 pub use rows::{RowChange, Table};
 
-use crate::access::{Access, Grant, Role, Scope};
+use crate::access::{Access, Rule};
+use crate::approval::{Proposal, Verify, no_signatures};
 use crate::audit::AuditTree;
 use crate::command::{Actor, Body, Command};
 use crate::custody::Custody;
 use crate::handover::Succession;
-use crate::ids::{ClusterId, ImportJobId, KeyId, LogIndex, NodeId, Revision, TimeMs};
+use crate::ids::{ClusterId, ImportJobId, KeyId, LogIndex, NodeId, ProposalId, Revision, TimeMs};
 use crate::import::ImportJob;
 use crate::key::Key;
 use crate::level::Level;
-use crate::limits::GRANTS_MAX;
+use crate::limits::RULES_PER_KEYRING_MAX;
 use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
 use crate::outcome::{Outcome, Refusal};
@@ -63,7 +68,7 @@ use requests::RequestMemory;
 use rewrap::Rewraps;
 use schedule::Schedule;
 use shares::Shares;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,6 +97,8 @@ pub struct State {
     /// Each node has erased everything that was destroyed or forgotten up to this revision.
     erased: BTreeMap<NodeId, Revision>,
     access: Access,
+    meters: quotas::Meters,
+    proposals: BTreeMap<ProposalId, Proposal>,
     custody: Option<Custody>,
     succession: Succession,
     /// The age recipients of principals who can be custodians.
@@ -114,6 +121,7 @@ struct Place {
     clock: TimeMs,
     /// The command's random bytes.
     seed: [u8; 32],
+    verify: Verify,
 }
 
 impl State {
@@ -123,7 +131,7 @@ impl State {
 
     /// Applies one command. `index` is the command's place in the log, and becomes the revision of everything that the
     /// command changes.
-    pub fn apply(&mut self, index: LogIndex, command: Command) -> Outcome {
+    pub fn apply(&mut self, index: LogIndex, command: Command, verify: Verify) -> Outcome {
         self.time = self.time.max(command.time);
         let place = Place {
             revision: Revision(index.0),
@@ -131,6 +139,7 @@ impl State {
             time: self.time,
             clock: command.time,
             seed: command.seed,
+            verify,
         };
         let outcome = match command.body {
             Body::Form { cluster, admins } => {
@@ -164,6 +173,7 @@ impl State {
             time: self.time,
             clock: self.time,
             seed: [0; 32],
+            verify: no_signatures,
         }
     }
 
@@ -173,14 +183,12 @@ impl State {
             return;
         }
         self.cluster = Some(cluster);
-        for principal in admins.into_iter().take(GRANTS_MAX) {
-            let grant = Grant {
-                principal,
-                scope: Scope::All,
-                role: Role::Admin,
-            };
-            self.insert_grant(&grant, place.revision);
-        }
+        let admins = admins
+            .into_iter()
+            .take(RULES_PER_KEYRING_MAX)
+            .map(Rule::first_admin)
+            .collect();
+        self.commit_rules(place.revision, &BTreeSet::new(), &admins);
         let note = Note {
             access_revision: place.revision.0,
             ..Note::of(format!("cluster {cluster}"))

@@ -7,6 +7,7 @@ use super::writes::Answer;
 use super::{Place, State};
 use crate::audit::{AuditOutcome, AuditRecord};
 use crate::backup::{Backup, BackupStep, Replayed};
+use crate::context::Labels;
 use crate::destruction::Destruction;
 use crate::handover::{HandoverKind, HandoverRefusal};
 use crate::ids::{
@@ -22,7 +23,7 @@ use crate::uses::Operation;
 /// These records are about the old nodes, or change nothing.
 const NEEDLESS: &str = "AddMember CancelUnseal ConfirmBackup ConfirmShare DemoteMembers JoinCluster MemberDemoted \
     MemberPromoted MemberRemoved PromoteMembers RemoveMembers RenewNode RestoreCluster ResumeUnsealed RewrapVersions Seal \
-    SubmitShare TakeBackup TransferLeader Unseal";
+    QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal";
 
 impl State {
     /// Refuses a backup while the new root key wraps the old KEK. With this backup, the new shares would open all older ones.
@@ -91,6 +92,8 @@ impl State {
         let place = self.place_at(Revision(index.0), NodeId(index.0));
         self.members.begin_again(place.node, member);
         self.batches.clear();
+        // After the backup, they may have been withdrawn or carried out.
+        self.proposals.clear();
         self.succession.backup = backup.or(self.succession.backup);
         // After the backup, somebody may have imported a key with a job, and then destroyed the key. The job's private key
         // could still unwrap that key's material.
@@ -138,11 +141,16 @@ impl State {
                 .then_some(Replayed::Lost);
         }
         match operation {
-            "Grant" => self.insert_grant(&record.grant.as_ref()?.parse()?, place.revision),
-            "Revoke" => self
-                .access
-                .remove(&record.grant.as_ref()?.parse()?, place.revision)
-                .then_some(())?,
+            "ChangeRules" => {
+                let read = |lines: &[String]| lines.iter().map(|it| it.parse()).collect();
+                let (Ok(remove), Ok(add)) =
+                    (read(&record.removed_rules), read(&record.added_rules))
+                else {
+                    return Some(Replayed::ToRepeat);
+                };
+                self.commit_rules(place.revision, &remove, &add);
+            }
+            "UpdateKeyLabels" => return self.label_again(place, record),
             "DeleteDataKey" => self
                 .remove_data_key(DataKeyId::from_slice(&record.data_key_id)?)
                 .map(drop)?,
@@ -171,6 +179,22 @@ impl State {
             _ => return Some(Replayed::ToRepeat),
         }
         Some(Replayed::Done)
+    }
+
+    /// A rule can depend on a label, so a changed label can be a revocation.
+    fn label_again(&mut self, place: Place, record: &AuditRecord) -> Option<Replayed> {
+        let (id, name) = self
+            .key_of(record)
+            .map(|key| (key.info.id, key.info.name.clone()))?;
+        let (set, remove) = (
+            Labels::new(record.set_labels.clone()).ok()?,
+            record.removed_labels.iter().cloned().collect(),
+        );
+        self.save_history(id, AuditSequence(record.sequence));
+        Some(
+            self.set_labels(place, &name, &set, &remove, &mut Note::default())
+                .map_or(Replayed::Lost, |_| Replayed::Done),
+        )
     }
 
     fn step_again(

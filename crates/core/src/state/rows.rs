@@ -3,14 +3,15 @@
 use super::State;
 use super::batches::{AppliedBatch, Incarnations};
 use super::requests::Remembered;
-use crate::access::{Grant, Scope};
+use crate::access::{Rule, Scope};
 use crate::alias::Alias;
+use crate::approval::Proposal;
 use crate::audit::{AuditTree, Hash, Subtree};
 use crate::codec::{self, Later};
 use crate::data_key::DataKey;
 use crate::history::{self, Erasure};
 use crate::ids::{
-    AuditSequence, ClusterId, DataKeyId, ImportJobId, KeyId, NodeId, Revision, TimeMs,
+    AuditSequence, ClusterId, DataKeyId, ImportJobId, KeyId, NodeId, ProposalId, Revision, TimeMs,
     VersionNumber,
 };
 use crate::import::ImportJob;
@@ -47,10 +48,14 @@ tables! {
     Keys = "keys",
     /// Versions, by key id and number.
     Versions = "versions",
-    /// Grants, by their own encoding.
-    Grants = "grants",
-    /// When the grants on a keyring last changed, by its name.
-    GrantsChanged = "grants-changed",
+    /// Access rules, by their own encoding.
+    Rules = "rules",
+    /// When the rules on a keyring last changed, by its name.
+    RulesChanged = "rules-changed",
+    /// What limits have counted, by the encoding of the rule and the principal.
+    Meters = "meters",
+    /// Writes that wait for approval, by id.
+    Proposals = "proposals",
     /// One row for the root key, one for handovers, and one for each principal who has joined, by name.
     Custody = "custody",
     /// Remembered answers, by number.
@@ -94,7 +99,7 @@ impl Table {
     pub const OF_KEYS: [Self; 3] = [Self::Versions, Self::Imports, Self::Custody];
 
     /// Tables with personal data. They can be very large, so their files are rewritten only when personal data was forgotten.
-    pub const OF_PEOPLE: [Self; 2] = [Self::PersonalData, Self::DataKeys];
+    pub const OF_PEOPLE: [Self; 3] = [Self::PersonalData, Self::DataKeys, Self::Proposals];
 }
 
 /// A row to write or to remove.
@@ -255,24 +260,43 @@ impl State {
         self.remove(Table::Imports, *id.as_bytes());
     }
 
-    pub(super) fn save_grant(&mut self, grant: &Grant) {
-        self.save(Table::Grants, codec::encode(grant), &Later(()));
-        self.save_grants_changed(&grant.scope);
+    pub(super) fn save_rule(&mut self, rule: &Rule) {
+        self.save(Table::Rules, codec::encode(rule), &Later(()));
     }
 
-    pub(super) fn remove_grant(&mut self, grant: &Grant) {
-        self.remove(Table::Grants, codec::encode(grant));
-        self.save_grants_changed(&grant.scope);
-    }
-
-    fn save_grants_changed(&mut self, scope: &Scope) {
-        // The revision for grants on `*` is in the meta row.
-        let Scope::Keyring(name) = scope else { return };
-        let row = name.as_str().as_bytes();
-        match self.access.on(name) {
-            Some(grants) => self.save(Table::GrantsChanged, row, &(grants.changed, Later(()))),
-            None => self.remove(Table::GrantsChanged, row),
+    /// Also forgets what the rule has counted.
+    pub(super) fn remove_rule(&mut self, rule: &Rule) {
+        self.remove(Table::Rules, codec::encode(rule));
+        for principal in self.meters.remove(rule).unwrap_or_default().keys() {
+            self.remove(Table::Meters, codec::encode(&(rule, principal)));
         }
+    }
+
+    pub(super) fn save_rules_changed(&mut self, home: &Scope, changed: Revision) {
+        // The revision of the rules on `*` is in the meta row.
+        let Scope::Keyring(name) = home else { return };
+        match self.access.count_on(name.as_str()) {
+            0 => self.remove(Table::RulesChanged, name.as_str()),
+            _ => self.save(Table::RulesChanged, name.as_str(), &(changed, Later(()))),
+        }
+    }
+
+    pub(super) fn save_meter(&mut self, rule: &Rule, principal: &PrincipalName) {
+        self.save(
+            Table::Meters,
+            codec::encode(&(rule, principal)),
+            &self.meter(rule, principal),
+        );
+    }
+
+    pub(super) fn put_proposal(&mut self, id: ProposalId, it: Proposal) {
+        self.save(Table::Proposals, id.0.to_be_bytes(), &it);
+        self.proposals.insert(id, it);
+    }
+
+    pub(super) fn remove_proposal(&mut self, id: ProposalId) {
+        self.remove(Table::Proposals, id.0.to_be_bytes());
+        self.proposals.remove(&id);
     }
 
     pub(super) fn save_custody(&mut self) {

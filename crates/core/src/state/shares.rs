@@ -4,8 +4,8 @@
 
 use super::State;
 use crate::limits::{
-    ALIASES_MAX, DATA_KEYS_MAX, ENTRIES_BYTES_MAX, ENTRY_BYTES_MAX, GRANTS_MAX, IMPORT_JOBS_MAX,
-    KEYS_MAX, VERSIONS_MAX,
+    ALIASES_MAX, DATA_KEYS_MAX, ENTRIES_BYTES_MAX, ENTRY_BYTES_MAX, IMPORT_JOBS_MAX, KEYS_MAX,
+    RULES_MAX, VERSIONS_MAX,
 };
 use crate::names::{KeyName, KeyringName};
 use crate::outcome::{Refusal, SharedThing};
@@ -21,12 +21,12 @@ fn max(what: SharedThing) -> usize {
         SharedThing::DataKeys => DATA_KEYS_MAX,
         SharedThing::Aliases => ALIASES_MAX,
         SharedThing::ImportJobs => IMPORT_JOBS_MAX,
-        SharedThing::Grants => GRANTS_MAX,
+        SharedThing::Rules => RULES_MAX,
         SharedThing::Memory => ENTRIES_BYTES_MAX,
     }
 }
 
-/// How many things there are, and the memory that they take. [`crate::access::Access`] counts the grants.
+/// How many things there are, and the memory that they take. [`crate::access::Access`] counts the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shares {
     /// The counts of each keyring, and under `None` the counts of all keyrings together. Counts of zero have no entry.
@@ -85,7 +85,7 @@ impl State {
             }
             SharedThing::Aliases
             | SharedThing::ImportJobs
-            | SharedThing::Grants
+            | SharedThing::Rules
             | SharedThing::Memory => Ok(()),
         }
     }
@@ -95,14 +95,14 @@ impl State {
         self.check_part(SharedThing::Memory, keyring, ENTRY_BYTES_MAX)
     }
 
-    fn check_part(
+    pub(super) fn check_part(
         &self,
         what: SharedThing,
         keyring: &KeyringName,
         more: usize,
     ) -> Result<(), Refusal> {
-        let (held, all) = if what == SharedThing::Grants {
-            let held = self.access.on(keyring).map_or(0, |grants| grants.count);
+        let (held, all) = if what == SharedThing::Rules {
+            let held = self.access.count_on(keyring.as_str());
             (held, self.access.len())
         } else {
             let held = self.shares.count(&(what, Some(keyring.clone())));
@@ -141,9 +141,9 @@ mod tests {
     use crate::ids::{DataKeyId, KeyId, Revision, TimeMs, VersionNumber};
     use crate::state::Place;
     use crate::{
-        Actor, Algorithm, Change, Custody, ExpectedAlias, Generation, Grant, ImportJobId,
-        ImportLife, ImportMethod, KekNumber, KeySpec, NewImportJob, NodeId, PrincipalName,
-        Protection, RequestId, RewrapPolicy, Role, RootWrapped, Scope, SetId, Wrapped, Write,
+        Actor, Algorithm, Change, Custody, ExpectedAlias, Generation, ImportJobId, ImportLife,
+        ImportMethod, KekNumber, KeySpec, NewImportJob, NodeId, PrincipalName, Protection,
+        RequestId, RewrapPolicy, RootWrapped, Rule, Scope, SetId, Wrapped, Write,
     };
 
     fn name(n: usize) -> KeyringName {
@@ -210,10 +210,8 @@ mod tests {
         };
         let key = |name: &str| KeyName::new(&format!("tenant-0/{name}")).unwrap();
         let who = |n: usize| PrincipalName::new(&format!("p{n}")).unwrap();
-        let on = |scope, n| Grant {
-            principal: who(n),
-            scope,
-            role: Role::Admin,
+        let on = |scope: Scope, n: usize| -> Rule {
+            format!("allow p{n} admin on {scope}").parse().unwrap()
         };
         let ours = Scope::Keyring(name(0));
         let spec = |name| KeySpec {
@@ -258,6 +256,7 @@ mod tests {
         }));
         let ask = |state: &mut State, change| {
             let place = Place {
+                verify: crate::approval::no_signatures,
                 revision: Revision(9),
                 node: NodeId(1),
                 time: TimeMs(1),
@@ -290,7 +289,7 @@ mod tests {
             audit_verifier_key: String::new(),
             later: Later::default(),
         });
-        base.insert_grant(&on(Scope::All, 0), Revision(1));
+        base.access.set(&on(Scope::All, 0), true);
         let mut first = base.clone();
         ask(&mut first, create("k", 1)).unwrap();
         first.requests = base.requests.clone();
@@ -300,13 +299,13 @@ mod tests {
             (SharedThing::Versions, rotate),
             (SharedThing::Aliases, alias),
             (SharedThing::ImportJobs, job),
-            (SharedThing::Grants, Change::Grant(on(ours.clone(), 0))),
+            (SharedThing::Rules, Change::add_rule(on(ours.clone(), 0))),
         ] {
             let mut state = first.clone();
             ask(&mut state.clone(), change.clone()).expect("there is room");
-            if what == SharedThing::Grants {
-                for n in 1..=GRANTS_MAX {
-                    state.access.insert(on(ours.clone(), n), Revision(2));
+            if what == SharedThing::Rules {
+                for n in 1..=RULES_MAX {
+                    state.access.set(&on(ours.clone(), n), true);
                 }
             } else {
                 state.shares.change(what, &name(0), |_| max(what));

@@ -16,6 +16,7 @@ impl State {
             .is_some_and(|(_, time)| is_old(time, now))
             || self.is_forgetting_due(now)
             || self.has_idle_versions()
+            || !self.old_proposals(now).is_empty()
             || self.has_old_import_jobs(now)
             || self.schedule.activations(now).next().is_some()
             || self.destructions_due(now).next().is_some()
@@ -50,5 +51,6 @@ impl State {
         self.begin_forgetting(place);
         self.deactivate_idle(place);
         self.forget_import_jobs(place.time);
+        self.forget_proposals(place.time);
     }
 }

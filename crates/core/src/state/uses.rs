@@ -1,9 +1,9 @@
-//! The verdicts on use records. For each key, a verdict compares only two revisions: the key's, and that of the access
-//! rules.
+//! The verdicts on use records. For each key, a verdict compares two revisions: the key's, and that of the access rules. It also
+//! checks the time and the quotas, if rules depend on them.
 
 use super::batches::Recall;
+use super::quotas::Charged;
 use super::{Place, State};
-use crate::access::Action;
 use crate::audit::use_leaf;
 use crate::data_key::DataKeyUse;
 use crate::ids::{AuditSequence, KeyId, VersionNumber};
@@ -37,14 +37,17 @@ impl State {
             Some(Recall::Known(verdicts)) => return Outcome::Verdicts(verdicts.to_vec()),
             Some(Recall::Refused) => return Outcome::BatchRefused,
         }
-        let mut used = Used::new();
+        let (mut used, mut charged) = (Used::new(), Charged::new());
         let verdicts: Vec<Verdict> = batch
             .records
             .iter()
-            .map(|record| self.judge(place, record, &mut used))
+            .map(|record| self.judge(place, record, &mut used, &mut charged))
             .collect();
         for (id, number) in used {
             self.save_usage_of(id, number);
+        }
+        for (rule, principal) in &charged {
+            self.save_meter(rule, principal);
         }
         self.remember_batch(place.node, batch.id, digest, &verdicts);
         Outcome::Verdicts(verdicts)
@@ -52,17 +55,34 @@ impl State {
 
     pub fn is_decision_current(&self, record: &UseRecord) -> bool {
         if record.key.is_none() {
-            // A use that needs a role on any keyring depends on many rules, so it is decided again here.
-            let access = &self.access;
-            let is_allowed = access.permits_anywhere(&record.principal, Action::UseKey);
+            // A use without a key depends on the rules of many keyrings, so it is decided again here.
+            let call = self.call(&record.principal, &record.source);
+            let is_allowed = self
+                .access
+                .decide_anywhere(&call, record.operation.act())
+                .is_ok();
             return is_allowed == record.refusal.is_none();
         }
         let mut keys = record.key.iter().chain(&record.destination);
-        keys.all(|key| self.is_current(key)) && self.is_data_key_current(record)
+        keys.all(|key| self.is_current(key))
+            && self.is_data_key_current(record)
+            && (record.refusal.is_some() || self.is_use_approved(record))
+            && record
+                .holds
+                .as_ref()
+                .is_none_or(|it| it.contains(&self.time))
     }
 
-    fn judge(&mut self, place: Place, record: &UseRecord, used: &mut Used) -> Verdict {
-        if self.is_decision_current(record) {
+    fn judge(
+        &mut self,
+        place: Place,
+        record: &UseRecord,
+        used: &mut Used,
+        charged: &mut Charged,
+    ) -> Verdict {
+        if self.is_decision_current(record)
+            && (record.refusal.is_some() || self.charge(place, record, charged))
+        {
             if record.refusal.is_none() {
                 let keys = record.key.iter().chain(&record.destination);
                 used.extend(keys.filter_map(|key| self.count_use(place, key, record.count)));

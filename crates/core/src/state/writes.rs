@@ -1,20 +1,22 @@
 //! Carries out writes: checks the permission and the conditions, makes the change, and records it in the audit log.
 
+use super::custody::principal_of;
 use super::journal::Note;
 use super::requests::{Remembered, is_old};
 use super::{Place, State};
-use crate::access::{Grant, Scope};
+use crate::access::{Call, Scope};
+use crate::approval::ApprovalStep;
 use crate::audit::AuditOutcome;
 use crate::change::{About, By, Change};
 use crate::command::{Actor, Write};
 use crate::custody::CustodyEvent;
 
-use crate::ids::{DataKeyId, RequestId, Revision, VersionNumber};
+use crate::ids::{DataKeyId, ProposalId, RequestId, VersionNumber};
 use crate::key::Key;
 use crate::lifecycle::Transition;
-use crate::limits::{GRANTS_MAX, TEXT_BYTES_MAX};
-use crate::names::{KeyName, PrincipalName};
-use crate::outcome::{LimitedThing, Malformation, Refusal, SharedThing, Written};
+use crate::limits::TEXT_BYTES_MAX;
+use crate::names::KeyName;
+use crate::outcome::{LimitedThing, Malformation, Refusal, Written};
 use crate::period::WaitingPeriod;
 
 pub(super) type Answer = Result<Written, Refusal>;
@@ -24,19 +26,22 @@ impl State {
     /// answer. `apply` checks the write again.
     pub fn check_write(
         &self,
-        principal: &PrincipalName,
+        call: &Call<'_>,
         request: RequestId,
         change: &Change,
     ) -> Result<Option<Written>, Refusal> {
-        let earlier = self.requests.find(principal, request);
+        let earlier = self.requests.find(call.principal, request);
         let earlier = earlier.filter(|it| !is_old(it.time, self.time));
-        if let Some(earlier) = earlier.filter(|it| it.fingerprint == change.fingerprint())
-            && let Ok(answer) = self.recall(earlier)
-        {
-            return Ok(Some(answer));
+        if let Some(earlier) = earlier.filter(|it| it.fingerprint == change.fingerprint()) {
+            match self.recall(earlier) {
+                Ok(answer) => return Ok(Some(answer)),
+                // A last approval that failed has ended its proposal. `apply` still knows the reason.
+                Err(_) if matches!(change, Change::Approval(_)) => return Ok(None),
+                Err(_) => {}
+            }
         }
         if self.cluster.is_some() {
-            self.authorise_principal(principal, change)?;
+            self.authorise_principal(call, change)?;
         }
         Ok(None)
     }
@@ -50,12 +55,16 @@ impl State {
         if !is_bounded(first) {
             return Refusal::Malformed(Malformation::Text);
         }
-        let Err(refusal) = self.check_write(principal, first.request, &first.change) else {
+        let Err(refusal) = self.check_write(
+            &self.call(principal, &first.source),
+            first.request,
+            &first.change,
+        ) else {
             return Refusal::Conflict;
         };
         let mut note = self.note(&first.change);
-        if matches!(first.change, Change::SetLabels { .. }) {
-            // Anybody can cause this record, and the log keeps it for ever. So the labels are left out.
+        if matches!(first.change, Change::SetLabels { .. } | Change::Rules(_)) {
+            // Anybody can cause this record, and the log keeps it for ever. So labels and rules are left out.
             note.detail = String::new();
         }
         let (outcome, reason) = (AuditOutcome::Denied, refusal.reason());
@@ -68,7 +77,7 @@ impl State {
             return Err(Refusal::Malformed(Malformation::Text));
         }
         let Actor::Principal(principal, _) = write.actor.clone() else {
-            return self.write_once(place, write);
+            return self.write_once(place, write, None);
         };
         let fingerprint = write.change.fingerprint();
         if let Some(earlier) = self.requests.find(&principal, write.request)
@@ -81,7 +90,10 @@ impl State {
                 Err(Refusal::RequestReused)
             };
         }
-        let answer = self.write_once(place, write);
+        let mut answer = self.write_once(place, write, None);
+        if let (Ok(_), Change::Approval(ApprovalStep::Approve(id, _))) = (&answer, &write.change) {
+            answer = self.complete_proposal(place, *id);
+        }
         if answer != Err(Refusal::Conflict) && write.change.is_remembered() {
             let request = (principal, write.request);
             self.remember(Remembered::new(request, self.time, fingerprint, &answer));
@@ -89,12 +101,27 @@ impl State {
         answer
     }
 
-    fn write_once(&mut self, place: Place, write: &Write) -> Answer {
-        let mut note = self.note(&write.change);
+    pub(super) fn write_once(
+        &mut self,
+        place: Place,
+        write: &Write,
+        approved: Option<ProposalId>,
+    ) -> Answer {
+        let mut note = Note {
+            proposal: approved.unwrap_or_default().0,
+            ..self.note(&write.change)
+        };
         let answer = self
-            .authorise(place, &write.actor, &write.change)
+            .authorise(place, write)
             .and_then(|()| self.check_level(write.change.since()))
             .and_then(|()| self.check_own_name(&write.change))
+            .and_then(|()| {
+                if approved.is_some() {
+                    Ok(())
+                } else {
+                    self.hold_back(place, write, &mut note)
+                }
+            })
             .and_then(|()| self.carry_out(place, write, &mut note));
         // The record of a time correction already has the new time.
         let place = Place {
@@ -132,12 +159,11 @@ impl State {
             About::DataKey(id) => self.data_key_note(id),
             About::Scope(scope) => Note {
                 access_revision: self.access.revision(&scope).0,
+                keyring: scope.keyring().to_owned(),
                 ..Note::default()
             },
         };
-        if let Change::Grant(grant) | Change::Revoke(grant) = change {
-            note.grant = Some(grant.into());
-        }
+
         if let Change::Erased { through } = change {
             note.destruction_revision = through.0;
         }
@@ -145,7 +171,7 @@ impl State {
             operation: it.operation,
             is_in_history: it.is_in_history,
             detail: it.detail,
-            created: it.created,
+            created: it.created.map(Into::into),
             ..note
         }
     }
@@ -186,52 +212,21 @@ impl State {
         }
     }
 
-    fn authorise(&self, place: Place, actor: &Actor, change: &Change) -> Result<(), Refusal> {
+    fn authorise(&self, place: Place, write: &Write) -> Result<(), Refusal> {
+        let Write {
+            actor,
+            change,
+            source,
+            ..
+        } = write;
         let Actor::Principal(principal, _) = actor else {
             let it = change.describe();
             return match it.by {
                 By::Node | By::PermittedOrNode => self.check_due(place, change),
-                By::Permitted | By::Anybody => Err(Refusal::PermissionDenied(it.action)),
+                By::Permitted | By::Anybody => Err(Refusal::PermissionDenied(it.act.into())),
             };
         };
-        self.authorise_principal(principal, change)
-    }
-
-    fn authorise_principal(
-        &self,
-        principal: &PrincipalName,
-        change: &Change,
-    ) -> Result<(), Refusal> {
-        let it = change.describe();
-        let allowed = match it.by {
-            By::Node => false,
-            By::Anybody => true,
-            By::Permitted | By::PermittedOrNode => {
-                let action = it.action;
-                let is_theirs = action.is_for_custodians() && self.is_custodian(principal);
-                is_theirs
-                    || self.is_about_own_share(principal, change)
-                    || match self.scope(&it.about) {
-                        Some(scope) => self.access.permits(principal, action, &scope),
-                        None => self.access.permits_anywhere(principal, action),
-                    }
-            }
-        };
-        if allowed {
-            Ok(())
-        } else {
-            Err(Refusal::PermissionDenied(it.action))
-        }
-    }
-
-    /// Where the caller needs permission. `None` for an unknown data key: any keyring will do.
-    fn scope(&self, about: &About<'_>) -> Option<Scope> {
-        let name = match about {
-            About::Scope(scope) => return Some(scope.clone()),
-            About::Key(name, _) | About::Alias(name, _) => name,
-            About::DataKey(id) => &self.key_by_id(self.data_key(*id)?.key)?.info.name,
-        };
-        Some(Scope::Keyring(name.keyring()))
+        Ok(self.authorise_principal(&self.call(principal, source), change)?)
     }
 
     /// Refuses an automatic rotation that is not due, because another node may have been faster.
@@ -256,9 +251,8 @@ impl State {
                 set,
                 material,
             } => {
-                let answer = self.create_key(place, spec, (*id, *set), material)?;
-                (note.version, note.key_id) = (1, id.as_bytes().to_vec());
-                Ok(answer)
+                let answer = self.create_key(place, spec, (*id, *set), material);
+                answer.inspect(|_| (note.version, note.key_id) = (1, id.as_bytes().to_vec()))
             }
             Change::RotateKey {
                 name,
@@ -295,15 +289,16 @@ impl State {
             } => self.import(place, *job, target, material, note),
             Change::DeleteDataKey { id } => self.delete_data_key(*id),
             Change::SetRotation { name, every } => self.set_rotation(place, name, *every),
-            Change::SetLabels { name, set, remove } => self.set_labels(place, name, set, remove),
+            Change::SetLabels { name, set, remove } => {
+                self.set_labels(place, name, set, remove, note)
+            }
             Change::SetAlias {
                 alias,
                 target,
                 expected,
             } => self.set_alias(place, alias, target, expected, note),
             Change::DeleteAlias { alias } => self.delete_alias(place, alias),
-            Change::Grant(grant) => self.grant(place, grant),
-            Change::Revoke(grant) => self.revoke(place, grant),
+            Change::Rules(change) => self.change_rules(place, change, note),
             Change::InitCustody(custody) => self.init_custody(custody),
             Change::Custody(event) => self.custody_event(place, actor, event),
             Change::JoinCustody { recipient } => self.join_custody(actor, recipient),
@@ -311,6 +306,7 @@ impl State {
             Change::Members(change) => self.change_members(place, change, note),
             Change::Handover(step) => self.step_handover(place, actor, step, note),
             Change::Backup(step) => self.step_backup(step),
+            Change::Approval(step) => self.step_approval(place, principal_of(actor)?, step, note),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => self.forget_records(place, records, note),
@@ -352,42 +348,14 @@ impl State {
         note.detail = format!("{from} -> {to}, in {after}{insisted}");
         self.key_answer(name)
     }
-
-    fn grant(&mut self, place: Place, grant: &Grant) -> Answer {
-        if !self.access.contains(grant) {
-            match &grant.scope {
-                Scope::Keyring(name) => self.check_share(SharedThing::Grants, name)?,
-                Scope::All if self.access.len() >= GRANTS_MAX => {
-                    return Err(limit(LimitedThing::Grants, GRANTS_MAX));
-                }
-                Scope::All => {}
-            }
-        }
-        self.insert_grant(grant, place.revision);
-        Ok(Written::Done)
-    }
-
-    fn revoke(&mut self, place: Place, grant: &Grant) -> Answer {
-        if self.access.is_last_admin(grant) {
-            return Err(Refusal::LastAdmin);
-        }
-        if self.access.remove(grant, place.revision) {
-            self.remove_grant(grant);
-        }
-        Ok(Written::Done)
-    }
-
-    pub(super) fn insert_grant(&mut self, grant: &Grant, revision: Revision) {
-        if self.access.insert(grant.clone(), revision) {
-            self.save_grant(grant);
-        }
-    }
 }
 
 /// Whether all texts of a write are within the limits. Names have their own checks.
 fn is_bounded(write: &Write) -> bool {
     let too_long = matches!(&write.change, Change::Custody(event) if !event.is_bounded())
         || matches!(&write.change, Change::Members(change) if !change.is_well_formed())
+        || matches!(&write.change, Change::Rules(change) if !change.is_well_formed())
+        || matches!(&write.change, Change::Approval(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }

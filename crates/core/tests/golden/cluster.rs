@@ -5,7 +5,7 @@ use conclave_core::backup::{Backup, BackupStep};
 use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
 use conclave_core::members::{Goal, Member, MemberChange, MemberRefusal};
 use conclave_core::{
-    Action, Actor, Change, Command, DiskId, KekNumber, KeyId, LogIndex, NodeId, Refusal, SetId,
+    Act, Actor, Change, Command, DiskId, KekNumber, KeyId, LogIndex, NodeId, Refusal, SetId,
     TimeMs, VersionNumber,
 };
 
@@ -15,6 +15,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         .map(|(name, actor, it)| (name, actor, Change::Members(it)));
     let all = members.chain(handovers()).chain(backups()).zip(110..);
     all.map(|((name, actor, change), request)| (name, write(request, actor, change)))
+        .chain(crate::rules::commands())
         .collect()
 }
 
@@ -166,10 +167,11 @@ fn handovers() -> Vec<Asked> {
 }
 
 /// The last variants, so that nobody inserts one before them.
-pub(crate) fn refusals() -> [Refusal; 3] {
+pub(crate) fn refusals() -> [Refusal; 4] {
     [
-        Refusal::PermissionDenied(Action::ChangeCustody),
+        Refusal::PermissionDenied(Act::ChangeCustody.into()),
         MemberRefusal::Claimed(NodeId(300)).into(),
         HandoverRefusal::TooMany.into(),
+        conclave_core::approval::ApprovalRefusal::Twice.into(),
     ]
 }

@@ -9,8 +9,8 @@ use conclave_core::{
     CustodyEvent, DataKeyId, DataKeyUse, EncryptionContext, ExpectedAlias, ImportJobId, ImportLife,
     ImportMethod, ImportTarget, KeyId, KeyName, KeySpec, KeyringName, Later, Level, Material,
     NewDataKey, NewImportJob, Operation, Pairs, Protection, Revision, RewrapPolicy, Rewrapped,
-    Role, Scope, SetId, TimeMs, Transition, UseBatch, UseRecord, UseRefusal, UsedKey,
-    VersionNumber, WaitingPeriod,
+    Scope, SetId, TimeMs, Transition, UseBatch, UseRecord, UseRefusal, UsedKey, VersionNumber,
+    WaitingPeriod,
 };
 use std::collections::BTreeSet;
 
@@ -65,12 +65,16 @@ pub(crate) fn changes() -> Vec<(&'static str, Change)> {
         ("resume-key", transition(None, Transition::Resume)),
         ("deactivate-key", transition(None, Transition::Deactivate)),
         ("activate-key", transition(None, Transition::Activate)),
-        ("grant", Change::Grant(grant(keyring(), Role::User))),
+        ("grant", Change::add_rule(grant(&keyring(), "user"))),
         (
-            "grant-operator",
-            Change::Grant(grant(keyring(), Role::Operator)),
+            "limit-of-uses",
+            Change::add_rule(
+                format!("limit * user 900/s, 9000/day on {}", keyring())
+                    .parse()
+                    .expect("a good rule"),
+            ),
         ),
-        ("revoke", Change::Revoke(grant(Scope::All, Role::Admin))),
+        ("revoke", Change::remove_rule(grant(&Scope::All, "admin"))),
     ]
 }
 
@@ -96,7 +100,7 @@ pub(crate) fn later_changes() -> Vec<(&'static str, Change)> {
         ),
         (
             "grant-use-compromised",
-            Change::Grant(grant(keyring(), Role::UseCompromised)),
+            Change::add_rule(grant(&keyring(), "use-compromised")),
         ),
         (
             "create-signing-key",
@@ -366,7 +370,7 @@ pub(crate) fn last_commands(destroyed: Revision) -> Vec<(&'static str, Command)>
     }));
     all.push(("create-another-import-job", write(95, root(), left)));
     // By now, the earlier requests are forgotten.
-    let remembered = Change::Grant(grant(keyring(), Role::Admin));
+    let remembered = Change::add_rule(grant(&keyring(), "admin"));
     all.push(("grant-admin", write(92, root(), remembered)));
     let agreement = UseRecord {
         operation: Operation::DeriveSharedSecret,

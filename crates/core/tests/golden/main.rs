@@ -5,9 +5,11 @@
 mod cluster;
 mod commands;
 mod refusals;
+mod rules;
 mod values;
 
 use crate::refusals::{finding_refusals, full_keyrings, refusals};
+use conclave_core::approval::no_signatures;
 use conclave_core::{
     AuditOutcome, AuditRecord, AuditSequence, Command, CreatedKey, LogIndex, Outcome, State, Table,
     Verdict, Written,
@@ -57,7 +59,7 @@ fn outcomes_are_read_and_written_as_before() {
     let mut state = State::new();
     let (mut key, mut alias) = (None, None);
     for (index, (_, command)) in (1..).zip(commands()) {
-        match state.apply(LogIndex(index), command) {
+        match state.apply(LogIndex(index), command, no_signatures) {
             Outcome::Written(Ok(Written::Key(view))) => key = Some(view),
             Outcome::Written(Ok(Written::Alias(view))) => alias = Some(view),
             Outcome::None
@@ -110,7 +112,7 @@ fn rows_are_read_and_written_as_before() {
     let mut state = State::new();
     let mut rows = BTreeMap::new();
     for (index, (_, command)) in (1..).zip(commands()) {
-        state.apply(LogIndex(index), command);
+        state.apply(LogIndex(index), command, no_signatures);
     }
     for change in state.take_changes() {
         let key = (change.table, change.key);
@@ -178,10 +180,19 @@ fn audit_record_is_read_and_written_as_before() {
         exported_to: vec![8; 32],
         personal_data_hash: vec![4; 32],
         forgotten_records: vec![1, 300],
-        grant: Some(conclave_core::RecordedGrant {
-            principal: "p".to_owned(),
-            keyring: "k".to_owned(),
-            role: "user".to_owned(),
+        keyring: "k".to_owned(),
+        added_rules: vec!["a".to_owned()],
+        removed_rules: vec!["r".to_owned()],
+        proposal_id: 37,
+        set_labels: [("l".to_owned(), "v".to_owned())].into(),
+        removed_labels: vec!["m".to_owned()],
+        statement: "s".to_owned(),
+        signature: Some(conclave_core::approval::Signature {
+            ssh: "h".to_owned(),
+            passkey: vec![2],
+            client_data: vec![3],
+            authenticator_data: vec![4],
+            assertion: vec![5],
         }),
         due_ms: 34,
     };

@@ -2,7 +2,7 @@
 
 use crate::values::{CUSTODIANS, key_name, principal};
 use conclave_core::{
-    Action, AuditSequence, DataKeyId, ImportJobId, KeyName, KeyState, KeyringName, Level, Missing,
+    Act, AuditSequence, DataKeyId, ImportJobId, KeyName, KeyState, KeyringName, Level, Missing,
     Protection, Purpose, Refusal, TimeMs, Transition, VersionNumber,
     outcome::{LimitedThing, Malformation, SharedThing},
 };
@@ -33,18 +33,18 @@ pub(crate) fn refusals() -> Vec<Refusal> {
     ];
     all.extend(
         [
-            Action::CreateKey,
-            Action::RotateKey,
-            Action::ChangeState,
-            Action::ManageAccess,
-            Action::InitCustody,
-            Action::Seal,
-            Action::Unseal,
+            Act::CreateKey,
+            Act::RotateKey,
+            Act::ChangeState,
+            Act::ManageAccess,
+            Act::InitCustody,
+            Act::Seal,
+            Act::Unseal,
         ]
-        .map(Refusal::PermissionDenied),
+        .map(|act| Refusal::PermissionDenied(act.into())),
     );
     all.extend(
-        [LimitedThing::Versions, LimitedThing::Grants]
+        [LimitedThing::Versions, LimitedThing::RulesOfKeyring]
             .map(|what| Refusal::LimitReached { what, max: 10_000 }),
     );
     all.extend(
@@ -64,7 +64,7 @@ pub(crate) fn refusals() -> Vec<Refusal> {
 pub(crate) fn later_refusals() -> Vec<Refusal> {
     vec![
         Refusal::Malformed(Malformation::Transition),
-        Refusal::PermissionDenied(Action::DestroyKey),
+        Refusal::PermissionDenied(Act::DestroyKey.into()),
         Refusal::RecentlyUsed {
             what: "key payments/card-pan".to_owned(),
             ago_ms: 86_400_000,
@@ -76,7 +76,7 @@ pub(crate) fn later_refusals() -> Vec<Refusal> {
         },
         Refusal::DataKeyNotFound(DataKeyId([10; 16])),
         Refusal::Destroyed(key_name()),
-        Refusal::PermissionDenied(Action::DeleteDataKey),
+        Refusal::PermissionDenied(Act::DeleteDataKey.into()),
         Refusal::ImportJobNotFound(ImportJobId([12; 16])),
         Refusal::ImportJobExpired {
             id: ImportJobId([12; 16]),
@@ -87,7 +87,7 @@ pub(crate) fn later_refusals() -> Vec<Refusal> {
             id: ImportJobId([12; 16]),
             keyring: KeyringName::new("payments").expect("a good name"),
         },
-        Refusal::PermissionDenied(Action::ImportKey),
+        Refusal::PermissionDenied(Act::ImportKey.into()),
         Refusal::Malformed(Malformation::Exportable),
     ]
 }
@@ -105,7 +105,7 @@ pub(crate) fn full_keyrings() -> Vec<Refusal> {
         SharedThing::DataKeys,
         SharedThing::Aliases,
         SharedThing::ImportJobs,
-        SharedThing::Grants,
+        SharedThing::Rules,
         SharedThing::Memory,
     ];
     things.map(full).into()
@@ -119,11 +119,11 @@ pub(crate) fn finding_refusals() -> Vec<Refusal> {
         key_name(),
     );
     vec![
-        Refusal::PermissionDenied(Action::LabelKey),
+        Refusal::PermissionDenied(Act::LabelKey.into()),
         Refusal::Malformed(Malformation::Labels),
         limit(LimitedThing::Labels),
         limit(LimitedThing::LabelBytes),
-        Refusal::PermissionDenied(Action::ManageAliases),
+        Refusal::PermissionDenied(Act::ManageAliases.into()),
         limit(LimitedThing::AliasesOfKey),
         Refusal::AliasNotFound(alias.clone()),
         Refusal::AliasExists {
@@ -155,9 +155,9 @@ pub(crate) fn finding_refusals() -> Vec<Refusal> {
         Refusal::Unconfirmed(missing()),
         Refusal::ShareUnproved,
         limit(LimitedThing::Joined),
-        Refusal::PermissionDenied(Action::CorrectTime),
+        Refusal::PermissionDenied(Act::CorrectTime.into()),
         Refusal::TimeIsRight,
-        Refusal::PermissionDenied(Action::RaiseLevel),
+        Refusal::PermissionDenied(Act::RaiseLevel.into()),
         Refusal::AboveLevel {
             needs: Level::FIRST.next(),
             level: Level::FIRST,
@@ -166,7 +166,7 @@ pub(crate) fn finding_refusals() -> Vec<Refusal> {
             asked: Level::FIRST,
             level: Level::FIRST,
         },
-        Refusal::PermissionDenied(Action::ForgetPersonalData),
+        Refusal::PermissionDenied(Act::ForgetPersonalData.into()),
         Refusal::Malformed(Malformation::ForgottenRecords),
         Refusal::RecordNotFound {
             record: AuditSequence(300),

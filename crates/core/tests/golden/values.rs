@@ -1,11 +1,11 @@
 //! The values that golden records are made of.
 
 use conclave_core::{
-    Actor, Algorithm, Authentication, Body, Change, Command, Custodian, Custody, Generation, Grant,
+    Actor, Algorithm, Authentication, Body, Change, Command, Custodian, Custody, Generation,
     KekNumber, KeyId, KeyName, KeySpec, KeyringName, Later, NodeId, Operation, Pairs,
-    PrincipalName, Protection, RequestId, Revision, RewrapPolicy, Role, RootWrapped,
-    RotationPeriod, Scope, SetId, TimeMs, Transition, UseRecord, UseRefusal, UsedKey,
-    VersionNumber, Wrapped, Write,
+    PrincipalName, Protection, RequestId, Revision, RewrapPolicy, RootWrapped, RotationPeriod,
+    Rule, Scope, SetId, TimeMs, Transition, UseRecord, UseRefusal, UsedKey, VersionNumber, Wrapped,
+    Write,
 };
 
 pub(crate) fn principal(name: &str) -> PrincipalName {
@@ -48,12 +48,10 @@ pub(crate) fn period() -> RotationPeriod {
     RotationPeriod::from_ms(90 * 86_400_000).expect("within its bounds")
 }
 
-pub(crate) fn grant(scope: Scope, role: Role) -> Grant {
-    Grant {
-        principal: principal("ann"),
-        scope,
-        role,
-    }
+pub(crate) fn grant(scope: &Scope, role: &str) -> Rule {
+    format!("allow ann {role} on {scope}")
+        .parse()
+        .expect("a good rule")
 }
 
 pub(crate) fn keyring() -> Scope {
@@ -109,6 +107,7 @@ pub(crate) fn record(revision: u64, refusal: Option<UseRefusal>) -> UseRecord {
         later: Later::default(),
         authentication: Authentication::Certificate([1; 32]),
         exported_to: None,
+        holds: None,
     }
 }
 

@@ -1,12 +1,13 @@
 //! Attacks on roles and grants.
 
 use crate::cluster::{
-    Cluster, PROOF, ROLES, create, custody, destroy, grant, key, powers, ring, set_rotation,
-    transition, who, wrapped,
+    Cluster, PROOF, ROLES, create, custody, destroy, grant, key, permits, powers, ring,
+    set_rotation, transition, who, wrapped,
 };
+use conclave_core::approval::no_signatures;
 use conclave_core::{
-    Action, Actor, AttemptId, Authentication, Body, Change, ClusterId, Command, Custody,
-    CustodyEvent, KeyId, Labels, Later, LogIndex, NodeId, Outcome, Refusal, RequestId, Role, Scope,
+    Act, Actor, AttemptId, Authentication, Body, Call, Change, ClusterId, Command, Custody,
+    CustodyEvent, KeyId, Labels, Later, LogIndex, NodeId, Outcome, Refusal, RequestId, Scope,
     SetId, State, TimeMs, Transition, VersionNumber, Write, Written,
 };
 use proptest::prelude::*;
@@ -28,18 +29,18 @@ proptest! {
         let scopes = [Scope::All, ring("a"), ring("b")];
         let mut cluster = Cluster::with_custody();
         for (name, at, role) in begin {
-            cluster.must("root", Change::Grant(grant(names[name], &scopes[at], ROLES[role])));
+            cluster.must("root", Change::add_rule(grant(names[name], &scopes[at], ROLES[role])));
         }
         if admin_of_a {
-            cluster.must("root", Change::Grant(grant("mallory", &ring("a"), Role::Admin)));
+            cluster.must("root", Change::add_rule(grant("mallory", &ring("a"), "admin")));
         }
         let before: Vec<_> = names.iter().map(|name| powers(&cluster.state, name)).collect();
         let custody_before = cluster.state.custody().cloned();
         for (by, to, at, role, kind) in writes {
             let grant = grant(names[to], &scopes[at], ROLES[role]);
             let change = match kind {
-                0..=3 => Change::Grant(grant),
-                4 => Change::Revoke(grant),
+                0..=3 => Change::add_rule(grant),
+                4 => Change::remove_rule(grant),
                 5 => create(["a/k", "b/k", "c/k"][at], kind, None),
                 6 => Change::InitCustody(Box::new(Custody { set: SetId([3; 16]), ..custody() })),
                 _ => transition(["a/k", "b/k", "c/k"][at], Transition::Suspend),
@@ -49,7 +50,7 @@ proptest! {
         for (name, before) in names.iter().zip(before) {
             let after = powers(&cluster.state, name);
             let gained: Vec<_> = after.difference(&before).collect();
-            let inside = |(_, at): &&(Action, Scope)| admin_of_a && *at == ring("a");
+            let inside = |(_, at): &&(Act, Scope)| admin_of_a && *at == ring("a");
             prop_assert!(gained.iter().all(inside), "{name} gained {gained:?}");
             // Root loses nothing, because only an admin can revoke its grant.
             prop_assert!(*name != "root" || before.is_subset(&after));
@@ -63,44 +64,50 @@ proptest! {
 #[test]
 fn wrong_permission_checked() {
     // What each role allows where it is held. On the cluster itself, only roles on '*' count.
-    let expected = |role: Role, action: Action| match action {
-        Action::UseKey => role == Role::User,
-        Action::UseCompromised => role == Role::UseCompromised,
-        Action::ReadKey => role != Role::UseCompromised,
-        // Custodians only.
-        Action::Unseal => false,
-        Action::CreateKey
-        | Action::ExportKey
-        | Action::DestroyKey
-        | Action::DeleteDataKey
-        | Action::ImportKey
-        | Action::ManageAccess
-        | Action::InitCustody
-        | Action::CorrectTime
-        | Action::RaiseLevel
-        | Action::ForgetPersonalData
-        | Action::ManageMembers
-        | Action::ChangeCustody
-        | Action::ManageAliases => role == Role::Admin,
-        Action::RotateKey
-        | Action::ChangeState
-        | Action::TransferLeader
-        | Action::TakeBackup
-        | Action::Seal
-        | Action::ReadAudit
-        | Action::LabelKey => matches!(role, Role::Admin | Role::Operator),
+    let expected = |role: &str, act: Act| match act {
+        Act::Encrypt
+        | Act::Decrypt
+        | Act::Sign
+        | Act::Verify
+        | Act::Mac
+        | Act::Agree
+        | Act::Random => role == "user",
+        Act::UseCompromised => role == "use-compromised",
+        Act::ReadKey => role != "use-compromised",
+        // No rule allows these.
+        Act::Unseal | Act::Approve => false,
+        Act::CreateKey
+        | Act::ExportKey
+        | Act::DestroyKey
+        | Act::DeleteDataKey
+        | Act::ImportKey
+        | Act::ManageAccess
+        | Act::InitCustody
+        | Act::CorrectTime
+        | Act::RaiseLevel
+        | Act::ForgetPersonalData
+        | Act::ManageMembers
+        | Act::ChangeCustody
+        | Act::ManageAliases => role == "admin",
+        Act::RotateKey
+        | Act::ChangeState
+        | Act::TransferLeader
+        | Act::TakeBackup
+        | Act::Seal
+        | Act::ReadAudit
+        | Act::LabelKey => matches!(role, "admin" | "operator"),
     };
     for role in ROLES {
         for held in [Scope::All, ring("a")] {
             let mut cluster = Cluster::new();
-            cluster.must("root", Change::Grant(grant("ann", &held, role)));
-            for &action in Action::ALL {
+            cluster.must("root", Change::add_rule(grant("ann", &held, role)));
+            for &act in Act::ALL {
                 for at in [Scope::All, ring("a"), ring("b")] {
                     let covered = held == Scope::All || held == at;
-                    let permits = cluster.state.access().permits(&who("ann"), action, &at);
-                    let what = format!("{role} on {held}: {action:?} on {at}");
-                    assert_eq!(permits, covered && expected(role, action), "{what}");
-                    assert!(!cluster.state.access().permits(&who("bob"), action, &at));
+                    let may = permits(&cluster.state, "ann", act, &at);
+                    let what = format!("{role} on {held}: {act:?} on {at}");
+                    assert_eq!(may, covered && expected(role, act), "{what}");
+                    assert!(!permits(&cluster.state, "bob", act, &at));
                 }
             }
         }
@@ -116,8 +123,8 @@ fn label(name: &str) -> Change {
     }
 }
 
-/// Changes of keys and access, with the action and the scope that each of them needs.
-fn guarded_changes() -> Vec<(Action, Scope, Change)> {
+/// Changes of keys and access, with the act and the scope that each of them needs.
+fn guarded_changes() -> Vec<(Act, Scope, Change)> {
     let rotate = |name: &str, id| Change::RotateKey {
         name: key(name),
         id: KeyId([id; 16]),
@@ -125,100 +132,92 @@ fn guarded_changes() -> Vec<(Action, Scope, Change)> {
         material: Box::new(wrapped().into()),
     };
     vec![
-        (Action::CreateKey, ring("a"), create("a/new", 9, None)),
-        (Action::CreateKey, ring("b"), create("b/new", 9, None)),
-        (Action::RotateKey, ring("a"), rotate("a/active", 0)),
-        (Action::RotateKey, ring("b"), rotate("b/active", 2)),
+        (Act::CreateKey, ring("a"), create("a/new", 9, None)),
+        (Act::CreateKey, ring("b"), create("b/new", 9, None)),
+        (Act::RotateKey, ring("a"), rotate("a/active", 0)),
+        (Act::RotateKey, ring("b"), rotate("b/active", 2)),
         (
-            Action::ChangeState,
+            Act::ChangeState,
             ring("a"),
             transition("a/waiting", Transition::Activate),
         ),
         (
-            Action::ChangeState,
+            Act::ChangeState,
             ring("a"),
             transition("a/active", Transition::Suspend),
         ),
         (
-            Action::ChangeState,
+            Act::ChangeState,
             ring("b"),
             transition("b/active", Transition::MarkCompromised),
         ),
-        (Action::RotateKey, ring("a"), set_rotation("a/active", 1)),
+        (Act::RotateKey, ring("a"), set_rotation("a/active", 1)),
         (
-            Action::ChangeState,
+            Act::ChangeState,
             ring("b"),
             transition("b/active", Transition::Deactivate),
         ),
+        (Act::DestroyKey, ring("a"), destroy("a/waiting", None, 30)),
+        (Act::DestroyKey, ring("b"), destroy("b/active", Some(1), 1)),
+        (Act::LabelKey, ring("b"), label("b/active")),
         (
-            Action::DestroyKey,
+            Act::ManageAccess,
             ring("a"),
-            destroy("a/waiting", None, 30),
+            Change::add_rule(grant("x", &ring("a"), "user")),
         ),
         (
-            Action::DestroyKey,
+            Act::ManageAccess,
             ring("b"),
-            destroy("b/active", Some(1), 1),
-        ),
-        (Action::LabelKey, ring("b"), label("b/active")),
-        (
-            Action::ManageAccess,
-            ring("a"),
-            Change::Grant(grant("x", &ring("a"), Role::User)),
+            Change::remove_rule(grant("x", &ring("b"), "user")),
         ),
         (
-            Action::ManageAccess,
-            ring("b"),
-            Change::Revoke(grant("x", &ring("b"), Role::User)),
-        ),
-        (
-            Action::ManageAccess,
+            Act::ManageAccess,
             Scope::All,
-            Change::Grant(grant("x", &Scope::All, Role::User)),
+            Change::add_rule(grant("x", &Scope::All, "user")),
         ),
         (
-            Action::ManageAccess,
+            Act::ManageAccess,
             Scope::All,
-            Change::Revoke(grant("x", &Scope::All, Role::User)),
+            Change::remove_rule(grant("x", &Scope::All, "user")),
         ),
     ]
 }
 
 /// The same for changes of the custody. All of them need the whole cluster as their scope.
-fn guarded_custody_changes() -> Vec<(Action, Scope, Change)> {
+fn guarded_custody_changes() -> Vec<(Act, Scope, Change)> {
     let event = Change::Custody;
     let (set, attempt) = (SetId([2; 16]), AttemptId([9; 16]));
     let reason = "r".to_owned();
     vec![
         (
-            Action::InitCustody,
+            Act::InitCustody,
             Scope::All,
             Change::InitCustody(Box::new(custody())),
         ),
         (
-            Action::Seal,
+            Act::Seal,
             Scope::All,
             event(CustodyEvent::Sealed {
                 reason: reason.clone(),
             }),
         ),
         (
-            Action::Unseal,
+            Act::Unseal,
             Scope::All,
             event(CustodyEvent::Unsealed { set, attempt }),
         ),
         (
-            Action::Seal,
+            Act::Seal,
             Scope::All,
             event(CustodyEvent::Cancelled { attempt }),
         ),
         (
-            Action::Unseal,
+            Act::Unseal,
             Scope::All,
             event(CustodyEvent::ShareAccepted { set, attempt }),
         ),
         (
-            Action::Unseal,
+            Act::Unseal,
             Scope::All,
             event(CustodyEvent::ShareRefused {
                 custodian: Some(who("dora")),
@@ -226,14 +225,14 @@ fn guarded_custody_changes() -> Vec<(Action, Scope, Change)> {
             }),
         ),
         (
-            Action::Unseal,
+            Act::Unseal,
             Scope::All,
             Change::ConfirmShare { set, proof: PROOF },
         ),
     ]
 }
 
-/// The same matrix through `apply`: each change is checked against its own action and scope.
+/// The same matrix through `apply`: each change is checked against its own act and scope.
 #[test]
 fn wrong_permission_checked_by_writes() {
     let mut base = Cluster::with_custody();
@@ -245,10 +244,10 @@ fn wrong_permission_checked_by_writes() {
     for role in ROLES {
         for held in [Scope::All, ring("a")] {
             let mut cluster = base.clone();
-            cluster.must("root", Change::Grant(grant("ann", &held, role)));
-            for (action, at, change) in &changes {
+            cluster.must("root", Change::add_rule(grant("ann", &held, role)));
+            for (act, at, change) in &changes {
                 let mut cluster = cluster.clone();
-                let permits = cluster.state.access().permits(&who("ann"), *action, at);
+                let permits = permits(&cluster.state, "ann", *act, at);
                 let before = cluster.state.audit().size();
                 let answer = cluster.write("ann", change.clone());
                 let denied = matches!(answer, Err(Refusal::PermissionDenied(_)));
@@ -327,6 +326,7 @@ fn administration_without_an_admin() {
             seed: [0; 32],
             body: form(Vec::new()),
         },
+        no_signatures,
     );
     assert_eq!(state.cluster(), None);
     let mut cluster = Cluster::new();
@@ -335,19 +335,16 @@ fn administration_without_an_admin() {
         powers(&cluster.state, "mallory").is_empty(),
         "only the first Form counts"
     );
-    let last = || Change::Revoke(grant("root", &Scope::All, Role::Admin));
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::Admin)));
+    let last = || Change::remove_rule(grant("root", &Scope::All, "admin"));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "admin")));
     cluster.must(
         "root",
-        Change::Grant(grant("ann", &Scope::All, Role::Operator)),
+        Change::add_rule(grant("ann", &Scope::All, "operator")),
     );
     assert_eq!(cluster.write("root", last()), Err(Refusal::LastAdmin));
-    cluster.must(
-        "root",
-        Change::Grant(grant("ann", &Scope::All, Role::Admin)),
-    );
+    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "admin")));
     cluster.must("root", last());
-    assert_eq!(cluster.state.access().grants().count(), 3);
+    assert_eq!(cluster.state.access().rules().count(), 3);
 }
 
 /// A node that refuses writes has them recorded together. The log judges the first of them as if it had come alone. If that write
@@ -358,15 +355,17 @@ fn log_filled_by_refused_writes() {
     for (n, name) in (0..).zip(["a/active", "a/waiting", "b/active"]) {
         base.must("root", create(name, n, (n == 1).then_some(u64::MAX)));
     }
-    base.must("root", Change::Grant(grant("ann", &ring("a"), Role::Admin)));
+    base.must("root", Change::add_rule(grant("ann", &ring("a"), "admin")));
     base.leaves();
     let mut changes = guarded_changes();
     changes.extend(guarded_custody_changes());
-    for (action, at, change) in changes {
+    for (act, at, change) in changes {
         let mut cluster = base.clone();
-        let permits = cluster.state.access().permits(&who("ann"), action, &at);
+        let permits = permits(&cluster.state, "ann", act, &at);
         let request = RequestId([8; 16]);
-        let checked = cluster.state.check_write(&who("ann"), request, &change);
+        let checked = cluster
+            .state
+            .check_write(&Call::of(&who("ann")), request, &change);
         assert_eq!(checked.is_ok(), permits, "{change:?}");
         let first = Write {
             request,
@@ -404,17 +403,17 @@ fn log_filled_by_refused_writes() {
 #[test]
 fn a_repeated_write_is_answered_before_it_is_judged() {
     let mut cluster = Cluster::with_custody();
-    let admin = grant("ann", &ring("a"), Role::Admin);
-    cluster.must("root", Change::Grant(admin.clone()));
+    let admin = grant("ann", &ring("a"), "admin");
+    cluster.must("root", Change::add_rule(admin.clone()));
     let change = create("a/new", 1, None);
     let done = cluster.ask(77, "ann", change.clone()).expect("she may");
-    cluster.must("root", Change::Revoke(admin));
+    cluster.must("root", Change::remove_rule(admin));
     let mut id = [0; 16];
     id[..8].copy_from_slice(&77_u64.to_be_bytes());
     let check = |id, change| {
         cluster
             .state
-            .check_write(&who("ann"), RequestId(id), &change)
+            .check_write(&Call::of(&who("ann")), RequestId(id), &change)
     };
     assert_eq!(check(id, change.clone()), Ok(Some(done)));
     assert!(check([9; 16], change).is_err());

@@ -4,8 +4,8 @@ use crate::cluster::{Cluster, batch, create, grant, key, use_record, who};
 use conclave_core::limits::ALIASES_PER_KEY_MAX;
 use conclave_core::outcome::LimitedThing;
 use conclave_core::{
-    Change, Denial, Direction, ExpectedAlias, Operation, Outcome, Refusal, Role, Scope,
-    SeenKeyrings, State, Transition, UseRecord, UseRefusal, Verdict,
+    Call, Change, Denial, Direction, ExpectedAlias, Operation, Outcome, Refusal, Scope, State,
+    Transition, UseRecord, UseRefusal, Verdict,
 };
 use proptest::prelude::*;
 
@@ -24,7 +24,7 @@ fn delete(alias: &str) -> Change {
 /// Two keys, and an alias of the first.
 fn two_keys() -> Cluster {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::Grant(grant("ann", &Scope::All, Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "user")));
     cluster.must("root", create("a/one", 1, None));
     cluster.must("root", create("a/two", 2, None));
     cluster.must("root", set("a/x", "a/one", ExpectedAlias::Absent));
@@ -34,7 +34,7 @@ fn two_keys() -> Cluster {
 /// The record that a node would hand in if it decided on `state`.
 fn encryption(state: &State, name: &str) -> UseRecord {
     let permit = state.decide_use(
-        &who("ann"),
+        &Call::of(&who("ann")),
         Operation::Encrypt,
         Direction::Protect,
         &key(name),
@@ -133,7 +133,7 @@ fn an_alias_that_shadows_a_key() {
 fn an_alias_into_another_keyring() {
     let mut cluster = two_keys();
     let ring = Scope::Keyring(key("b/x").keyring());
-    cluster.must("root", Change::Grant(grant("bob", &ring, Role::Admin)));
+    cluster.must("root", Change::add_rule(grant("bob", &ring, "admin")));
     let refused = cluster.write("bob", set("b/x", "a/one", ExpectedAlias::Absent));
     let (alias, of) = (key("b/x"), key("a/one"));
     assert_eq!(refused, Err(Refusal::AliasKeyring { alias, key: of }));
@@ -142,7 +142,7 @@ fn an_alias_into_another_keyring() {
     let refused = cluster.write("bob", delete("a/x"));
     assert!(matches!(refused, Err(Refusal::PermissionDenied(_))));
     let denied = cluster.state.decide_use(
-        &who("bob"),
+        &Call::of(&who("bob")),
         Operation::Encrypt,
         Direction::Protect,
         &key("a/x"),
@@ -220,7 +220,7 @@ proptest! {
         let mut between = between.into_iter();
         let (mut listed, mut after, mut touched) = (Vec::new(), None, Vec::new());
         loop {
-            let page = cluster.state.alias_page(&prefix, of, &SeenKeyrings::All, after.as_ref(), size);
+            let page = cluster.state.alias_page(&prefix, of, &Call::of(&who("root")), after.as_ref(), size);
             prop_assert!(page.aliases.len() <= size);
             listed.extend(page.aliases.into_iter().map(|view| view.name.to_string()));
             after = page.next;

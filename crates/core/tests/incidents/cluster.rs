@@ -1,22 +1,18 @@
 //! A formed cluster for the tests of incidents and of memory.
 
+use conclave_core::approval::{Signature, Signed};
 use conclave_core::{
-    Action, Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Change, ClusterId,
-    Command, Custodian, Custody, EncryptionContext, Generation, Grant, KekNumber, KeyId, KeyName,
-    KeySpec, KeyState, KeyringName, Later, LogIndex, NodeId, Operation, Outcome, Pairs,
-    PrincipalName, Protection, Refusal, RequestId, Role, RootWrapped, RotationPeriod, Scope, SetId,
-    State, Table, TimeMs, Transition, UseBatch, UseRecord, UseRefusal, VersionNumber,
-    WaitingPeriod, Wrapped, Write, Written,
+    Act, Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Call, Change, ClusterId,
+    Command, Custodian, Custody, EncryptionContext, Generation, KekNumber, KeyId, KeyName, KeySpec,
+    KeyState, KeyringName, Later, LogIndex, NodeId, Operation, Outcome, Pairs, PrincipalName,
+    Protection, Refusal, RequestId, RootWrapped, RotationPeriod, Rule, Scope, SetId, State, Table,
+    TimeMs, Transition, UseBatch, UseRecord, UseRefusal, VersionNumber, WaitingPeriod, Wrapped,
+    Write, Written,
 };
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const ROLES: [Role; 4] = [
-    Role::Admin,
-    Role::Operator,
-    Role::User,
-    Role::UseCompromised,
-];
+pub(crate) const ROLES: [&str; 4] = ["admin", "operator", "user", "use-compromised"];
 
 pub(crate) fn who(name: &str) -> PrincipalName {
     PrincipalName::new(name).expect("a good name")
@@ -30,12 +26,17 @@ pub(crate) fn ring(name: &str) -> Scope {
     Scope::Keyring(KeyringName::new(name).expect("a good name"))
 }
 
-pub(crate) fn grant(principal: &str, scope: &Scope, role: Role) -> Grant {
-    Grant {
-        principal: who(principal),
-        scope: scope.clone(),
-        role,
-    }
+pub(crate) fn grant(principal: &str, scope: &Scope, role: &str) -> Rule {
+    format!("allow {principal} {role} on {scope}")
+        .parse()
+        .expect("a good rule")
+}
+
+pub(crate) fn permits(state: &State, name: &str, act: Act, at: &Scope) -> bool {
+    state
+        .access()
+        .decide(&Call::of(&who(name)), act, at.into())
+        .is_ok()
 }
 
 pub(crate) fn wrapped() -> Wrapped {
@@ -122,6 +123,18 @@ pub(crate) fn custody() -> Custody {
     }
 }
 
+/// A signature is the name of a key, perhaps `@` and the host of a page, and then the statement.
+fn verify(signature: &Signature, statement: &str) -> Option<Signed> {
+    let mut parts = signature.ssh.strip_suffix(statement)?.split('@');
+    let (name, page) = (parts.next()?, parts.next().map(str::to_owned));
+    Some(Signed {
+        fingerprint: format!("SHA256:{name:0<43}"),
+        key: conclave_core::sha256(name.as_bytes()),
+        touched: Some(true),
+        page,
+    })
+}
+
 /// A formed cluster whose admin is `root`.
 #[derive(Clone)]
 pub(crate) struct Cluster {
@@ -178,6 +191,7 @@ impl Cluster {
                 seed: [0; 32],
                 body,
             },
+            verify,
         )
     }
 
@@ -251,20 +265,23 @@ impl Cluster {
     }
 }
 
-/// Everything that a principal may do, as (action, scope).
-pub(crate) fn powers(state: &State, name: &str) -> BTreeSet<(Action, Scope)> {
+/// Everything that a principal may do, as (act, scope).
+pub(crate) fn powers(state: &State, name: &str) -> BTreeSet<(Act, Scope)> {
     let scopes = [Scope::All, ring("a"), ring("b")];
-    let pairs = Action::ALL
+    let pairs = Act::ALL
         .iter()
-        .flat_map(|action| scopes.iter().map(move |at| (*action, at.clone())));
+        .flat_map(|act| scopes.iter().map(move |at| (*act, at.clone())));
     pairs
-        .filter(|(action, at)| state.access().permits(&who(name), *action, at))
+        .filter(|(act, at)| permits(state, name, *act, at))
         .collect()
 }
 
 /// A record of random bytes for ann, as a node decides on this state.
 pub(crate) fn use_record(state: &State, source: &str) -> UseRecord {
-    let is_allowed = state.access().permits_anywhere(&who("ann"), Action::UseKey);
+    let is_allowed = state
+        .access()
+        .decide_anywhere(&Call::of(&who("ann")), Act::Random)
+        .is_ok();
     UseRecord {
         request: RequestId([3; 16]),
         attempt: 0,
@@ -282,6 +299,7 @@ pub(crate) fn use_record(state: &State, source: &str) -> UseRecord {
         later: Later::default(),
         authentication: Authentication::Certificate([1; 32]),
         exported_to: None,
+        holds: None,
     }
 }
 

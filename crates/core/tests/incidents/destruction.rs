@@ -5,8 +5,8 @@ use crate::cluster::{
 };
 use crate::erasure::erased;
 use conclave_core::{
-    Body, Change, Denial, Destroyed, Direction, KeyId, KeyState, Operation, Outcome, Refusal,
-    Revision, Role, TimeMs, Transition, VersionNumber, Written, limits,
+    Body, Call, Change, Denial, Destroyed, Direction, KeyId, KeyState, Operation, Outcome, Refusal,
+    Revision, TimeMs, Transition, VersionNumber, Written, limits,
 };
 
 pub(crate) const DAY: u64 = 86_400_000;
@@ -14,7 +14,7 @@ pub(crate) const DAY: u64 = 86_400_000;
 /// A cluster with the key `a/k` in the state DEACTIVATED, which `ann` may use.
 pub(crate) fn deactivated() -> Cluster {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     cluster.must("root", create("a/k", 1, None));
     cluster.must("root", transition("a/k", Transition::Deactivate));
     cluster
@@ -30,7 +30,7 @@ fn of_version(number: u32, transition: Transition) -> Change {
 
 fn use_it(cluster: &mut Cluster, sequence: u64, count: u32) -> Outcome {
     let permit = cluster.state.decide_use(
-        &who("ann"),
+        &Call::of(&who("ann")),
         Operation::Encrypt,
         Direction::Protect,
         &key("a/k"),
@@ -166,7 +166,7 @@ fn a_destruction_is_cancelled_until_its_date() {
 #[test]
 fn a_version_is_destroyed_by_itself() {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     cluster.must("root", create("a/k", 1, None));
     cluster.must(
         "root",
@@ -197,7 +197,7 @@ fn a_version_is_destroyed_by_itself() {
     assert_eq!(found.info.state, KeyState::Active);
     let decide = |version| {
         cluster.state.decide_use(
-            &who("ann"),
+            &Call::of(&who("ann")),
             Operation::Decrypt,
             Direction::Process,
             &key("a/k"),
@@ -239,7 +239,7 @@ fn a_version_that_waits_is_destroyed_with_its_key() {
 #[test]
 fn what_was_used_lately_is_not_destroyed() {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     cluster.must("root", create("a/k", 1, None));
     use_it(&mut cluster, 0, 3);
     cluster.time += 1_000;

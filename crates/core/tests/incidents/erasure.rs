@@ -2,6 +2,7 @@
 
 use crate::cluster::{Cluster, create, destroy};
 use crate::destruction::{DAY, deactivated};
+use conclave_core::approval::no_signatures;
 use conclave_core::{
     Actor, Body, Change, KeyState, Later, LogIndex, NodeId, Outcome, Refusal, RequestId, Revision,
     TimeMs, Write, Written,
@@ -25,7 +26,9 @@ pub(crate) fn erased(cluster: &mut Cluster, node: u64, through: u64) -> Result<W
         seed: [0; 32],
         body: Body::Write(write),
     };
-    let outcome = cluster.state.apply(LogIndex(cluster.index), command);
+    let outcome = cluster
+        .state
+        .apply(LogIndex(cluster.index), command, no_signatures);
     let Outcome::Written(answer) = outcome else {
         panic!("a write is answered as a write: {outcome:?}");
     };

@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, create, destroy, key, set_rotation, transition, wrapped};
 use conclave_core::{
-    Action, Actor, Body, Change, KeyId, KeyState, Later, Outcome, Refusal, RequestId, Table,
-    TimeMs, Transition, VersionNumber, Write, Written, limits,
+    Act, Actor, Body, Change, KeyId, KeyState, Later, Outcome, Refusal, RequestId, Table, TimeMs,
+    Transition, VersionNumber, Write, Written, limits,
 };
 
 #[test]
@@ -297,7 +297,10 @@ fn near_expiry_after_a_jump_into_the_future() {
     cluster.leaves();
 
     let denied = cluster.write("ann", Change::CorrectTime);
-    assert_eq!(denied, Err(Refusal::PermissionDenied(Action::CorrectTime)));
+    assert_eq!(
+        denied,
+        Err(Refusal::PermissionDenied(Act::CorrectTime.into()))
+    );
     assert_eq!(cluster.state.time(), TimeMs(FAR));
     cluster.must("root", Change::CorrectTime);
     assert_eq!(cluster.state.time(), TimeMs(now));

@@ -3,8 +3,8 @@
 
 use crate::cluster::{Cluster, create, grant, key, ring, transition, who, wrapped};
 use conclave_core::{
-    Body, Change, Denial, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId, KeyName,
-    KeyringName, Later, NewImportJob, Protection, Refusal, Role, SetId, State, Transition,
+    Body, Call, Change, Denial, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
+    KeyName, KeyringName, Later, NewImportJob, Protection, Refusal, SetId, State, Transition,
     VersionNumber, Written,
 };
 
@@ -171,9 +171,9 @@ fn a_job_is_for_one_keyring_and_for_admins() {
     let mut cluster = Cluster::with_custody();
     cluster.must(
         "root",
-        Change::Grant(grant("ann", &ring("a"), Role::Operator)),
+        Change::add_rule(grant("ann", &ring("a"), "operator")),
     );
-    cluster.must("root", Change::Grant(grant("bob", &ring("b"), Role::Admin)));
+    cluster.must("root", Change::add_rule(grant("bob", &ring("b"), "admin")));
     for who in ["ann", "bob"] {
         let refused = cluster.write(who, job("a"));
         assert!(
@@ -204,9 +204,11 @@ fn only_admins_export_and_only_what_is_exportable() {
     };
     cluster.must("root", exportable(create("a/out", 1, None)));
     cluster.must("root", create("a/in", 2, None));
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     let decide = |cluster: &Cluster, by: &str, name: &str| {
-        let permit = cluster.state.decide_export(&who(by), &key(name), None);
+        let permit = cluster
+            .state
+            .decide_export(&Call::of(&who(by)), &key(name), None);
         permit.map(|permit| permit.used_key())
     };
     assert!(decide(&cluster, "root", "a/out").is_ok());
@@ -216,7 +218,7 @@ fn only_admins_export_and_only_what_is_exportable() {
     );
     for name in ["a/out", "a/in", "a/none"] {
         let refused = decide(&cluster, "ann", name);
-        assert!(matches!(refused, Err(Denial::Export { .. })), "{name}");
+        assert!(matches!(refused, Err(Denial::Permission { .. })), "{name}");
     }
     cluster.must("root", transition("a/out", Transition::Suspend));
     assert!(decide(&cluster, "root", "a/out").is_ok());

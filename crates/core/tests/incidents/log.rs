@@ -4,7 +4,7 @@ use crate::cluster::{
     Cluster, batch, create, custody, grant, key, ring, transition, use_record, who,
 };
 use conclave_core::{
-    AuditOutcome, Change, CustodyEvent, Direction, Operation, Outcome, Revision, Role, Scope,
+    AuditOutcome, Call, Change, CustodyEvent, Direction, Operation, Outcome, Revision, Scope,
     State, Transition, UseRecord, Verdict, VersionNumber, limits,
 };
 use prost::Message as _;
@@ -82,10 +82,10 @@ fn audit_log_flooded_by_text() {
 fn check_then_use() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     let decide = |cluster: &Cluster| {
         let permit = cluster.state.decide_use(
-            &who("ann"),
+            &Call::of(&who("ann")),
             Operation::Encrypt,
             Direction::Protect,
             &key("a/k"),
@@ -97,9 +97,9 @@ fn check_then_use() {
             ..use_record(&cluster.state, "")
         }
     };
-    let revoke = Change::Revoke(grant("ann", &ring("a"), Role::User));
-    let other_rule = Change::Grant(grant("bob", &ring("a"), Role::User));
-    let everywhere = Change::Grant(grant("bob", &Scope::All, Role::User));
+    let revoke = Change::remove_rule(grant("ann", &ring("a"), "user"));
+    let other_rule = Change::add_rule(grant("bob", &ring("a"), "user"));
+    let everywhere = Change::add_rule(grant("bob", &Scope::All, "user"));
     let version = Change::Transition {
         name: key("a/k"),
         version: Some(VersionNumber(1)),
@@ -138,10 +138,10 @@ fn check_then_use() {
 fn rules_of_one_tenant_disturb_no_other() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
-    cluster.must("root", Change::Grant(grant("eve", &ring("b"), Role::Admin)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", Change::add_rule(grant("eve", &ring("b"), "admin")));
     let permit = cluster.state.decide_use(
-        &who("ann"),
+        &Call::of(&who("ann")),
         Operation::Encrypt,
         Direction::Protect,
         &key("a/k"),
@@ -154,8 +154,8 @@ fn rules_of_one_tenant_disturb_no_other() {
         ..use_record(&cluster.state, "10.0.0.1")
     };
     let random = use_record(&cluster.state, "10.0.0.1");
-    let mine = || grant("ann", &ring("b"), Role::User);
-    for (sequence, change) in [Change::Grant(mine()), Change::Revoke(mine())]
+    let mine = || grant("ann", &ring("b"), "user");
+    for (sequence, change) in [Change::add_rule(mine()), Change::remove_rule(mine())]
         .into_iter()
         .cycle()
         .take(8)
@@ -177,11 +177,11 @@ fn rules_of_one_tenant_disturb_no_other() {
 fn a_use_behind_the_last_revocation_on_a_keyring() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    let mine = || grant("ann", &ring("a"), Role::User);
-    cluster.must("root", Change::Grant(mine()));
-    cluster.must("root", Change::Grant(grant("bob", &Scope::All, Role::User)));
+    let mine = || grant("ann", &ring("a"), "user");
+    cluster.must("root", Change::add_rule(mine()));
+    cluster.must("root", Change::add_rule(grant("bob", &Scope::All, "user")));
     let permit = cluster.state.decide_use(
-        &who("ann"),
+        &Call::of(&who("ann")),
         Operation::Encrypt,
         Direction::Protect,
         &key("a/k"),
@@ -192,7 +192,7 @@ fn a_use_behind_the_last_revocation_on_a_keyring() {
         key: Some(permit.expect("ann may").used_key()),
         ..use_record(&cluster.state, "10.0.0.1")
     };
-    cluster.must("root", Change::Revoke(mine()));
+    cluster.must("root", Change::remove_rule(mine()));
     let outcome = cluster.apply(batch(1, 0, vec![record]));
     assert_eq!(outcome, Outcome::Verdicts(vec![Verdict::Retry]));
 }
@@ -204,7 +204,7 @@ fn audit_record_of_a_write() {
     let mut cluster = Cluster::with_custody();
     let formed = cluster.state.access().revision(&Scope::All);
     cluster.leaves();
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     let leaf = cluster.leaves().remove(0);
     assert_eq!(leaf.access_revision, formed.0);
     cluster.must("root", create("a/k", 1, None));

@@ -2,6 +2,7 @@
 
 mod access;
 mod aliases;
+mod approvals;
 mod ceremony;
 mod cluster;
 mod destruction;
@@ -14,3 +15,4 @@ mod names;
 mod personal_data;
 mod purposes;
 mod restore;
+mod rules;

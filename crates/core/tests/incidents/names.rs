@@ -1,9 +1,9 @@
 //! Attacks with names, lists and sizes.
 
-use crate::cluster::{Cluster, create, grant, key, ring, who};
+use crate::cluster::{Cluster, create, grant, key, permits, ring, who};
 use conclave_core::{
-    Action, Body, Change, Command, Direction, KeyName, KeyringName, NodeId, Operation, Pairs,
-    PrincipalName, Role, Scope, TimeMs, limits,
+    Act, Body, Call, Change, Command, Direction, KeyName, KeyringName, NodeId, Operation, Pairs,
+    PrincipalName, Scope, TimeMs, limits,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ fn two_names_one_identity() {
     }
     // Names that differ by one byte are different principals.
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::Grant(grant("ann", &Scope::All, Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "user")));
     cluster.must("root", create("a/k", 1, None));
     for (name, allowed) in [
         ("ann", true),
@@ -49,7 +49,7 @@ fn two_names_one_identity() {
         ("an", false),
     ] {
         let decision = cluster.state.decide_use(
-            &who(name),
+            &Call::of(&who(name)),
             Operation::Encrypt,
             Direction::Protect,
             &key("a/k"),
@@ -137,24 +137,15 @@ fn wildcard_through_an_identity() {
     }
     // One keyring's name is a prefix of another. One name has a dot, which stands for any character in a regular expression.
     let mut cluster = Cluster::new();
-    cluster.must(
-        "root",
-        Change::Grant(grant("ann", &ring("p.y"), Role::User)),
-    );
-    cluster.must(
-        "root",
-        Change::Grant(grant("ann", &ring("pay"), Role::User)),
-    );
+    cluster.must("root", Change::add_rule(grant("ann", &ring("p.y"), "user")));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("pay"), "user")));
     for (at, allowed) in [
         ("p.y", true),
         ("pay", true),
         ("pzy", false),
         ("payments", false),
     ] {
-        let permits = cluster
-            .state
-            .access()
-            .permits(&who("ann"), Action::UseKey, &ring(at));
+        let permits = permits(&cluster.state, "ann", Act::Encrypt, &ring(at));
         assert_eq!(permits, allowed, "{at}");
     }
 }

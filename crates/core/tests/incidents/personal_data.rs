@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, batch, grant, ring, use_record};
 use conclave_core::{
-    Action, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,
-    Revision, Role, Scope, Table, TimeMs, UseRecord, Written, limits, sha256,
+    Act, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,
+    Revision, Scope, Table, TimeMs, UseRecord, Written, limits, sha256,
 };
 use prost::Message as _;
 
@@ -28,7 +28,7 @@ fn about(cluster: &Cluster, customer: &str) -> UseRecord {
 /// A cluster with three uses: for Alice, for Alice again, and for Bruno. Returns the number of the first one.
 fn with_customers() -> (Cluster, u64) {
     let mut cluster = Cluster::new();
-    cluster.must("root", Change::Grant(grant("ann", &ring("a"), Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
     let first = cluster.state.audit().size();
     let records = [ALICE, ALICE, BRUNO].map(|customer| about(&cluster, customer));
     let outcome = cluster.apply(batch(1, 0, records.into()));
@@ -107,12 +107,12 @@ fn forgetting_more_than_was_asked_for() {
     let (mut cluster, first) = with_customers();
     cluster.must(
         "root",
-        Change::Grant(grant("ops", &Scope::All, Role::Operator)),
+        Change::add_rule(grant("ops", &Scope::All, "operator")),
     );
-    cluster.must("root", Change::Grant(grant("eve", &ring("a"), Role::Admin)));
+    cluster.must("root", Change::add_rule(grant("eve", &ring("a"), "admin")));
     let before = cluster.state.destroyed();
     for name in ["ops", "eve", "ann", "nobody"] {
-        let denied = Refusal::PermissionDenied(Action::ForgetPersonalData);
+        let denied = Refusal::PermissionDenied(Act::ForgetPersonalData.into());
         assert_eq!(cluster.write(name, forget([first])), Err(denied));
     }
     let size = cluster.state.audit().size();

@@ -3,8 +3,8 @@
 
 use crate::cluster::{Cluster, create, grant, key, transition, who};
 use conclave_core::{
-    Algorithm, Change, Direction, Grant, KeySpec, KeyState, Operation, Protection, Purpose,
-    Refusal, Role, Scope, Transition, UseRefusal,
+    Algorithm, Call, Change, Direction, KeySpec, KeyState, Operation, Protection, Purpose, Refusal,
+    Scope, Transition, UseRefusal,
 };
 
 /// Every operation that takes a key, the purpose that it needs, and how the names of its algorithms begin.
@@ -65,7 +65,7 @@ fn of(algorithm: Algorithm, protection: Protection, number: u8) -> Change {
 /// A cluster with a key of each algorithm, which `ann` may use. The keys are `a/0`, `a/1` and so on.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::Grant(grant("ann", &Scope::All, Role::User)));
+    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "user")));
     for (number, algorithm) in (0..).zip(Algorithm::ALL.iter().copied()) {
         cluster.must("root", of(algorithm, Protection::Software, number));
     }
@@ -74,9 +74,10 @@ fn cluster() -> Cluster {
 
 fn refused(cluster: &Cluster, name: &str, operation: Operation) -> Option<UseRefusal> {
     let (who, name) = (who("ann"), key(name));
-    let decided = cluster
-        .state
-        .decide_use(&who, operation, Direction::Process, &name, None);
+    let decided =
+        cluster
+            .state
+            .decide_use(&Call::of(&who), operation, Direction::Process, &name, None);
     decided.err().map(|denial| denial.refusal())
 }
 
@@ -142,11 +143,8 @@ fn opening_what_others_made_is_processing() {
         assert_eq!(cluster.key_state(name), KeyState::Compromised);
         let compromised = Some(UseRefusal::KeyCompromised);
         assert_eq!(refused(&cluster, name, operation), compromised);
-        let may = Grant {
-            role: Role::UseCompromised,
-            ..grant("ann", &Scope::All, Role::User)
-        };
-        cluster.must("root", Change::Grant(may));
+        let may = grant("ann", &Scope::All, "use-compromised");
+        cluster.must("root", Change::add_rule(may));
         assert_eq!(refused(&cluster, name, operation), None, "COMPROMISED");
 
         let mut cluster = self::cluster();

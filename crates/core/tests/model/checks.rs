@@ -1,15 +1,20 @@
 //! Compares the state with the reference model.
 
 use crate::finding::check_aliases;
+use crate::grant::Grant;
 use crate::reference::{Model, roles};
 use crate::steps::principal;
 use conclave_core::{
-    Action, Body, Command, Destruction, Direction, KeyName, KeyState, KeyringName, NodeId,
-    Operation, Outcome, Revision, RotationPeriod, Scope, State, Verdict,
+    Act, Body, Call, Command, Destruction, Direction, KeyName, KeyState, NodeId, Operation,
+    Outcome, Revision, RotationPeriod, Scope, State, Target, Verdict,
 };
 
 fn check_access_revisions(model: &Model, state: &State) {
     assert_eq!(state.access().revision(&Scope::All).0, model.everywhere);
+    assert_eq!(
+        model.grants,
+        state.access().rules().map(Grant::of).collect()
+    );
     for name in model.keys.keys() {
         let keyring = KeyName::new(name).expect("a good name").keyring();
         let expected = model.access_revision(keyring.as_str());
@@ -24,7 +29,7 @@ pub(crate) fn check_agreement(model: &Model, state: &State) {
     assert_eq!(state.audit().size(), model.audit);
     assert_eq!(state.cluster().is_some(), model.formed);
     check_access_revisions(model, state);
-    assert!(state.access().grants().eq(&model.grants));
+
     assert_eq!(state.custody(), model.custody.as_ref());
     let joined = model.joined.iter().map(|(k, v)| (k.as_str(), v.as_str()));
     assert!(state.joined().map(|(k, v)| (k.as_str(), v)).eq(joined));
@@ -94,27 +99,19 @@ pub(crate) fn check_agreement(model: &Model, state: &State) {
 pub(crate) fn check_access(model: &Model, state: &State) {
     for who in 0..4 {
         let who = principal(who);
-        for &action in Action::ALL {
-            let mine = |at: Option<&str>| {
-                model.grants.iter().any(|grant| {
-                    grant.principal == who
-                        && roles(action).contains(&grant.role)
-                        && match &grant.scope {
-                            Scope::All => true,
-                            Scope::Keyring(ring) => at == Some(ring.as_str()),
-                        }
-                })
-            };
-            assert_eq!(
-                state.access().permits(&who, action, &Scope::All),
-                mine(None)
-            );
-            for at in ["a", "b", "c"] {
-                let scope = Scope::Keyring(KeyringName::new(at).expect("a good name"));
-                assert_eq!(state.access().permits(&who, action, &scope), mine(Some(at)));
+        for &act in Act::ALL {
+            let (access, call) = (state.access(), Call::of(&who));
+            let mine = |at| model.holds(who.as_str(), roles(act), Some(at));
+            for at in ["*", "a", "b", "c"] {
+                assert_eq!(
+                    access.decide(&call, act, Target::keyring(at)).is_ok(),
+                    mine(at)
+                );
             }
-            let anywhere = mine(None) || mine(Some("a")) || mine(Some("b"));
-            assert_eq!(state.access().permits_anywhere(&who, action), anywhere);
+            assert_eq!(
+                access.decide_anywhere(&call, act).is_ok(),
+                mine("a") || mine("b")
+            );
         }
     }
 }

@@ -1,14 +1,15 @@
 //! Turns steps into commands, as a node would make them.
 
 use crate::finding;
+use crate::grant::{Grant, Role};
 use crate::reference::Model;
 use crate::steps::{DataKeyStep, Kind, Step, UseStep, key_name, principal};
 use conclave_core::{
     Actor, Algorithm, AttemptId, AuditSequence, Authentication, BatchId, Body, Change, ClusterId,
-    Command, Custodian, Custody, CustodyEvent, DataKeyId, EncryptionContext, Generation, Grant,
-    KekNumber, KeyId, KeySpec, KeyringName, Later, Level, NodeId, PrincipalName, Protection,
-    RequestId, Revision, RewrapPolicy, Rewrapped, Role, RootWrapped, RotationPeriod, Scope, SetId,
-    State, TimeMs, UseBatch, VersionNumber, WaitingPeriod, Wrapped, Write,
+    Command, Custodian, Custody, CustodyEvent, DataKeyId, EncryptionContext, Generation, KekNumber,
+    KeyId, KeySpec, KeyringName, Later, Level, NodeId, PrincipalName, Protection, RequestId,
+    Revision, RewrapPolicy, Rewrapped, RootWrapped, RotationPeriod, Scope, SetId, State, TimeMs,
+    UseBatch, VersionNumber, WaitingPeriod, Wrapped, Write,
 };
 
 /// In the order in which they become custodians.
@@ -182,7 +183,7 @@ impl Step {
                 to,
                 scope,
                 role,
-            } => access(*give, *to, *scope, *role),
+            } => access(*give, *to, *scope, role),
             Kind::InitCustody {
                 set,
                 count,
@@ -360,8 +361,8 @@ fn access(give: bool, to: u8, scope: u8, role: Role) -> Change {
         role,
     };
     if give {
-        Change::Grant(grant)
+        Change::add_rule(grant.rule())
     } else {
-        Change::Revoke(grant)
+        Change::remove_rule(grant.rule())
     }
 }

@@ -3,7 +3,7 @@
 use crate::reference::{Model, alias_class};
 use crate::steps::{FindingStep, NAMES, key_name};
 use conclave_core::{
-    Change, ExpectedAlias, KeyName, KeyState, Labels, SeenKeyrings, State, UsedKey,
+    Call, Change, ExpectedAlias, KeyName, KeyState, Labels, Scope, State, UsedKey,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,8 +135,7 @@ impl Model {
             | Change::CreateImportJob(_)
             | Change::Import { .. }
             | Change::Erased { .. }
-            | Change::Grant(_)
-            | Change::Revoke(_)
+            | Change::Rules(_)
             | Change::InitCustody(_)
             | Change::JoinCustody { .. }
             | Change::ConfirmShare { .. }
@@ -146,6 +145,7 @@ impl Model {
             | Change::Members(_)
             | Change::Handover(_)
             | Change::Backup(_)
+            | Change::Approval(_)
             | Change::Custody(_) => return Ok(()),
         };
         if self.aliases.contains_key(name.as_str()) {
@@ -202,7 +202,15 @@ impl Model {
 }
 
 pub(crate) fn check_aliases(model: &Model, state: &State) {
-    let all = state.alias_page("", None, &SeenKeyrings::All, None, 1_000);
+    let Some(admin) = model
+        .grants
+        .iter()
+        .find(|it| it.role == "admin" && it.scope == Scope::All)
+    else {
+        return;
+    };
+    let admin = Call::of(&admin.principal);
+    let all = state.alias_page("", None, &admin, None, 1_000);
     let found = all.aliases.iter().map(|it| {
         let revision = it.alias.revision.0;
         (it.name.to_string(), (it.key.to_string(), revision))

@@ -5,6 +5,7 @@ mod commands;
 mod custody;
 mod data_keys;
 mod finding;
+mod grant;
 mod history;
 mod keys;
 mod paging;
@@ -17,6 +18,7 @@ mod uses;
 mod writes;
 
 use checks::{check_access, check_agreement, check_uses};
+use conclave_core::approval::no_signatures;
 use conclave_core::{Body, Command, LogIndex, NodeId, State, Table, limits};
 use proptest::prelude::*;
 use reference::{Model, class};
@@ -105,7 +107,7 @@ fn run_with_two_keys(steps: Vec<Step>) {
         kind,
         ..like.clone()
     };
-    let role = conclave_core::Role::User;
+    let role = "user";
     let mut all = vec![with(steps::Kind::Form(vec![0]))];
     all.extend(ceremony(like));
     all.push(with(steps::Kind::Access {
@@ -185,7 +187,7 @@ proptest! {
         bytes[at] ^= flip;
         if let Ok(command) = Command::decode(&bytes) {
             let mut state = State::new();
-            state.apply(LogIndex(1), command);
+            state.apply(LogIndex(1), command, no_signatures);
         }
         bytes.truncate(at);
         assert!(Command::decode(&bytes).is_err());
@@ -200,7 +202,7 @@ proptest! {
         let cluster = conclave_core::ClusterId([1; 16]);
         let form = Body::Form { cluster, admins };
         let (node, time) = (NodeId(1), conclave_core::TimeMs(1));
-        state.apply(LogIndex(1), Command { node, time, seed: [0; 32], body: form });
+        state.apply(LogIndex(1), Command { node, time, seed: [0; 32], body: form }, no_signatures);
         let tick = Step { node: 1, time: 1, actor: 0, request: 0, source: 1, remember_state: false,
             kind: steps::Kind::Tick };
         let mut all = ceremony(&tick);
@@ -211,7 +213,7 @@ proptest! {
         }
         for (index, step) in (2..).zip(all) {
             let command = step.command(&Model::default(), &state, &state, &[]);
-            state.apply(LogIndex(index), command);
+            state.apply(LogIndex(index), command, no_signatures);
         }
         let after = after.map(steps::key_name);
         let mut names: Vec<&str> = KEYS.iter().copied().take(made).collect();
@@ -285,7 +287,7 @@ fn memories_are_bounded_and_survive_a_restart() {
             give: true,
             to: 1,
             scope: 1,
-            role: conclave_core::Role::User,
+            role: "user",
         };
         let step = Step {
             kind,

@@ -1,10 +1,10 @@
 //! Tests that keys can be listed page by page while others are created.
 
+use conclave_core::approval::no_signatures;
 use conclave_core::{
-    Action, Actor, Algorithm, Authentication, Body, Change, ClusterId, Command, Grant, KeyFilter,
-    KeyId, KeyListing, KeyName, KeyPage, KeySpec, KeyState, KeyringName, LabelFilter, Labels,
-    Later, LogIndex, NodeId, Outcome, PrincipalName, Protection, Purpose, RequestId, RewrapPolicy,
-    Role, Scope, SeenKeyrings, State, TimeMs, Write,
+    Actor, Algorithm, Authentication, Body, Call, Change, ClusterId, Command, KeyFilter, KeyId,
+    KeyListing, KeyName, KeyPage, KeySpec, KeyState, LabelFilter, Labels, Later, LogIndex, NodeId,
+    Outcome, PrincipalName, Protection, Purpose, RequestId, RewrapPolicy, State, TimeMs, Write,
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,8 @@ impl World {
             seed: [0; 32],
             body,
         };
-        self.state.apply(LogIndex(self.index), command)
+        self.state
+            .apply(LogIndex(self.index), command, no_signatures)
     }
 
     fn write(&mut self, change: Change) {
@@ -235,13 +236,11 @@ proptest! {
         }
         let wanted = KeyListing { prefix, filter };
         let all: Vec<usize> = rings.clone().unwrap_or_else(|| vec![0, 1, 2]);
-        let seen = match &rings {
-            None => SeenKeyrings::All,
-            Some(rings) => {
-                let scope = |ring: &usize| Scope::Keyring(KeyringName::new(KEYRINGS[*ring]).unwrap());
-                rings.iter().map(scope).collect::<Vec<_>>().iter().collect()
-            }
-        };
+        for ring in rings.map_or(vec!["*"], |it| it.iter().map(|ring| KEYRINGS[*ring]).collect()) {
+            world.write(Change::add_rule(format!("allow ann read on {ring}").parse().unwrap()));
+        }
+        let ann = principal("ann");
+        let seen = Call::of(&ann);
         let always: BTreeSet<String> = there.values()
             .filter(|it| is_wanted(it, &wanted, &all)).map(|it| it.name().to_string()).collect();
         let mut listed = Vec::new();
@@ -302,44 +301,10 @@ fn an_empty_page_may_not_be_the_last_one() {
     let page = |after: Option<&KeyName>| {
         let page = world
             .state
-            .key_page(&wanted, &SeenKeyrings::All, after, 5, 6);
+            .key_page(&wanted, &Call::of(&principal("root")), after, 5, 6);
         (page.keys.len(), page.next)
     };
     let next = KeyName::new("a/05").unwrap();
     assert_eq!(page(None), (0, Some(next.clone())));
     assert_eq!(page(Some(&next)), (0, None));
-}
-
-#[test]
-fn keyrings_are_seen_by_grants() {
-    let mut world = World::new();
-    let scopes = |state: &State| -> SeenKeyrings {
-        let ann = principal("ann");
-        state.access().scopes(&ann, Action::ReadKey).collect()
-    };
-    assert_eq!(scopes(&world.state), SeenKeyrings::Some(BTreeSet::new()));
-    for (ring, role) in [
-        ("a", Role::User),
-        ("b", Role::UseCompromised),
-        ("a-b", Role::Admin),
-    ] {
-        let scope = Scope::Keyring(KeyringName::new(ring).unwrap());
-        let grant = Grant {
-            principal: principal("ann"),
-            scope,
-            role,
-        };
-        world.write(Change::Grant(grant));
-    }
-    let two = BTreeSet::from(["a/".to_owned(), "a-b/".to_owned()]);
-    assert_eq!(scopes(&world.state), SeenKeyrings::Some(two));
-    let scope = Scope::All;
-    let role = Role::Operator;
-    let principal = principal("ann");
-    world.write(Change::Grant(Grant {
-        principal,
-        scope,
-        role,
-    }));
-    assert_eq!(scopes(&world.state), SeenKeyrings::All);
 }

@@ -1,12 +1,13 @@
 //! The reference model: the rules of the state, written as simply as possible, with plain maps, no indexes and no rows.
 
 use crate::data_keys::ModelDataKey;
+use crate::grant::{Grant, Role};
 use conclave_core::limits::{
     BATCHES_PER_NODE_MAX, RECORDS_PER_BATCH_MAX, REQUEST_MEMORY_MS, TEXT_BYTES_MAX,
 };
 use conclave_core::{
-    Action, AuditSequence, Body, Command, Custody, Direction, Grant, KeyName, KeyState, Outcome,
-    Role, Scope, SetId, Transition, UseBatch, UseRecord, UsedKey, Verdict, Written,
+    Act, AuditSequence, Body, Command, Custody, Direction, KeyName, KeyState, Outcome, Scope,
+    SetId, Transition, UseBatch, UseRecord, UsedKey, Verdict, Written,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,7 +123,9 @@ pub(crate) struct Model {
 pub(crate) fn class(outcome: &Outcome) -> String {
     match outcome {
         Outcome::None => "none".to_owned(),
-        Outcome::Written(Ok(Written::Done | Written::ImportJob(_))) => "done".to_owned(),
+        Outcome::Written(Ok(Written::Done | Written::Approved | Written::ImportJob(_))) => {
+            "done".to_owned()
+        }
         Outcome::Written(Ok(Written::Key(view))) => {
             let states: Vec<KeyState> = view.versions.iter().map(|v| v.state).collect();
             key_class(view.info.state, view.info.primary.0, &states)
@@ -173,10 +176,7 @@ impl Model {
 
     pub(crate) fn holds(&self, principal: &str, roles: &[Role], keyring: Option<&str>) -> bool {
         self.grants.iter().any(|grant| {
-            let there = match &grant.scope {
-                Scope::All => true,
-                Scope::Keyring(name) => Some(name.as_str()) == keyring,
-            };
+            let there = grant.scope == Scope::All || Some(grant.scope.keyring()) == keyring;
             grant.principal.as_str() == principal && there && roles.contains(&grant.role)
         })
     }
@@ -190,6 +190,7 @@ impl Model {
     /// Call this after the grants on `scope` have changed.
     pub(crate) fn note_access(&mut self, index: u64, scope: &Scope) {
         match scope {
+            Scope::Key(_) => unreachable!("no step draws it"),
             Scope::All => self.everywhere = index,
             Scope::Keyring(name) if self.grants.iter().any(|grant| grant.scope == *scope) => {
                 self.granted_on.insert(name.to_string(), index);
@@ -210,7 +211,7 @@ impl Model {
         version: Option<u32>,
     ) -> Result<(), &'static str> {
         let keyring = name.split('/').next();
-        if !self.holds(principal, &[Role::User], keyring) {
+        if !self.holds(principal, &["user"], keyring) {
             return Err("PERMISSION_DENIED");
         }
         if self.aliases.contains_key(name) {
@@ -227,7 +228,7 @@ impl Model {
             match (direction, state) {
                 (_, KeyState::Active) | (Direction::Process, KeyState::Suspended) => {}
                 (Direction::Process, KeyState::Compromised) => {
-                    if !self.holds(principal, &[Role::UseCompromised], keyring) {
+                    if !self.holds(principal, &["use-compromised"], keyring) {
                         return Err("KEY_COMPROMISED");
                     }
                 }
@@ -246,7 +247,7 @@ impl Model {
                 if !self.formed && !admins.is_empty() {
                     self.formed = true;
                     for admin in admins {
-                        let (principal, scope, role) = (admin.clone(), Scope::All, Role::Admin);
+                        let (principal, scope, role) = (admin.clone(), Scope::All, "admin");
                         self.grants.insert(Grant {
                             principal,
                             scope,
@@ -397,33 +398,38 @@ impl Model {
     }
 }
 
-/// The roles that allow an action, as the documentation states them.
-pub(crate) fn roles(action: Action) -> &'static [Role] {
-    use Role::{Admin, Operator, UseCompromised, User};
-    match action {
-        Action::UseKey => &[User],
-        Action::UseCompromised => &[UseCompromised],
-        Action::ReadKey => &[Admin, Operator, User],
-        Action::Unseal => &[],
-        Action::CreateKey
-        | Action::DestroyKey
-        | Action::DeleteDataKey
-        | Action::ImportKey
-        | Action::ExportKey
-        | Action::ManageAccess
-        | Action::InitCustody
-        | Action::CorrectTime
-        | Action::RaiseLevel
-        | Action::ForgetPersonalData
-        | Action::ManageMembers
-        | Action::ChangeCustody
-        | Action::ManageAliases => &[Admin],
-        Action::RotateKey
-        | Action::ChangeState
-        | Action::TransferLeader
-        | Action::TakeBackup
-        | Action::Seal
-        | Action::ReadAudit
-        | Action::LabelKey => &[Admin, Operator],
+/// The roles that allow an act, as the documentation states them.
+pub(crate) fn roles(act: Act) -> &'static [Role] {
+    match act {
+        Act::Encrypt
+        | Act::Decrypt
+        | Act::Sign
+        | Act::Verify
+        | Act::Mac
+        | Act::Agree
+        | Act::Random => &["user"],
+        Act::UseCompromised => &["use-compromised"],
+        Act::ReadKey => &["admin", "operator", "user"],
+        Act::Unseal | Act::Approve => &[],
+        Act::CreateKey
+        | Act::DestroyKey
+        | Act::DeleteDataKey
+        | Act::ImportKey
+        | Act::ExportKey
+        | Act::ManageAccess
+        | Act::InitCustody
+        | Act::CorrectTime
+        | Act::RaiseLevel
+        | Act::ForgetPersonalData
+        | Act::ManageMembers
+        | Act::ChangeCustody
+        | Act::ManageAliases => &["admin"],
+        Act::RotateKey
+        | Act::ChangeState
+        | Act::TransferLeader
+        | Act::TakeBackup
+        | Act::Seal
+        | Act::ReadAudit
+        | Act::LabelKey => &["admin", "operator"],
     }
 }

@@ -1,5 +1,6 @@
 //! A node of the test.
 
+use conclave_core::approval::no_signatures;
 use conclave_core::{Command, LogIndex, Outcome, State, Table};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) fn apply(&mut self, index: u64, bytes: &[u8]) -> Outcome {
         let command = Command::decode(bytes).expect("what was encoded decodes");
-        let outcome = self.state.apply(LogIndex(index), command);
+        let outcome = self.state.apply(LogIndex(index), command, no_signatures);
         for change in self.state.take_changes() {
             let key = (change.table, change.key);
             match change.value {

@@ -1,6 +1,7 @@
 //! Random steps for the model test. They use few names, so that they affect each other.
 
-use conclave_core::{ExpectedAlias, KeyName, PrincipalName, Role, Transition, limits};
+use crate::grant::Role;
+use conclave_core::{ExpectedAlias, KeyName, PrincipalName, Transition, limits};
 use proptest::prelude::*;
 
 /// The last two are the first who become custodians.
@@ -167,10 +168,10 @@ pub(crate) struct Step {
 
 fn role() -> impl Strategy<Value = Role> {
     prop_oneof![
-        Just(Role::Admin),
-        Just(Role::Operator),
-        Just(Role::User),
-        Just(Role::UseCompromised)
+        Just("admin"),
+        Just("operator"),
+        Just("user"),
+        Just("use-compromised")
     ]
 }
 

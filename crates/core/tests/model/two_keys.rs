@@ -1,7 +1,7 @@
 //! Random steps that change and use two keys, which a principal may use from the beginning.
 
 use crate::steps::{DataKeyStep, FindingStep, Kind, Step, UseStep, expected_alias};
-use conclave_core::{Role, Transition};
+use conclave_core::Transition;
 use proptest::prelude::*;
 
 /// Aliases that move while keys are used through them.
@@ -92,7 +92,7 @@ pub(crate) fn data_key_step() -> impl Strategy<Value = Step> {
             |(key, version, unused_for_ms)| Kind::Destroy { key, version, days: 1, unused_for_ms }),
         2 => (0_u8..12).prop_map(|id| Kind::OfDataKeys(DataKeyStep::DeleteDataKey { id })),
         1 => (prop::bool::weighted(0.5)).prop_map(|give| {
-            let role = Role::UseCompromised;
+            let role = "use-compromised";
             Kind::Access { give, to: 0, scope: 1, role }
         }),
         3 => Just(Kind::Tick),

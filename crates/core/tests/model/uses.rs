@@ -2,7 +2,7 @@
 
 use crate::steps::{NAMES, UseStep, key_name, principal};
 use conclave_core::{
-    Authentication, DataKeyId, DataKeyUse, Direction, EncryptionContext, Later, NewDataKey,
+    Authentication, Call, DataKeyId, DataKeyUse, Direction, EncryptionContext, Later, NewDataKey,
     Operation, RequestId, State, UseRecord, UseRefusal, UsedKey, VersionNumber,
 };
 
@@ -38,7 +38,7 @@ impl UseStep {
     fn decide(&self, state: &State, key: u8) -> Result<UsedKey, (UseRefusal, UsedKey)> {
         let (principal, name) = (principal(self.principal), key_name(key));
         match state.decide_use(
-            &principal,
+            &Call::of(&principal),
             self.operation(),
             self.direction(),
             &name,
@@ -120,6 +120,7 @@ impl UseStep {
             later: Later::default(),
             authentication: Authentication::Certificate([1; 32]),
             exported_to: None,
+            holds: None,
         };
         // These revisions never existed, so the record must not count.
         if let Some(key) = &mut record.key {

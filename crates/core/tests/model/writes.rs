@@ -1,10 +1,9 @@
 //! The reference model's rules for writes.
 
+use crate::grant::{Grant, Role};
 use crate::reference::{Answered, Model, ModelKey, key_class};
 use conclave_core::limits::{REQUEST_MEMORY_MS, TEXT_BYTES_MAX};
-use conclave_core::{
-    Actor, Change, CustodyEvent, Grant, KeyName, Role, RotationPeriod, Scope, Write,
-};
+use conclave_core::{Actor, Change, CustodyEvent, KeyName, RotationPeriod, Scope, Write};
 
 impl Model {
     pub(crate) fn write(&mut self, index: u64, node: u64, write: &Write) -> String {
@@ -100,36 +99,32 @@ impl Model {
     }
 
     fn may(&self, principal: &str, change: &Change) -> bool {
-        use Role::{Admin, Operator};
         let ring = |name: &KeyName| name.as_str().split('/').next().map(String::from);
         let (roles, keyring): (&[Role], _) = match change {
-            Change::CreateKey { spec, .. } => (&[Admin], ring(&spec.name)),
+            Change::CreateKey { spec, .. } => (&["admin"], ring(&spec.name)),
             Change::RotateKey { name, .. }
             | Change::Transition { name, .. }
             | Change::SetRotation { name, .. }
             | Change::SetRewrap { name, .. }
             | Change::SetLabels { name, .. }
-            | Change::RequestRewrap { name } => (&[Admin, Operator], ring(name)),
+            | Change::RequestRewrap { name } => (&["admin", "operator"], ring(name)),
             Change::DeleteDataKey { id } => {
                 let Some(found) = self.data_keys.get(&id.0) else {
                     let mine = |grant: &&Grant| grant.principal.as_str() == principal;
                     let mut mine = self.grants.iter().filter(mine);
-                    return mine.any(|grant| grant.role == Admin);
+                    return mine.any(|grant| grant.role == "admin");
                 };
-                (&[Admin], found.name.split('/').next().map(String::from))
+                (&["admin"], found.name.split('/').next().map(String::from))
             }
-            Change::ScheduleDestruction { name, .. } => (&[Admin], ring(name)),
+            Change::ScheduleDestruction { name, .. } => (&["admin"], ring(name)),
             Change::SetAlias { alias, .. } | Change::DeleteAlias { alias } => {
-                (&[Admin], ring(alias))
+                (&["admin"], ring(alias))
             }
             Change::Erased { .. }
             | Change::RewrapDataKeys { .. }
             | Change::CreateImportJob(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
-            Change::Grant(grant) | Change::Revoke(grant) => match &grant.scope {
-                Scope::All => (&[Admin], None),
-                Scope::Keyring(name) => (&[Admin], Some(name.to_string())),
-            },
+            Change::Rules(it) => (&["admin"], Some(it.home().to_string())),
             Change::InitCustody(_)
             | Change::CorrectTime
             | Change::RaiseLevel { .. }
@@ -137,7 +132,8 @@ impl Model {
             | Change::Members(_)
             | Change::Handover(_)
             | Change::Backup(_)
-            | Change::Custody(CustodyEvent::Resumed) => (&[Admin], None),
+            | Change::Approval(_)
+            | Change::Custody(CustodyEvent::Resumed) => (&["admin"], None),
             Change::JoinCustody { .. } => return true,
             Change::Custody(_) | Change::ConfirmShare { .. } => {
                 let mut custodians = self.custody.iter().flat_map(|custody| &custody.custodians);
@@ -149,7 +145,7 @@ impl Model {
                     Change::Custody(CustodyEvent::Cancelled { .. } | CustodyEvent::Sealed { .. })
                 );
                 let roles: &[Role] = if is_for_others {
-                    &[Admin, Operator]
+                    &["admin", "operator"]
                 } else {
                     &[]
                 };
@@ -228,16 +224,20 @@ impl Model {
                 Ok("done".to_owned())
             }
             Change::CreateImportJob(_) | Change::Import { .. } => unreachable!("not drawn"),
-            Change::Grant(grant) => {
+            Change::Rules(it) => {
+                let grant = &Grant::of(it.rules().next().expect("each step has one rule"));
+                if it.add.is_empty() {
+                    return self.revoke(index, grant);
+                }
                 if self.grants.insert(grant.clone()) {
                     self.note_access(index, &grant.scope);
                 }
                 Ok("done".to_owned())
             }
-            Change::Revoke(grant) => self.revoke(index, grant),
+
             Change::InitCustody(custody) => self.init_custody(custody),
             Change::Custody(event) => self.custody_event(event),
-            Change::Members(_) | Change::Handover(_) | Change::Backup(_) => {
+            Change::Members(_) | Change::Handover(_) | Change::Backup(_) | Change::Approval(_) => {
                 unreachable!("the model does not draw these changes")
             }
             Change::CorrectTime => self.correct_time(),
@@ -306,14 +306,15 @@ impl Model {
     }
 
     fn revoke(&mut self, index: u64, grant: &Grant) -> Result<String, &'static str> {
-        let top = |it: &&Grant| it.scope == Scope::All && it.role == Role::Admin;
+        let top = |it: &&Grant| it.scope == Scope::All && it.role == "admin";
         let mut others = self.grants.iter().filter(top).filter(|it| *it != grant);
         if top(&grant) && others.next().is_none() {
             return Err("LAST_ADMIN");
         }
-        if self.grants.remove(grant) {
-            self.note_access(index, &grant.scope);
+        if !self.grants.remove(grant) {
+            return Err("RULE_NOT_FOUND");
         }
+        self.note_access(index, &grant.scope);
         Ok("done".to_owned())
     }
 
@@ -354,8 +355,7 @@ fn asked(change: &Change) -> String {
         | Change::DeleteAlias { .. }
         | Change::CreateImportJob(_)
         | Change::Import { .. }
-        | Change::Grant(_)
-        | Change::Revoke(_)
+        | Change::Rules(_)
         | Change::JoinCustody { .. }
         | Change::ConfirmShare { .. }
         | Change::CorrectTime
@@ -364,6 +364,7 @@ fn asked(change: &Change) -> String {
         | Change::Members(_)
         | Change::Handover(_)
         | Change::Backup(_)
+        | Change::Approval(_)
         | Change::Custody(_) => {
             format!("{change:?}")
         }

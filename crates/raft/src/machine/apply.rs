@@ -15,6 +15,7 @@ use crate::level::TooOld;
 use crate::limits::{APPLY_ENTRIES_MAX, DIGESTS_KEPT};
 use crate::slot::StoreSlot;
 use crate::types::{Answer, LogId, Opaque, Payload, SnapshotMeta, StoredMembership, Types};
+use conclave_core::approval::Verify;
 use conclave_core::audit::Hash;
 use conclave_core::members::Members;
 use conclave_core::{
@@ -41,6 +42,7 @@ pub(crate) struct StateMachine(pub(super) Arc<Machine>);
 pub(super) struct Machine {
     /// The highest level that this node supports.
     pub(super) newest: Level,
+    verify: Verify,
     pub(super) slot: Arc<StoreSlot>,
     pub(super) state: RwLock<State>,
     pub(super) place: Mutex<Place>,
@@ -79,13 +81,18 @@ fn index_of(log_id: Option<&LogId>) -> LogIndex {
 
 impl StateMachine {
     /// Fails with [`RaftError::TooOld`] if the state has a higher level than `newest`.
-    pub(crate) fn load(slot: Arc<StoreSlot>, newest: Level) -> Result<Self, RaftError> {
+    pub(crate) fn load(
+        slot: Arc<StoreSlot>,
+        newest: Level,
+        verify: Verify,
+    ) -> Result<Self, RaftError> {
         let state = rows::load_state(&*slot, newest)?;
         let place = rows::load_place(&*slot)?;
         let held = Held::find(&slot, place.applied.as_ref())?;
         let applied = watch::Sender::new(index_of(place.applied.as_ref()));
         let machine = Machine {
             newest,
+            verify,
             slot,
             members: watch::Sender::new(Arc::new(state.members().clone())),
             state: RwLock::new(state),
@@ -222,7 +229,7 @@ impl StateMachine {
                         None
                     }
                     Content::Command(command) => {
-                        Some(state.apply(LogIndex(log_id.index), *command))
+                        Some(state.apply(LogIndex(log_id.index), *command, self.0.verify))
                     }
                 };
                 next.applied = Some(log_id);

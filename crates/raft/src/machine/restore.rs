@@ -13,6 +13,7 @@ use crate::members::claim::SEATED;
 use crate::slot::StoreSlot;
 use crate::types::{LogId, RaftMembership, StoredMembership, Vote};
 use crate::{codec, notes};
+use conclave_core::approval::Verify;
 use conclave_core::audit::SEGMENT_LEVEL;
 use conclave_core::{ClusterId, Command, Level, LogIndex, RowChange, State, Table};
 use conclave_env::{Batch, Storage};
@@ -24,6 +25,7 @@ use std::sync::Arc;
 pub fn export_survivor(
     storage: &dyn Storage,
     newest: Level,
+    verify: Verify,
     only_committed: bool,
 ) -> Result<Export, RaftError> {
     let log = StoreSlot::open(storage, LOG, Fault::none())?;
@@ -31,7 +33,7 @@ pub fn export_survivor(
         .ok_or_else(|| RaftError::NotFormatted {
             location: storage.location(),
         })?;
-    let machine = recover(storage, read_meta(&log, PURGED_ROW)?, newest)?;
+    let machine = recover(storage, read_meta(&log, PURGED_ROW)?, newest, verify)?;
     let mut applied = machine.0.place.lock().applied;
     let (committed, mut unsure) = (
         read_meta::<Option<LogId>>(&log, COMMITTED_ROW)?.flatten(),
@@ -60,6 +62,7 @@ pub fn export_survivor(
             LogContent::Command(it) => drop(state.apply(
                 entry.index,
                 Command::decode(&it).map_err(|error| log.corrupt(&error))?,
+                verify,
             )),
         }
         let changes = state.take_changes();
@@ -87,16 +90,17 @@ fn recover(
     storage: &dyn Storage,
     purged: Option<LogId>,
     newest: Level,
+    verify: Verify,
 ) -> Result<StateMachine, RaftError> {
     let slot = StoreSlot::open(storage, STATE, Fault::none())?;
-    let machine = StateMachine::load(Arc::clone(&slot), newest)?;
+    let machine = StateMachine::load(Arc::clone(&slot), newest, verify)?;
     machine.check_reaches(purged)?;
     let is_behind = machine.0.place.lock().applied < purged;
     let Some(held) = machine.0.held.lock().clone().filter(|_| is_behind) else {
         return Ok(machine);
     };
     slot.with(|store| store.install(&held.data(&slot).checkpoint.name))?;
-    StateMachine::load(slot, newest)
+    StateMachine::load(slot, newest, verify)
 }
 
 /// An empty data directory that is being filled. No node starts on it before [`Restoring::finish`].

@@ -9,6 +9,7 @@ use crate::machine::{STATE, StateMachine};
 use crate::slot::StoreSlot;
 use crate::types::{Entry, LogId, Opaque, Payload, Proposal, Runtime, Types};
 use conclave_core::Level;
+use conclave_core::approval::no_signatures;
 use conclave_env::Storage;
 use conclave_env::mem::MemStorage;
 use openraft::StorageError;
@@ -23,7 +24,7 @@ fn open(storage: &dyn Storage) -> (LogStore, StateMachine) {
     let state = StoreSlot::open(storage, STATE, fault).unwrap();
     (
         LogStore::load(log, 500).unwrap(),
-        StateMachine::load(state, Level::NEWEST).unwrap(),
+        StateMachine::load(state, Level::NEWEST, no_signatures).unwrap(),
     )
 }
 

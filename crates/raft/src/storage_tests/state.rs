@@ -6,6 +6,7 @@ use crate::limits::SNAPSHOT_RESUMED_WITHIN;
 use crate::machine::{STATE, StateMachine};
 use crate::slot::StoreSlot;
 use crate::types::Payload;
+use conclave_core::approval::no_signatures;
 use conclave_core::{
     Actor, Authentication, Body, Change, ClusterId, Command, Later, Level, LogIndex, NodeId,
     PrincipalName, RequestId, State, TimeMs, Write,
@@ -41,7 +42,7 @@ fn replayed(upto: Option<u64>) -> State {
         // Every seventh entry is one of openraft's own.
         if index % 7 != 6 {
             let command = Command::decode(&command(index)).unwrap();
-            state.apply(LogIndex(index), command);
+            state.apply(LogIndex(index), command, no_signatures);
         }
     }
     state.take_changes();
@@ -70,7 +71,8 @@ async fn state_after_power_failures_is_that_of_its_applied_index() {
         let mut draw = Draw(seed);
         for life in 0..3 {
             let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
-            let mut machine = StateMachine::load(slot.clone(), Level::NEWEST).unwrap();
+            let mut machine =
+                StateMachine::load(slot.clone(), Level::NEWEST, no_signatures).unwrap();
             let (applied, _) = machine.applied_state().await.unwrap();
             let is_equal = machine.with_state(|s| *s == replayed(applied.map(|id| id.index)));
             assert!(
@@ -324,7 +326,7 @@ async fn a_snapshot_that_is_sent_is_kept_beside_newer_ones() {
 async fn a_raise_above_the_own_level_is_not_applied() {
     let storage = MemStorage::new();
     let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
-    let mut machine = StateMachine::load(slot, Level::FIRST).unwrap();
+    let mut machine = StateMachine::load(slot, Level::FIRST, no_signatures).unwrap();
     let admin = PrincipalName::new("admin").unwrap();
     let form = Body::Form {
         cluster: ClusterId([7; 16]),
@@ -359,6 +361,6 @@ async fn a_raise_above_the_own_level_is_not_applied() {
     assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(1, 0)));
     drop(machine);
     let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
-    let newer = StateMachine::load(slot, Level::FIRST.next()).unwrap();
+    let newer = StateMachine::load(slot, Level::FIRST.next(), no_signatures).unwrap();
     assert_eq!(newer.with_state(State::level), Level::FIRST);
 }

@@ -3,8 +3,10 @@
 use super::{Asker, Portion};
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX};
-use conclave_core::{Actor, Authentication, Change, Later, PrincipalName, RequestId, Write};
-use conclave_env::{Entropy, Remote, RemoteIdentity};
+use conclave_core::{
+    Act, Actor, Authentication, Call, Change, Later, PrincipalName, RequestId, State, Target, Write,
+};
+use conclave_env::{Clock, Entropy, Env, Remote, RemoteIdentity};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,6 @@ use tonic::metadata::MetadataMap;
 const ATTEMPT_HEADER: &str = "conclave-attempt";
 
 /// A call under way, and who makes it.
-#[derive(Debug)]
 pub struct Caller {
     /// Proved by the certificate.
     pub principal: PrincipalName,
@@ -28,6 +29,7 @@ pub struct Caller {
     pub deadline: Instant,
     /// `None` while the call only waits for its refusal to be recorded.
     place: Mutex<Option<Place>>,
+    clock: Arc<dyn Clock>,
 }
 
 /// One of the limited places for calls under way.
@@ -89,17 +91,18 @@ impl Caller {
     pub(crate) fn new(
         party: &Party,
         terms: &Terms<'_>,
-        entropy: &dyn Entropy,
+        env: &Env,
         place: Place,
     ) -> Result<Self, ServiceError> {
         Ok(Self {
             principal: party.principal.clone(),
             authentication: party.authentication,
             source: party.source.clone(),
-            request: parse_request_id(terms.request_id, entropy)?,
+            request: parse_request_id(terms.request_id, &*env.entropy)?,
             attempt: terms.attempt,
             deadline: Instant::now() + allowed_time(terms.timeout),
             place: Mutex::new(Some(place)),
+            clock: env.clock.clone(),
         })
     }
 
@@ -113,7 +116,32 @@ impl Caller {
             attempt: 0,
             deadline: self.deadline,
             place: Mutex::new(self.place()),
+            clock: self.clock.clone(),
         }
+    }
+
+    /// For a decision that the log will check.
+    pub(crate) fn call(&self, state: &State) -> Call<'_> {
+        state.call(&self.principal, &self.source)
+    }
+
+    /// For a read. Recorded time stands still while the cluster is idle, and a read does not move it. So this node's clock counts.
+    pub(crate) fn reads(&self, state: &State) -> Call<'_> {
+        Call {
+            time: self.clock.now().max(state.time()),
+            ..self.call(state)
+        }
+    }
+
+    /// Decides a read.
+    pub(crate) fn may(
+        &self,
+        state: &State,
+        act: Act,
+        target: Target<'_>,
+    ) -> Result<(), ServiceError> {
+        state.access().decide(&self.reads(state), act, target)?;
+        Ok(())
     }
 
     pub(crate) fn asker(&self) -> Asker {

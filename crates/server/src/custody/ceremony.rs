@@ -7,8 +7,8 @@ use crate::error::ServiceError;
 use crate::material::{self, Keks, Unsealed, keep_from_swap, random};
 use conclave_core::handover::Drawn;
 use conclave_core::{
-    Action, Change, ClusterId, Custodian, Custody, Generation, Later, PrincipalName, Refusal,
-    SetId, outcome::Malformation,
+    Act, Change, ClusterId, Custodian, Custody, Generation, Later, PrincipalName, Refusal, SetId,
+    outcome::Malformation,
 };
 use conclave_crypto::{RootKey, Share, ShareFile, ShareSet, encrypt_to, root, share};
 use conclave_env::Env;
@@ -29,7 +29,7 @@ pub(crate) async fn hold_ceremony(
     threshold: u8,
 ) -> Result<Ceremony, ServiceError> {
     let replica = context.replica.get()?;
-    check_caller(&replica, caller, Action::InitCustody)?;
+    check_caller(&replica, caller, Act::InitCustody)?;
     context.check_takes_keys()?;
     context.check_state(&replica, caller.deadline).await?;
     let _turn = context.seal.turn.lock().await;

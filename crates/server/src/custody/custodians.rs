@@ -4,7 +4,7 @@ use super::keeper::check_caller;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use conclave_core::{Action, Change, SetId};
+use conclave_core::{Act, Change, SetId};
 use conclave_crypto::check_recipient;
 
 /// Registers the caller's recipient, so that a ceremony can name the caller. Refused once all custodians have
@@ -35,7 +35,7 @@ pub(crate) async fn confirm(
     let replica = context.replica.get()?;
     context.catch_up(&replica, caller.deadline).await?;
     if !replica.with_state(|state| state.succession().will_hold(&caller.principal, set)) {
-        check_caller(&replica, caller, Action::Unseal)?;
+        check_caller(&replica, caller, Act::Unseal)?;
     }
     let change = Change::ConfirmShare { set, proof };
     context.write_here(caller, change).await.map(drop)

@@ -7,7 +7,7 @@ use crate::context::NodeContext;
 use crate::error::{ServiceError, ShareProblem};
 use crate::material::{Attempt, Closings, Keks, Unsealed, keep_from_swap};
 use conclave_core::{
-    Action, AttemptId, Change, Custody, CustodyEvent, PrincipalName, Refusal, Scope, SetId,
+    Act, AttemptId, Change, Custody, CustodyEvent, PrincipalName, Refusal, SetId, Target,
 };
 use conclave_crypto::{RootKey, Share, ShareSet, root, share};
 use conclave_env::HsmError;
@@ -77,7 +77,7 @@ pub(super) async fn prepare_share(
 ) -> Result<Replica, ServiceError> {
     let replica = context.replica.get()?;
     context.catch_up(&replica, caller.deadline).await?;
-    check_caller(&replica, caller, Action::Unseal)?;
+    check_caller(&replica, caller, Act::Unseal)?;
     context.check_takes_keys()?;
     context.check_state(&replica, caller.deadline).await?;
     Ok(replica)
@@ -104,21 +104,21 @@ pub(super) async fn refuse_share(
 pub(super) fn check_caller(
     replica: &Replica,
     caller: &Caller,
-    action: Action,
+    act: Act,
 ) -> Result<(), ServiceError> {
     replica.with_state(|state| {
         // Until the cluster is formed nobody has a role. A refusal would look permanent.
         if state.cluster().is_none() {
             return Err(ServiceError::Refused(Refusal::NotFormed));
         }
-        if action == Action::Unseal && state.custody().is_none() {
+        if act == Act::Unseal && state.custody().is_none() {
             return Err(ServiceError::NoCustody);
         }
-        let is_for_custodians = matches!(action, Action::Seal | Action::Unseal);
+        let is_for_custodians = matches!(act, Act::Seal | Act::Unseal);
         if is_for_custodians && state.is_custodian(&caller.principal) {
             return Ok(());
         }
-        NodeContext::require(state.access(), caller, action, &Scope::All)
+        caller.may(state, act, Target::CLUSTER)
     })
 }
 
@@ -315,7 +315,7 @@ pub(crate) async fn cancel(
     caller: &Caller,
     attempt: &[u8],
 ) -> Result<(), ServiceError> {
-    check_caller(&context.replica.get()?, caller, Action::Seal)?;
+    check_caller(&context.replica.get()?, caller, Act::Seal)?;
     let _turn = context.seal.turn.lock().await;
     let under_way = context.seal.attempt.lock().as_ref().map(|it| it.id);
     let is_it = |id: AttemptId| id.as_bytes().as_slice() == attempt;
@@ -345,7 +345,7 @@ pub(crate) async fn seal(
     let replica = context.replica.get().map_err(|_| ServiceError::Storage {
         fault: "this node cannot read who may seal it: to seal the node, stop it".to_owned(),
     })?;
-    check_caller(&replica, caller, Action::Seal)?;
+    check_caller(&replica, caller, Act::Seal)?;
     let why = if reason.is_empty() {
         format!("{} asked for it", caller.principal)
     } else {

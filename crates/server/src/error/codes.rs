@@ -74,6 +74,7 @@ impl ServiceError {
             Self::NotApproved(_)           => (FailedPrecondition, "ALGORITHM_NOT_APPROVED",  None),
             Self::NotDestroyed(_)          => (FailedPrecondition, "NOT_DESTROYED",           None),
             Self::LevelNotSupported { .. } => (FailedPrecondition, "LEVEL_NOT_SUPPORTED",     None),
+            Self::Unapproved(_)            => (FailedPrecondition, "APPROVAL_NEEDED",         None),
             Self::Stopping                 => (Unavailable,        "NODE_STOPPING",           None),
             Self::Outdated                 => (Unavailable,        "NODE_OUTDATED",           None),
         }
@@ -89,9 +90,8 @@ impl From<ServiceError> for Status {
 
 fn denial_code(denial: &Denial) -> Code {
     match denial {
-        Denial::Permission { .. } | Denial::Export { .. } | Denial::Compromised { .. } => {
-            Code::PermissionDenied
-        }
+        Denial::Permission { .. } | Denial::Compromised { .. } => Code::PermissionDenied,
+        Denial::Quota { .. } => Code::ResourceExhausted,
         Denial::KeyNotFound(_) | Denial::VersionNotFound { .. } => Code::NotFound,
         Denial::State { .. }
         | Denial::Purpose { .. }
@@ -108,6 +108,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::DataKeyNotFound(_)
         | Refusal::ImportJobNotFound(_)
         | Refusal::AliasNotFound(_)
+        | Refusal::RuleNotFound(_)
         | Refusal::Members(MemberRefusal::NotFound(_))
         | Refusal::RecordNotFound { .. } => Code::NotFound,
         Refusal::KeyExists(_)
@@ -140,6 +141,8 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::Unconfirmed(_)
         | Refusal::NoCustody
         | Refusal::LastAdmin
+        | Refusal::RulesChanged
+        | Refusal::Approval(_)
         | Refusal::NamedByAlias { .. }
         | Refusal::AliasPurpose { .. }
         | Refusal::TimeIsRight

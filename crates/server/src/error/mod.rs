@@ -5,7 +5,8 @@ mod page_token;
 mod share;
 
 use crate::time::timestamp;
-use conclave_core::{DataKeyId, Denial, KekNumber, Level, NodeId, Refusal, TimeMs};
+use conclave_core::approval::Export;
+use conclave_core::{DataKeyId, Denial, Forbidden, KekNumber, Level, NodeId, Refusal, TimeMs};
 use conclave_crypto::CryptoError;
 use conclave_env::{HsmError, StoreError};
 use conclave_raft::RaftError;
@@ -182,6 +183,9 @@ pub enum ServiceError {
     Stopping,
     #[error("the cluster speaks a newer format than this node: upgrade the node")]
     Outdated,
+    /// The service turns this export into a proposal.
+    #[error("this export needs an approval: repeat the command")]
+    Unapproved(Box<Export>),
 }
 
 impl ServiceError {
@@ -220,6 +224,12 @@ impl ServiceError {
     pub(crate) fn passes(&self) -> bool {
         matches!(self, Self::Overloaded { .. })
             || matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
+    }
+}
+
+impl From<Forbidden> for ServiceError {
+    fn from(why: Forbidden) -> Self {
+        Self::Refused(why.into())
     }
 }
 

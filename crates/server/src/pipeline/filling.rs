@@ -143,6 +143,7 @@ mod tests {
             later: Later::default(),
             authentication: Authentication::Certificate([1; 32]),
             exported_to: None,
+            holds: None,
         };
         let (verdict, _) = oneshot::channel();
         let deadline = Instant::now();

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub(crate) enum Refused {
     /// The record has the reason.
     Use(Box<UseRecord>),
-    /// Refused because the caller lacks a role. The write has no key material.
+    /// Refused because the caller lacks the permission. The write has no key material.
     Write(Box<Write>),
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum Judged {
     Outdated,
 }
 
-/// `None`: a write, refused because the caller lacks a role.
+/// `None`: a write, refused because the caller lacks the permission.
 type Reason = Option<UseRefusal>;
 type Answer = Result<Judged, ServiceError>;
 
@@ -87,8 +87,8 @@ impl Refused {
         }
     }
 
-    /// Removes the encryption contexts of a caller who lacks the role, because anybody could fill the log with them.
-    /// Whether the refusal is right does not depend on them.
+    /// Removes the encryption contexts of a caller who lacks the permission, because anybody could fill the log with them.
+    /// `apply` does not need them: it compares revisions.
     fn without_contexts(self) -> Self {
         match self {
             Self::Use(record) if record.refusal == Some(UseRefusal::PermissionDenied) => {
@@ -108,7 +108,11 @@ impl Refused {
             Self::Use(record) => state.is_decision_current(record),
             Self::Write(write) => match &write.actor {
                 Actor::Principal(principal, _) => state
-                    .check_write(principal, write.request, &write.change)
+                    .check_write(
+                        &state.call(principal, &write.source),
+                        write.request,
+                        &write.change,
+                    )
                     .is_err(),
                 Actor::Node => false,
             },

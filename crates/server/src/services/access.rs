@@ -1,75 +1,74 @@
-//! `AccessService`: who may do what.
+//! `AccessService`: who may do what, and who has approved it.
 
-use super::convert;
-use crate::callers::parallel;
+use super::page::Page;
+use super::{convert, page_token};
+use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
-use conclave_core::{Action, Change, Grant, Scope, State};
+use crate::error::{PageTokenError, ServiceError};
+use crate::time::timestamp;
+use conclave_core::approval::{ApprovalStep, Proposal, Signature};
+use conclave_core::limits::SIGNATURE_BYTES_MAX;
+use conclave_core::outcome::Malformation;
+use conclave_core::{
+    Access, Act, Call, Change, Forbidden, PrincipalName, ProposalId, Refusal, Revision, Rule,
+    RulesChange, Scope, State, Target, Written,
+};
+use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, access_service_server::AccessService};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-pub(crate) struct AccessApi(pub(crate) Arc<NodeContext>);
+/// Stands for the list in its page tokens. All filters have the same order.
+const RULES: [u8; 16] = *b"the access rules";
 
-fn shown<'a>(grants: impl Iterator<Item = &'a Grant>) -> Vec<wire::Grant> {
-    grants.map(convert::wire_grant).collect()
-}
+pub(crate) struct AccessApi(pub(crate) Arc<NodeContext>);
 
 #[tonic::async_trait]
 impl AccessService for AccessApi {
-    async fn grant(
+    async fn change_rules(
         &self,
-        request: Request<wire::GrantRequest>,
-    ) -> Result<Response<wire::GrantResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let grant = convert::grant(request.into_inner().grant)?;
-        self.0.write(&caller, Change::Grant(grant)).await?;
-        Ok(Response::new(wire::GrantResponse {}))
-    }
-
-    async fn revoke(
-        &self,
-        request: Request<wire::RevokeRequest>,
-    ) -> Result<Response<wire::RevokeResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let grant = convert::grant(request.into_inner().grant)?;
-        self.0.write(&caller, Change::Revoke(grant)).await?;
-        Ok(Response::new(wire::RevokeResponse {}))
-    }
-
-    async fn list_grants(
-        &self,
-        request: Request<wire::ListGrantsRequest>,
-    ) -> Result<Response<wire::ListGrantsResponse>, Status> {
+        request: Request<wire::ChangeRulesRequest>,
+    ) -> Result<Response<wire::ChangeRulesResponse>, Status> {
         let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
-        let principal = match asked.principal.as_str() {
-            "" => None,
-            name => Some(convert::principal(name)?),
+        let change = RulesChange {
+            add: rules("add", &asked.add)?,
+            remove: rules("remove", &asked.remove)?,
+            expected: (asked.expected_revision != 0).then_some(Revision(asked.expected_revision)),
+            ..RulesChange::default()
         };
+        if !change.is_well_formed() {
+            return Err(ServiceError::from(Refusal::Malformed(Malformation::Rules)).into());
+        }
+        self.0.write(&caller, Change::Rules(change)).await?;
+        Ok(Response::new(wire::ChangeRulesResponse {}))
+    }
+
+    async fn list_rules(
+        &self,
+        request: Request<wire::ListRulesRequest>,
+    ) -> Result<Response<wire::ListRulesResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let asked = request.into_inner();
         let replica = self
             .0
             .read(&caller, convert::consistency(asked.consistency)?)
             .await?;
-        let list = |state: &State| {
-            let access = state.access();
-            let managed = access.scopes(&caller.principal, Action::ManageAccess);
-            let managed: BTreeSet<_> = managed.collect();
-            let seen = |grant: &&Grant| {
-                grant.principal == caller.principal
-                    || managed.contains(&Scope::All)
-                    || managed.contains(&grant.scope)
-            };
-            let of = principal.as_ref();
-            // A caller who is no admin sees only his own grants, and the node reads no others.
-            let of = of.or(managed.is_empty().then_some(&caller.principal));
-            match of {
-                Some(principal) => shown(access.of(principal).filter(seen)),
-                None => shown(access.grants().filter(seen)),
-            }
-        };
-        let grants = parallel::long(&caller.asker(), || replica.with_state(list)).await?;
-        Ok(Response::new(wire::ListGrantsResponse { grants }))
+        let page = || replica.with_state(|state| list(state, &caller, &asked));
+        Ok(Response::new(parallel::long(&caller.asker(), page).await??))
+    }
+
+    async fn test_access(
+        &self,
+        request: Request<wire::TestAccessRequest>,
+    ) -> Result<Response<wire::TestAccessResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let replica = self.0.read(&caller, Linearizable).await?;
+        Ok(Response::new(replica.with_state(|state| {
+            test(state, &caller, request.into_inner())
+        })?))
     }
 
     async fn who_am_i(
@@ -77,14 +76,282 @@ impl AccessService for AccessApi {
         request: Request<wire::WhoAmIRequest>,
     ) -> Result<Response<wire::WhoAmIResponse>, Status> {
         let caller = self.0.admit(&request)?;
-        let replica = self
-            .0
-            .read(&caller, wire::ReadConsistency::Linearizable)
-            .await?;
-        let grants = replica.with_state(|state| shown(state.access().of(&caller.principal)));
+        // Callers use this call to find out whether the cluster serves.
+        self.0.read(&caller, Linearizable).await?;
         Ok(Response::new(wire::WhoAmIResponse {
             principal: caller.principal.to_string(),
-            grants,
         }))
+    }
+
+    async fn list_proposals(
+        &self,
+        request: Request<wire::ListProposalsRequest>,
+    ) -> Result<Response<wire::ListProposalsResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let asked = request.into_inner();
+        let mut page = Page::of(convert::page_size(asked.page_size)?);
+        let replica = self.0.read(&caller, Linearizable).await?;
+        let fill = |state: &State| {
+            for (id, proposal) in state.proposals_for(&caller.principal) {
+                if id.0 >= asked.start && !page.is_full() {
+                    page.push(shown(state, id, proposal));
+                }
+            }
+        };
+        parallel::long(&caller.asker(), || replica.with_state(fill)).await?;
+        Ok(Response::new(wire::ListProposalsResponse {
+            proposals: page.entries,
+        }))
+    }
+
+    async fn approve(
+        &self,
+        request: Request<wire::ApproveRequest>,
+    ) -> Result<Response<wire::ApproveResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let asked = request.into_inner();
+        let conclave_proto::store::v1::ApprovalSignature {
+            ssh,
+            passkey,
+            client_data,
+            authenticator_data,
+            assertion,
+        } = asked.signature.unwrap_or_default();
+        let signature = Signature {
+            ssh,
+            passkey,
+            client_data,
+            authenticator_data,
+            assertion,
+        };
+        let step = ApprovalStep::Approve(ProposalId(asked.proposal_id), signature.into());
+        if !step.is_bounded() {
+            return Err(ServiceError::invalid(
+                "signature",
+                format!("may have at most {SIGNATURE_BYTES_MAX} bytes"),
+            )
+            .into());
+        }
+        let done = self.0.write(&caller, Change::Approval(step)).await? == Written::Approved;
+        Ok(Response::new(wire::ApproveResponse { done }))
+    }
+
+    async fn withdraw_proposal(
+        &self,
+        request: Request<wire::WithdrawProposalRequest>,
+    ) -> Result<Response<wire::WithdrawProposalResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let step = ApprovalStep::Withdraw(ProposalId(request.into_inner().proposal_id));
+        self.0.write(&caller, Change::Approval(step)).await?;
+        Ok(Response::new(wire::WithdrawProposalResponse {}))
+    }
+}
+
+fn rules(field: &'static str, lines: &[String]) -> Result<BTreeSet<Rule>, ServiceError> {
+    let read = |(number, line): (u32, &String)| {
+        line.parse()
+            .map_err(|why| ServiceError::invalid(field, format!("rule {number}: {why}")))
+    };
+    (1..).zip(lines).map(read).collect()
+}
+
+fn optional_principal(name: &str) -> Result<Option<PrincipalName>, ServiceError> {
+    (!name.is_empty())
+        .then(|| convert::principal(name))
+        .transpose()
+}
+
+/// Who may know all rules that reach a keyring. The whole audit log shows them anyway.
+fn check_oversees(state: &State, call: &Call<'_>, keyring: &str) -> Result<(), Forbidden> {
+    let may = |act, keyring| {
+        state
+            .access()
+            .decide(call, act, Target::keyring(keyring))
+            .map(drop)
+    };
+    may(Act::ReadAudit, "*")
+        .or_else(|_| may(Act::ReadAudit, keyring))
+        .or_else(|_| may(Act::ManageAccess, keyring))
+}
+
+fn list(
+    state: &State,
+    caller: &Caller,
+    asked: &wire::ListRulesRequest,
+) -> Result<wire::ListRulesResponse, ServiceError> {
+    let (access, call) = (state.access(), caller.reads(state));
+    let (keyring, principal) = (
+        convert::optional_keyring(&asked.keyring)?,
+        optional_principal(&asked.principal)?,
+    );
+    let read = |it: Vec<u8>| {
+        String::from_utf8_lossy(&it)
+            .parse::<Rule>()
+            .map_err(|_| PageTokenError::Malformed)
+    };
+    let after = page_token::read(RULES, &asked.page_token)?
+        .map(read)
+        .transpose()?;
+    let is_full = keyring.is_some_and(|it| check_oversees(state, &call, it).is_ok());
+
+    let mut rules = candidates(access, &call, keyring, principal.as_ref());
+    let is_known = access
+        .of(call.principal)
+        .any(|it| access.admits(call.principal, it.scope.keyring()));
+    let mut oversees = BTreeMap::new();
+    rules.retain(|rule| {
+        let (home, subject, _) = rule.place();
+        let is_wanted = keyring.is_none_or(|it| [it, "*"].contains(&home))
+            && principal
+                .as_ref()
+                .is_none_or(|it| [it.as_str(), "*"].contains(&subject))
+            && after.as_ref().is_none_or(|it| it.place() < rule.place());
+        is_wanted
+            && (is_full
+                || subject == call.principal.as_str()
+                || (subject == "*"
+                    && is_known
+                    && (home == "*" || access.admits(call.principal, home)))
+                || *oversees
+                    .entry(home)
+                    .or_insert_with(|| check_oversees(state, &call, home).is_ok()))
+    });
+    rules.sort_by_key(|it| it.place());
+
+    let mut page = Page::of(convert::page_size(asked.page_size)?);
+    for rule in &rules {
+        if page.is_full() {
+            break;
+        }
+        let may_know = |who: &&PrincipalName| {
+            *who == call.principal || check_oversees(state, &call, rule.scope.keyring()).is_ok()
+        };
+        let who = rule
+            .principal
+            .as_ref()
+            .or(principal.as_ref())
+            .filter(may_know);
+        page.push(wire::ListedRule {
+            text: rule.to_string(),
+            used_today: who.map_or(0, |it| state.used_today(rule, it, call.time)),
+        });
+    }
+    let last = page
+        .entries
+        .last()
+        .filter(|_| page.entries.len() < rules.len());
+    Ok(wire::ListRulesResponse {
+        next_page_token: last
+            .map(|it| page_token::write(RULES, it.text.as_bytes()))
+            .unwrap_or_default(),
+        revision: keyring
+            .filter(|_| is_full)
+            .map_or(0, |it| access.revision_on(it).0),
+        rules: page.entries,
+    })
+}
+
+/// A caller who oversees nothing cannot make the node read the rules of others.
+fn candidates<'a>(
+    access: &'a Access,
+    call: &Call<'_>,
+    keyring: Option<&str>,
+    principal: Option<&PrincipalName>,
+) -> Vec<&'a Rule> {
+    let has = |act| access.allowing(call.principal, act).next().is_some();
+    match (keyring, principal) {
+        _ if !has(Act::ManageAccess) && !has(Act::ReadAudit) => access.of(call.principal).collect(),
+        (Some(keyring), _) => access.reaching(keyring).collect(),
+        (None, Some(principal)) => access.of(principal).collect(),
+        (None, None) => access.rules().collect(),
+    }
+}
+
+fn test(
+    state: &State,
+    caller: &Caller,
+    asked: wire::TestAccessRequest,
+) -> Result<wire::TestAccessResponse, ServiceError> {
+    let act: Act = asked
+        .act
+        .parse()
+        .map_err(|why| ServiceError::invalid("act", why))?;
+    let scope: Scope = asked
+        .key
+        .parse()
+        .map_err(|why| ServiceError::invalid("key", why))?;
+    let (principal, context) = (
+        optional_principal(&asked.principal)?,
+        convert::context(asked.context)?,
+    );
+    let mut call = caller.reads(state);
+    if let Some(other) = principal.as_ref().filter(|it| *it != call.principal) {
+        check_oversees(
+            state,
+            &call,
+            if act == Act::Random {
+                "*"
+            } else {
+                scope.keyring()
+            },
+        )?;
+        call.principal = other;
+    }
+    if !asked.source.is_empty() {
+        asked
+            .source
+            .parse::<IpAddr>()
+            .map_err(|_| ServiceError::invalid("source", "must be an IP address"))?;
+        call.source = &asked.source;
+    }
+    if let Some(time) = asked.time {
+        call.time =
+            convert::time(time).map_err(|_| ServiceError::invalid("time", "must be after 1970"))?;
+    }
+    call.context = Some(&context);
+    let target = if let Scope::Key(name) = &scope {
+        state.target(name)
+    } else {
+        Target::from(&scope)
+    };
+    let (access, target) = (state.access(), target.widened_for(act));
+    let decided = if act == Act::Random {
+        access.decide_anywhere(&call, act)
+    } else {
+        access.decide(&call, act, target)
+    };
+    let restrictions = access
+        .requiring(act, target)
+        .chain(access.limits(call, act, target).map(|(rule, _)| rule));
+    Ok(wire::TestAccessResponse {
+        allowed: decided.is_ok(),
+        restrictions: restrictions
+            .filter(|_| decided.is_ok())
+            .map(Rule::to_string)
+            .collect(),
+        explanation: decided.map_or_else(
+            |why| why.explain(),
+            |rule| format!("the rule `{rule}` allows `{}`", act.as_str()),
+        ),
+    })
+}
+
+fn shown(state: &State, id: ProposalId, proposal: &Proposal) -> wire::Proposal {
+    let signers: BTreeSet<_> = proposal
+        .approvals
+        .iter()
+        .map(|(who, _)| who.to_string())
+        .collect();
+    wire::Proposal {
+        proposal_id: id.0,
+        statement: proposal.statement.clone(),
+        expires_at: Some(timestamp(proposal.expires_at)),
+        approved_by: signers.into_iter().collect(),
+        waits_for: state.unmet(proposal).map(Rule::to_string).collect(),
+        void_because: state
+            .check_open(proposal)
+            .err()
+            .map(|it| it.to_string())
+            .unwrap_or_default(),
     }
 }

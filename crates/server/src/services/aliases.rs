@@ -4,11 +4,10 @@ use super::convert;
 use super::key::KeyApi;
 use super::page_token;
 use crate::callers::{Caller, parallel};
-use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::time::timestamp;
 use conclave_core::{
-    Action, AliasView, Change, Denial, ExpectedAlias, KeyId, KeyName, Scope, State, Written,
+    Act, AliasView, Change, Denial, ExpectedAlias, KeyId, KeyName, State, Written,
 };
 use conclave_proto::v1 as wire;
 
@@ -31,7 +30,9 @@ fn expected(text: &str) -> Result<ExpectedAlias, ServiceError> {
 fn view_of(written: Written) -> Result<AliasView, ServiceError> {
     match written {
         Written::Alias(view) => Ok(*view),
-        Written::Done | Written::Key(_) | Written::ImportJob(_) => Err(ServiceError::Outdated),
+        Written::Done | Written::Approved | Written::Key(_) | Written::ImportJob(_) => {
+            Err(ServiceError::Outdated)
+        }
     }
 }
 
@@ -101,9 +102,14 @@ impl KeyApi {
             let key = of.map(|name| key_of(state, caller, &name)).transpose()?;
             let list = State::alias_list_digest(&asked.prefix, key);
             let after = page_token::read_name(list, &asked.page_token)?;
-            let seen = state.access().scopes(&caller.principal, Action::ReadKey);
-            let seen = seen.collect();
-            let page = state.alias_page(&asked.prefix, key, &seen, after.as_ref(), size);
+
+            let page = state.alias_page(
+                &asked.prefix,
+                key,
+                &caller.reads(state),
+                after.as_ref(),
+                size,
+            );
             Ok(wire::ListAliasesResponse {
                 aliases: page.aliases.iter().map(shown).collect(),
                 next_page_token: page_token::of_name(list, page.next.as_ref()),
@@ -115,8 +121,7 @@ impl KeyApi {
 
 /// The key whose aliases the caller asks for. `name` is the key's own name or an alias.
 fn key_of(state: &State, caller: &Caller, name: &KeyName) -> Result<KeyId, ServiceError> {
-    let scope = Scope::Keyring(name.keyring());
-    NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+    caller.may(state, Act::ReadKey, state.target(name))?;
     let missing = || Denial::KeyNotFound(name.clone());
     let (key, _) = state.named(name).ok_or_else(missing)?;
     Ok(key.info.id)

@@ -6,10 +6,10 @@ use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::intake::Certified;
-use crate::limits::TAIL_POLL;
+use crate::limits::{RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
 use conclave_core::limits::FORGOTTEN_RECORDS_MAX;
 use conclave_core::outcome::Malformation;
-use conclave_core::{Action, AuditSequence, Change, Refusal, Scope};
+use conclave_core::{Act, AuditSequence, Change, Refusal, Target};
 use conclave_proto::v1::{self as wire, audit_service_server::AuditService};
 use conclave_raft::Replica;
 use std::sync::Arc;
@@ -36,9 +36,7 @@ impl AuditApi {
 }
 
 fn check(replica: &Replica, caller: &Caller) -> Result<(), ServiceError> {
-    replica.with_state(|state| {
-        NodeContext::require(state.access(), caller, Action::ReadAudit, &Scope::All)
-    })
+    replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))
 }
 
 /// Some records from `start` on, but before `end`.
@@ -48,24 +46,56 @@ fn read(replica: &Replica, start: u64, end: u64) -> Result<Vec<wire::AuditEntry>
     entries::read(replica, AuditSequence(start), count)
 }
 
-/// Records from `start` on.
+/// Records from `start` on, and the start of the next page.
 fn oldest(
     replica: &Replica,
+    keyring: &str,
     start: u64,
     size: usize,
-) -> Result<Page<wire::AuditEntry>, ServiceError> {
+) -> Result<(Page<wire::AuditEntry>, u64), ServiceError> {
     let (mut page, mut next) = (Page::of(size), start);
     while !page.is_full() {
-        let found = read(replica, next, u64::MAX)?;
-        let Some(last) = found.last() else { break };
-        next = last.sequence.saturating_add(1);
+        let found = read(
+            replica,
+            next,
+            start.saturating_add(RECORDS_EXAMINED_PER_PAGE),
+        )?;
+        if found.is_empty() {
+            break;
+        }
         for entry in found {
             if !page.is_full() {
-                page.push(entry);
+                next = entry.sequence.saturating_add(1);
+                if let Some(entry) = part_of(keyring, entry) {
+                    page.push(entry);
+                }
             }
         }
     }
-    Ok(page)
+    Ok((page, next))
+}
+
+/// The record as the auditor of a keyring sees it. A record about two keyrings comes without its personal data, because one of
+/// its contexts belongs to the other keyring.
+fn part_of(keyring: &str, mut entry: wire::AuditEntry) -> Option<wire::AuditEntry> {
+    if keyring == "*" {
+        return Some(entry);
+    }
+    let record = entry.record.as_ref()?;
+    let is_ours = |name: &str| name.split('/').next() == Some(keyring);
+    // A refused alias can name a key of another keyring.
+    let first = [&record.key, &record.alias, &record.keyring]
+        .into_iter()
+        .find(|it| !it.is_empty())?;
+    let second = &record.destination_key;
+    if !is_ours(first) || !(second.is_empty() || is_ours(second)) {
+        // Otherwise a tenant could name a foreign key in a call, and read in its refusal whether the key exists.
+        if !record.reason.is_empty() || !(is_ours(first) || is_ours(second)) {
+            return None;
+        }
+        (entry.personal, entry.personal_data) = (Vec::new(), None);
+    }
+    Some(entry)
 }
 
 /// The last records before `end`.
@@ -135,20 +165,35 @@ impl AuditService for AuditApi {
         let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
         let limit = convert::page_size(asked.page_size)?;
+        let keyring = convert::optional_keyring(&asked.keyring)?.unwrap_or("*");
+        if asked.newest && keyring != "*" {
+            return Err(ServiceError::invalid(
+                "newest",
+                "cannot be used with `keyring`: give `start`",
+            )
+            .into());
+        }
         let replica = self
-            .reader(&caller, convert::consistency(asked.consistency)?)
+            .0
+            .read(&caller, convert::consistency(asked.consistency)?)
             .await?;
+        check(&replica, &caller).or_else(|_| {
+            replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::keyring(keyring)))
+        })?;
         let size = replica.with_state(|state| state.audit().size());
         let page = || {
             if asked.newest {
-                newest(&replica, size, limit)
+                newest(&replica, size, limit).map(|page| (page, size))
             } else {
-                oldest(&replica, asked.start, limit)
+                oldest(&replica, keyring, asked.start, limit)
             }
         };
-        let page = parallel::long(&caller.asker(), page).await?;
-        let entries = page?.entries;
-        Ok(Response::new(wire::ListAuditResponse { entries, size }))
+        let (page, next) = parallel::long(&caller.asker(), page).await??;
+        Ok(Response::new(wire::ListAuditResponse {
+            entries: page.entries,
+            size,
+            next,
+        }))
     }
 
     type TailStream = ReceiverStream<Result<wire::AuditEntry, Status>>;

@@ -8,7 +8,7 @@ use crate::intake::Certified;
 use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
 use conclave_backup::{Manifest, Packer};
 use conclave_core::backup::{Backup, BackupStep};
-use conclave_core::{Action, Change, Refusal, Scope, State};
+use conclave_core::{Act, Change, Refusal, State, Target};
 use conclave_proto::v1::BackupPiece;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -119,14 +119,7 @@ impl Sender {
     /// A backup can take hours, so the caller is checked for each piece.
     async fn send(&self, piece: BackupPiece) -> Result<(), ServiceError> {
         self.certified.check()?;
-        let may = |state: &State| {
-            NodeContext::require(
-                state.access(),
-                &self.caller,
-                Action::TakeBackup,
-                &Scope::All,
-            )
-        };
+        let may = |state: &State| self.caller.may(state, Act::TakeBackup, Target::CLUSTER);
         self.context.replica.get()?.with_state(may)?;
         if *self.context.stopping.borrow() {
             return Err(ServiceError::Stopping);

@@ -6,10 +6,9 @@ use crate::time::timestamp;
 use conclave_core::algorithm::Mechanism;
 use conclave_core::members::Seat;
 use conclave_core::{
-    Algorithm, DataKey, DataKeyId, Destruction, EncryptionContext, Grant, KeyInfo, KeyName,
-    KeySpec, KeyState, KeyView, KeyringName, Labels, Later, NodeId, PrincipalName, Protection,
-    RewrapPolicy, Role, RotationPeriod, Scope, State, TimeMs, VersionNumber, VersionView,
-    WaitingPeriod,
+    Algorithm, DataKey, DataKeyId, Destruction, EncryptionContext, KeyInfo, KeyName, KeySpec,
+    KeyState, KeyView, KeyringName, Labels, Later, NodeId, PrincipalName, Protection, RewrapPolicy,
+    RotationPeriod, State, TimeMs, VersionNumber, VersionView, WaitingPeriod,
 };
 use conclave_crypto::PublicKey;
 use conclave_crypto::sign::{EcdsaForm, Hash, Scheme};
@@ -295,42 +294,12 @@ pub(super) fn principal(text: &str) -> Result<PrincipalName, ServiceError> {
     PrincipalName::new(text).map_err(|e| ServiceError::invalid("principal", e))
 }
 
-fn scope(text: &str) -> Result<Scope, ServiceError> {
-    if text == "*" {
-        return Ok(Scope::All);
+/// A keyring, or `*`.
+pub(super) fn optional_keyring(text: &str) -> Result<Option<&str>, ServiceError> {
+    if !["", "*"].contains(&text) {
+        KeyringName::new(text).map_err(|why| ServiceError::invalid("keyring", why))?;
     }
-    let name = KeyringName::new(text).map_err(|e| ServiceError::invalid("keyring", e))?;
-    Ok(Scope::Keyring(name))
-}
-
-pub(super) fn grant(it: Option<wire::Grant>) -> Result<Grant, ServiceError> {
-    let it = it.ok_or_else(|| ServiceError::invalid("grant", "must be given"))?;
-    let role = match wire::Role::try_from(it.role).map_err(|_| unknown("role"))? {
-        wire::Role::Unspecified => return Err(ServiceError::invalid("role", "must be given")),
-        wire::Role::Admin => Role::Admin,
-        wire::Role::Operator => Role::Operator,
-        wire::Role::User => Role::User,
-        wire::Role::UseCompromised => Role::UseCompromised,
-    };
-    Ok(Grant {
-        principal: principal(&it.principal)?,
-        scope: scope(&it.keyring)?,
-        role,
-    })
-}
-
-pub(super) fn wire_grant(it: &Grant) -> wire::Grant {
-    let role = match it.role {
-        Role::Admin => wire::Role::Admin,
-        Role::Operator => wire::Role::Operator,
-        Role::User => wire::Role::User,
-        Role::UseCompromised => wire::Role::UseCompromised,
-    };
-    wire::Grant {
-        principal: it.principal.to_string(),
-        keyring: it.scope.to_string(),
-        role: role.into(),
-    }
+    Ok((!text.is_empty()).then_some(text))
 }
 
 #[cfg(test)]

@@ -6,11 +6,10 @@ use super::key::KeyApi;
 use super::page::Page;
 use super::page_token;
 use crate::callers::{Caller, parallel};
-use crate::context::NodeContext;
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::DATA_KEYS_SEEN_PER_PAGE;
 use conclave_core::{
-    Action, Change, DataKey, DataKeyId, Denial, KeyName, Labels, Scope, State, VersionNumber,
+    Act, Change, DataKey, DataKeyId, Denial, KeyName, Labels, State, VersionNumber,
 };
 use conclave_proto::v1 as wire;
 
@@ -99,8 +98,7 @@ impl KeyApi {
             let found = state.data_key(id);
             let found = found.and_then(|it| Some((it, &state.key_by_id(it.key)?.info.name)));
             let (found, name) = found.ok_or(ServiceError::UnknownDataKey(id))?;
-            let scope = Scope::Keyring(name.keyring());
-            NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+            caller.may(state, Act::ReadKey, state.target(name))?;
             Ok(convert::data_key(name, id, found))
         })
     }
@@ -120,8 +118,7 @@ impl KeyApi {
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;
         let page = |state: &State| {
-            let scope = Scope::Keyring(wanted.key.keyring());
-            NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+            caller.may(state, Act::ReadKey, state.target(&wanted.key))?;
             wanted.page(state)
         };
         parallel::long(&caller.asker(), || replica.with_state(page)).await?

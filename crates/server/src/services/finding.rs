@@ -5,11 +5,11 @@ use super::key::KeyApi;
 use super::page::Page;
 use super::page_token;
 use crate::callers::{Caller, parallel};
-use crate::error::ServiceError;
+use crate::error::{PageTokenError, ServiceError};
 use crate::limits::KEYS_EXAMINED_PER_PAGE;
 use conclave_core::limits::{PAIRS_BYTES_MAX, PAIRS_MAX};
 use conclave_core::{
-    Action, Change, Key, KeyFilter, KeyListing, KeyName, KeyState, LabelFilter, Purpose, State,
+    Change, Key, KeyFilter, KeyId, KeyListing, KeyName, KeyState, LabelFilter, Purpose, State,
 };
 use conclave_proto::v1 as wire;
 use std::collections::BTreeSet;
@@ -25,12 +25,23 @@ impl KeyApi {
         let token = asked.page_token.clone();
         let wanted = listing(asked)?;
         let list = wanted.digest();
-        let after = page_token::read_name(list, &token)?;
+        let after = page_token::read(list, &token)?;
         let replica = self.0.read(caller, consistency).await?;
         let page = |state: &State| {
-            let seen = state.access().scopes(&caller.principal, Action::ReadKey);
-            let (seen, examined) = (seen.collect(), KEYS_EXAMINED_PER_PAGE);
-            let found = state.key_page(&wanted, &seen, after.as_ref(), size, examined);
+            // The token names a key by its id, because the caller may not be allowed to see the name.
+            let find = |id: Vec<u8>| {
+                KeyId::from_slice(&id)
+                    .and_then(|id| state.key_by_id(id))
+                    .ok_or(PageTokenError::Malformed)
+            };
+            let after = after.map(find).transpose()?.map(|key| &key.info.name);
+            let found = state.key_page(
+                &wanted,
+                &caller.reads(state),
+                after,
+                size,
+                KEYS_EXAMINED_PER_PAGE,
+            );
             let (mut page, mut next) = (Page::of(size), found.next);
             let mut before: Option<&KeyName> = None;
             for key in found.keys {
@@ -41,12 +52,15 @@ impl KeyApi {
                 page.push(Self::shown(state, key));
                 before = Some(&key.info.name);
             }
-            wire::ListKeysResponse {
+            let next = next.and_then(|name| state.key(&name));
+            Ok(wire::ListKeysResponse {
                 keys: page.entries,
-                next_page_token: page_token::of_name(list, next.as_ref()),
-            }
+                next_page_token: next
+                    .map(|key| page_token::write(list, key.info.id.as_bytes()))
+                    .unwrap_or_default(),
+            })
         };
-        parallel::long(&caller.asker(), || replica.with_state(page)).await
+        parallel::long(&caller.asker(), || replica.with_state(page)).await?
     }
 
     pub(super) fn shown(state: &State, key: &Key) -> wire::Key {

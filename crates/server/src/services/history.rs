@@ -5,13 +5,12 @@ use super::key::KeyApi;
 use super::page::Page;
 use super::page_token;
 use crate::callers::{Caller, parallel};
-use crate::context::NodeContext;
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::ERASURES_EXAMINED_MAX;
 use crate::time::timestamp;
 use conclave_core::history::erasures_of;
 use conclave_core::{
-    Action, AuditSequence, Denial, Key, KeyId, KeyName, NodeId, Revision, Scope, State, TimeMs,
+    Act, AuditSequence, Denial, Key, KeyId, KeyName, NodeId, Revision, State, TimeMs,
 };
 use conclave_proto::store::v1::AuditRecord;
 use conclave_proto::v1 as wire;
@@ -100,8 +99,7 @@ impl KeyApi {
 }
 
 fn told(state: &State, caller: &Caller, name: &KeyName) -> Result<Told, ServiceError> {
-    let scope = Scope::Keyring(name.keyring());
-    NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+    caller.may(state, Act::ReadKey, state.target(name))?;
     let missing = || Denial::KeyNotFound(name.clone());
     let (key, _) = state.named(name).ok_or_else(missing)?;
     Ok(Told::of(key))

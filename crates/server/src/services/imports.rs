@@ -3,15 +3,14 @@
 use super::convert;
 use super::key::KeyApi;
 use crate::callers::{Caller, parallel};
-use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX};
 use crate::material::ImportPlace;
 use crate::time::timestamp;
 use conclave_core::{
-    Action, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget,
-    KeyId, KeyName, KeySpec, KeyringName, Later, Material, NewImportJob, Protection, Refusal,
-    Scope, State, VersionNumber, Wrapped, Written, sha256,
+    Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
+    KeyName, KeySpec, KeyringName, Later, Material, NewImportJob, Protection, Refusal, State,
+    VersionNumber, Wrapped, Written, sha256,
 };
 use conclave_crypto::PublicKey;
 use conclave_proto::v1 as wire;
@@ -143,8 +142,8 @@ impl KeyApi {
         replica.with_state(|state| {
             let job = state.import_job(id);
             let job = job.ok_or(Refusal::ImportJobNotFound(id))?;
-            let scope = Scope::Keyring(job.keyring.clone());
-            NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+            let target = conclave_core::Target::keyring(job.keyring.as_str());
+            caller.may(state, Act::ReadKey, target)?;
             wire_job(state, id, job)
         })
     }
@@ -163,13 +162,11 @@ impl KeyApi {
         let replica = self.0.read(caller, consistency).await?;
         let list = |state: &State| {
             let seen = |job: &ImportJob| {
-                let scope = Scope::Keyring(job.keyring.clone());
+                let target = conclave_core::Target::keyring(job.keyring.as_str());
                 wanted
                     .as_ref()
                     .is_none_or(|keyring| *keyring == job.keyring)
-                    && state
-                        .access()
-                        .permits(&caller.principal, Action::ReadKey, &scope)
+                    && caller.may(state, Act::ReadKey, target).is_ok()
             };
             let jobs = state.import_jobs().filter(|(_, job)| seen(job));
             let jobs = jobs.map(|(id, job)| wire_job(state, id, job));

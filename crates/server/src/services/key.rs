@@ -7,8 +7,7 @@ use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use conclave_core::{
-    Action, Change, Denial, KeyId, Material, Refusal, Scope, Transition, VersionNumber, Wrapped,
-    Written,
+    Act, Change, Denial, KeyId, Material, Refusal, Transition, VersionNumber, Wrapped, Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -145,8 +144,7 @@ impl KeyApi {
             .read(caller, convert::consistency(asked.consistency)?)
             .await?;
         replica.with_state(|state| {
-            let scope = Scope::Keyring(name.keyring());
-            NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+            caller.may(state, Act::ReadKey, state.target(&name))?;
             let (key, _) = state
                 .named(&name)
                 .ok_or_else(|| Denial::KeyNotFound(name.clone()))?;
@@ -177,8 +175,7 @@ impl KeyApi {
             .read(caller, convert::consistency(asked.consistency)?)
             .await?;
         replica.with_state(|state| {
-            let scope = Scope::Keyring(name.keyring());
-            NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+            caller.may(state, Act::ReadKey, state.target(&name))?;
             let missing = || Denial::KeyNotFound(name.clone());
             let (key, _) = state.named(&name).ok_or_else(missing)?;
             Ok(Self::shown(state, key))

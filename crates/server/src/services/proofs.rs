@@ -5,15 +5,12 @@ use super::custody_status::old_set;
 use super::entries::{self, damaged};
 use super::key::KeyApi;
 use crate::callers::{Caller, parallel};
-use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{ERASURES_EXAMINED_MAX, PROOFS_MAX};
 use crate::material::Unsealed;
 use conclave_core::audit::root_by_path;
 use conclave_core::history::erasures_of;
-use conclave_core::{
-    Action, AuditSequence, Denial, Destroyed, Destruction, Key, Scope, VersionNumber,
-};
+use conclave_core::{Act, AuditSequence, Denial, Destroyed, Destruction, Key, VersionNumber};
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
 
@@ -76,8 +73,7 @@ impl KeyApi {
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;
         let (done, shown) = replica.with_state(|state| {
-            let scope = Scope::Keyring(name.keyring());
-            NodeContext::require(state.access(), caller, Action::ReadKey, &scope)?;
+            caller.may(state, Act::ReadKey, state.target(&name))?;
             let missing = || Denial::KeyNotFound(name.clone());
             let (key, _) = state.named(&name).ok_or_else(missing)?;
             let destruction = destruction_of(key, version)?;

@@ -1,6 +1,6 @@
 //! Data keys. The caller keeps them, or the cluster registers them and opens them by id.
 
-use super::decision::{Chosen, check_any_role, decide};
+use super::decision::{Chosen, check_anywhere, decide};
 use super::decrypt::{self, Message};
 use super::encrypt::{Plaintext, encrypt_one};
 use super::run::{Results, Use};
@@ -8,9 +8,10 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::material::Unsealed;
 use async_trait::async_trait;
+use conclave_core::limits::REQUEST_MEMORY_MS;
 use conclave_core::{
     DataKey, DataKeyId, DataKeyUse, Direction, EncryptionContext, KeyName, Labels, Later,
-    NewDataKey, Operation, Refusal, State, UseRecord,
+    NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
 };
 use conclave_crypto::SecretBytes;
 use conclave_env::{Entropy, Env};
@@ -51,8 +52,24 @@ impl Use for DrawDataKey<'_> {
             Some((_, it)) => (Direction::Process, Some(it.version)),
         };
         let operation = self.operation();
-        let decision = decide(state, caller, operation, direction, self.key, version);
+        let decision = decide(
+            state,
+            caller,
+            &record.context,
+            operation,
+            direction,
+            self.key,
+            version,
+        );
         let chosen = decision.noted_in(&mut record.key)?;
+        if let Some((_, it)) = &earlier {
+            // Otherwise a caller who may only encrypt could open all its data keys again, with the request ids in the audit log.
+            let end = TimeMs(it.created_at.0.saturating_add(REQUEST_MEMORY_MS));
+            if state.time() >= end {
+                return Err(Refusal::RequestReused.into());
+            }
+            record.hold_during(TimeMs(0)..end);
+        }
         if register.is_some() && earlier.is_none() {
             state.check_room_for_data_key(self.key)?;
         }
@@ -143,7 +160,7 @@ impl Use for OpenDataKey {
         let found = state.data_key(self.id);
         let found = found.and_then(|it| Some((it, &state.key_by_id(it.key)?.info.name)));
         let Some((found, name)) = found else {
-            check_any_role(state, caller)?;
+            check_anywhere(state, caller, self.operation().act())?;
             return Err(ServiceError::UnknownDataKey(self.id));
         };
         record.context = found.context.clone();
@@ -153,6 +170,7 @@ impl Use for OpenDataKey {
         let decision = decide(
             state,
             caller,
+            &record.context,
             operation,
             direction,
             name,

@@ -4,8 +4,8 @@ use crate::callers::{Asker, Caller};
 use crate::error::ServiceError;
 use crate::material::VersionRef;
 use conclave_core::{
-    Action, Algorithm, Denial, Direction, Key, KeyId, KeyName, Operation, Protection, State,
-    UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
+    Act, Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, Operation,
+    Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
 };
 use tokio::time::Instant;
 
@@ -96,12 +96,17 @@ impl Decision {
 pub(super) fn decide(
     state: &State,
     caller: &Caller,
+    context: &EncryptionContext,
     operation: Operation,
     direction: Direction,
     name: &KeyName,
     version: Option<VersionNumber>,
 ) -> Decision {
-    let permit = state.decide_use(&caller.principal, operation, direction, name, version);
+    let call = Call {
+        context: Some(context),
+        ..caller.call(state)
+    };
+    let permit = state.decide_use(&call, operation, direction, name, version);
     Decision::of(state, caller, permit, (name, version))
 }
 
@@ -122,24 +127,31 @@ impl Named {
         record: &mut UseRecord,
     ) -> Result<Chosen, ServiceError> {
         let (operation, name) = (record.operation, &self.name);
-        let decision = decide(state, caller, operation, direction, name, self.version);
+        let decision = decide(
+            state,
+            caller,
+            &record.context,
+            operation,
+            direction,
+            name,
+            self.version,
+        );
         decision.noted_in(&mut record.key)
     }
 
     pub(super) fn decide_export(&self, state: &State, caller: &Caller) -> Decision {
-        let permit = state.decide_export(&caller.principal, &self.name, self.version);
+        let permit = state.decide_export(&caller.call(state), &self.name, self.version);
         Decision::of(state, caller, permit, (&self.name, self.version))
     }
 }
 
-/// Refuses a caller without any role that allows uses.
-pub(super) fn check_any_role(state: &State, caller: &Caller) -> Result<(), ServiceError> {
-    let access = state.access();
-    if access.permits_anywhere(&caller.principal, Action::UseKey) {
-        return Ok(());
-    }
-    let keyring = "(any)".to_owned();
-    Err(ServiceError::Denied(Denial::Permission { keyring }))
+/// Decides a use that has no key.
+pub(super) fn check_anywhere(state: &State, caller: &Caller, act: Act) -> Result<(), Denial> {
+    state
+        .access()
+        .decide_anywhere(&caller.call(state), act)
+        .map(drop)
+        .map_err(|why| Denial::Permission { why, keyring: None })
 }
 
 /// The name of the key that a message was encrypted with.
@@ -151,6 +163,6 @@ pub(super) fn name_of<'a>(
     if let Some(key) = state.key_by_id(id) {
         return Ok(&key.info.name);
     }
-    check_any_role(state, caller)?;
+    check_anywhere(state, caller, Act::Decrypt)?;
     Err(ServiceError::UnknownKeyId)
 }

@@ -55,7 +55,15 @@ impl Use for Decrypt<'_> {
         let name = name_of(state, caller, id)?;
         record.context = self.context.clone();
         let (operation, direction) = (self.operation(), Direction::Process);
-        let decision = decide(state, caller, operation, direction, name, Some(version));
+        let decision = decide(
+            state,
+            caller,
+            &record.context,
+            operation,
+            direction,
+            name,
+            Some(version),
+        );
         let chosen = decision.noted_in(&mut record.key);
         let Some(named) = self.named else {
             return chosen;

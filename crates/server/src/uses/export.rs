@@ -7,7 +7,7 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::material::Unsealed;
 use async_trait::async_trait;
-use conclave_core::{Direction, EncryptionContext, KeyName, Operation, State, UseRecord};
+use conclave_core::{Direction, EncryptionContext, KeyName, Operation, State, UseRecord, approval};
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_env::Env;
 
@@ -25,7 +25,7 @@ pub(crate) struct Export {
 }
 
 #[async_trait]
-impl Use for Export {
+impl Use for &Export {
     /// The exported version, and the version that wraps it. `None` if a public key wraps it.
     type Permit = (Chosen, Option<Chosen>);
     type Made = Vec<u8>;
@@ -50,11 +50,23 @@ impl Use for Export {
             }
             Recipient::Key(name) => {
                 let (operation, direction) = (Operation::Encrypt, Direction::Protect);
-                let under = decide(state, caller, operation, direction, name, None);
+                let under = decide(
+                    state,
+                    caller,
+                    &record.context,
+                    operation,
+                    direction,
+                    name,
+                    None,
+                );
                 Some(under.noted_in(&mut record.destination))
             }
         };
-        Ok((out?, under.transpose()?))
+        let permit = (out?, under.transpose()?);
+        match approval::Export::of(record).filter(|_| !state.is_use_approved(record)) {
+            Some(export) => Err(ServiceError::Unapproved(export.into())),
+            None => Ok(permit),
+        }
     }
 
     async fn compute(

@@ -1,6 +1,6 @@
 //! Random bytes for callers: those of the HSM, mixed with the operating system's.
 
-use super::decision::check_any_role;
+use super::decision::check_anywhere;
 use super::run::{Results, Use};
 use crate::callers::{Asker, Caller};
 use crate::error::ServiceError;
@@ -31,7 +31,7 @@ impl Use for DrawRandom {
         caller: &Caller,
         _: &mut UseRecord,
     ) -> Result<Asker, ServiceError> {
-        check_any_role(state, caller)?;
+        check_anywhere(state, caller, self.operation().act())?;
         Ok(caller.asker())
     }
 

@@ -61,11 +61,25 @@ impl Use for ReEncrypt<'_> {
         record.context = self.context.clone();
         record.destination_context = self.new_context.clone();
         record.aad_replaced = self.replaces_aad;
-        let decide = |direction, name, version| {
-            decide(state, caller, self.operation(), direction, name, version)
+        let decide = |context, direction, name, version| {
+            decide(
+                state,
+                caller,
+                context,
+                self.operation(),
+                direction,
+                name,
+                version,
+            )
         };
-        let opens = decide(Direction::Process, name, Some(version)).noted_in(&mut record.key);
-        let encrypts = decide(Direction::Protect, self.to.unwrap_or(name), None);
+        let opens =
+            decide(self.context, Direction::Process, name, Some(version)).noted_in(&mut record.key);
+        let encrypts = decide(
+            self.new_context,
+            Direction::Protect,
+            self.to.unwrap_or(name),
+            None,
+        );
         let encrypts = encrypts.noted_in(&mut record.destination);
         Ok((opens?, encrypts?))
     }

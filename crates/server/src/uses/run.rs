@@ -128,6 +128,7 @@ fn blank_record(caller: &Caller, operation: Operation) -> Box<UseRecord> {
         count: 0,
         refusal: None,
         exported_to: None,
+        holds: None,
         later: Later::default(),
     })
 }
@@ -212,7 +213,7 @@ impl NodeContext {
                 .with_state(|state| state.check_level(needs))?;
         }
         let mut has_caught_up = false;
-        for _ in 0..DECISIONS_MAX {
+        for round in 0..DECISIONS_MAX {
             self.step_in(caller)?;
             let unsealed = self
                 .seal
@@ -221,7 +222,21 @@ impl NodeContext {
             let replica = self.replica.get()?;
             self.check_state(&replica, caller.deadline).await?;
             let mut record = blank_record(caller, it.operation());
-            let decided = replica.with_state(|state| it.decide(state, caller, &mut record));
+            record.count = count(it.count());
+            let decided = replica.with_state(|state| {
+                let permit = it.decide(state, caller, &mut record);
+                state.note_hours(&mut record);
+                let permit = permit?;
+                // In later rounds, recorded time is fresh, and this node's clock may be wrong.
+                state.check_quotas(&mut record, || {
+                    if round == 0 {
+                        self.env.clock.now()
+                    } else {
+                        state.time()
+                    }
+                })?;
+                Ok(permit)
+            });
             if let Err(unknown @ (ServiceError::UnknownKeyId | ServiceError::UnknownDataKey(_))) =
                 decided
             {
@@ -305,6 +320,7 @@ impl NodeContext {
                     // These items were not re-encrypted: the record has no destination version and no new AAD.
                     destination: others.destination.as_ref().map(|key| current(key, None)),
                     aad_replaced: false,
+                    holds: None,
                     ..others.clone()
                 }
             });

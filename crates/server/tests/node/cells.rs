@@ -144,19 +144,15 @@ async fn try_all(clients: &Clients, cells: &[Cell<'_>], table: &mut Table) {
 /// Gives the callers their roles.
 async fn grant(world: &World) {
     for (holder, role) in [
-        (Holder::User, wire::Role::User),
-        (Holder::UserOfCompromised, wire::Role::User),
-        (Holder::UserOfCompromised, wire::Role::UseCompromised),
+        (Holder::User, "user"),
+        (Holder::UserOfCompromised, "user"),
+        (Holder::UserOfCompromised, "use-compromised"),
     ] {
-        let request = wire::GrantRequest {
-            request_id: vec![],
-            grant: Some(wire::Grant {
-                principal: holder.principal().to_owned(),
-                keyring: "demo".to_owned(),
-                role: role.into(),
-            }),
+        let request = wire::ChangeRulesRequest {
+            add: vec![format!("allow {} {role} on demo", holder.principal())],
+            ..Default::default()
         };
-        world.access("admin").grant(request).await.unwrap();
+        world.access("admin").change_rules(request).await.unwrap();
     }
 }
 

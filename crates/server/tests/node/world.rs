@@ -286,17 +286,11 @@ impl World {
     }
 
     pub(crate) async fn grant(&self, principal: &str, keyring: &str) {
-        let (principal, keyring) = (principal.to_owned(), keyring.to_owned());
-        let grant = wire::Grant {
-            principal,
-            keyring,
-            role: wire::Role::User.into(),
+        let request = wire::ChangeRulesRequest {
+            add: vec![format!("allow {principal} user on {keyring}")],
+            ..Default::default()
         };
-        let request = wire::GrantRequest {
-            request_id: vec![],
-            grant: Some(grant),
-        };
-        self.access("admin").grant(request).await.unwrap();
+        self.access("admin").change_rules(request).await.unwrap();
     }
 
     pub(crate) async fn encrypt(

@@ -170,8 +170,8 @@ mod tests {
         "conclave key certificate a/b --version 2 --out f",
         "conclave audit root --all",
         "conclave cluster members",
-        "conclave access grant bob user payments",
-        "conclave access revoke bob admin *",
+        "conclave access add allow bob user on payments",
+        "conclave access remove allow bob admin on *",
         "conclave access list",
         "conclave access whoami",
         "conclave completions bash",
@@ -263,10 +263,7 @@ mod tests {
         ),
         ("conclave status --timeout soon", ErrorKind::ValueValidation),
         ("conclave status --output xml", ErrorKind::InvalidValue),
-        (
-            "conclave access grant bob root payments",
-            ErrorKind::InvalidValue,
-        ),
+        ("conclave access add", ErrorKind::InvalidValue),
         (
             "conclave custody seal --node 1 --all",
             ErrorKind::ArgumentConflict,

@@ -69,6 +69,12 @@ pub(crate) enum CliError {
         problem: String,
         remedy: &'static str,
     },
+    /// The cluster shows too little for this command.
+    #[error("{0}")]
+    Refused(String),
+    /// The command has printed its answer. Only the exit code is left.
+    #[error("the answer is no")]
+    No,
     /// Nobody reads standard output any more.
     #[error("standard output is closed")]
     BrokenPipe,
@@ -114,6 +120,7 @@ impl CliError {
             Self::Settings { .. } => "BAD_SETTINGS",
             Self::Tls { .. } => "TLS_FAILED",
             Self::Terminal => "TERMINAL",
+            Self::Refused(_) | Self::No => "PERMISSION_DENIED",
             Self::Usage { .. } => "USAGE",
             Self::Nodes { .. } => "NODES_FAILED",
             Self::NothingDone { .. } => "NOTHING_DONE",
@@ -146,7 +153,8 @@ impl CliError {
             Self::Terminal => {
                 "add --out FILE, or send it into a pipe; encrypt writes text with --base64"
             }
-            Self::BrokenPipe => "nothing",
+            Self::BrokenPipe | Self::No => "nothing",
+            Self::Refused(_) => "ask an administrator of the keyring",
             Self::Backup(_) => {
                 "do not rely on this backup until the command succeeds; see docs/backup.md"
             }
@@ -177,6 +185,8 @@ impl CliError {
             | Self::Nodes { .. }
             | Self::NothingDone { .. }
             | Self::BrokenPipe
+            | Self::Refused(_)
+            | Self::No
             | Self::Interrupted => 1,
         }
     }

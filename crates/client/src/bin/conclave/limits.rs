@@ -47,3 +47,5 @@ pub(crate) const CATCHING_UP_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const BACKUP_ATTEMPTS_MAX: u32 = 4;
 /// The longest time between two backups of a schedule.
 pub(crate) const SCHEDULE_SECONDS_MAX: u64 = 366 * 86_400;
+pub(crate) const RULES_PER_PAGE: u32 = 1_000;
+pub(crate) const RULES_FILE_BYTES_MAX: usize = 16 << 20;

@@ -43,6 +43,7 @@ fn main() -> ExitCode {
     runtime.shutdown_background();
     match ended {
         Ok(()) | Err(CliError::BrokenPipe) => ExitCode::SUCCESS,
+        Err(CliError::No) => ExitCode::FAILURE,
         Err(error) => {
             output.error(&error);
             ExitCode::from(error.exit_code())

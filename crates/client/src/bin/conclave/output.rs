@@ -91,7 +91,7 @@ pub(crate) fn is_terminal() -> bool {
 }
 
 /// Ignores a failure, because there is no other place to report it.
-fn say(text: &str) {
+pub(crate) fn say(text: &str) {
     let mut out = io::stderr().lock();
     drop(writeln!(out, "{text}"));
 }

@@ -311,19 +311,6 @@ impl From<Scheme> for v1::SignatureScheme {
     }
 }
 
-/// What a principal may do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Role {
-    /// Creates and changes keys, grants roles; on '*' also the ceremony and seal
-    Admin,
-    /// Moves keys through their states; on '*' also seal and unseal
-    Operator,
-    /// Uses keys
-    User,
-    /// With the role of a user, decrypts what compromised keys protected
-    UseCompromised,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

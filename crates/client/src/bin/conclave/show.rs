@@ -60,12 +60,6 @@ pub(crate) fn raft_role(value: i32) -> String {
     bare(value, "RAFT_ROLE_", v1::RaftRole::as_str_name).to_lowercase()
 }
 
-pub(crate) fn role(value: i32) -> String {
-    bare(value, "ROLE_", v1::Role::as_str_name)
-        .to_lowercase()
-        .replace('_', "-")
-}
-
 fn outcome(value: i32) -> String {
     bare(value, "OUTCOME_", store::v1::Outcome::as_str_name).to_lowercase()
 }
@@ -325,14 +319,12 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
         "personal_data_hash": hex::encode(&record.personal_data_hash),
         "forgotten_by": (entry.forgotten_by != 0).then_some(entry.forgotten_by),
         "forgotten_records": record.forgotten_records,
-    })
-}
-
-pub(crate) fn grant_json(grant: &v1::Grant) -> Value {
-    json!({
-        "principal": grant.principal,
-        "role": role(grant.role),
-        "keyring": grant.keyring,
+        "keyring": record.keyring,
+        "added_rules": record.added_rules,
+        "removed_rules": record.removed_rules,
+        "proposal_id": record.proposal_id,
+        "statement": record.statement,
+        "ssh_signature": record.signature.as_ref().map(|it| &it.ssh),
     })
 }
 
@@ -365,8 +357,7 @@ mod tests {
     fn enums_lose_their_prefix_and_strangers_are_shown() {
         assert_eq!(key_state(1), "PRE_ACTIVE");
         assert_eq!(seal(2), "sealed");
-        assert_eq!(role(77), "unknown(77)");
-        assert_eq!(role(4), "use-compromised");
+        assert_eq!(raft_role(77), "unknown(77)");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Shows plaintext on a terminal, but only short text without control characters.
+//! Shows plaintext on a terminal, but only short text without control characters. Also asks questions.
 
 use crate::error::CliError;
 use crate::limits::TERMINAL_TEXT_BYTES_MAX;
@@ -43,6 +43,27 @@ impl TerminalText {
             output::bytes(b"\n")
         }
     }
+}
+
+/// Fails unless the user agrees.
+pub(crate) async fn confirm(question: &str, has_agreed: bool) -> Result<(), CliError> {
+    if has_agreed {
+        return Ok(());
+    }
+    output::say(&format!("{question} [y/N]"));
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the command line is not simulated, and Ctrl-C must work meanwhile"
+    )]
+    let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;
+    if matches!(answer, Ok(Some(Ok(line))) if ["y", "yes"].contains(&line.trim().to_lowercase().as_str()))
+    {
+        return Ok(());
+    }
+    Err(CliError::NothingDone {
+        problem: "you did not agree".to_owned(),
+        remedy: "answer y, or add --yes",
+    })
 }
 
 fn is_text(bytes: &[u8]) -> bool {

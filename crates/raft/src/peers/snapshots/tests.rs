@@ -6,6 +6,7 @@ use crate::slot::StoreSlot;
 use crate::types::{Entry, Opaque, Payload, Proposal};
 use crate::{Replica, ReplicaConfig};
 use async_trait::async_trait;
+use conclave_core::approval::no_signatures;
 use conclave_core::members::Member;
 use conclave_core::{Body, ClusterId, Command, Level, LogIndex, PrincipalName, Revision, TimeMs};
 use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
@@ -87,6 +88,7 @@ async fn follower_on(storage: Arc<dyn Storage>) -> (Replica, PeerApi) {
         hsm: Arc::new(MemHsm::seeded(1)),
     };
     let config = ReplicaConfig {
+        verify: no_signatures,
         cluster: CLUSTER,
         node: NodeId(2),
         members: (1..=3).map(|id| (NodeId(id), Member::default())).collect(),
@@ -128,7 +130,7 @@ async fn sent_of(entries: Vec<Entry>) -> (Offer, Vec<SnapshotChunk>) {
     let storage = MemStorage::new();
     let fault = crate::fault::Fault::none();
     let slot = StoreSlot::open(&storage, crate::machine::STATE, fault).unwrap();
-    let mut machine = StateMachine::load(slot, Level::NEWEST).unwrap();
+    let mut machine = StateMachine::load(slot, Level::NEWEST, no_signatures).unwrap();
     let applied = entries.into_iter().map(|entry| Ok((entry, None)));
     machine
         .apply(stream::iter(applied.collect::<Vec<_>>()))

@@ -2,12 +2,12 @@
 
 mod network;
 
+use conclave_core::PrincipalName;
 use conclave_core::members::Member;
 use conclave_core::{
     Actor, Authentication, Body, Change, ClusterId, Command, Later, Level, NodeId, Outcome,
     RequestId, TimeMs, Write,
 };
-use conclave_core::{Grant, PrincipalName, Role, Scope};
 use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::{Audience, Env, Storage};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
@@ -148,6 +148,7 @@ impl Cluster {
             ..Member::default()
         };
         ReplicaConfig {
+            verify: conclave_core::approval::no_signatures,
             cluster: CLUSTER,
             node: NodeId(id),
             members: self
@@ -334,11 +335,11 @@ pub(crate) fn form() -> Command {
 pub(crate) fn grant(number: u64) -> Command {
     let mut request = [0; 16];
     request[8..].copy_from_slice(&number.to_be_bytes());
-    let change = Change::Grant(Grant {
-        principal: PrincipalName::new(&format!("user-{number}")).unwrap(),
-        scope: Scope::All,
-        role: Role::User,
-    });
+    let change = Change::add_rule(
+        format!("allow user-{number} user on ring-{}", number / 1_000)
+            .parse()
+            .unwrap(),
+    );
     let write = Write {
         request: RequestId(request),
         attempt: 0,
@@ -364,5 +365,5 @@ pub(crate) fn is_done(outcome: &Outcome) -> bool {
 
 pub(crate) fn has_grant(replica: &Replica, number: u64) -> bool {
     let name = PrincipalName::new(&format!("user-{number}")).unwrap();
-    replica.with_state(|state| state.access().grants().any(|grant| grant.principal == name))
+    replica.with_state(|state| state.access().of(&name).next().is_some())
 }

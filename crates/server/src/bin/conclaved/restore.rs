@@ -65,7 +65,7 @@ pub(crate) struct RestoreArgs {
     /// Restore although keys are lost or records may be missing. Try without this option first, and read the report.
     #[arg(long)]
     accept_loss: bool,
-    /// Also take records that no checkpoint signs. Whoever could change them can grant roles and destroy keys.
+    /// Also take records that no checkpoint signs. Whoever could change them can add rules and destroy keys.
     #[arg(long)]
     trust_records: bool,
 }

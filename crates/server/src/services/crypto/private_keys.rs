@@ -6,6 +6,8 @@ use crate::error::ServiceError;
 use crate::limits::{OAEP_LABEL_BYTES_MAX, PEER_PUBLIC_KEY_BYTES_MAX};
 use crate::services::convert;
 use crate::uses::{Chosen, Export, Received, Recipient, UsePrivateKey};
+use conclave_core::Change;
+use conclave_core::approval::ApprovalStep;
 use conclave_core::sha256;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{PublicKey, SecretBytes};
@@ -102,6 +104,16 @@ impl CryptoApi {
                 wrapping_version: under.map_or(0, |it| it.number.0),
             }
         };
-        self.0.run_one(caller, export, answer).await
+        let first = self.0.run_one(caller, &export, answer).await;
+        let Err(ServiceError::Unapproved(wanted)) = first else {
+            return first;
+        };
+        // This makes the proposal, and fails with its id. It succeeds only if this node did not know of the approval yet.
+        Box::pin(
+            self.0
+                .write_here(caller, Change::Approval(ApprovalStep::Export(wanted))),
+        )
+        .await?;
+        self.0.run_one(caller, &export, answer).await
     }
 }

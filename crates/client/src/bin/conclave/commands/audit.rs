@@ -28,6 +28,9 @@ Examples:
         /// Read what the node itself has, even if it has no quorum
         #[arg(long)]
         local: bool,
+        /// Only the records about this keyring, from the beginning or from --start
+        #[arg(long, value_parser = crate::parse::keyring)]
+        keyring: Option<String>,
     },
     /// Show each record as it is committed, until interrupted
     #[command(after_help = "\
@@ -87,7 +90,17 @@ pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), 
             start,
             limit,
             local,
-        } => list(start, limit, local, session).await,
+            keyring,
+        } => {
+            list(
+                start.or(keyring.is_some().then_some(0)),
+                &keyring.unwrap_or_default(),
+                limit,
+                local,
+                session,
+            )
+            .await
+        }
         AuditCommand::Tail { start } => tail(start, session).await,
         AuditCommand::Root { all: false } => root(session).await,
         AuditCommand::Root { all: true } => roots(session).await,
@@ -101,6 +114,7 @@ pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), 
 /// object a line.
 async fn list(
     start: Option<u64>,
+    keyring: &str,
     limit: u32,
     local: bool,
     session: &Session,
@@ -130,6 +144,7 @@ async fn list(
         let page_size = left.min(RECORDS_PER_PAGE);
         let request = v1::ListAuditRequest {
             start: next,
+            keyring: keyring.to_owned(),
             page_size,
             consistency,
             ..Default::default()
@@ -139,10 +154,15 @@ async fn list(
             show_entry(entry, session)?;
         }
         let count = u32::try_from(page.entries.len()).unwrap_or(u32::MAX);
-        next += u64::from(count);
         left = left.saturating_sub(count);
-        if count == 0 || next >= page.size {
+        if page.next <= next || page.next >= page.size {
             break;
+        }
+        next = page.next;
+        if left == 0 && !keyring.is_empty() {
+            session.output.note(&format!(
+                "note: there may be more records; go on with --start {next}"
+            ));
         }
     }
     Ok(())

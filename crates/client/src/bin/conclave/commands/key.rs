@@ -84,8 +84,8 @@ Examples:
     Deactivate(TransitionArgs),
     /// Mark a key or a version as compromised: others know its material, or may know it
     #[command(after_help = "\
-A compromised key or version protects no new data. It decrypts only for principals who hold the role
-use-compromised as well as the role user. After you mark the primary version, rotate the key.
+A compromised key or version protects no new data. It decrypts only for principals who have the act
+use-compromised as well as decrypt. After you mark the primary version, rotate the key.
 
 Examples:
   conclave key compromise payments/card-pan --version 3
@@ -135,7 +135,7 @@ Examples:
     Import(import::ImportArgs),
     /// Export the material of an exportable key, wrapped
     #[command(after_help = "\
-You need the role admin. Keys of protection HSM are never exportable.
+You need the act export. Keys of protection HSM are never exportable.
 
 Examples:
   conclave key export payments/shared --to-public-key partner.pem --out shared.wrapped

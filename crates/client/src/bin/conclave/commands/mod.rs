@@ -2,7 +2,8 @@
 
 pub(crate) mod access;
 pub(crate) mod alias;
-pub(crate) mod audit;
+pub(crate) mod approve;
+mod audit;
 mod backup;
 mod catching_up;
 pub(crate) mod cluster;
@@ -81,6 +82,11 @@ pub(crate) enum Command {
     /// Who may do what
     #[command(subcommand)]
     Access(access::AccessCommand),
+    /// Sign a proposal with your enrolled key
+    Approve(approve::ApproveArgs),
+    /// Changes that wait for approval
+    #[command(subcommand)]
+    Proposal(approve::ProposalCommand),
     /// Print completions for a shell
     #[command(after_help = completions::HELP)]
     Completions(completions::CompletionsArgs),
@@ -107,6 +113,8 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Audit(command) => audit::run(command, session).await,
         Command::Cluster(command) => cluster::run(&command, session).await,
         Command::Backup(command) => backup::run(&command, session),
+        Command::Approve(args) => approve::approve(args, session).await,
+        Command::Proposal(command) => approve::run(command, session).await,
         Command::Access(command) => access::run(command, session).await,
         Command::Completions(args) => completions::run(&args),
     }

@@ -1,0 +1,113 @@
+//! The model's access rules and quotas.
+
+use super::{Model, Reason};
+use crate::answers::context_of;
+use crate::calls::plain::PlainUse;
+use crate::rules::Question;
+use conclave_core::AuditRecord;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most items in a client's batch.
+const ITEMS_MAX: u64 = 20;
+/// A refusal can be this much older than its record.
+const LATE_MS: u64 = 3_000;
+
+pub(super) fn act_of(operation: &str, protects: bool) -> &'static str {
+    match operation {
+        "ReEncrypt" if protects => "encrypt",
+        "Encrypt" | "GenerateDataKey" | "GenerateDataKeyPair" => "encrypt",
+        "Decrypt" | "DecryptDataKey" | "ReEncrypt" | "Decapsulate" => "decrypt",
+        "Sign" => "sign",
+        "GenerateMac" => "mac",
+        "Verify" | "VerifyMac" => "verify",
+        "DeriveSharedSecret" => "agree",
+        other => panic!("the model does not know the act of {other}"),
+    }
+}
+
+fn question<'a>(record: &'a AuditRecord, act: &'a str, key: &'a str) -> Question<'a> {
+    let context = if PlainUse::of(&record.operation).is_some() {
+        BTreeMap::new()
+    } else {
+        context_of(key)
+    };
+    // Only simulated runs have rules about sources, and all their hosts are in this network.
+    Question {
+        principal: &record.principal,
+        act,
+        key,
+        context,
+        source: "192.168.0.1",
+        time_ms: record.time_ms,
+        ..Question::default()
+    }
+}
+
+/// The most items of a limit, each with the length of its window.
+fn rates(line: &str) -> impl Iterator<Item = (u64, u64)> {
+    line.split([' ', ','])
+        .filter_map(|word| match word.split_once('/')? {
+            (max, "s") => Some((max.parse().ok()?, 1_000)),
+            (max, "day") => Some((max.parse().ok()?, 86_400_000)),
+            _ => None,
+        })
+}
+
+impl Model {
+    pub(super) fn may(&self, record: &AuditRecord, act: &str, key: &str) -> Result<(), Reason> {
+        self.rules
+            .allow(&question(record, act, key))
+            .then_some(())
+            .ok_or("PERMISSION_DENIED")
+    }
+
+    /// Clients change one rule at a time.
+    pub(super) fn change_rule(&mut self, record: &AuditRecord) -> Result<(), Reason> {
+        self.may(record, "access", &record.keyring)?;
+        let line = record.detail.split('`').nth(1).ok_or("UNREADABLE")?;
+        if record.detail.starts_with("add") {
+            self.rules.0.insert(line.to_owned());
+            return Ok(());
+        }
+        self.counted.remove(line);
+        self.rules
+            .0
+            .remove(line)
+            .then_some(())
+            .ok_or("RULE_NOT_FOUND")
+    }
+
+    /// For a use that the rules allow. A shared record does not say how many items the first refusal had. So a refusal is right if
+    /// the largest batch would not have fitted.
+    pub(super) fn charge(&mut self, record: &AuditRecord) -> Result<(), Reason> {
+        let keys = [(&record.key, false), (&record.destination_key, true)]
+            .into_iter()
+            .filter(|(key, _)| !key.is_empty());
+        let limits = keys.flat_map(|(key, protects)| {
+            self.rules.matching(
+                "limit",
+                &question(record, act_of(&record.operation, protects), key),
+            )
+        });
+        let (items, late_ms) = match record.reason.as_str() {
+            "" => (record.count.into(), 0),
+            "QUOTA_EXCEEDED" => (ITEMS_MAX.min(record.count.into()), LATE_MS),
+            _ => return Ok(()),
+        };
+        for line in limits.collect::<BTreeSet<_>>() {
+            let counted = self.counted.entry(line.to_owned()).or_default();
+            for (max, length_ms) in rates(line) {
+                for window in (record.time_ms - late_ms) / length_ms..=record.time_ms / length_ms {
+                    let used = counted
+                        .entry((record.principal.clone(), length_ms, window))
+                        .or_default();
+                    if *used + items > max {
+                        return Err("QUOTA_EXCEEDED");
+                    }
+                    *used += if record.reason.is_empty() { items } else { 0 };
+                }
+            }
+        }
+        Ok(())
+    }
+}

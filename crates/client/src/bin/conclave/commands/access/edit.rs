@@ -1,0 +1,131 @@
+//! `conclave access edit`: replaces all rules of a keyring in one change.
+
+use super::{Present, bad_rule, effect, send};
+use crate::error::CliError;
+use crate::limits::RULES_FILE_BYTES_MAX;
+use crate::session::Session;
+use crate::{files, parse, terminal};
+use clap::Args;
+use conclave_client::Client;
+use conclave_core::{Revision, Rule, RulesChange};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+#[derive(Debug, Args)]
+pub(crate) struct EditArgs {
+    /// A keyring, or '*'
+    #[arg(value_parser = parse::keyring)]
+    keyring: String,
+    /// Take all rules of the keyring from this file, and open no editor
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Do not ask before the change
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn run(
+    args: EditArgs,
+    client: &Client,
+    session: &Session,
+) -> Result<(), CliError> {
+    let present = Present::of(&args.keyring, client).await?.whole()?;
+    if let Some(path) = &args.from {
+        return replace(&present, path, args.yes, client, session).await;
+    }
+    let path = std::env::temp_dir().join(format!(
+        "conclave-{}.rules",
+        hex::encode(client.request_id())
+    ));
+    files::write_new(&path, draft(&present).as_bytes())?;
+    let done = async {
+        open_editor(&path)?;
+        replace(&present, &path, args.yes, client, session).await
+    };
+    done.await.inspect_err(|_| {
+        session.output.note(&format!(
+            "note: your text is in {}; use it with --from",
+            path.display()
+        ));
+    })?;
+    std::fs::remove_file(&path).map_err(CliError::file("remove", &path))
+}
+
+fn draft(present: &Present) -> String {
+    let mut rules = Vec::from_iter(&present.rules);
+    rules.sort_by_key(|it| it.place());
+    let lines = rules.iter().map(|it| {
+        if it.scope.keyring() == present.keyring {
+            format!("{it}\n")
+        } else {
+            format!("# from above: {it}\n")
+        }
+    });
+    format!(
+        "# The rules on {}, one a line. docs/access.md explains them.\n{}",
+        present.keyring,
+        lines.collect::<String>()
+    )
+}
+
+/// The shell splits `$EDITOR`, which may have options.
+fn open_editor(path: &Path) -> Result<(), CliError> {
+    let status = Command::new("sh")
+        .args(["-c", r#"${EDITOR:-vi} "$0""#])
+        .arg(path)
+        .status();
+    if status.is_ok_and(|it| it.success()) {
+        return Ok(());
+    }
+    Err(CliError::NothingDone {
+        problem: "the editor failed".to_owned(),
+        remedy: "set $EDITOR to your editor, or use --from FILE",
+    })
+}
+
+async fn replace(
+    present: &Present,
+    path: &Path,
+    yes: bool,
+    client: &Client,
+    session: &Session,
+) -> Result<(), CliError> {
+    let bytes = files::read(path, RULES_FILE_BYTES_MAX)?;
+    let text = str::from_utf8(&bytes).map_err(|_| bad_rule("the file is not UTF-8"))?;
+    let mut wanted = BTreeSet::new();
+    for (number, line) in (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, it)| !it.is_empty() && !it.starts_with('#'))
+    {
+        let rule: Rule = line
+            .parse()
+            .map_err(|why| bad_rule(format!("line {number}: {why}")))?;
+        // `conclave access list` prints the rules from above, too.
+        if rule.scope.keyring() != present.keyring && !present.rules.contains(&rule) {
+            return Err(bad_rule(format!(
+                "line {number}: the rule is on {}, and you edit the rules on {}",
+                rule.scope, present.keyring
+            )));
+        }
+        wanted.insert(rule);
+    }
+    let change = RulesChange {
+        add: &wanted - &present.rules,
+        remove: present
+            .rules
+            .difference(&wanted)
+            .filter(|it| it.scope.keyring() == present.keyring)
+            .cloned()
+            .collect(),
+        expected: Some(Revision(present.revision)),
+        ..RulesChange::default()
+    };
+    effect::print(present, &change, session)?;
+    if change.rules().next().is_some() {
+        terminal::confirm("Change the rules?", yes).await?;
+        send(&change, client).await?;
+        session.output.note("changed the rules");
+    }
+    Ok(())
+}

@@ -1,0 +1,265 @@
+//! `conclave access`.
+
+mod edit;
+mod effect;
+
+use super::crypt;
+use crate::error::CliError;
+use crate::limits::RULES_PER_PAGE;
+use crate::parse::{key_name, keyring, moment, pair, principal};
+use crate::session::Session;
+use clap::{Args, Subcommand};
+use conclave_client::{Client, v1};
+use conclave_core::{Rule, RulesChange};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessCommand {
+    /// Add a rule
+    #[command(after_help = "\
+Examples:
+  conclave access add 'allow lead admin on payments'
+  conclave access add 'allow portal decrypt on payments when context.tenant = acme'
+  conclave access add 'deny * export on *'
+  conclave access add 'limit portal decrypt 200/s, 50000/day on payments'
+  conclave access add 'require 2 of ciso,dpo,platform for destroy on payments'
+
+A denial always wins, and the order of rules never matters. docs/access.md lists the acts, roles
+and conditions.")]
+    Add(Line),
+    /// Remove a rule
+    #[command(after_help = "Example:\n  conclave access remove 'allow portal user on payments'")]
+    Remove(Line),
+    /// Show the rules that you may see
+    #[command(
+        after_help = "Examples:\n  conclave access list payments\n  conclave access list --for portal"
+    )]
+    List {
+        /// Only the rules that reach this keyring
+        #[arg(value_parser = keyring)]
+        keyring: Option<String>,
+        /// Only the rules about this principal
+        #[arg(long = "for", value_parser = principal)]
+        principal: Option<String>,
+    },
+    /// Change the rules of a keyring in $EDITOR, and see the effect before you agree
+    #[command(
+        after_help = "Examples:\n  conclave access edit payments\n  conclave access edit payments --from payments.rules --yes"
+    )]
+    Edit(edit::EditArgs),
+    /// Say whether the rules allow an act, and which rule decides
+    #[command(after_help = "\
+The exit code is 1 if the rules refuse the act.
+
+Example:
+  conclave access test --as portal decrypt payments/card --context tenant=acme")]
+    Test(TestArgs),
+    /// Show who can do what with a key, and why
+    #[command(after_help = "Example:\n  conclave access who payments/card")]
+    Who {
+        /// A key or an alias
+        #[arg(value_parser = key_name)]
+        key: String,
+    },
+    /// Close a keyring: `allow` rules on '*' no longer reach it
+    #[command(
+        after_help = "Examples:\n  conclave access close payments\n  conclave access remove 'close payments'    opens it again"
+    )]
+    Close {
+        /// The keyring must have an admin of its own
+        #[arg(value_parser = keyring)]
+        keyring: String,
+    },
+    /// Show who you are to the cluster, and the rules about you
+    #[command(after_help = "Example:\n  conclave access whoami")]
+    Whoami,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Line {
+    /// The rule. Put it in single quotes, or your shell replaces a '*'
+    #[arg(required = true)]
+    rule: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TestArgs {
+    /// For example decrypt
+    act: String,
+    /// A key, an alias, a keyring or '*'
+    key: String,
+    /// The principal [default: you]
+    #[arg(long = "as", value_parser = principal)]
+    principal: Option<String>,
+    /// A pair of the encryption context; repeat the option for more
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    context: Vec<(String, String)>,
+    /// The IP address that the call comes from [default: yours]
+    #[arg(long)]
+    source: Option<String>,
+    /// The time of the call, such as 2027-01-04T09:00:00Z [default: now]
+    #[arg(long, value_parser = moment)]
+    at: Option<prost_types::Timestamp>,
+}
+
+/// The rules that reach a keyring, at one revision.
+struct Present {
+    keyring: String,
+    rules: BTreeSet<Rule>,
+    /// 0 if the caller may not see all of them.
+    revision: u64,
+}
+
+pub(crate) async fn run(command: AccessCommand, session: &Session) -> Result<(), CliError> {
+    let client = &session.client()?;
+    let one = |line: String| Ok::<_, CliError>(BTreeSet::from([line.parse().map_err(bad_rule)?]));
+    let mut change = RulesChange::default();
+    match command {
+        AccessCommand::Add(it) => change.add = one(it.rule.join(" "))?,
+        AccessCommand::Remove(it) => change.remove = one(it.rule.join(" "))?,
+        AccessCommand::Close { keyring } => change.add = one(format!("close {keyring}"))?,
+        AccessCommand::Edit(args) => return edit::run(args, client, session).await,
+        AccessCommand::Test(args) => return test(args, client, session).await,
+        AccessCommand::Who { key } => return effect::who(key, client, session).await,
+        AccessCommand::List { keyring, principal } => {
+            let found = fetch(
+                client,
+                &keyring.unwrap_or_default(),
+                &principal.unwrap_or_default(),
+            )
+            .await?;
+            return print(None, &found.rules, session);
+        }
+        AccessCommand::Whoami => {
+            let me = client.who_am_i(v1::WhoAmIRequest {}).await?.principal;
+            return print(Some(&me), &fetch(client, "", &me).await?.rules, session);
+        }
+    }
+    let present = Present::of(change.home().keyring(), client).await?;
+    send(&change, client).await?;
+    effect::print(&present, &change, session)
+}
+
+impl Present {
+    async fn of(keyring: &str, client: &Client) -> Result<Self, CliError> {
+        let found = fetch(client, keyring, "").await?;
+        let rules = found
+            .rules
+            .iter()
+            .map(|it| it.text.parse())
+            .collect::<Result<_, _>>()
+            .map_err(|why| CliError::NothingDone {
+                problem: format!("this program cannot read a rule of the cluster: {why}"),
+                remedy: "upgrade conclave",
+            })?;
+        Ok(Self {
+            keyring: keyring.to_owned(),
+            rules,
+            revision: found.revision,
+        })
+    }
+
+    fn whole(self) -> Result<Self, CliError> {
+        if self.revision == 0 {
+            return Err(CliError::Refused(format!(
+                "you may not see all rules on {}: this needs `access` or `audit`",
+                self.keyring
+            )));
+        }
+        Ok(self)
+    }
+}
+
+/// All pages, with the revision of the first one.
+async fn fetch(
+    client: &Client,
+    keyring: &str,
+    principal: &str,
+) -> Result<v1::ListRulesResponse, CliError> {
+    let request = |page_token| v1::ListRulesRequest {
+        keyring: keyring.to_owned(),
+        principal: principal.to_owned(),
+        page_size: RULES_PER_PAGE,
+        page_token,
+        ..v1::ListRulesRequest::default()
+    };
+    let mut all = client.list_rules(request(String::new())).await?;
+    while !all.next_page_token.is_empty() {
+        let page = client.list_rules(request(all.next_page_token)).await?;
+        all.rules.extend(page.rules);
+        all.next_page_token = page.next_page_token;
+    }
+    Ok(all)
+}
+
+async fn send(change: &RulesChange, client: &Client) -> Result<(), CliError> {
+    let request = v1::ChangeRulesRequest {
+        request_id: Vec::new(),
+        add: change.add.iter().map(Rule::to_string).collect(),
+        remove: change.remove.iter().map(Rule::to_string).collect(),
+        expected_revision: change.expected.unwrap_or_default().0,
+    };
+    client.change_rules(request).await?;
+    Ok(())
+}
+
+async fn test(args: TestArgs, client: &Client, session: &Session) -> Result<(), CliError> {
+    let request = v1::TestAccessRequest {
+        principal: args.principal.unwrap_or_default(),
+        act: args.act,
+        key: args.key,
+        context: crypt::context(args.context)?,
+        source: args.source.unwrap_or_default(),
+        time: args.at,
+    };
+    let v1::TestAccessResponse {
+        allowed,
+        explanation,
+        restrictions,
+    } = client.test_access(request).await?;
+    let first = format!(
+        "{}: {explanation}",
+        if allowed { "allowed" } else { "refused" }
+    );
+    let text = || [&[first][..], &restrictions].concat().join("\n  but: ");
+    session.output.print(
+        text,
+        || json!({ "allowed": allowed, "explanation": explanation, "restrictions": restrictions }),
+    )?;
+    if allowed { Ok(()) } else { Err(CliError::No) }
+}
+
+fn print(me: Option<&str>, rules: &[v1::ListedRule], session: &Session) -> Result<(), CliError> {
+    let lines = rules.iter().map(|it| match it.used_today {
+        0 => it.text.clone(),
+        used => format!("{}\n  # {used} used today", it.text),
+    });
+    let none = rules.is_empty().then(|| "# no rules".to_owned());
+    let text = || {
+        me.map(str::to_owned)
+            .into_iter()
+            .chain(lines)
+            .chain(none)
+            .collect::<Vec<_>>()
+            .join("\n")
+    };
+    let rules: Vec<_> = rules
+        .iter()
+        .map(|it| json!({ "text": it.text, "used_today": it.used_today }))
+        .collect();
+    session.output.print(text, || {
+        me.map_or_else(
+            || json!({ "rules": rules }),
+            |me| json!({ "principal": me, "rules": rules }),
+        )
+    })
+}
+
+fn bad_rule(why: impl Display) -> CliError {
+    CliError::Usage {
+        problem: why.to_string(),
+        remedy: "see the examples of `conclave access add --help`, and docs/access.md",
+    }
+}

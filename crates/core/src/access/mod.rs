@@ -1,0 +1,385 @@
+//! The access rules. [`Access::decide`] judges uses and reads on the nodes, and writes in `apply` (docs/adr/0030).
+
+mod act;
+mod change;
+mod check;
+mod forbidden;
+mod parse;
+mod powers;
+pub(crate) mod quota;
+mod rule;
+mod show;
+
+pub use act::{Act, Acts};
+pub use change::RulesChange;
+pub use check::RuleError;
+pub use forbidden::{Forbidden, Why};
+pub use powers::Power;
+pub use quota::Quota;
+pub use rule::{Call, Condition, Effect, Hours, Rule, Scope, Target};
+
+use crate::ids::Revision;
+use crate::names::PrincipalName;
+use rule::EVERY;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// All rules. A decision reads four short lists: the rules for the caller and for `*`, on the keyring and on `*`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Access {
+    /// The rules on `*`.
+    above: Book,
+    /// Only keyrings with rules of their own.
+    keyrings: BTreeMap<String, Book>,
+    /// For each subject, the keyrings that have rules for it. Includes `*`.
+    keyrings_of: BTreeMap<String, BTreeSet<String>>,
+    count: usize,
+}
+
+/// The rules on a keyring and on its keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Book {
+    /// Each list is sorted.
+    by_subject: BTreeMap<String, Vec<Rule>>,
+    changed: Revision,
+    count: usize,
+    /// The number of limits and of rules with hours. Without them, a use need not look for them.
+    timed: usize,
+}
+
+static EMPTY: Book = Book {
+    by_subject: BTreeMap::new(),
+    changed: Revision(0),
+    count: 0,
+    timed: 0,
+};
+
+impl Book {
+    fn list(&self, subject: &str) -> &[Rule] {
+        self.by_subject.get(subject).map_or(&[], Vec::as_slice)
+    }
+
+    fn about<'a>(&'a self, principal: &PrincipalName) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.list(principal.as_str()).iter().chain(self.list(EVERY))
+    }
+
+    fn rules(&self) -> impl Iterator<Item = &Rule> {
+        self.by_subject.values().flatten()
+    }
+}
+
+impl Access {
+    /// Returns a rule that allows the act. A denial always wins.
+    pub fn decide(
+        &self,
+        call: &Call<'_>,
+        act: Act,
+        target: Target<'_>,
+    ) -> Result<&Rule, Forbidden> {
+        let (mut allows, mut denies, mut unmet, mut outside) = (None, None, None, None);
+        let mut is_closed = false;
+        for rule in self
+            .own(target.keyring)
+            .about(call.principal)
+            .chain(self.above.about(call.principal))
+        {
+            is_closed |= rule.effect == Effect::Close;
+            if !rule.covers(act, target) {
+                continue;
+            }
+            let slot = match rule.effect {
+                Effect::Allow if is_closed && rule.scope == Scope::All => &mut outside,
+                Effect::Allow if rule.holds(call, act, target) => &mut allows,
+                Effect::Allow => &mut unmet,
+                Effect::Deny if rule.holds(call, act, target) => &mut denies,
+                Effect::Deny
+                | Effect::Close
+                | Effect::Limit(_)
+                | Effect::Require(_)
+                | Effect::Enrol(_) => continue,
+            };
+            slot.get_or_insert(rule);
+        }
+        let why = match (allows, denies, unmet, outside) {
+            (Some(rule), None, ..) => return Ok(rule),
+            (Some(_), Some(rule), ..) => Why::Denied(rule.clone().into()),
+            (None, _, Some(rule), _) => Why::Unmet(rule.clone().into()),
+            (None, _, None, Some(rule)) => Why::Closed(rule.clone().into()),
+            (None, _, None, None) => Why::NoRule,
+        };
+        Err(Forbidden { act, why })
+    }
+
+    /// Decides a call that has no key: one for random bytes, or one with an id that does not exist.
+    pub fn decide_anywhere(&self, call: &Call<'_>, act: Act) -> Result<&Rule, Forbidden> {
+        // A caller who may use some keys may learn that an id is unknown.
+        let mut rules = self.allowing(call.principal, act);
+        if act != Act::Random {
+            return rules.next().ok_or(act.into());
+        }
+        let (mut found, mut last) = (Err(act.into()), None);
+        for keyring in rules.map(|it| it.scope.keyring()) {
+            if last.replace(keyring) != Some(keyring) {
+                found = self.decide(call, act, Target::keyring(keyring));
+            }
+            if found.is_ok() {
+                break;
+            }
+        }
+        found
+    }
+
+    /// The rules that allow the act somewhere, whatever their conditions and the denials are.
+    pub fn allowing<'a>(
+        &'a self,
+        principal: &PrincipalName,
+        act: Act,
+    ) -> impl Iterator<Item = &'a Rule> {
+        self.of(principal)
+            .filter(move |it| it.effect == Effect::Allow && it.acts.contains(act))
+    }
+
+    /// The rules for this principal, and then those for everybody.
+    pub fn of<'a>(&'a self, principal: &PrincipalName) -> impl Iterator<Item = &'a Rule> {
+        [principal.as_str(), EVERY]
+            .into_iter()
+            .flat_map(move |subject| {
+                let keyrings = self.keyrings_of.get(subject).into_iter().flatten();
+                keyrings.flat_map(move |it| self.book(it).list(subject))
+            })
+    }
+
+    /// Whether any rule allows this principal something on the keyring.
+    pub fn admits(&self, principal: &PrincipalName, keyring: &str) -> bool {
+        let allows = |book: &Book| book.about(principal).any(|it| it.effect == Effect::Allow);
+        allows(self.own(keyring)) || (allows(&self.above) && !self.is_closed(keyring))
+    }
+
+    /// Sorted by [`Rule::place`].
+    pub fn rules(&self) -> impl Iterator<Item = &Rule> {
+        self.above
+            .rules()
+            .chain(self.keyrings.values().flat_map(Book::rules))
+    }
+
+    /// The rules on `*`, and then those on the keyring.
+    pub fn reaching<'a>(&'a self, keyring: &str) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.above.rules().chain(self.own(keyring).rules())
+    }
+
+    pub fn len(&self) -> usize {
+        self.count
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub fn contains(&self, rule: &Rule) -> bool {
+        self.neighbours(rule).binary_search(rule).is_ok()
+    }
+
+    /// The last change of the rules that reach a keyring. The rules of other keyrings do not count, so a tenant who often changes
+    /// rules does not disturb other tenants.
+    pub fn revision_on(&self, keyring: &str) -> Revision {
+        self.above.changed.max(self.own(keyring).changed)
+    }
+
+    pub fn revision(&self, scope: &Scope) -> Revision {
+        self.revision_on(scope.keyring())
+    }
+
+    /// The limits that count this call.
+    pub fn limits<'a>(
+        &'a self,
+        call: Call<'_>,
+        act: Act,
+        target: Target<'_>,
+    ) -> impl Iterator<Item = (&'a Rule, Quota)> {
+        self.timed(call.principal, target.keyring)
+            .filter_map(move |rule| {
+                let Effect::Limit(quota) = rule.effect else {
+                    return None;
+                };
+                (rule.covers(act, target) && rule.suits(act) && rule.holds(&call, act, target))
+                    .then_some((rule, quota))
+            })
+    }
+
+    pub(crate) fn has_limits(&self, principal: &PrincipalName, keyring: &str) -> bool {
+        self.timed(principal, keyring).any(Rule::is_limit)
+    }
+
+    pub(crate) fn has_hours(&self, principal: &PrincipalName, keyring: &str) -> bool {
+        self.timed(principal, keyring).any(Rule::has_hours)
+    }
+
+    /// The `require` rules that cover an act.
+    pub fn requiring<'a>(&'a self, act: Act, target: Target<'_>) -> impl Iterator<Item = &'a Rule> {
+        let rules = self
+            .own(target.keyring)
+            .list(EVERY)
+            .iter()
+            .chain(self.above.list(EVERY));
+        rules.filter(move |it| it.requirement().is_some() && it.covers(act, target))
+    }
+
+    /// Without the `require` rules from above.
+    pub(crate) fn requirements_on<'a>(
+        &'a self,
+        keyring: &str,
+    ) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.book(keyring)
+            .list(EVERY)
+            .iter()
+            .filter(|it| it.requirement().is_some())
+    }
+
+    /// The fingerprints that are enrolled on exactly this keyring. Keys from above do not count: an admin on `*` could add one.
+    pub(crate) fn keys_of(
+        &self,
+        principal: &PrincipalName,
+        keyring: &str,
+    ) -> impl Iterator<Item = &str> {
+        let rules = self.book(keyring).list(principal.as_str()).iter();
+        rules.filter_map(|it| {
+            if let Effect::Enrol(key) = &it.effect {
+                Some(key.as_str())
+            } else {
+                None
+            }
+        })
+    }
+
+    /// Who can change the rules of this keyring, or those on `*`.
+    pub(crate) fn admins<'a>(
+        &'a self,
+        keyring: &'a str,
+    ) -> impl Iterator<Item = &'a PrincipalName> {
+        let rules = self
+            .reaching(keyring)
+            .filter(|it| it.effect == Effect::Allow && it.acts.contains(Act::ManageAccess));
+        let named = rules.filter_map(|it| it.principal.as_ref());
+        named.filter(|it| {
+            self.decide(&Call::of(it), Act::ManageAccess, Target::keyring(keyring))
+                .is_ok()
+        })
+    }
+
+    /// The last change of the keyring's own rules. If it has none, the last change of the rules on `*`.
+    pub(crate) fn changed(&self, keyring: &str) -> Revision {
+        self.keyrings.get(keyring).unwrap_or(&self.above).changed
+    }
+
+    /// The rules with the same subject on the same keyring.
+    pub(crate) fn neighbours(&self, rule: &Rule) -> &[Rule] {
+        self.book(rule.scope.keyring()).list(rule.subject())
+    }
+
+    pub(crate) fn count_on(&self, keyring: &str) -> usize {
+        self.book(keyring).count
+    }
+
+    pub(crate) fn keyrings(&self) -> impl Iterator<Item = (&str, Revision)> {
+        self.keyrings
+            .iter()
+            .map(|(name, book)| (name.as_str(), book.changed))
+    }
+
+    /// Returns `None` if a keyring has rules but no revision, or a revision but no rules.
+    pub(crate) fn restore(
+        rules: Vec<Rule>,
+        above: Revision,
+        mut changed: BTreeMap<String, Revision>,
+    ) -> Option<Self> {
+        let mut access = Self::from_iter(rules);
+        access.above.changed = above;
+        for (name, book) in &mut access.keyrings {
+            book.changed = changed.remove(name)?;
+        }
+        changed.is_empty().then_some(access)
+    }
+
+    /// Adds or removes a rule. Call [`Self::settle`] after the last one.
+    pub(crate) fn set(&mut self, rule: &Rule, is_there: bool) {
+        if self.contains(rule) == is_there {
+            return;
+        }
+        let (keyring, subject, _) = rule.place();
+        let book = if keyring == EVERY {
+            &mut self.above
+        } else {
+            self.keyrings.entry(keyring.to_owned()).or_default()
+        };
+        let list = book.by_subject.entry(subject.to_owned()).or_default();
+        match list.binary_search(rule) {
+            Ok(at) => drop(list.remove(at)),
+            Err(at) => list.insert(at, rule.clone()),
+        }
+        let keyrings = self.keyrings_of.entry(subject.to_owned()).or_default();
+        if list.is_empty() {
+            book.by_subject.remove(subject);
+            keyrings.remove(keyring);
+        } else {
+            keyrings.insert(keyring.to_owned());
+        }
+        if keyrings.is_empty() {
+            self.keyrings_of.remove(subject);
+        }
+        let timed = (rule.is_limit() || rule.has_hours()).then_some(&mut book.timed);
+        for count in [&mut self.count, &mut book.count].into_iter().chain(timed) {
+            *count = count.saturating_add_signed(if is_there { 1 } else { -1 });
+        }
+    }
+
+    /// Ends a change of a keyring's rules. `revision` is `None` if the change was taken back.
+    pub(crate) fn settle(&mut self, keyring: &str, revision: Option<Revision>) {
+        if self.own(keyring).count == 0 {
+            self.keyrings.remove(keyring);
+        }
+        // A keyring that loses its last rule must not go back to an older revision, so the revision of `*` changes. A tenant can
+        // cause this only once, because the last rule is the tenant's own.
+        let book = self.keyrings.get_mut(keyring).unwrap_or(&mut self.above);
+        book.changed = revision.unwrap_or(book.changed);
+    }
+
+    fn timed<'a>(
+        &'a self,
+        principal: &PrincipalName,
+        keyring: &str,
+    ) -> impl Iterator<Item = &'a Rule> {
+        [self.own(keyring), &self.above]
+            .into_iter()
+            .filter(|it| it.timed > 0)
+            .flat_map(|it| it.about(principal))
+    }
+
+    pub(crate) fn is_closed(&self, keyring: &str) -> bool {
+        self.own(keyring)
+            .list(EVERY)
+            .first()
+            .is_some_and(|it| it.effect == Effect::Close)
+    }
+
+    /// Empty for `*`.
+    fn own(&self, keyring: &str) -> &Book {
+        self.keyrings.get(keyring).unwrap_or(&EMPTY)
+    }
+
+    fn book(&self, keyring: &str) -> &Book {
+        if keyring == EVERY {
+            &self.above
+        } else {
+            self.own(keyring)
+        }
+    }
+}
+
+impl FromIterator<Rule> for Access {
+    fn from_iter<I: IntoIterator<Item = Rule>>(rules: I) -> Self {
+        let mut access = Self::default();
+        for rule in rules {
+            access.set(&rule, true);
+        }
+        access
+    }
+}

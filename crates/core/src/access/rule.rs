@@ -1,0 +1,313 @@
+//! A rule, and the calls that it matches. Matching cannot fail: something that is absent equals nothing.
+
+use super::act::{Act, Acts, On};
+use super::quota::Quota;
+use crate::approval::Requirement;
+use crate::codec::Later;
+use crate::context::{EncryptionContext, Labels, Pairs};
+use crate::ids::TimeMs;
+use crate::key::Key;
+use crate::names::{KeyName, KeyringName, PrincipalName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+/// Stands for all principals, or for all keyrings. No name has this character.
+pub(super) const EVERY: &str = "*";
+pub(super) const DAY_MINUTES: u16 = 24 * 60;
+
+/// One line, such as `allow portal decrypt on payments when context.tenant = acme`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Rule {
+    pub effect: Effect,
+    /// `None` for everybody.
+    pub principal: Option<PrincipalName>,
+    pub acts: Acts,
+    pub scope: Scope,
+    /// All conditions must hold.
+    pub when: BTreeSet<Condition>,
+    pub later: Later<()>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Effect {
+    /// Rules on `*` allow nothing on this keyring. The rule has no principal and no acts.
+    Close,
+    Allow,
+    Deny,
+    Limit(Quota),
+    /// The rule has no principal.
+    Require(Requirement),
+    /// The fingerprint of a key with which the principal approves. The rule has no acts.
+    Enrol(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Scope {
+    /// Every keyring, and the cluster itself.
+    All,
+    Keyring(KeyringName),
+    Key(KeyName),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Condition {
+    Context { name: String, value: String },
+    Label { name: String, value: String },
+    Source { network: IpAddr, prefix_bits: u8 },
+    Hours(Hours),
+}
+
+/// The same hours on some days of each week. Hours that go past midnight belong to the day on which they begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Hours {
+    /// The first day and the last one. Monday is 0.
+    pub(super) days: (u8, u8),
+    /// Minutes of the day. The end is not included.
+    pub(super) minutes: (u16, u16),
+    /// East of UTC. There are no names of zones, because nodes may have different tables of them.
+    pub(super) offset_minutes: i16,
+}
+
+/// Who calls, from where and when.
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    pub principal: &'a PrincipalName,
+    /// An IP address, with or without a port.
+    pub source: &'a str,
+    pub time: TimeMs,
+    pub context: Option<&'a EncryptionContext>,
+}
+
+/// What a call is about. An alias is already resolved.
+#[derive(Clone, Copy, Debug)]
+pub struct Target<'a> {
+    pub(crate) keyring: &'a str,
+    pub(super) key: Option<&'a KeyName>,
+    labels: Option<&'a Labels>,
+}
+
+impl Rule {
+    pub(crate) fn first_admin(principal: PrincipalName) -> Self {
+        Self {
+            principal: Some(principal),
+            acts: Acts::ADMIN,
+            ..Self::bare(Effect::Allow, Scope::All)
+        }
+    }
+
+    pub(super) fn bare(effect: Effect, scope: Scope) -> Self {
+        Self {
+            effect,
+            principal: None,
+            acts: Acts::default(),
+            scope,
+            when: BTreeSet::new(),
+            later: Later::default(),
+        }
+    }
+
+    /// The principal's name, or `*`.
+    pub fn subject(&self) -> &str {
+        self.principal.as_ref().map_or(EVERY, PrincipalName::as_str)
+    }
+
+    /// Lists of rules are sorted by this.
+    pub fn place(&self) -> (&str, &str, &Self) {
+        (self.scope.keyring(), self.subject(), self)
+    }
+
+    /// For a rule on the target's keyring, or on `*`.
+    pub(super) fn covers(&self, act: Act, target: Target<'_>) -> bool {
+        self.acts.contains(act)
+            && !matches!(&self.scope, Scope::Key(key) if Some(key) != target.key)
+    }
+
+    pub(super) fn holds(&self, call: &Call<'_>, act: Act, target: Target<'_>) -> bool {
+        self.when.iter().all(|it| it.holds(call, act, target))
+    }
+
+    pub(super) fn has_hours(&self) -> bool {
+        self.when.iter().any(|it| matches!(it, Condition::Hours(_)))
+    }
+
+    pub(crate) fn is_limit(&self) -> bool {
+        matches!(self.effect, Effect::Limit(_))
+    }
+
+    pub(crate) fn requirement(&self) -> Option<&Requirement> {
+        if let Effect::Require(it) = &self.effect {
+            Some(it)
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn is_touch(&self) -> bool {
+        self.requirement().is_some_and(|it| it.approvers.is_empty())
+    }
+
+    /// Whether this rule can ever match a call with this act.
+    pub(super) fn suits(&self, act: Act) -> bool {
+        let suits = |it: &Condition| match it {
+            Condition::Context { .. } => act.has_context(),
+            Condition::Label { .. } => act.on() <= On::Key,
+            Condition::Source { .. } | Condition::Hours(_) => true,
+        };
+        let widest = if self.is_limit() {
+            On::Use
+        } else {
+            Target::from(&self.scope).widest()
+        };
+        act.on() <= widest && self.when.iter().all(suits)
+    }
+}
+
+impl Scope {
+    /// The keyring's name, or `*`.
+    pub fn keyring(&self) -> &str {
+        match self {
+            Self::All => EVERY,
+            Self::Keyring(name) => name.as_str(),
+            Self::Key(name) => name.keyring_str(),
+        }
+    }
+
+    /// For a key, its keyring. A caller needs `access` there to change the rules on this scope.
+    #[must_use]
+    pub fn home(&self) -> Self {
+        match self {
+            Self::All | Self::Keyring(_) => self.clone(),
+            Self::Key(name) => Self::Keyring(name.keyring()),
+        }
+    }
+}
+
+impl Condition {
+    pub(super) fn holds(&self, call: &Call<'_>, act: Act, target: Target<'_>) -> bool {
+        match self {
+            Self::Context { name, value } => act.has_context() && has(call.context, name, value),
+            Self::Label { name, value } => target.has_label(name, value),
+            Self::Source {
+                network,
+                prefix_bits,
+            } => {
+                let address = call
+                    .source
+                    .parse()
+                    .map(|it: SocketAddr| it.ip())
+                    .or_else(|_| call.source.parse());
+                address
+                    .is_ok_and(|it| network_of(it.to_canonical(), *prefix_bits) == Some(*network))
+            }
+            Self::Hours(hours) => hours.contain(call.time),
+        }
+    }
+}
+
+impl Hours {
+    #[expect(
+        clippy::arithmetic_side_effects,
+        reason = "all numbers have less than 50 bits"
+    )]
+    fn contain(self, time: TimeMs) -> bool {
+        let [day, begin, end] = [DAY_MINUTES, self.minutes.0, self.minutes.1].map(i64::from);
+        let [first, last] = [self.days.0, self.days.1].map(i64::from);
+        let minute = (time.0 / 60_000).cast_signed() + i64::from(self.offset_minutes) - begin;
+        // 1 January 1970 was a Thursday.
+        let weekday = minute.div_euclid(day) + 3;
+        let length = if begin < end {
+            end - begin
+        } else {
+            day + end - begin
+        };
+        minute.rem_euclid(day) < length
+            && (weekday - first).rem_euclid(7) <= (last - first).rem_euclid(7)
+    }
+}
+
+impl<'a> Call<'a> {
+    /// A call from nowhere, at the time 0, without a context.
+    pub fn of(principal: &'a PrincipalName) -> Self {
+        Self {
+            principal,
+            source: "",
+            time: TimeMs(0),
+            context: None,
+        }
+    }
+}
+
+impl<'a> Target<'a> {
+    pub const CLUSTER: Self = Self::keyring(EVERY);
+
+    pub const fn keyring(keyring: &'a str) -> Self {
+        Self {
+            keyring,
+            key: None,
+            labels: None,
+        }
+    }
+
+    pub fn key(name: &'a KeyName, labels: Option<&'a Labels>) -> Self {
+        Self {
+            keyring: name.keyring_str(),
+            key: Some(name),
+            labels,
+        }
+    }
+
+    /// The keyring or the cluster, if the act is about more than this target.
+    #[must_use]
+    pub fn widened_for(self, act: Act) -> Self {
+        match act.on() {
+            On::Use | On::Key => self,
+            On::Keyring => Self::keyring(self.keyring),
+            On::Cluster | On::Nothing => Self::CLUSTER,
+        }
+    }
+
+    pub(super) fn has_label(self, name: &str, value: &str) -> bool {
+        has(self.labels, name, value)
+    }
+
+    pub(super) fn widest(self) -> On {
+        match (self.keyring, self.key) {
+            (EVERY, _) => On::Cluster,
+            (_, None) => On::Keyring,
+            (_, Some(_)) => On::Key,
+        }
+    }
+}
+
+impl<'a> From<&'a Key> for Target<'a> {
+    fn from(key: &'a Key) -> Self {
+        Self::key(&key.info.name, Some(&key.info.labels))
+    }
+}
+
+/// A key has no labels here. [`crate::State::target`] finds them.
+impl<'a> From<&'a Scope> for Target<'a> {
+    fn from(scope: &'a Scope) -> Self {
+        match scope {
+            Scope::All | Scope::Keyring(_) => Self::keyring(scope.keyring()),
+            Scope::Key(name) => Self::key(name, None),
+        }
+    }
+}
+
+fn has(pairs: Option<&Pairs>, name: &str, value: &str) -> bool {
+    pairs.and_then(|it| it.get(name)) == Some(value)
+}
+
+/// `None` if the prefix is longer than the address.
+pub(super) fn network_of(address: IpAddr, prefix_bits: u8) -> Option<IpAddr> {
+    let bits = u32::from(prefix_bits);
+    match address {
+        IpAddr::V4(it) => {
+            (bits <= 32).then(|| IpAddr::V4((it.to_bits() & !u32::MAX.unbounded_shr(bits)).into()))
+        }
+        IpAddr::V6(it) => (bits <= 128)
+            .then(|| IpAddr::V6((it.to_bits() & !u128::MAX.unbounded_shr(bits)).into())),
+    }
+}

@@ -1,0 +1,180 @@
+//! Which approvals a change needs, and which signatures count. Every step asks the rules that are in force at this step.
+
+use super::{Place, State};
+use crate::access::{Act, Effect, Rule, Target};
+use crate::approval::{ACTS, ApprovalRefusal, Proposal, Signature, Signed};
+use crate::change::Change;
+use crate::limits::APPROVALS_MAX;
+use crate::names::PrincipalName;
+use std::collections::BTreeSet;
+
+/// People who can meet a `require` rule together, and how many of them it takes.
+type Panel<'a> = (Vec<&'a PrincipalName>, usize);
+
+impl State {
+    /// Refuses a `require` rule that too few people could meet.
+    pub(super) fn check_enrolled(
+        &self,
+        rule: &Rule,
+        requester: Option<&PrincipalName>,
+    ) -> Result<(), ApprovalRefusal> {
+        let keyring = rule.scope.keyring();
+        let has_key = |who: &PrincipalName| self.access.keys_of(who, keyring).next().is_some();
+
+        let is_enough = |(people, needed): Panel<'_>| {
+            people.into_iter().filter(|it| has_key(it)).count() >= needed
+        };
+        if self.panels(rule, requester).any(is_enough) {
+            return Ok(());
+        }
+        Err(ApprovalRefusal::TooFewKeys(rule.clone().into()))
+    }
+
+    /// The `require` rules that cover a change.
+    pub(super) fn requirements<'a>(&'a self, change: &'a Change) -> BTreeSet<&'a Rule> {
+        let it = change.describe();
+        if !ACTS.contains(&it.act) {
+            return BTreeSet::new();
+        }
+        let acts = self.targets(&it).into_iter().map(|target| (it.act, target));
+        let labels = self
+            .guarded_labels(change)
+            .into_keys()
+            .map(|keyring| (Act::ManageAccess, Target::keyring(keyring)));
+        let mut rules: BTreeSet<_> = acts
+            .chain(labels)
+            .flat_map(|(act, target)| self.access.requiring(act, target))
+            .collect();
+        if let Change::Rules(change) = change {
+            // A `require` rule guards itself, and the keys that can meet it. For a new rule, this proves that its keys work.
+            rules.extend(change.rules().filter(|it| it.requirement().is_some()));
+            if let Some(key) = change
+                .rules()
+                .find(|it| matches!(it.effect, Effect::Enrol(_)))
+            {
+                rules.extend(self.access.requirements_on(key.scope.keyring()));
+            }
+        }
+        rules
+    }
+
+    fn panels<'a>(
+        &'a self,
+        rule: &'a Rule,
+        requester: Option<&'a PrincipalName>,
+    ) -> impl Iterator<Item = Panel<'a>> {
+        let is_other = move |it: &&PrincipalName| Some(*it) != requester;
+        rule.requirement().into_iter().flat_map(move |it| {
+            let named = it
+                .approvers
+                .iter()
+                .filter(is_other)
+                .chain(requester.filter(|_| rule.is_touch()));
+            let custodians = self
+                .custody
+                .as_ref()
+                .filter(|all| it.or_custodians && all.unconfirmed().is_none());
+            let custodians = custodians.map(|all| {
+                (
+                    all.custodians
+                        .iter()
+                        .map(|it| &it.name)
+                        .filter(is_other)
+                        .collect(),
+                    all.threshold.into(),
+                )
+            });
+            [(named.collect(), it.threshold.into())]
+                .into_iter()
+                .chain(custodians)
+        })
+    }
+
+    fn is_named(&self, who: &PrincipalName, rule: &Rule, proposal: &Proposal) -> bool {
+        self.panels(rule, Some(&proposal.requester))
+            .any(|(people, _)| people.contains(&who))
+    }
+
+    pub(super) fn is_concerned(&self, who: &PrincipalName, proposal: &Proposal) -> bool {
+        proposal.requester == *who
+            || self
+                .requirements(&proposal.write.change)
+                .iter()
+                .any(|it| self.is_named(who, it, proposal))
+    }
+
+    fn is_enrolled(&self, who: &PrincipalName, signed: &Signed, rule: &Rule) -> bool {
+        self.access
+            .keys_of(who, rule.scope.keyring())
+            .any(|it| it == signed.fingerprint)
+    }
+
+    pub(super) fn is_met(&self, rule: &Rule, proposal: &Proposal) -> bool {
+        self.panels(rule, Some(&proposal.requester))
+            .any(|(people, needed)| {
+                let valid = proposal.approvals.iter().filter(|(who, signed)| {
+                    people.contains(&who) && self.is_enrolled(who, signed, rule)
+                });
+                let (signers, pages): (BTreeSet<_>, BTreeSet<_>) =
+                    valid.map(|(who, signed)| (who, &signed.page)).unzip();
+                // A hostile node could show another act on its page. So the pages of one node are not enough.
+                signers.len() >= needed && (pages.len() > 1 || pages.contains(&None))
+            })
+    }
+
+    pub(super) fn check_approval(
+        &self,
+        place: Place,
+        who: &PrincipalName,
+        proposal: &Proposal,
+        signature: &Signature,
+    ) -> Result<Signed, ApprovalRefusal> {
+        self.check_open(proposal)?;
+        let mut rules = self.requirements(&proposal.write.change);
+        rules.retain(|it| self.is_named(who, it, proposal));
+        if rules.is_empty() {
+            return Err(ApprovalRefusal::Own);
+        }
+        let signed =
+            (place.verify)(signature, &proposal.statement).ok_or(ApprovalRefusal::Invalid)?;
+        rules.retain(|it| self.is_enrolled(who, &signed, it));
+        if rules.is_empty() {
+            return Err(ApprovalRefusal::NotEnrolled(signed.fingerprint));
+        }
+        let is_touch = *who == proposal.requester;
+        if !signed.touched.unwrap_or(!is_touch) {
+            return Err(ApprovalRefusal::NotTouched);
+        }
+        if let Some(page) = &signed.page {
+            let members = self.members.seats().values().filter(|it| it.has_joined());
+            if !members
+                .filter_map(|it| it.member.api.rsplit_once(':'))
+                .any(|(host, _)| host == page)
+            {
+                return Err(ApprovalRefusal::ForeignPage);
+            }
+            if is_touch {
+                return Err(ApprovalRefusal::TouchOnPage);
+            }
+        }
+        // A person may sign again for another rule, or to get past the page of one node.
+        let earlier = || proposal.approvals.iter();
+        let has_signed = |rule: &&Rule| {
+            earlier().any(|(by, it)| {
+                by == who
+                    && self.is_enrolled(who, it, rule)
+                    && (it.page.is_none() || it.page == signed.page)
+            })
+        };
+        let is_shared = earlier().any(|(by, it)| by != who && it.key == signed.key);
+        let is_full = earlier().filter(|(by, _)| by == who).count() >= APPROVALS_MAX;
+        if self.unmet(proposal).next().is_none()
+            || is_shared
+            || is_full
+            || rules.iter().all(has_signed)
+        {
+            return Err(ApprovalRefusal::Twice);
+        }
+        Ok(signed)
+    }
+}

@@ -1,0 +1,287 @@
+//! Keeps writes as proposals, and carries a write out with its last approval.
+
+use super::journal::Note;
+use super::writes::{Answer, limit};
+use super::{Place, State};
+use crate::access::Rule;
+use crate::approval::{ApprovalRefusal, ApprovalStep, Export, Proposal, statement};
+use crate::change::{About, Change};
+use crate::codec::{self, Later};
+use crate::command::{Actor, Write};
+use crate::ids::{ProposalId, RequestId, Revision, TimeMs};
+use crate::limits::{
+    FORGOTTEN_RECORDS_MAX, PROPOSAL_KEPT_MS, PROPOSAL_LIFE_MS, PROPOSALS_MAX,
+    PROPOSALS_PER_KEYRING_MAX, PROPOSALS_PER_PRINCIPAL_MAX, STATEMENT_BYTES_MAX,
+};
+use crate::names::PrincipalName;
+use crate::outcome::{LimitedThing, Malformation, Refusal, Written};
+use crate::uses::{Operation, UseRecord};
+
+impl State {
+    /// The proposals that this principal has made, or can approve.
+    pub fn proposals_for<'a>(
+        &'a self,
+        who: &'a PrincipalName,
+    ) -> impl Iterator<Item = (ProposalId, &'a Proposal)> {
+        self.proposals
+            .iter()
+            .filter(|(_, it)| self.is_concerned(who, it))
+            .map(|(id, it)| (*id, it))
+    }
+
+    /// The `require` rules for which a proposal still waits.
+    pub fn unmet<'a>(&'a self, proposal: &'a Proposal) -> impl Iterator<Item = &'a Rule> {
+        self.requirements(&proposal.write.change)
+            .into_iter()
+            .filter(|it| !self.is_met(it, proposal))
+    }
+
+    /// Refuses a proposal that nobody can approve any more.
+    pub fn check_open(&self, proposal: &Proposal) -> Result<(), ApprovalRefusal> {
+        if self.time >= proposal.expires_at {
+            return Err(ApprovalRefusal::Expired);
+        }
+        if proposal.revision != self.revision_for(&proposal.write.change) {
+            return Err(ApprovalRefusal::Outdated);
+        }
+        Ok(())
+    }
+
+    /// False for an export that needs an approval, and has none.
+    pub fn is_use_approved(&self, record: &UseRecord) -> bool {
+        if record.operation != Operation::ExportKey {
+            return true;
+        }
+        Export::of(record).is_some_and(|export| {
+            let change = Change::Approval(ApprovalStep::Export(export.into()));
+            self.requirements(&change).is_empty()
+                || self
+                    .find_proposal(&record.principal, &change)
+                    .is_some_and(|(_, it)| self.unmet(it).next().is_none())
+        })
+    }
+
+    /// Whether a principal may take this step. No rule allows it: the proposal names who may.
+    pub(super) fn is_about_own_proposal(&self, who: &PrincipalName, change: &Change) -> bool {
+        let Change::Approval(step) = change else {
+            return false;
+        };
+        match step {
+            ApprovalStep::Export(_) => false,
+            ApprovalStep::Approve(id, _) => self
+                .proposals
+                .get(id)
+                .is_some_and(|it| self.is_concerned(who, it)),
+            ApprovalStep::Withdraw(id) => self
+                .proposals
+                .get(id)
+                .is_some_and(|it| it.requester == *who),
+        }
+    }
+
+    /// Refuses a write that needs approval, and keeps it as a proposal.
+    pub(super) fn hold_back(
+        &mut self,
+        place: Place,
+        write: &Write,
+        note: &mut Note,
+    ) -> Result<(), Refusal> {
+        let Actor::Principal(requester, _) = &write.actor else {
+            return Ok(());
+        };
+        let rules = self.requirements(&write.change);
+        let Some(rule) = rules.first().map(|it| Box::new((*it).clone())) else {
+            return Ok(());
+        };
+        if let Some((id, earlier)) = self.find_proposal(requester, &write.change) {
+            note.proposal = id.0;
+            // The approvals may be enough by now, because a rule was removed.
+            if let Some(rule) = self.unmet(earlier).next() {
+                return Err(ApprovalRefusal::Needed {
+                    id,
+                    rule: rule.clone().into(),
+                }
+                .into());
+            }
+            if !matches!(write.change, Change::Approval(_)) {
+                self.remove_proposal(id);
+            }
+            return Ok(());
+        }
+        rules
+            .iter()
+            .try_for_each(|it| self.check_enrolled(it, Some(requester)))?;
+        self.rehearse(place, &write.change)?;
+
+        let id = ProposalId(place.revision.0);
+        let mut proposal = Proposal {
+            requester: requester.clone(),
+            keyring: self
+                .targets(&write.change.describe())
+                .first()
+                .map(|it| it.keyring.to_owned())
+                .unwrap_or_default(),
+            // The record of this write has the caller's request id. The record of the change itself gets another one.
+            write: Write {
+                request: RequestId(codec::digest(&(id, write.request))),
+                attempt: 0,
+                ..write.clone()
+            },
+            statement: String::new(),
+            revision: self.revision_for(&write.change),
+            expires_at: TimeMs(place.time.0.saturating_add(PROPOSAL_LIFE_MS)),
+            approvals: Vec::new(),
+
+            later: Later::default(),
+        };
+        proposal.statement = statement(self.cluster.unwrap_or_default(), id, &proposal);
+        if proposal.statement.len() > STATEMENT_BYTES_MAX {
+            return Err(limit(LimitedThing::StatementBytes, STATEMENT_BYTES_MAX));
+        }
+        self.make_room_for(&proposal)?;
+        (note.proposal, note.statement) = (id.0, proposal.statement.clone());
+        self.put_proposal(id, proposal);
+        Err(ApprovalRefusal::Needed { id, rule }.into())
+    }
+
+    pub(super) fn step_approval(
+        &mut self,
+        place: Place,
+        who: &PrincipalName,
+        step: &ApprovalStep,
+        note: &mut Note,
+    ) -> Answer {
+        let (ApprovalStep::Approve(id, _) | ApprovalStep::Withdraw(id)) = step else {
+            return Ok(Written::Done);
+        };
+        let mut proposal = self.proposals.get(id).ok_or(Refusal::Conflict)?.clone();
+        note.keyring.clone_from(&proposal.keyring);
+        note.proposal = id.0;
+        if let ApprovalStep::Approve(_, signature) = step {
+            let signed = self.check_approval(place, who, &proposal, signature)?;
+            note.detail = format!("proposal {id}, key {}", signed.fingerprint);
+            note.signature = Some((**signature).clone());
+            proposal.approvals.push((who.clone(), signed));
+            self.put_proposal(*id, proposal);
+        } else {
+            self.remove_proposal(*id);
+        }
+        Ok(Written::Done)
+    }
+
+    /// After the last approval, carries out the write with the requester's present rights. If this fails, the proposal ends, too.
+    pub(super) fn complete_proposal(&mut self, place: Place, id: ProposalId) -> Answer {
+        let Some(proposal) = self
+            .proposals
+            .get(&id)
+            .filter(|it| self.unmet(it).next().is_none())
+            .cloned()
+        else {
+            return Ok(Written::Done);
+        };
+        self.remove_proposal(id);
+        self.write_once(place, &proposal.write, Some(id))?;
+        if matches!(proposal.write.change, Change::Approval(_)) {
+            // An export stays, so that the requester can fetch the material.
+            self.put_proposal(id, proposal);
+        }
+        Ok(Written::Approved)
+    }
+
+    /// Expired proposals stay for a while, so that a late approver learns the reason.
+    pub(super) fn old_proposals(&self, now: TimeMs) -> Vec<ProposalId> {
+        let old = self
+            .proposals
+            .iter()
+            .take_while(|(_, it)| it.expires_at.0.saturating_add(PROPOSAL_KEPT_MS) <= now.0);
+        old.map(|(id, _)| *id).collect()
+    }
+
+    pub(super) fn forget_proposals(&mut self, now: TimeMs) {
+        for id in self.old_proposals(now) {
+            self.remove_proposal(id);
+        }
+    }
+
+    /// Finds the usual mistakes before anybody is asked to sign.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "other changes are checked when they are carried out"
+    )]
+    fn rehearse(&mut self, place: Place, change: &Change) -> Result<(), Refusal> {
+        match change {
+            Change::Rules(it) => self.try_rules(it).map(drop),
+            Change::Transition {
+                name,
+                version,
+                transition,
+            } => self.check_step(name, *version, *transition).map(drop),
+            Change::ScheduleDestruction {
+                name,
+                version,
+                unused_for_ms,
+                ..
+            } => self.check_destruction(place, name, *version, *unused_for_ms),
+            Change::SetLabels { set, remove, .. } => super::labels::check_change(set, remove),
+            Change::ForgetPersonalData { records } if records.len() > FORGOTTEN_RECORDS_MAX => {
+                Err(Refusal::Malformed(Malformation::ForgottenRecords))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// If there is no room, drops the void proposals first.
+    fn make_room_for(&mut self, new: &Proposal) -> Result<(), Refusal> {
+        if self.check_room_for(new).is_err() {
+            let void = self
+                .proposals
+                .iter()
+                .filter(|(_, it)| self.check_open(it).is_err());
+            for id in void.map(|(id, _)| *id).collect::<Vec<_>>() {
+                self.remove_proposal(id);
+            }
+        }
+        self.check_room_for(new)
+    }
+
+    /// A keyring never holds more than is left for the others. Proposals on `*` have their own room, so tenants cannot block them.
+    fn check_room_for(&self, new: &Proposal) -> Result<(), Refusal> {
+        let all = || self.proposals.values();
+        let free = PROPOSALS_MAX.saturating_sub(if new.keyring == "*" { 0 } else { all().len() });
+        let share = free.min(PROPOSALS_PER_KEYRING_MAX);
+        if all().filter(|it| it.requester == new.requester).count() >= PROPOSALS_PER_PRINCIPAL_MAX {
+            return Err(limit(
+                LimitedThing::ProposalsOfPrincipal,
+                PROPOSALS_PER_PRINCIPAL_MAX,
+            ));
+        }
+        if all().filter(|it| it.keyring == new.keyring).count() >= share {
+            return Err(limit(LimitedThing::Proposals, share));
+        }
+        Ok(())
+    }
+
+    fn find_proposal(
+        &self,
+        requester: &PrincipalName,
+        change: &Change,
+    ) -> Option<(ProposalId, &Proposal)> {
+        let mut own = self
+            .proposals
+            .iter()
+            .filter(|(_, it)| it.requester == *requester && self.check_open(it).is_ok());
+        own.find(|(_, it)| it.write.change == *change)
+            .map(|(id, it)| (*id, it))
+    }
+
+    fn revision_for(&self, change: &Change) -> Revision {
+        match change.describe().about {
+            About::Scope(scope) => self.access.changed(scope.keyring()),
+            About::Key(name, _) => self.revision_of(name),
+            About::Alias(alias, key) => self
+                .revision_of(alias)
+                .max(self.revision_of(key.unwrap_or(alias))),
+            About::DataKey(id) => self.data_key(id).map(|it| it.revision).unwrap_or_default(),
+        }
+    }
+}
