@@ -49,12 +49,12 @@ const BAD_GRANTS: [(&str, &str); 10] = [
     ("Alice", "demo"),
     ("alice ", "demo"),
     ("", "demo"),
-    ("*", "demo"),
+    ("a*", "demo"),
     ("a/b", "demo"),
     ("alice", ""),
     ("alice", "Demo"),
     ("alice", "**"),
-    ("alice", "demo/x"),
+    ("alice", "demo/*"),
     ("alice", ".."),
 ];
 

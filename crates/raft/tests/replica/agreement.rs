@@ -6,7 +6,7 @@ use conclave_env::{Batch, Database, Storage as _};
 use conclave_raft::Agreement;
 use conclave_raft::inspect::{LOG_TABLE, STATE_DATABASE};
 
-const GRANTS: &str = "grants";
+const RULES: &str = "rules";
 
 impl Cluster {
     /// The node must be stopped.
@@ -27,8 +27,8 @@ impl Cluster {
         store.sync(Box::new(|synced| synced.unwrap()));
     }
 
-    fn change_grants(&self, node: u64, change: impl FnOnce(&mut Batch)) {
-        self.change(node, (STATE_DATABASE, GRANTS), change);
+    fn change_rules(&self, node: u64, change: impl FnOnce(&mut Batch)) {
+        self.change(node, (STATE_DATABASE, RULES), change);
     }
 }
 
@@ -52,18 +52,18 @@ async fn a_node_finds_out_that_its_disk_was_changed() {
     }
 
     cluster.stop(3).await;
-    let rows = cluster.disks[&3].rows(STATE_DATABASE, GRANTS);
+    let rows = cluster.disks[&3].rows(STATE_DATABASE, RULES);
     let mut found = rows
         .into_iter()
         .filter_map(|(row, value)| Some((forged(&row)?, value)));
     let (forged, value) = found.next().unwrap();
-    cluster.change_grants(3, |batch| batch.put(GRANTS, forged.clone(), value));
+    cluster.change_rules(3, |batch| batch.put(RULES, forged.clone(), value));
     cluster.run(3).await;
     let fault = cluster.replica(3).agreed(soon()).await.fault().unwrap();
     assert!(fault.contains("nodes 1, 2"), "{fault}");
 
     cluster.stop(3).await;
-    cluster.change_grants(3, |batch| batch.delete(GRANTS, forged));
+    cluster.change_rules(3, |batch| batch.delete(RULES, forged));
     cluster.run(3).await;
     let agreement = cluster.replica(3).agreed(soon()).await;
     assert_eq!(agreement, Agreement::Confirmed);

@@ -6,11 +6,11 @@ use conclave_proto::v1 as wire;
 use conclave_proto::v1::cluster_service_client::ClusterServiceClient;
 use conclave_raft::inspect::STATE_DATABASE;
 
-const GRANTS: &str = "grants";
+const RULES: &str = "rules";
 
 /// The row that grants `principal` a role.
 fn grant_of(world: &World, principal: &str) -> Option<(Vec<u8>, Vec<u8>)> {
-    let rows = world.storage.rows(STATE_DATABASE, GRANTS);
+    let rows = world.storage.rows(STATE_DATABASE, RULES);
     let names = |row: &[u8]| row.windows(3).any(|it| it == principal.as_bytes());
     rows.into_iter().find(|(row, _)| names(row))
 }
@@ -19,12 +19,12 @@ fn grant_of(world: &World, principal: &str) -> Option<(Vec<u8>, Vec<u8>)> {
 fn write(world: &World, row: Vec<u8>, value: Option<Vec<u8>>) {
     let state = world.storage.open(Database {
         name: STATE_DATABASE,
-        tables: &[GRANTS],
+        tables: &[RULES],
     });
     let mut batch = Batch::new();
     match value {
-        Some(value) => batch.put(GRANTS, row, value),
-        None => batch.delete(GRANTS, row),
+        Some(value) => batch.put(RULES, row, value),
+        None => batch.delete(RULES, row),
     }
     let state = state.unwrap();
     state.write(batch).unwrap();

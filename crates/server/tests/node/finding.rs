@@ -125,7 +125,7 @@ async fn bad_labels_change_nothing() {
             "demo/none",
         ),
         (other("admin", "demo").await, "INVALID_REQUEST", "segments"),
-        (other("app", name).await, "PERMISSION_DENIED", "operator"),
+        (other("app", name).await, "PERMISSION_DENIED", "`label`"),
     ];
     for (answer, expected, text) in cases {
         let refused = answer.unwrap_err();

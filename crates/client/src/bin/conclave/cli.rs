@@ -263,7 +263,7 @@ mod tests {
         ),
         ("conclave status --timeout soon", ErrorKind::ValueValidation),
         ("conclave status --output xml", ErrorKind::InvalidValue),
-        ("conclave access add", ErrorKind::InvalidValue),
+        ("conclave access add", ErrorKind::MissingRequiredArgument),
         (
             "conclave custody seal --node 1 --all",
             ErrorKind::ArgumentConflict,
