@@ -212,12 +212,14 @@ async fn leave_old_root(context: &NodeContext, custody: &Custody) -> Result<(), 
     context.env.hsm.clear().await
 }
 
-/// The same caller with a second request id, for the command that follows from the caller's request. So the cluster
-/// remembers both.
+/// The same caller with a new request id, and with enough time. Use this to record what the node has done already. Otherwise the
+/// caller could prevent the record with an id that `apply` has seen, or with a short deadline.
 fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
     let mut id = [0; 16];
     context.env.entropy.fill(&mut id);
-    caller.with_request(conclave_core::RequestId(id))
+    let mut next = caller.with_request(conclave_core::RequestId(id));
+    next.deadline = next.deadline.max(Instant::now() + SEAL_RECORD_MAX);
+    next
 }
 
 pub(super) fn rebuild(
@@ -330,7 +332,8 @@ pub(crate) async fn cancel(
     let event = CustodyEvent::Cancelled {
         attempt: under_way.unwrap_or_default(),
     };
-    context.write(caller, Change::Custody(event)).await?;
+    let next = next_request(context, caller);
+    context.write(&next, Change::Custody(event)).await?;
     Ok(())
 }
 
@@ -357,7 +360,8 @@ pub(crate) async fn seal(
     let kept = tokio::spawn(order::keep(context.seal.order.clone(), replica, why));
     clear_hsm(context).await;
     drop(closings);
-    let record = context.write(caller, Change::Custody(CustodyEvent::Sealed { reason }));
+    let next = next_request(context, caller);
+    let record = context.write(&next, Change::Custody(CustodyEvent::Sealed { reason }));
     let record = timeout(SEAL_RECORD_MAX, record);
     let (record, kept) = tokio::join!(record, timeout(SEAL_RECORD_MAX, kept));
     if kept.is_err() {

@@ -50,6 +50,30 @@ async fn nobody_keeps_a_node_from_being_sealed() {
     }
 }
 
+#[tokio::test]
+async fn a_request_id_that_was_used_before_hides_no_seal() {
+    let (world, request_id) = (World::unsealed().await, vec![7; 16]);
+    let key = wire::CreateKeyRequest {
+        request_id: request_id.clone(),
+        name: "demo/other".to_owned(),
+        ..wire::CreateKeyRequest::default()
+    };
+    world.keys("admin").create_key(key).await.unwrap();
+    let seal = wire::SealRequest {
+        request_id: request_id.clone(),
+        ..wire::SealRequest::default()
+    };
+    world.custody("admin").seal(seal).await.unwrap();
+    let cancel = wire::CancelRequest {
+        request_id,
+        ..wire::CancelRequest::default()
+    };
+    world.custody("admin").cancel(cancel).await.unwrap();
+    let log = world.log().await;
+    let last: Vec<_> = log.iter().rev().take(2).map(|it| &*it.operation).collect();
+    assert_eq!(last, ["CancelUnseal", "Seal"]);
+}
+
 /// Many uses may wait for their turn at the HSM or the cores when a node is sealed.
 #[tokio::test]
 async fn uses_that_wait_end_when_the_node_is_sealed() {
