@@ -44,6 +44,8 @@ struct Book {
     count: usize,
     /// The number of limits and of rules with hours. Without them, a use need not look for them.
     timed: usize,
+    /// For each label, the number of conditions on it: in `allow` rules, and in all others.
+    labels: BTreeMap<String, [usize; 2]>,
 }
 
 static EMPTY: Book = Book {
@@ -51,6 +53,7 @@ static EMPTY: Book = Book {
     changed: Revision(0),
     count: 0,
     timed: 0,
+    labels: BTreeMap::new(),
 };
 
 impl Book {
@@ -64,6 +67,24 @@ impl Book {
 
     fn rules(&self) -> impl Iterator<Item = &Rule> {
         self.by_subject.values().flatten()
+    }
+
+    fn count_labels(&mut self, rule: &Rule, step: isize) {
+        for condition in &rule.when {
+            let Condition::Label { name, .. } = condition else {
+                continue;
+            };
+            let [allows, others] = self.labels.entry(name.clone()).or_default();
+            let count = if rule.effect == Effect::Allow {
+                allows
+            } else {
+                others
+            };
+            *count = count.saturating_add_signed(step);
+            if self.labels.get(name) == Some(&[0, 0]) {
+                self.labels.remove(name);
+            }
+        }
     }
 }
 
@@ -258,11 +279,30 @@ impl Access {
         let rules = self
             .reaching(keyring)
             .filter(|it| it.effect == Effect::Allow && it.acts.contains(Act::ManageAccess));
-        let named = rules.filter_map(|it| it.principal.as_ref());
+        // A principal may have many such rules in a row, and is judged only once.
+        let mut last = None;
+        let named = rules
+            .filter_map(|it| it.principal.as_ref())
+            .filter(move |it| last.replace(*it) != Some(*it));
         named.filter(|it| {
             self.decide(&Call::of(it), Act::ManageAccess, Target::keyring(keyring))
                 .is_ok()
         })
+    }
+
+    /// Returns where a caller needs `access` to change this label of a key: on the keyring if a rule for the keyring names the label,
+    /// and on `*` if a denial or a limit on `*` names it.
+    pub(crate) fn guards_of<'a>(
+        &self,
+        keyring: &'a str,
+        label: &str,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        let [allows, others] = self.above.labels.get(label).copied().unwrap_or_default();
+        let is_named = allows > 0 || self.own(keyring).labels.contains_key(label);
+        is_named
+            .then_some(keyring)
+            .into_iter()
+            .chain((others > 0).then_some(EVERY))
     }
 
     /// The last change of the keyring's own rules. If it has none, the last change of the rules on `*`.
@@ -325,9 +365,11 @@ impl Access {
         if keyrings.is_empty() {
             self.keyrings_of.remove(subject);
         }
+        let step = if is_there { 1 } else { -1 };
+        book.count_labels(rule, step);
         let timed = (rule.is_limit() || rule.has_hours()).then_some(&mut book.timed);
         for count in [&mut self.count, &mut book.count].into_iter().chain(timed) {
-            *count = count.saturating_add_signed(if is_there { 1 } else { -1 });
+            *count = count.saturating_add_signed(step);
         }
     }
 

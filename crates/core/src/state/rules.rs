@@ -3,9 +3,7 @@
 use super::journal::Note;
 use super::writes::{Answer, limit};
 use super::{Place, State};
-use crate::access::{
-    Act, Call, Condition, Effect, Forbidden, Rule, RulesChange, Scope, Target, Why,
-};
+use crate::access::{Act, Call, Effect, Forbidden, Rule, RulesChange, Scope, Target, Why};
 use crate::approval::ApprovalRefusal;
 use crate::change::{About, By, Change, Descriptor};
 use crate::ids::Revision;
@@ -91,34 +89,21 @@ impl State {
     }
 
     /// If a rule depends on a label, a change of this label changes who may do what. Returns where the change therefore needs
-    /// `access`, each with one such label. A tenant must not escape a denial or a limit from above.
+    /// `access`, each with one such label.
     pub(super) fn guarded_labels<'a>(&'a self, change: &'a Change) -> BTreeMap<&'a str, &'a str> {
-        let mut found = BTreeMap::new();
-        let Change::SetLabels {
-            name: key,
-            set,
-            remove,
-        } = change
-        else {
-            return found;
+        let Change::SetLabels { name, set, remove } = change else {
+            return BTreeMap::new();
         };
-        for rule in self.access.reaching(key.keyring_str()) {
-            for condition in &rule.when {
-                if let Condition::Label { name, .. } = condition
-                    && (set.get(name).is_some() || remove.contains(name))
-                {
-                    found.insert(
-                        if rule.effect == Effect::Allow {
-                            key.keyring_str()
-                        } else {
-                            rule.scope.keyring()
-                        },
-                        name.as_str(),
-                    );
-                }
-            }
-        }
-        found
+        let labels = set
+            .iter()
+            .map(|(label, _)| label)
+            .chain(remove.iter().map(String::as_str));
+        let guards = |label| {
+            self.access
+                .guards_of(name.keyring_str(), label)
+                .map(move |it| (it, label))
+        };
+        labels.flat_map(guards).collect()
     }
 
     pub(super) fn change_rules(
