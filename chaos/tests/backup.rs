@@ -108,7 +108,7 @@ async fn restore_with_records(cluster: &mut Cluster, dir: &str, key: &str) -> Re
     must_refuse(
         cluster,
         &format!("{file} {checkpoint}"),
-        &["are missing", "2 keys and 3 grants come back"],
+        &["are missing", "2 keys and 3 rules come back"],
     )
     .await?;
     must_refuse(
@@ -227,12 +227,10 @@ async fn new_machines_take_over_and_the_old_ones_stay_out() -> Result<()> {
         .into_iter()
         .try_for_each(|id| cluster.node(id).kill())?;
 
+    let line = format!("--file {dir}/backups {key} --checkpoint {dir}/checkpoint");
+    must_refuse(&mut cluster, &line, &["none that is newer than the backup"]).await?;
     let begun = Instant::now();
-    let first = cluster
-        .restore(&format!(
-            "--file {dir}/backups {key} --checkpoint {dir}/checkpoint"
-        ))
-        .await?;
+    let first = cluster.restore(&format!("{line} --accept-loss")).await?;
     cluster.unseal(first).await?;
     cluster.client("app")?.decrypt(sealed.clone()).await?;
     eprintln!(
@@ -340,17 +338,38 @@ async fn a_schedule_keeps_the_later_records_in_s3() -> Result<()> {
         run(&cluster, "key rotate demo/one").await?;
         until("the record", async || has_later(2).await).await
     };
-    let options = format!(
-        "--every 1d --records-every 1s --recipient {recipient} --checkpoint-out {dir}/checkpoint"
+    let schedule = format!(
+        "cluster backup --to s3://bucket/kms --every 1d --records-every 1s --recipient {recipient} --checkpoint-out {dir}/checkpoint"
     );
     tokio::select! {
-        ended = with_s3(format!("cluster backup --to s3://bucket/kms {options}")) => bail!("{ended:?}"),
+        ended = with_s3(schedule.clone()) => bail!("{ended:?}"),
+        done = work => done?,
+    }
+
+    // The schedule starts again, and its first backup never ends.
+    fs::write(format!("{dir}/stall"), "")?;
+    let work = async {
+        until("the record of the backup", async || has_later(3).await).await?;
+        run(&cluster, "key label demo/one a=b").await?;
+        until("a record during the backup", async || has_later(4).await).await
+    };
+    tokio::select! {
+        ended = with_s3(schedule) => bail!("{ended:?}"),
         done = work => done?,
     }
     NODES
         .into_iter()
         .try_for_each(|id| cluster.node(id).kill())?;
 
+    restore_without_the_rotation(cluster, &dir, &key, sealed).await
+}
+
+async fn restore_without_the_rotation(
+    mut cluster: Cluster,
+    dir: &str,
+    key: &str,
+    sealed: v1::DecryptRequest,
+) -> Result<()> {
     let line = format!("--file {dir}/bucket/kms {key} --checkpoint {dir}/checkpoint");
     must_refuse(&mut cluster, &line, &["add --identity"]).await?;
     let line = format!("{line} --identity {dir}/identity");

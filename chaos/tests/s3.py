@@ -1,6 +1,10 @@
-"""As much of S3 as backups use, over the directory argv[2], on port argv[1]. It does not check signatures."""
+"""As much of S3 as backups use, over the directory argv[2], on port argv[1]. It does not check signatures.
+
+If the directory has a file `stall`, the upload of a backup never ends.
+"""
 
 import sys
+import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
@@ -22,7 +26,9 @@ class Store(BaseHTTPRequestHandler):
 
     def do_PUT(self):
         self.file().parent.mkdir(parents=True, exist_ok=True)
-        draft = ROOT / "draft"
+        if self.file().suffix == ".backup" and (ROOT / "stall").exists():
+            threading.Event().wait()
+        draft = ROOT / f"draft-{threading.get_ident()}"
         draft.write_bytes(self.rfile.read(int(self.headers["Content-Length"])))
         draft.rename(self.file())
         self.answer(200)

@@ -255,9 +255,7 @@ impl Recovery {
         let (place, report) = restore.run(&first.disk, &entropy).await?;
         first.disk.crash(self.rng.next_u64());
         let new = State::load(super::machine::state_rows(&first))?;
-        if report.has_loss() {
-            self.old.postpone_destructions(self.old.time());
-        }
+        self.old.postpone_destructions(self.old.time());
         restores_keep_what_ended::check_state(&self.old, &new, report.has_loss())?;
         first.join(&self.shared.plan, &place.to_text());
 

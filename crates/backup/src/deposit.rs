@@ -3,7 +3,7 @@
 use crate::check::{Check, Trust, Verified};
 use crate::error::BackupError;
 use crate::file::Writer;
-use crate::limits::SEGMENTS_READ_AGAIN;
+use crate::limits::{SEGMENTS_READ_AGAIN, SERIAL_MAX};
 use crate::report::moment;
 use crate::repository::{
     BACKUP, Repository, backups, beginning_with, numbers_in, segment_suffix, tag,
@@ -47,6 +47,12 @@ impl<'a> Deposit<'a> {
 
     pub fn in_repository(repository: &Repository, trust: &'a Trust) -> Result<Self, BackupError> {
         let mut deposit = Self::new(repository.clone(), None, repository.list()?, trust)?;
+        if deposit.serial() > SERIAL_MAX {
+            return Err(BackupError::at(repository.place(""))(format!(
+                "a backup has the number {SERIAL_MAX} in its name, so no restore would find a newer one. Find out who wrote \
+                 this file, and delete it or use another repository"
+            )));
+        }
         let held = deposit.segments_held();
         for turn in 0..held.min(SEGMENTS_READ_AGAIN) {
             let prefix = repository.segment_prefix(

@@ -11,6 +11,9 @@ pub(crate) const S3_RETRIES_MAX: usize = 5;
 pub(crate) const S3_PATIENCE: std::time::Duration = std::time::Duration::from_secs(240);
 /// A report names this many things of each kind, and counts the others.
 pub(crate) const NAMED_MAX: usize = 20;
+/// If the last record is this old, a restore counts as a loss. This is the shortest waiting period: in this time, the old cluster
+/// can have destroyed a key that no record speaks of.
+pub(crate) const SILENCE_MS_MAX: u64 = *conclave_core::limits::DESTRUCTION_WAIT_MS.start();
 /// The log of a new incarnation begins about this far after the last known entry, and its ids come from there. So nothing gets
 /// the id of something that was lost.
 pub(crate) const INDEX_GAP: u64 = 10_000_000_000;
@@ -20,3 +23,5 @@ pub(crate) const WAITING_BYTES_MAX: u64 = 3 << 30;
 pub(crate) const ROW_BYTES: u64 = 64;
 /// Each backup reads this many of the shared segments again, in turn.
 pub(crate) const SEGMENTS_READ_AGAIN: u64 = 16;
+/// The backups of a repository are numbered, with nine digits.
+pub(crate) const SERIAL_MAX: u64 = 999_999_999;

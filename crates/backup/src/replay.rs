@@ -27,6 +27,7 @@ pub struct Replay {
 }
 
 impl Replay {
+    /// `now` is the time of the restore.
     pub fn new(
         Verified {
             state,
@@ -34,12 +35,14 @@ impl Replay {
             backup,
         }: Verified,
         trust: Trust,
+        now: TimeMs,
     ) -> Self {
-        // A surviving node is usually ahead of all checkpoints. A backup always comes with one.
+        // For a surviving node, any checkpoint will do, because the node is usually ahead of all of them. For a backup, the checkpoint
+        // must be newer: the backup's own checkpoint says nothing about later records.
         let has_checkpoint = trust
             .newest()
-            .is_some_and(|(size, _)| backup.is_none() || size >= state.audit().size());
-        let report = Report::new(&state, index, has_checkpoint);
+            .is_some_and(|(size, _)| backup.is_none() || size > state.audit().size());
+        let report = Report::new(&state, index, has_checkpoint, now);
         let highest = state
             .members()
             .seats()
@@ -201,7 +204,7 @@ impl Replay {
     }
 
     /// Returns the state of the new incarnation, and the id of its first node.
-    pub fn finish(mut self, first: Member, now: TimeMs) -> Result<(State, NodeId), BackupError> {
+    pub fn finish(mut self, first: Member) -> Result<(State, NodeId), BackupError> {
         // The index becomes the node's id. It is rounded because people type it, and limited so that it fits in a join file.
         let index = self.highest.saturating_add(INDEX_GAP) / (INDEX_GAP / 10) * (INDEX_GAP / 10);
         if index > u64::MAX / 4 {
@@ -210,9 +213,7 @@ impl Replay {
             ));
         }
         let report = self.report();
-        if report.has_loss() {
-            self.state.postpone_destructions(now);
-        }
+        self.state.postpone_destructions(report.now);
         self.state
             .reincarnate(LogIndex(index), first, self.backup, report.for_audit_log());
         Ok((self.state, NodeId(index)))

@@ -1,6 +1,6 @@
 //! [`Report`]: tells the operator what a restore brings back, what it loses, and what it does not know.
 
-use crate::limits::NAMED_MAX;
+use crate::limits::{NAMED_MAX, SILENCE_MS_MAX};
 use conclave_core::backup::Replayed;
 use conclave_core::{AuditRecord, Key, KeyState, LogIndex, State, TimeMs};
 use std::collections::BTreeMap;
@@ -16,10 +16,13 @@ pub struct Report {
     pub(crate) signed: u64,
     /// The longest log that any checkpoint or record speaks of.
     pub(crate) known: u64,
-    /// Whether the operator has given a checkpoint that is not older than the backup.
+    /// Whether the operator has given a checkpoint that is newer than the backup.
     has_checkpoint: bool,
+    pub(crate) now: TimeMs,
     pub(crate) changes: BTreeMap<(Replayed, String), Things>,
     scheduled: Things,
+    /// When the first scheduled destruction is due.
+    due: Option<TimeMs>,
     /// Versions that were retired for a version that is lost.
     stranded: Things,
     /// Files of the repository that could not be used, and why.
@@ -68,13 +71,14 @@ impl fmt::Display for Things {
 }
 
 impl Report {
-    pub(crate) fn new(state: &State, index: LogIndex, has_checkpoint: bool) -> Self {
+    pub(crate) fn new(state: &State, index: LogIndex, has_checkpoint: bool, now: TimeMs) -> Self {
         let size = state.audit().size();
         Self {
             index,
             first: (size, state.time()),
             signed: size,
             has_checkpoint,
+            now,
             ..Self::default()
         }
     }
@@ -134,6 +138,7 @@ impl Report {
                 .chain([(0, &info.destruction)])
             {
                 if let Some(it) = destruction.as_ref().filter(|it| it.done.is_none()) {
+                    self.due = Some(self.due.map_or(it.at, |due| due.min(it.at)));
                     self.scheduled.add(
                         0,
                         &format!(
@@ -180,7 +185,16 @@ impl Report {
                 self.known - 1
             ));
         }
-        (!self.has_checkpoint).then(|| "later records may be missing: no checkpoint was given, or only one from before the backup".to_owned())
+        let why = if !self.has_checkpoint {
+            "no checkpoint was given, or none that is newer than the backup"
+        } else if self.now.0.saturating_sub(self.last.1.0) >= SILENCE_MS_MAX {
+            "the last record is a day old or older"
+        } else if self.now > self.last.1 && self.due.is_some_and(|due| due <= self.now) {
+            "a destruction is due, and no record says that the old cluster carried it out"
+        } else {
+            return None;
+        };
+        Some(format!("later records may be missing: {why}"))
     }
 
     fn unsigned(&self) -> Option<String> {
@@ -274,11 +288,11 @@ impl fmt::Display for Report {
                 self.stranded
             )?;
         }
-        if self.has_loss() && self.scheduled.count > 0 {
+        if self.scheduled.count > 0 {
             write!(
                 f,
-                "The old cluster may have destroyed these already. The new cluster destroys them when they are due, but gives you at \
-                 least one day to cancel this:\n{}",
+                "These destructions are scheduled. The old cluster may have carried them out or cancelled them. The new cluster \
+                 carries them out when they are due, but gives you at least one day to cancel them:\n{}",
                 self.scheduled
             )?;
         }

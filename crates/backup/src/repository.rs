@@ -15,7 +15,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt as _;
 
 pub(crate) const BACKUP: &str = ".backup";
-const RECORDS: &str = ".records";
+pub(crate) const RECORDS: &str = ".records";
 
 #[derive(Clone)]
 pub struct Repository {
@@ -77,6 +77,20 @@ impl Repository {
     pub fn put_records(&self, backup: &str, size: u64, records: Writer) -> Result<(), BackupError> {
         self.put(|_| format!("{backup}-{size:020}{RECORDS}"), records)
             .map(drop)
+    }
+
+    /// The name of the cluster's newest backup, and the size of the audit log with the records after it. Files that claim
+    /// more than `size_max` records do not count.
+    pub fn end(&self, trust: &Trust, size_max: u64) -> Result<Option<(String, u64)>, BackupError> {
+        let names = self.list()?;
+        Ok(backups(&names, trust).next_back().and_then(|backup| {
+            let files = records_after(&names, backup).chain([backup]);
+            let sizes = files.filter_map(|it| Some(numbers_in(it)?.1));
+            Some((
+                backup.clone(),
+                sizes.filter(|it| (1..=size_max).contains(it)).max()?,
+            ))
+        }))
     }
 
     /// Keeps `newest` and the `count - 1` backups before it. Deletes this cluster's older backups and their records, but no segments.
@@ -199,7 +213,7 @@ pub(crate) fn backups<'a>(
     names: &'a BTreeSet<String>,
     trust: &Trust,
 ) -> impl DoubleEndedIterator<Item = &'a String> {
-    let tag = tag(&trust.verifier_key);
+    let tag = tag(&trust.verifier_key) + "-";
     names
         .iter()
         .filter(move |it| it.starts_with(&tag) && it.ends_with(BACKUP) && numbers_in(it).is_some())

@@ -4,7 +4,7 @@ use crate::Pieces;
 use crate::check::Trust;
 use crate::error::BackupError;
 use crate::limits::TEXT_BYTES_MAX;
-use crate::repository::{BACKUP, Repository, backups, beginning_with, numbers_in, tag};
+use crate::repository::{BACKUP, RECORDS, Repository, backups, beginning_with, numbers_in, tag};
 use conclave_crypto::recipient_of;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -79,11 +79,14 @@ impl Source {
         self.read(&self.name)
     }
 
-    /// The later records and the later backups, with the size of the audit log that their names claim.
+    /// The later records and the later backups, with the size of the audit log that their names claim. Records that were saved
+    /// while this backup was taken are named after the backup before it.
     pub(crate) fn later_files(&self) -> impl Iterator<Item = (&str, u64)> {
+        let serial = |name: &str| numbers_in(name).map(|(serial, _)| serial);
+        let before = serial(&self.name).and_then(|it| it.checked_sub(1));
         self.names
             .iter()
-            .filter(|it| **it > self.name)
+            .filter(move |it| **it > self.name || (it.ends_with(RECORDS) && serial(it) == before))
             .filter_map(|it| Some((it.as_str(), numbers_in(it)?.1)))
     }
 

@@ -11,7 +11,7 @@ use conclave_core::backup::Backup;
 use conclave_core::{
     Actor, AuditRecord, Authentication, Body, Change, ClusterId, Command, Custodian, Custody,
     Generation, Later, LogIndex, NodeId, PrincipalName, RequestId, RootWrapped, SetId, State,
-    Table, Wrapped, Write,
+    Table, TimeMs, Wrapped, Write,
 };
 use conclave_crypto::{AuditSigningSeed, audit, generate_identity};
 use conclave_proto::v1::BackupPiece;
@@ -284,6 +284,25 @@ fn backups_share_the_segments_of_their_own_history_and_old_ones_go() {
 }
 
 #[test]
+fn a_planted_file_hides_no_later_backups_in_silence() {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let repository = Repository::create(dir.path().to_str().unwrap(), &[]).unwrap();
+    let first = cluster.store(&repository, 0).unwrap().place;
+    fs::copy(&first, first.replace("-000000001-", "z-000000001-")).unwrap();
+    let second = cluster.store(&repository, 0).unwrap().place;
+    let newest = Source::find(
+        dir.path().to_str().unwrap(),
+        Identity::default(),
+        &cluster.trust(),
+    );
+    assert_eq!(newest.unwrap().place(), second);
+
+    fs::copy(&first, first.replace("-000000001-", "-999999999-")).unwrap();
+    let refused = cluster.store(&repository, 0).err().unwrap();
+    assert!(refused.to_string().contains("999999999"), "{refused}");
+}
+
+#[test]
 fn later_records_count_as_far_as_a_checkpoint_signs_them() {
     let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
     let ([backup, records], mut fork) = (
@@ -299,7 +318,7 @@ fn later_records_count_as_far_as_a_checkpoint_signs_them() {
 
     let replay = |lines: String| {
         fs::write(&records, lines).unwrap();
-        let mut replay = Replay::new(read(&backup, None, &trust)?, trust.clone());
+        let mut replay = Replay::new(read(&backup, None, &trust)?, trust.clone(), TimeMs(0));
         replay.read(
             Source::find(records.to_str().unwrap(), Identity::default(), &trust)?.pieces(),
             &mut |_| Ok(()),
@@ -321,6 +340,57 @@ fn later_records_count_as_far_as_a_checkpoint_signs_them() {
 }
 
 #[test]
+fn an_old_checkpoint_does_not_show_that_nothing_is_missing() {
+    const DAY_MS: u64 = 86_400_000;
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let [backup, later] = ["backup", "later"].map(|it| dir.path().join(it));
+    cluster.save(&backup, &[]);
+    let of_the_backup = cluster.sign("");
+    let has_loss = |checkpoint: &str, records: &Path, now| {
+        let mut trust = Cluster::new(1).trust();
+        trust.add_checkpoint(checkpoint).unwrap();
+        let records = Source::find(records.to_str().unwrap(), Identity::default(), &trust).unwrap();
+        let mut replay = Replay::new(read(&backup, None, &trust).unwrap(), trust, TimeMs(now));
+        replay.read(records.pieces(), &mut |_| Ok(())).unwrap();
+        replay.report().has_loss()
+    };
+    assert!(has_loss(&of_the_backup, &backup, 0));
+
+    cluster.grow(7, "a");
+    cluster.save(&later, &[]);
+    assert!(!has_loss(&cluster.sign(""), &later, DAY_MS - 1));
+    assert!(has_loss(&cluster.sign(""), &later, DAY_MS));
+}
+
+#[test]
+fn records_that_were_saved_during_a_backup_count() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let repository = Repository::create(dir.path().to_str().unwrap(), &[]).unwrap();
+    let first = cluster.store(&repository, 0).unwrap();
+    cluster.grow(7, "a");
+    let second = cluster.store(&repository, 0).unwrap();
+    cluster.grow(9, "a");
+    let (mut records, trust) = (repository.writer().unwrap(), cluster.trust());
+    let leaves = (5..9_u64).map(|it| cluster.row(Table::Audit, &it.to_be_bytes()));
+    let end = BackupPiece {
+        checkpoint: cluster.sign(""),
+        ..BackupPiece::default()
+    };
+    for piece in [
+        Packer::default().pack((Table::Audit, leaves.collect())),
+        end,
+    ] {
+        records.push(&piece).unwrap();
+    }
+    repository.put_records(&first.name, 9, records).unwrap();
+
+    let source = Source::find(&second.place, Identity::default(), &trust).unwrap();
+    let mut replay = Replay::new(second.verified, trust, TimeMs(0));
+    replay.read_stored(&source, &mut |_| Ok(())).unwrap();
+    assert_eq!(replay.root(), cluster.state.audit().root());
+}
+
+#[test]
 fn stored_records_count_only_with_their_signature() {
     let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
     let (repository, trust, mut forger) = (
@@ -335,7 +405,7 @@ fn stored_records_count_only_with_their_signature() {
     cluster.store(&repository, 0).unwrap();
 
     let source = Source::find(&first.place, Identity::default(), &trust).unwrap();
-    let mut replay = Replay::new(first.verified, trust);
+    let mut replay = Replay::new(first.verified, trust, TimeMs(0));
     replay.read_stored(&source, &mut |_| Ok(())).unwrap();
     assert_eq!(replay.root(), cluster.state.audit().root());
     assert_eq!(replay.report().skipped.len(), 1);

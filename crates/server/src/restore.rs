@@ -69,7 +69,7 @@ impl Restore {
         if self.cluster.is_some_and(|it| it != cluster) {
             return Err(RestoreError::Foreign(cluster));
         }
-        let mut replay = Replay::new(verified, self.trust);
+        let mut replay = Replay::new(verified, self.trust, self.now);
         replay.doubt(&unsure);
         // The stored records come first, because they are signed. And again later, because each file may close a gap.
         for records in [Box::new(std::iter::empty()) as Pieces]
@@ -89,7 +89,7 @@ impl Restore {
             return Err(RestoreError::Loss(Box::new(report)));
         }
 
-        let (state, node) = replay.finish(self.first.clone(), self.now)?;
+        let (state, node) = replay.finish(self.first.clone())?;
         let mut incarnation = ClusterId::default();
         entropy.fill(&mut incarnation.0);
         restoring.finish(state, incarnation).await?;

@@ -28,7 +28,7 @@ pub fn check_backup(Verified { state, index, .. }: &Verified, ledger: &Ledger) -
 pub fn check_state(old: &State, new: &State, is_loss_reported: bool) -> Result<()> {
     ensure!(
         old.access().rules().eq(new.access().rules()),
-        "the restored cluster has other grants"
+        "the restored cluster has other rules"
     );
     ensure!(
         old.members()

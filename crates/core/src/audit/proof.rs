@@ -1,6 +1,6 @@
 //! Proofs that a record is in the audit log (RFC 6962 section 2.1.1).
 
-use super::tree::{Hash, leaf_hash, node_hash};
+use super::tree::{AuditTree, Hash, leaf_hash, node_hash};
 use std::ops::Range;
 
 /// Only the roots of subtrees with 2^8 leaves, 2^16 leaves and so on are stored as rows. So a proof reads fewer than
@@ -74,23 +74,23 @@ pub fn inclusion_path<E>(
     Ok(path)
 }
 
-/// The root that the log had when `leaf` was its last leaf, from the leaf's path in a log of `size` leaves. So a valid path also
+/// Rebuilds the earlier log that ended with `leaf`. `path` must be the leaf's valid path in a log of `size` leaves. So a path also
 /// proves that the longer log begins with the shorter one.
-pub fn root_up_to(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> Hash {
-    let (mut around, mut are_left) = (0..size, Vec::new());
-    while let Some(middle) = middle_of(&around) {
-        are_left.push(sequence >= middle);
-        around = if sequence < middle {
-            around.start..middle
-        } else {
-            middle..around.end
+pub fn log_up_to(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> AuditTree {
+    let (mut log, mut around) = (AuditTree::default(), 0..size);
+    for sibling in path.iter().rev() {
+        let Some(middle) = middle_of(&around) else {
+            break;
         };
+        if sequence < middle {
+            around.end = middle;
+        } else {
+            log.append_subtree(middle.saturating_sub(around.start).ilog2(), *sibling);
+            around.start = middle;
+        }
     }
-    let siblings = path
-        .iter()
-        .zip(are_left.into_iter().rev())
-        .filter(|(_, is_left)| *is_left);
-    siblings.fold(leaf_hash(leaf), |right, (left, _)| node_hash(left, &right))
+    log.append(leaf);
+    log
 }
 
 /// Where RFC 6962 splits a range: the left part has the largest power of two that leaves at least one leaf on the right. `None`
@@ -147,7 +147,6 @@ pub fn root_by_path(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> Opt
 
 #[cfg(test)]
 mod tests {
-    use super::super::AuditTree;
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
@@ -217,6 +216,7 @@ mod tests {
             let leaf = |sequence: u64| sequence.to_be_bytes();
             let root = Log::of(size).tree.root();
             prop_assert_eq!(root_by_path(&leaf(sequence), sequence, size, &path), Some(root));
+            prop_assert_eq!(log_up_to(&leaf(sequence), sequence, size, &path), Log::of(sequence + 1).tree);
             if other != sequence {
                 prop_assert_ne!(root_by_path(&leaf(other), sequence, size, &path), Some(root));
                 prop_assert_ne!(root_by_path(&leaf(sequence), other, size, &path), Some(root));

@@ -105,8 +105,8 @@ impl State {
         self.journal_node_event(place, "RestoreCluster", Note::of(detail));
     }
 
-    /// After a loss, a cancellation may be missing, or data keys may be under an old version again. So the operator gets the shortest
-    /// waiting period to cancel. Nobody can use these keys meanwhile.
+    /// No restore knows that it has the last record, so a cancellation may be missing. And data keys may be under an old version
+    /// again. So the operator gets the shortest waiting period to cancel. Nobody can use these keys meanwhile.
     pub fn postpone_destructions(&mut self, now: TimeMs) {
         let earliest = TimeMs(
             now.max(self.time)
@@ -154,6 +154,15 @@ impl State {
             "DeleteDataKey" => self
                 .remove_data_key(DataKeyId::from_slice(&record.data_key_id)?)
                 .map(drop)?,
+            // The record does not have the new policy. The old one could deactivate a version before anybody repeats the change.
+            "SetRewrapPolicy" => {
+                if let Some(key) = self.key_of(record) {
+                    key.info.rewrap.deactivate_old = false;
+                    let id = key.info.id;
+                    self.refresh_rewraps(id);
+                }
+                return Some(Replayed::ToRepeat);
+            }
             "AbandonHandover" => self.abandon_handover(place),
             "ForgetPersonalData" => {
                 let records = record

@@ -1,8 +1,8 @@
 //! A restore destroys no key that somebody may have saved.
 
-use crate::cluster::{Cluster, create, destroy, transition};
+use crate::cluster::{Cluster, create, destroy, key, transition};
 use conclave_core::backup::Replayed;
-use conclave_core::{Body, KeyState, TimeMs, Transition};
+use conclave_core::{Body, Change, KeyState, RewrapPolicy, TimeMs, Transition};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -34,4 +34,28 @@ fn a_cancellation_is_replayed_or_can_be_made_again() {
     assert_eq!(at(&mut whole, 10 * DAY_MS), KeyState::Deactivated);
     assert_eq!(at(&mut lossy, 10 * DAY_MS - 1), KeyState::DestroyScheduled);
     assert_eq!(at(&mut lossy, 10 * DAY_MS), KeyState::Destroyed);
+}
+
+#[test]
+fn a_policy_that_was_changed_after_the_backup_deactivates_nothing() {
+    let set = |deactivate_old| Change::SetRewrap {
+        name: key("a/one"),
+        policy: RewrapPolicy {
+            by_hand: true,
+            deactivate_old,
+        },
+    };
+    let mut old = Cluster::with_custody();
+    old.must("root", create("a/one", 1, None));
+    old.must("root", set(true));
+    old.leaves();
+    let mut new = old.state.clone();
+    old.must("root", set(false));
+
+    let record = old.leaves().remove(0);
+    assert_eq!(
+        new.replay(&record, record.to_leaf(), None),
+        Replayed::ToRepeat
+    );
+    assert!(!new.key(&key("a/one")).unwrap().info.rewrap.deactivate_old);
 }

@@ -2,9 +2,9 @@
 
 use crate::error::CliError;
 use crate::files;
-use conclave_backup::Trust;
+use conclave_backup::{BackupError, Trust};
 use conclave_client::{Client, ClientError, v1};
-use conclave_core::audit::{Hash, root_by_path, root_up_to};
+use conclave_core::audit::{AuditTree, Hash, log_up_to, root_by_path};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -25,22 +25,13 @@ pub(super) async fn keep(
     trust: &Trust,
     new: &str,
 ) -> Result<(), CliError> {
-    let signed = |text: &str| {
-        let mut trust = trust.clone();
-        trust
-            .add_checkpoint(text)
-            .map(|()| trust.newest().unwrap_or_default())
-    };
-    let (mut old, new_log) = (trust.clone(), signed(new)?);
+    let (mut old, (new_size, _)) = (trust.clone(), signed(trust, new)?);
     if fs::metadata(path).is_ok_and(|it| it.len() > 0) {
         old.read_checkpoint(path)?;
     }
     if let Some((size, root)) = old.newest() {
-        let mut goes_on = (1..=new_log.0).contains(&size);
-        if goes_on {
-            let proofs = prove(client, size - 1).await?;
-            goes_on = root_at(size - 1, &proofs, signed(&proofs.checkpoint)?) == Some(root);
-        }
+        let goes_on =
+            (1..=new_size).contains(&size) && log_at(client, trust, size).await?.root() == root;
         if !goes_on {
             return Err(CliError::Nodes {
                 problem: format!(
@@ -61,14 +52,35 @@ pub(super) async fn keep(
     renamed.map_err(CliError::file("write", path))
 }
 
-/// The root of the log up to a record. `None` if the proof of the record is wrong.
-fn root_at(record: u64, proofs: &v1::RecordProofs, (size, root): (u64, Hash)) -> Option<Hash> {
+/// The cluster's log when it had `size` records, at least one.
+pub(super) async fn log_at(
+    client: &Client,
+    trust: &Trust,
+    size: u64,
+) -> Result<AuditTree, CliError> {
+    let record = size - 1;
+    let proofs = prove(client, record).await?;
+    let log = proven_log(record, &proofs, signed(trust, &proofs.checkpoint)?);
+    let what = "the proof of an audit record is wrong";
+    Ok(log.ok_or(ClientError::BadAnswer { what })?)
+}
+
+fn signed(trust: &Trust, checkpoint: &str) -> Result<(u64, Hash), BackupError> {
+    let mut trust = trust.clone();
+    trust.add_checkpoint(checkpoint)?;
+    Ok(trust.newest().unwrap_or_default())
+}
+
+fn proven_log(
+    record: u64,
+    proofs: &v1::RecordProofs,
+    (size, root): (u64, Hash),
+) -> Option<AuditTree> {
     let v1::RecordProof { entry, path } = proofs.records.first()?;
     let path: Vec<Hash> = path
         .iter()
         .map(|it| it.as_slice().try_into().ok())
         .collect::<Option<_>>()?;
     let leaf = &entry.as_ref()?.leaf;
-    (root_by_path(leaf, record, size, &path)? == root)
-        .then(|| root_up_to(leaf, record, size, &path))
+    (root_by_path(leaf, record, size, &path)? == root).then(|| log_up_to(leaf, record, size, &path))
 }

@@ -11,6 +11,8 @@ use crate::show;
 use clap::{Args, Subcommand};
 use conclave_backup::{BackupError, Identity, Replay, Source, Trust, Verified};
 use conclave_client::{Client, ClientError, v1};
+use conclave_env::Clock as _;
+use conclave_env::os::OsClock;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -58,7 +60,7 @@ impl SourceArgs {
         let verified = Verified::backup(source.pieces(), &trust, &mut |_| Ok(()))?;
         let (place, size) = (source.place(), verified.state.audit().size());
         let mut shown = describe(&place, &verified);
-        let mut replay = Replay::new(verified, trust);
+        let mut replay = Replay::new(verified, trust, OsClock.now());
         replay.read_stored(&source, &mut |_| Ok(()))?;
         let report = replay.report();
         if !report.skipped.is_empty() || report.missing_records() > 0 {

@@ -4,6 +4,7 @@ use super::{ask_for_root, checkpoint, describe, page, text};
 
 use crate::error::CliError;
 use crate::limits::BACKUP_ATTEMPTS_MAX;
+use crate::output::Output;
 use crate::parse::{interval, recipient};
 use crate::session::Session;
 use clap::Args;
@@ -12,7 +13,10 @@ use conclave_client::{Client, v1};
 use conclave_core::AuditTree;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub(crate) const HELP: &str = "\
@@ -24,7 +28,7 @@ A backup has all keys, wrapped, and the whole audit log. To restore it, you need
 verifier key that `conclave audit root` prints, and a recent checkpoint. S3 is configured with AWS_ACCESS_KEY_ID, \
 AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT. See docs/backup.md.";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct TakeArgs {
     /// Write one new file that has everything
     #[arg(long, value_name = "FILE", required_unless_present = "to", conflicts_with_all = ["to", "every", "keep", "records_every"])]
@@ -52,13 +56,12 @@ pub(crate) struct TakeArgs {
     verifier_key: Option<String>,
 }
 
-struct Keeper<'a> {
-    args: &'a TakeArgs,
-    session: &'a Session,
+struct Keeper {
+    args: TakeArgs,
+    output: Output,
     client: Client,
     trust: Trust,
-
-    last: Option<Last>,
+    last: Mutex<Option<Last>>,
 }
 
 /// The last backup, and the audit log with the records that were saved after it.
@@ -86,32 +89,42 @@ pub(crate) async fn run(args: &TakeArgs, session: &Session) -> Result<(), CliErr
         Some(key) => Trust::new(key)?,
         None => ask_for_root(&client).await?.1,
     };
-    let mut keeper = Keeper {
-        args,
-        session,
+    let keeper = Arc::new(Keeper {
+        args: args.clone(),
+        output: session.output,
         client,
         trust,
-        last: None,
-    };
+        last: Mutex::default(),
+    });
     let Some(every) = args.every else {
         return keeper.back_up().await;
     };
-    loop {
-        keeper.follow().await;
-        let taken = keeper.last.as_ref().and_then(|it| it.taken);
-        if taken.is_none_or(|it| it.elapsed() >= every) {
-            let ended = keeper.back_up().await;
-            keeper.tell(ended);
+    // A backup can take hours, so another task saves the records meanwhile.
+    let (pause, follower, mut task) = (
+        args.records_every.min(every),
+        keeper.clone(),
+        JoinSet::new(),
+    );
+    task.spawn(async move {
+        loop {
+            follower.tell(follower.follow().await);
+            sleep(pause).await;
         }
-        sleep(args.records_every.min(every)).await;
+    });
+    loop {
+        let taken = keeper.last.lock().await.as_ref().and_then(|it| it.taken);
+        if taken.is_none_or(|it| it.elapsed() >= every) {
+            keeper.tell(keeper.back_up().await);
+        }
+        sleep(pause).await;
     }
 }
 
-impl Keeper<'_> {
+impl Keeper {
     /// No failure ends a schedule: it must go on keeping checkpoints.
     fn tell(&self, ended: Result<(), CliError>) {
         if let Err(error) = ended {
-            self.session.output.error(&error);
+            self.output.error(&error);
         }
     }
 
@@ -123,17 +136,34 @@ impl Keeper<'_> {
             .transpose()
     }
 
-    async fn follow(&mut self) {
-        let saved = async {
-            let v1::RecordProofs {
-                size, checkpoint, ..
-            } = checkpoint::prove(&self.client, 0).await?;
-            // This comes first, so that a restore knows if the records never reached the repository.
-            self.tell(self.keep_checkpoint(&checkpoint).await);
-            self.save_records(size, checkpoint).await
+    /// Keeps the newest checkpoint, and saves the records up to it.
+    async fn follow(&self) -> Result<(), CliError> {
+        let mut last = self.last.lock().await;
+        let v1::RecordProofs {
+            size, checkpoint, ..
+        } = checkpoint::prove(&self.client, 0).await?;
+        // This comes first, so that a restore knows if the records never reached the repository.
+        let kept = self.keep_checkpoint(&checkpoint).await;
+        if last.is_none() && kept.is_ok() {
+            *last = self.resume(size).await?;
+        }
+        kept.and(self.save_records(last.as_mut(), size, checkpoint).await)
+    }
+
+    /// After a start, the records go on where the repository ends, because the cluster may refuse a new backup for days.
+    async fn resume(&self, log_size: u64) -> Result<Option<Last>, CliError> {
+        let end = self
+            .repository()?
+            .map(|it| it.end(&self.trust, log_size))
+            .transpose()?;
+        let Some((name, size)) = end.flatten() else {
+            return Ok(None);
         };
-        let saved = saved.await;
-        self.tell(saved);
+        Ok(Some(Last {
+            name,
+            log: checkpoint::log_at(&self.client, &self.trust, size).await?,
+            taken: None,
+        }))
     }
 
     async fn keep_checkpoint(&self, new: &str) -> Result<(), CliError> {
@@ -143,7 +173,7 @@ impl Keeper<'_> {
         }
     }
 
-    async fn back_up(&mut self) -> Result<(), CliError> {
+    async fn back_up(&self) -> Result<(), CliError> {
         let taken = Some(Instant::now());
         let Deposited {
             name,
@@ -154,17 +184,19 @@ impl Keeper<'_> {
         } = Box::pin(self.deposit()).await?;
         let (log, mut shown) = (verified.state.audit().clone(), describe(&place, &verified));
         shown["bytes_written"] = bytes.into();
-        self.tell(self.session.output.print(|| text(&shown), || shown.clone()));
-        let kept = self.keep_checkpoint(&manifest).await;
-
-        // So the earlier backup and the records still reach the present if the new backup is damaged.
-        let bridged = self.save_records(log.size(), manifest.clone()).await;
-        self.tell(bridged);
-        self.last = Some(Last {
-            name: name.clone(),
-            log,
-            taken,
-        });
+        self.tell(self.output.print(|| text(&shown), || shown.clone()));
+        let kept = if self.args.every.is_some() {
+            // First saves the records for the earlier backup, because the new one may be damaged later.
+            self.tell(self.follow().await);
+            *self.last.lock().await = Some(Last {
+                name: name.clone(),
+                log,
+                taken,
+            });
+            self.follow().await
+        } else {
+            self.keep_checkpoint(&manifest).await
+        };
         self.client
             .confirm_backup(v1::ConfirmBackupRequest {
                 request_id: Vec::new(),
@@ -206,7 +238,6 @@ impl Keeper<'_> {
                 Err(error) if attempts == BACKUP_ATTEMPTS_MAX => return Err(error),
                 Err(CliError::Backup(BackupError::SegmentMissing(number))) => held_max = number,
                 Err(CliError::Client(error)) => self
-                    .session
                     .output
                     .note(&format!("note: the backup begins again: {error}")),
                 Err(error) => return Err(error),
@@ -214,8 +245,13 @@ impl Keeper<'_> {
         }
     }
 
-    async fn save_records(&mut self, size: u64, checkpoint: String) -> Result<(), CliError> {
-        let (Some(repository), Some(last)) = (self.repository()?, &mut self.last) else {
+    async fn save_records(
+        &self,
+        last: Option<&mut Last>,
+        size: u64,
+        checkpoint: String,
+    ) -> Result<(), CliError> {
+        let (Some(repository), Some(last)) = (self.repository()?, last) else {
             return Ok(());
         };
         let (mut trust, mut log, mut writer) =
