@@ -151,7 +151,8 @@ impl Client {
     {
         message.identify(|| self.request_id().to_vec());
         let prepare = || message.clone();
-        let answer = self.attempts(prepare, invoke).await;
+        // tonic's future has 6 KB. Without the box, each use on a session would copy that much several times.
+        let answer = Box::pin(self.attempts(prepare, invoke)).await;
         message.zeroize();
         answer
     }

@@ -17,6 +17,8 @@ use crate::uses::Named;
 use conclave_proto::v1::{
     self as wire, crypto_service_server::CryptoService, use_reply, use_request,
 };
+use futures::TryFutureExt as _;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -52,17 +54,17 @@ macro_rules! calls {
         }
 
         impl CryptoApi {
-            /// Answers one request of a session. The futures are boxed, because each one waits in the session's queue.
-            async fn answer(
-                &self,
-                caller: &Caller,
+            /// Answers one request of a session.
+            fn answer<'a>(
+                &'a self,
+                caller: &'a Caller,
                 asked: use_request::Use,
-            ) -> Result<use_reply::Result, ServiceError> {
-                Ok(match asked {
+            ) -> BoxFuture<'a, Result<use_reply::Result, ServiceError>> {
+                match asked {
                     $(use_request::Use::$Call(it) => {
-                        use_reply::Result::$Call(Box::pin(self.$call(caller, it)).await?)
+                        Box::pin(self.$call(caller, it).map_ok(use_reply::Result::$Call))
                     })+
-                })
+                }
             }
         }
 

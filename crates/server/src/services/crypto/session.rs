@@ -48,7 +48,8 @@ pub(super) fn converse(
         .take_until(stopping)
         .scan((), move |(), request| {
             let request = request.map_err(|why| *ended.lock() = Some(why));
-            ready(request.ok().map(|it| (it, admitted.next())))
+            // In a box: tokio copies the future of a task ten times, so the future must be small.
+            ready(request.ok().map(|it| (Box::new(it), admitted.next())))
         })
         // Drops the request stream as soon as it ends, because its memory is not counted any more.
         .chain(stream::empty())
@@ -59,7 +60,7 @@ pub(super) fn converse(
                 let id = request.id;
                 let memory = match memory {
                     Ok(memory) => memory,
-                    Err(why) => return (id, refusals.take(principal, 1).await, Err(why)),
+                    Err(why) => return (id, refusals.take(principal, 1).await, Err(Box::new(why))),
                 };
                 // Only the first of many uses waits: otherwise the last would wait for minutes.
                 let time = if may_wait.load(Ordering::Relaxed) {
@@ -75,7 +76,7 @@ pub(super) fn converse(
                 drop((request, memory));
                 let what = "uses of this caller whose replies were not read";
                 let why = ServiceError::Overloaded { what };
-                (id, refusals.take(principal, 1).await, Err(why))
+                (id, refusals.take(principal, 1).await, Err(Box::new(why)))
             }
         })
         .map(move |(id, turn, asked)| {
@@ -120,11 +121,11 @@ impl CryptoApi {
         &self,
         party: &Party,
         id: u64,
-        asked: Result<(wire::UseRequest, Portion), ServiceError>,
+        asked: Result<(Box<wire::UseRequest>, Portion), Box<ServiceError>>,
     ) -> (wire::UseReply, Option<Portion>) {
         let result = match asked {
             Ok((request, _memory)) => self.admit_and_answer(party, request).await,
-            Err(refused) => Err(refused),
+            Err(refused) => Err(*refused),
         };
         if matches!(result, Err(ServiceError::Overloaded { .. })) {
             // A client that asks again at once would keep this node busy with refusing.
@@ -152,18 +153,18 @@ impl CryptoApi {
     async fn admit_and_answer(
         &self,
         party: &Party,
-        request: wire::UseRequest,
+        request: Box<wire::UseRequest>,
     ) -> Result<use_reply::Result, ServiceError> {
-        let asked = request.r#use.ok_or_else(|| {
-            ServiceError::invalid("use", "one of the uses that this node knows must be given")
-        })?;
+        let unknown =
+            || ServiceError::invalid("use", "one of the uses that this node knows must be given");
         let timeout_ms = u64::from(request.timeout_ms);
         let terms = Terms {
-            request_id: request_id(&asked),
+            request_id: request.r#use.as_ref().map_or(&[], request_id),
             attempt: request.attempt,
             timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
         };
         let caller = self.0.admit_one(party, &terms)?;
-        self.answer(&caller, asked).await
+        let answer = self.answer(&caller, request.r#use.ok_or_else(unknown)?);
+        answer.await
     }
 }
