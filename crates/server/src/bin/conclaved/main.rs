@@ -21,6 +21,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 use zeroize::Zeroizing;
 
+/// A node allocates for hundreds of uses, and then frees all of this at once. glibc's allocator is slow at that
+/// (docs/performance.md).
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// A node of a Conclave cluster.
 ///
 /// Runs until SIGTERM or SIGINT, then stops in order within 10 seconds. The configuration file is
