@@ -209,8 +209,8 @@ impl Batches {
             sequence: self.sequence,
         };
         self.sequence += 1;
-        let records = (0..records).map(|_| self.record()).collect();
-        command(Body::Uses(UseBatch { id, records }))
+        let records: Vec<_> = (0..records).map(|_| self.record()).collect();
+        command(Body::Uses(UseBatch::new(id, records)))
     }
 }
 

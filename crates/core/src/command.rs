@@ -2,12 +2,12 @@
 //! already contains ids, random bytes and wrapped material.
 
 use crate::authentication::Authentication;
+use crate::batch::UseBatch;
 use crate::change::Change;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, NodeId, RequestId, TimeMs};
 use crate::level::Level;
 use crate::names::PrincipalName;
-use crate::uses::UseBatch;
 use serde::{Deserialize, Serialize};
 
 /// One entry of the replicated log.
@@ -68,7 +68,7 @@ impl Command {
         match &self.body {
             Body::Write(write) | Body::Refused { first: write, .. } => write.change.since(),
             Body::Uses(batch) => {
-                let levels = batch.records.iter().map(|it| it.operation.since());
+                let levels = batch.patterns().iter().map(|it| it.operation.since());
                 levels.max().unwrap_or_default()
             }
             Body::Form { .. } | Body::Tick | Body::Compare => Level::FIRST,

@@ -21,6 +21,7 @@ pub mod approval;
 pub mod audit;
 mod authentication;
 pub mod backup;
+mod batch;
 pub mod change;
 mod codec;
 pub mod command;
@@ -49,6 +50,7 @@ pub use algorithm::{Algorithm, Protection, Purpose};
 pub use alias::{Alias, AliasView, ExpectedAlias};
 pub use audit::{AuditOutcome, AuditRecord, AuditTree, CreatedKey};
 pub use authentication::Authentication;
+pub use batch::{BatchId, UseBatch};
 pub use change::{Change, ImportTarget, KeySpec, NewImportJob};
 pub use codec::{DecodeError, Later, sha256};
 pub use command::{Actor, Body, Command, Write};
@@ -74,4 +76,4 @@ pub use state::{
     AliasPage, CorruptRow, Denial, DueRewrap, KeyFilter, KeyListing, KeyPage, LabelFilter,
     RowChange, RowsDigest, State, Table, UsePermit,
 };
-pub use uses::{BatchId, Direction, Operation, UseBatch, UseRecord, UseRefusal, UsedKey, Verdict};
+pub use uses::{Direction, Operation, UseRecord, UseRefusal, UsedKey, Verdict};

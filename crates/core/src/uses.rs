@@ -231,34 +231,9 @@ impl UseRecord {
         }
     }
 
-    /// The bytes that the record adds to a batch.
+    /// The bytes that the record adds to a batch if it shares nothing with other records, roughly.
     pub fn encoded_bytes(&self) -> usize {
         codec::encoded_bytes(self)
-    }
-}
-
-/// Identifies a batch, so that a batch that is proposed twice counts only once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct BatchId {
-    /// A random number for each start of the node. It is never used again, and a later number may be smaller.
-    pub incarnation: u64,
-    /// Counted by the node from 0.
-    pub sequence: u64,
-}
-
-/// Uses that one node commits together.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UseBatch {
-    pub id: BatchId,
-    /// At most [`crate::limits::RECORDS_PER_BATCH_MAX`].
-    pub records: Vec<UseRecord>,
-}
-
-impl UseBatch {
-    /// Distinguishes two batches with the same id. The command's `seed` is part of the digest: otherwise, somebody could
-    /// guess personal data from the remembered digest.
-    pub(crate) fn digest(&self, seed: &[u8; 32]) -> [u8; 16] {
-        codec::digest(&(seed, &self.records))
     }
 }
 

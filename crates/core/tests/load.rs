@@ -128,14 +128,7 @@ fn rows() -> (State, Rows) {
         incarnation: 5,
         sequence: 0,
     };
-    apply(
-        &mut state,
-        5,
-        Body::Uses(UseBatch {
-            id,
-            records: Vec::new(),
-        }),
-    );
+    apply(&mut state, 5, Body::Uses(UseBatch::new(id, [])));
     let mut rows = Rows::new();
     for change in state.take_changes() {
         let value = change.value.expect("nothing was removed");

@@ -28,6 +28,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 /// A record and the caller who waits for its verdict.
 struct Pending {
     record: Box<UseRecord>,
+    /// The length of the encoded record.
+    bytes: usize,
     deadline: Instant,
     verdict: oneshot::Sender<Result<Verdict, ServiceError>>,
     held: Held,
@@ -113,12 +115,13 @@ impl UsePipeline {
             deadline,
         };
         // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
-        let bytes = record.encoded_bytes() - record.authentication.id().len();
-        let turn = self.turn(&asker, bytes, 0).await?;
+        let (bytes, credential) = (record.encoded_bytes(), record.authentication.id().len());
+        let turn = self.turn(&asker, bytes - credential, 0).await?;
         let (verdict, answer) = oneshot::channel();
         self.waiting
             .try_send(Pending {
                 record,
+                bytes,
                 deadline,
                 verdict,
                 held: (place, turn),
@@ -224,7 +227,7 @@ impl Committer {
             incarnation: self.incarnation,
             sequence,
         };
-        let command = Command::new(self.node, Body::Uses(UseBatch { id, records }));
+        let command = Command::new(self.node, Body::Uses(UseBatch::new(id, records)));
         match commit(&self.replica, command, true, deadline).await? {
             Outcome::Verdicts(verdicts) => Ok(verdicts),
             Outcome::BatchRefused => {

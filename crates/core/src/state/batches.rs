@@ -2,10 +2,11 @@
 //! once.
 
 use super::State;
+use crate::batch::BatchId;
 use crate::codec::Later;
 use crate::ids::NodeId;
 use crate::limits::{BATCHES_PER_NODE_MAX, RETIRED_INCARNATIONS_MAX};
-use crate::uses::{BatchId, Verdict};
+use crate::uses::Verdict;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -10,6 +10,7 @@ use super::rows::{
 use crate::access::{Access, Rule};
 use crate::alias::Alias;
 use crate::approval::Proposal;
+use crate::batch::BatchId;
 use crate::codec::{self, DecodeError, Later};
 use crate::custody::Custody;
 use crate::data_key::DataKey;
@@ -23,7 +24,6 @@ use crate::lifecycle::KeyState;
 use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
 use crate::outcome::SharedThing;
-use crate::uses::BatchId;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

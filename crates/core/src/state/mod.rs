@@ -153,7 +153,7 @@ impl State {
             Body::Refused { first, count } => {
                 Outcome::Written(Err(self.record_refused(place, &first, count)))
             }
-            Body::Uses(batch) => self.record_uses(place, &batch),
+            Body::Uses(batch) => self.record_uses(place, batch),
             Body::Tick => {
                 self.tick(place);
                 Outcome::None

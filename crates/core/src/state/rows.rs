@@ -7,6 +7,7 @@ use crate::access::{Rule, Scope};
 use crate::alias::Alias;
 use crate::approval::Proposal;
 use crate::audit::{AuditTree, Hash, Subtree};
+use crate::batch::BatchId;
 use crate::codec::{self, Later};
 use crate::data_key::DataKey;
 use crate::history::{self, Erasure};
@@ -18,7 +19,6 @@ use crate::import::ImportJob;
 use crate::key::{KeyInfo, KeyVersion, Usage};
 use crate::level::Level;
 use crate::names::{KeyName, PrincipalName};
-use crate::uses::BatchId;
 use serde::{Deserialize, Serialize};
 
 macro_rules! tables {

@@ -5,51 +5,48 @@ use super::batches::Recall;
 use super::quotas::Charged;
 use super::{Place, State};
 use crate::audit::use_leaf;
+use crate::batch::UseBatch;
 use crate::data_key::DataKeyUse;
 use crate::ids::{AuditSequence, KeyId, VersionNumber};
 use crate::key::Usage;
-use crate::limits::{RECORDS_PER_BATCH_MAX, TEXT_BYTES_MAX};
+use crate::limits::TEXT_BYTES_MAX;
 use crate::outcome::Outcome;
-use crate::uses::{UseBatch, UseRecord, UsedKey, Verdict};
+use crate::uses::{UseRecord, UsedKey, Verdict};
 use std::collections::BTreeSet;
 
 /// The versions that a batch used. The usage of each version is saved once for the whole batch.
 type Used = BTreeSet<(KeyId, VersionNumber)>;
 
 impl State {
-    pub(super) fn record_uses(&mut self, place: Place, batch: &UseBatch) -> Outcome {
+    pub(super) fn record_uses(&mut self, place: Place, batch: UseBatch) -> Outcome {
         if self.members.is_removed(place.node)
-            || batch.records.len() > RECORDS_PER_BATCH_MAX
+            || !batch.is_well_formed()
             || batch
-                .records
+                .patterns()
                 .iter()
                 .any(|record| record.source.len() > TEXT_BYTES_MAX || !Self::is_registrable(record))
         {
             return Outcome::BatchRefused;
         }
-        let digest = batch.digest(&place.seed);
+        let (id, digest) = (batch.id, batch.digest(&place.seed));
         match self
             .batches
             .get(&place.node)
-            .map(|it| it.recall(batch.id, digest))
+            .map(|it| it.recall(id, digest))
         {
             None | Some(Recall::New) => {}
             Some(Recall::Known(verdicts)) => return Outcome::Verdicts(verdicts.to_vec()),
             Some(Recall::Refused) => return Outcome::BatchRefused,
         }
         let (mut used, mut charged) = (Used::new(), Charged::new());
-        let verdicts: Vec<Verdict> = batch
-            .records
-            .iter()
-            .map(|record| self.judge(place, record, &mut used, &mut charged))
-            .collect();
-        for (id, number) in used {
-            self.save_usage_of(id, number);
+        let verdicts = batch.map(|record| self.judge(place, record, &mut used, &mut charged));
+        for (key, number) in used {
+            self.save_usage_of(key, number);
         }
         for (rule, principal) in &charged {
             self.save_meter(rule, principal);
         }
-        self.remember_batch(place.node, batch.id, digest, &verdicts);
+        self.remember_batch(place.node, id, digest, &verdicts);
         Outcome::Verdicts(verdicts)
     }
 

@@ -244,7 +244,7 @@ pub(crate) fn batch(sequence: u64, records: Vec<UseRecord>) -> Body {
         incarnation,
         sequence,
     };
-    Body::Uses(UseBatch { id, records })
+    Body::Uses(UseBatch::new(id, records))
 }
 
 /// One command of each kind, with all changes above.

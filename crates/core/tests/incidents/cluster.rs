@@ -304,11 +304,9 @@ pub(crate) fn use_record(state: &State, source: &str) -> UseRecord {
 }
 
 pub(crate) fn batch(incarnation: u64, sequence: u64, records: Vec<UseRecord>) -> Body {
-    Body::Uses(UseBatch {
-        id: BatchId {
-            incarnation,
-            sequence,
-        },
-        records,
-    })
+    let id = BatchId {
+        incarnation,
+        sequence,
+    };
+    Body::Uses(UseBatch::new(id, records))
 }

@@ -121,7 +121,7 @@ pub(crate) fn check_uses(before: &Model, command: &Command, outcome: &Outcome, a
     let (Body::Uses(batch), Outcome::Verdicts(verdicts)) = (&command.body, outcome) else {
         return;
     };
-    for (record, verdict) in batch.records.iter().zip(verdicts) {
+    for (record, verdict) in batch.records().iter().zip(verdicts) {
         let Verdict::Recorded(sequence) = verdict else {
             continue;
         };

@@ -97,13 +97,14 @@ impl Step {
                 records,
             } => {
                 let seen = |step: &UseStep| if step.stale { stale } else { current };
-                Body::Uses(UseBatch {
-                    id: BatchId {
-                        incarnation: u64::from(*incarnation),
-                        sequence: u64::from(*sequence),
-                    },
-                    records: records.iter().map(|it| it.record(seen(it))).collect(),
-                })
+                let id = BatchId {
+                    incarnation: u64::from(*incarnation),
+                    sequence: u64::from(*sequence),
+                };
+                Body::Uses(UseBatch::new(
+                    id,
+                    records.iter().map(|it| it.record(seen(it))),
+                ))
             }
             Kind::Create { .. }
             | Kind::Rotate { .. }

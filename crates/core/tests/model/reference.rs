@@ -337,8 +337,9 @@ impl Model {
 
     fn uses(&mut self, index: u64, node: u64, batch: &UseBatch) -> String {
         let refused = "batch refused".to_owned();
+        let uses = batch.records();
         let too_long = |record: &UseRecord| record.source.len() > TEXT_BYTES_MAX;
-        if batch.records.len() > RECORDS_PER_BATCH_MAX || batch.records.iter().any(too_long) {
+        if uses.len() > RECORDS_PER_BATCH_MAX || uses.iter().any(too_long) {
             return refused;
         }
         let (incarnation, sequence) = (batch.id.incarnation, batch.id.sequence);
@@ -348,7 +349,7 @@ impl Model {
             }
             if node.incarnation == incarnation {
                 if let Some((records, verdicts)) = node.applied.get(&sequence) {
-                    let same = *records == batch.records;
+                    let same = *records == uses;
                     return if same {
                         format!("{verdicts:?}")
                     } else {
@@ -366,7 +367,7 @@ impl Model {
             }
         }
         let mut verdicts = Vec::new();
-        for record in &batch.records {
+        for record in &uses {
             let current = |used: &UsedKey| self.is_current(used);
             let fresh = record.key.as_ref().is_none_or(current)
                 && record.destination.as_ref().is_none_or(current)
@@ -389,8 +390,7 @@ impl Model {
             node.applied.clear();
         }
         node.incarnation = incarnation;
-        node.applied
-            .insert(sequence, (batch.records.clone(), verdicts.clone()));
+        node.applied.insert(sequence, (uses, verdicts.clone()));
         if node.applied.len() > BATCHES_PER_NODE_MAX {
             node.applied.pop_first();
         }

@@ -132,7 +132,7 @@ async fn nobody_proposes_in_the_name_of_another_node() {
     for command in [
         by(other, grant(1)),
         by(leader, grant(1)),
-        command(Body::Uses(UseBatch { id, records })),
+        command(Body::Uses(UseBatch::new(id, records))),
         command(Body::Write(erased)),
     ] {
         let replies = peer.propose(stream::iter([request(&command)])).await;

@@ -21,7 +21,7 @@ pub(super) struct Filling {
 
 impl Filling {
     pub(super) fn begin(first: Pending) -> Self {
-        let bytes = first.record.encoded_bytes();
+        let bytes = first.bytes;
         let batch = vec![first];
         Self { batch, bytes }
     }
@@ -31,7 +31,7 @@ impl Filling {
     }
 
     fn push(&mut self, next: Pending) {
-        self.bytes += next.record.encoded_bytes();
+        self.bytes += next.bytes;
         self.batch.push(next);
     }
 
@@ -155,6 +155,7 @@ mod tests {
         let turn = unconstrained(turns.take(&asker, 1)).now_or_never();
         let turn = turn.unwrap().unwrap();
         Pending {
+            bytes: record.encoded_bytes(),
             record: Box::new(record),
             deadline,
             verdict,
@@ -258,6 +259,7 @@ mod tests {
             let mut it = pending();
             it.record.context = long().unwrap();
             it.record.destination_context = long().unwrap();
+            it.bytes = it.record.encoded_bytes();
             assert!(to.try_send(it).is_ok());
         }
         let mut filling = Filling::begin(pending());
