@@ -79,7 +79,7 @@ pub(crate) enum CliError {
     #[error("standard output is closed")]
     BrokenPipe,
     /// A signal ended the command.
-    #[error("interrupted; the incomplete output was removed")]
+    #[error("interrupted; any incomplete output was removed")]
     Interrupted,
 }
 

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: &ConfirmArgs, session: &Session) -> Result<(), Cli
 fn text(status: &v1::CustodyStatus) -> String {
     let next = match missing(status) {
         Some(missing) => format!("Still to confirm: {missing}. Until then no key can be created."),
-        None => "All custodians have confirmed: keys can be created.".to_owned(),
+        None => "All custodians have confirmed their shares.".to_owned(),
     };
     format!("Your share opens, and the cluster knows it.\n{next}")
 }
@@ -67,6 +67,6 @@ mod tests {
         };
         assert!(text(&status).contains("Still to confirm: bob."));
         status.custodians[1].confirmed = true;
-        assert!(text(&status).ends_with("keys can be created."));
+        assert!(text(&status).ends_with("have confirmed their shares."));
     }
 }

@@ -73,7 +73,7 @@ fn old_set_text(it: &v1::OldSet, backup_set: &[u8]) -> String {
     if it.set_id == backup_set {
         return format!(
             "set {id} was replaced, but the newest backup needs it: {names} must KEEP its shares for now\n  \
-             an operator runs: conclave cluster backup"
+             when the handover is complete, an operator runs: conclave cluster backup"
         );
     }
     let fate = if it.abandoned {

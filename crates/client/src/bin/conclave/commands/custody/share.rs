@@ -109,7 +109,7 @@ impl Mismatch {
         match self {
             Self::Cluster => "check the addresses, and which share file you named",
             Self::Set => {
-                "try your other share files: a new share works only after its handover takes effect. \
+                "try your other share files: an old share stops working when a handover takes effect, and a new share works only from then on. \
                  If the shares have just changed, try again in a moment"
             }
         }
