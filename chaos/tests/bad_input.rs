@@ -47,7 +47,7 @@ const BAD_NAMES: [&str; 25] = [
 /// Principals and keyrings for grants that must be refused.
 const BAD_GRANTS: [(&str, &str); 10] = [
     ("Alice", "demo"),
-    ("alice ", "demo"),
+    ("\u{430}lice", "demo"),
     ("", "demo"),
     ("a*", "demo"),
     ("a/b", "demo"),
