@@ -319,7 +319,7 @@ unseal() {
 bring_custody() {
     if ! is_confirmed; then
         # Shares that were lost on the way can be made again until all custodians have confirmed.
-        if read_seals | grep -q ' uninitialized$' || ! has_shares; then
+        if [[ $(read_seals) == *' uninitialized'* ]] || ! has_shares; then
             hold_ceremony
         fi
         for_each_custodian 'confirm their share' confirm
