@@ -17,6 +17,7 @@ pub mod calls;
 pub mod evidence;
 pub mod history;
 pub mod invariants;
+pub mod issuer;
 mod merkle;
 mod model;
 mod named;

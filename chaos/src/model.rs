@@ -11,6 +11,9 @@
 mod access;
 mod changes;
 mod kept;
+mod logins;
+
+pub(crate) use logins::{ISSUER, THIEF};
 
 use crate::calls::plain::PlainUse;
 use crate::evidence::Leaf;
@@ -37,6 +40,9 @@ pub(crate) struct Model {
     periods: BTreeMap<String, u64>,
     data_keys: BTreeMap<Vec<u8>, kept::DataKey>,
     aliases: BTreeMap<String, String>,
+    /// By principal and key: the binding, and when the login ends.
+    logins: BTreeMap<(String, String), (String, u64)>,
+    has_issuer_keys: bool,
 }
 
 /// The product's stable name for a reason to refuse.
@@ -121,6 +127,10 @@ impl Model {
             "Decrypt" | "VerifyMac" | "Verify" | "DecryptDataKey" => self.judge_processing(record),
             "ReEncrypt" => self.judge_re_encryption(record),
             "GenerateRandom" => self.may(record, "random", "*"),
+            "CorrectTime" => {
+                self.logins.retain(|_, _| !leaf.is_allowed());
+                return Ok(());
+            }
             operation => match PlainUse::of(operation) {
                 Some(it) => self.judge_choice(record, history, it.protects),
                 None => match self.change(operation, record, history) {

@@ -37,10 +37,15 @@ peer_address() {
     printf '127.0.0.1:720%s' "$1"
 }
 
+web_address() {
+    printf '127.0.0.1:730%s' "$1"
+}
+
+# all_endpoints [FUNCTION]: the API addresses of all nodes, or those that the function gives.
 all_endpoints() {
     local node list=''
     for node in "${nodes[@]}"; do
-        list+=${list:+,}$(api_address "$node")
+        list+=${list:+,}$("${1:-api_address}" "$node")
     done
     printf '%s' "$list"
 }

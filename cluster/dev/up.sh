@@ -67,6 +67,7 @@ write_config() {
         printf '\n[node]\nid = %s\ndata_dir = "data"\n' "$node"
         printf '# For development only: lets grpcurl list the services.\nreflection = true\n'
         printf '\n[log]\nformat = "text"\nlevel = "info"\n'
+        printf '\n[web]\nlisten = "%s"\n' "$(web_address "$node")"
         key=../pki/node$node.key
         [[ $hsm != pkcs11 ]] || key=hsm:node$node
         printf '\n[tls]\nca = "../pki/ca.pem"\ncert = "../pki/node%s.pem"\nkey = "%s"\n' "$node" "$key"
@@ -107,6 +108,7 @@ write_env() {
         printf 'case ":$PATH:" in *:%s:*) ;; *) export PATH=%s:"$PATH" ;; esac\n' \
             "$(quote "$run_dir/bin")" "$(quote "$run_dir/bin")"
         printf 'export CONCLAVE_ENDPOINTS=%s\n' "$(quote "$(all_endpoints)")"
+        printf 'export CONCLAVE_WEB=%s\n' "$(quote "$(all_endpoints web_address)")"
         printf 'export CONCLAVE_CA=%s\n' "$(quote "$pki_dir/ca.pem")"
         printf 'export CONCLAVE_CERT=%s\n' "$(quote "$pki_dir/admin.pem")"
         printf 'export CONCLAVE_CERT_KEY=%s\n' "$(quote "$pki_dir/admin.key")"
@@ -126,6 +128,9 @@ write_profiles() {
             printf '\n[profiles.%s]\nendpoints = ["%s"]\n' "$principal" "$(all_endpoints | sed 's/,/", "/g')"
             printf 'ca = "pki/ca.pem"\ncert = "pki/%s.pem"\ncert_key = "pki/%s.key"\n' "$principal" "$principal"
         done
+        printf '\n# Has no certificate: conclave login gets one.\n[profiles.me]\nca = "pki/ca.pem"\n'
+        printf 'endpoints = ["%s"]\n' "$(all_endpoints | sed 's/,/", "/g')"
+        printf 'web = ["%s"]\n' "$(all_endpoints web_address | sed 's/,/", "/g')"
     } >"$run_dir/profiles.toml.new"
     mv "$run_dir/profiles.toml.new" "$run_dir/profiles.toml"
 }
@@ -163,6 +168,7 @@ start_node() {
     dir=$(node_dir "$node")
     check_port "$node" "$(api_address "$node")"
     check_port "$node" "$(peer_address "$node")"
+    check_port "$node" "$(web_address "$node")"
     [[ $hsm != pkcs11 ]] || export SOFTHSM2_CONF=$dir/softhsm2.conf
     if [[ -z $(ls -A "$dir/data" 2>/dev/null) ]]; then
         conclaved format --config "$dir/config.toml" >>"$dir/log" 2>&1 || {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::{env, fs};
 use tonic_prost_build::Builder;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "conclave/v1/access.proto",
     "conclave/v1/audit.proto",
     "conclave/v1/cluster.proto",
@@ -18,6 +18,7 @@ const FILES: [&str; 9] = [
     "conclave/v1/crypto.proto",
     "conclave/v1/custody.proto",
     "conclave/v1/key.proto",
+    "conclave/v1/login.proto",
     "conclave/peer/v1/peer.proto",
     "conclave/store/v1/audit.proto",
 ];

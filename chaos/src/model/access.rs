@@ -55,6 +55,7 @@ fn rates(line: &str) -> impl Iterator<Item = (u64, u64)> {
 
 impl Model {
     pub(super) fn may(&self, record: &AuditRecord, act: &str, key: &str) -> Result<(), Reason> {
+        self.check_proof(record, key)?;
         self.rules
             .allow(&question(record, act, key))
             .then_some(())
@@ -66,10 +67,14 @@ impl Model {
         self.may(record, "access", &record.keyring)?;
         let line = record.detail.split('`').nth(1).ok_or("UNREADABLE")?;
         if record.detail.starts_with("add") {
+            if line.starts_with("bind") && !self.rules.0.contains(line) {
+                self.check_issuer()?;
+            }
             self.rules.0.insert(line.to_owned());
             return Ok(());
         }
         self.counted.remove(line);
+        self.end_logins(line);
         self.rules
             .0
             .remove(line)

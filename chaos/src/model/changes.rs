@@ -71,6 +71,8 @@ impl Model {
             // Only the cluster destroys keys, on their dates.
             "DestroyKey" if !own => Err("PERMISSION_DENIED"),
             "DestroyKey" => self.destroy(record),
+            "Login" => self.log_in(record),
+            "RefreshIssuer" => self.refresh(record),
             "DeleteDataKey" => self.delete_data_key(record),
             "RewrapDataKeys" => self.judge_rewrap(record),
             "CreateAlias" | "UpdateAlias" => self.set_alias(record, operation == "UpdateAlias"),

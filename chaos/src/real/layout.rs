@@ -52,6 +52,7 @@ pub struct Layout {
     cluster_id: [u8; 16],
     api: BTreeMap<u64, String>,
     peer: BTreeMap<u64, String>,
+    web: BTreeMap<u64, String>,
     tokens: BTreeMap<u64, Token>,
     pki: Pki,
     options: Options,
@@ -71,6 +72,7 @@ impl Layout {
             cluster_id,
             api: NODES.map(address).collect::<Result<_>>()?,
             peer: NODES.map(address).collect::<Result<_>>()?,
+            web: NODES.map(address).collect::<Result<_>>()?,
             tokens: NODES.map(token).collect::<Result<_>>()?,
             pki: Pki::create(&dir.join("pki"), cluster_id)?,
             options,
@@ -92,6 +94,7 @@ impl Layout {
     ) -> Result<()> {
         self.api.insert(id, api);
         self.peer.insert(id, peer);
+        self.web.insert(id, ports::free_address()?);
         self.tokens.insert(id, new_token(&self.dir, id)?);
         fs::create_dir_all(self.node_dir(id))?;
         let config = self.config(id)?;
@@ -137,6 +140,11 @@ impl Layout {
     /// A node's address for other nodes.
     pub fn peer(&self, id: u64) -> &str {
         &self.peer[&id]
+    }
+
+    /// A node's address for callers without a certificate.
+    pub fn web(&self, id: u64) -> &str {
+        &self.web[&id]
     }
 
     pub fn token(&self, id: u64) -> &Token {
@@ -196,10 +204,11 @@ impl Layout {
         let pki = self.dir.join("pki");
         write!(
             text,
-            "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[tls]\n\
+            "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[web]\nlisten = \"{web}\"\n[tls]\n\
              ca = \"{pki}/ca.pem\"\ncert = \"{pki}/node{id}.pem\"\nkey = \"{pki}/node{id}.key\"\n\
              [raft]\nsnapshot_every_entries = {every}\nkeep_log_bytes = {keep}\n",
             pki = pki.display(),
+            web = self.web(id),
         )?;
         self.write_hsm(&mut text, id)?;
         Ok(text)

@@ -4,7 +4,7 @@
 use super::pki::Credentials;
 use anyhow::Result;
 use async_trait::async_trait;
-use conclave_core::{NodeId, TimeMs};
+use conclave_core::NodeId;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use hyper_util::rt::TokioIo;
 use rustls::crypto::ring::default_provider;
@@ -59,12 +59,7 @@ impl Network for BareTls {
         let identity = RemoteIdentity::Node(NodeId(1));
         Ok(Io::new(
             stream,
-            Remote {
-                identity,
-                address: address.to_owned(),
-                fingerprint: [1; 32],
-                certified_until: TimeMs(u64::MAX),
-            },
+            Remote::believed(identity, address.to_owned()),
         ))
     }
 

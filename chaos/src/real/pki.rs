@@ -102,8 +102,14 @@ impl Pki {
     }
 
     pub fn expired(&self, name: &str) -> Result<Credentials> {
-        let params = named(&self.uri(&format!("principal/{name}")), 2021)?;
-        self.issue(&params, &format!("expired-{name}"))
+        self.expired_with_uri(
+            &self.uri(&format!("principal/{name}")),
+            &format!("expired-{name}"),
+        )
+    }
+
+    pub fn expired_with_uri(&self, uri: &str, file: &str) -> Result<Credentials> {
+        self.issue(&named(uri, 2021)?, file)
     }
 
     /// A principal's certificate that is revoked. Also writes the list of revoked certificates, [`Pki::crl`].

@@ -24,6 +24,7 @@ use tokio::time::sleep;
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub(crate) const API_PORT: u16 = 7100;
 const PEER_PORT: u16 = 7200;
+const WEB_PORT: u16 = 7300;
 /// What nodes support before and after their upgrade (docs/adr/0024).
 const OLD_LEVEL: Level = Level::FIRST;
 pub(crate) const NEXT_LEVEL: Level = Level::FIRST.next();
@@ -94,6 +95,10 @@ pub(crate) fn api(id: u64) -> String {
     format!("{}:{API_PORT}", host(id))
 }
 
+pub(crate) fn web(id: u64) -> String {
+    format!("{}:{WEB_PORT}", host(id))
+}
+
 /// The address at which a node listens to other nodes.
 pub(crate) fn peer(id: u64) -> String {
     format!("{}:{PEER_PORT}", host(id))
@@ -118,7 +123,7 @@ fn config(plan: &Plan, id: u64, joining: Option<JoinFile>) -> Config {
     write!(
         text,
         "[node]\n{id}\ndata_dir = \"unused\"\n[tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n\
-         [hsm]\nkind = \"software\"\n[raft]\nheartbeat_ms = {}\nelection_timeout_min_ms = {}\n\
+         [web]\nlisten = \"any:{WEB_PORT}\"\n[hsm]\nkind = \"software\"\n[raft]\nheartbeat_ms = {}\nelection_timeout_min_ms = {}\n\
          election_timeout_max_ms = {}\nsnapshot_every_entries = {}\nkeep_log_bytes = {}\n",
         raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms, raft.snapshot_every, raft.keep
     )

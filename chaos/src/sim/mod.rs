@@ -26,6 +26,7 @@ mod shared;
 mod trace;
 mod upgrade;
 mod verdict;
+mod visitors;
 mod watch;
 mod workload;
 

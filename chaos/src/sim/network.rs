@@ -3,7 +3,8 @@
 //! random. The rules for who is admitted are the real ones.
 
 use async_trait::async_trait;
-use conclave_core::{NodeId, PrincipalName, TimeMs};
+use conclave_core::{Authentication, NodeId, PrincipalName};
+use conclave_env::os::subject_of;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use futures::StreamExt as _;
 use futures::task::AtomicWaker;
@@ -117,12 +118,18 @@ impl Wires {
 #[derive(Clone)]
 pub(crate) struct SimNetwork {
     identity: RemoteIdentity,
+    /// The SHA-256 of the key, if the certificate is from a login.
+    login: Option<[u8; 32]>,
     wires: Wires,
 }
 
 impl SimNetwork {
     pub(crate) fn new(identity: RemoteIdentity, wires: Wires) -> Self {
-        Self { identity, wires }
+        Self {
+            identity,
+            login: None,
+            wires,
+        }
     }
 
     fn wrap(&self, stream: TcpStream) -> Wire {
@@ -138,20 +145,22 @@ impl SimNetwork {
 
     async fn introduce(&self, address: &str, expect: Expect) -> io::Result<Io> {
         let mut wire = self.wrap(TcpStream::connect(address).await?);
-        say(&mut wire, &self.identity).await?;
-        let owner = hear(&mut wire).await?;
+        say(&mut wire, self).await?;
+        let owner = hear(&mut wire, address.to_owned()).await?;
         let admitted = wire.read_u8().await? == 1;
-        if !admitted || !expect.accepts(&owner) {
+        if !admitted || !expect.accepts(&owner.identity) {
             return Err(ErrorKind::PermissionDenied.into());
         }
-        Ok(Io::new(wire, remote(owner, address.to_owned())))
+        Ok(Io::new(wire, owner))
     }
 }
 
-async fn say(wire: &mut Wire, identity: &RemoteIdentity) -> io::Result<()> {
-    let text = match identity {
-        RemoteIdentity::Node(id) => format!("node/{id}"),
-        RemoteIdentity::Principal(name) => format!("principal/{name}"),
+async fn say(wire: &mut Wire, network: &SimNetwork) -> io::Result<()> {
+    let text = match (&network.identity, network.login) {
+        (RemoteIdentity::Node(id), _) => format!("node/{id}"),
+        (RemoteIdentity::Principal(name), None) => format!("principal/{name}"),
+        (RemoteIdentity::Principal(name), Some(key)) => format!("{}/{name}", hex::encode(key)),
+        (RemoteIdentity::Stranger(_), _) => "stranger/".to_owned(),
     };
     let length = u8::try_from(text.len()).map_err(io::Error::other)?;
     let mut bytes = vec![length];
@@ -159,7 +168,8 @@ async fn say(wire: &mut Wire, identity: &RemoteIdentity) -> io::Result<()> {
     wire.write_all(&bytes).await
 }
 
-async fn hear(wire: &mut Wire) -> io::Result<RemoteIdentity> {
+/// Simulated certificates never expire. So only the replicated state ends a login.
+async fn hear(wire: &mut Wire, address: String) -> io::Result<Remote> {
     let length = usize::from(wire.read_u8().await?);
     if length > INTRODUCTION_BYTES_MAX {
         return Err(ErrorKind::InvalidData.into());
@@ -167,12 +177,17 @@ async fn hear(wire: &mut Wire) -> io::Result<RemoteIdentity> {
     let mut bytes = vec![0; length];
     wire.read_exact(&mut bytes).await?;
     let text = String::from_utf8(bytes).map_err(io::Error::other)?;
-    let identity = match text.split_once('/') {
-        Some(("node", id)) => id.parse().ok().map(|id| RemoteIdentity::Node(NodeId(id))),
-        Some(("principal", name)) => PrincipalName::new(name).ok().map(RemoteIdentity::Principal),
-        _ => None,
+    let (kind, name) = text.split_once('/').ok_or(ErrorKind::InvalidData)?;
+    let identity = match kind {
+        "node" => name.parse().ok().map(|id| RemoteIdentity::Node(NodeId(id))),
+        "stranger" => Some(RemoteIdentity::Stranger(Arc::default())),
+        _ => PrincipalName::new(name).ok().map(RemoteIdentity::Principal),
     };
-    identity.ok_or_else(|| ErrorKind::InvalidData.into())
+    let mut remote = Remote::believed(identity.ok_or(ErrorKind::InvalidData)?, address);
+    if let Ok(key) = hex::FromHex::from_hex(kind) {
+        remote.authentication = Some(Authentication::Login(key));
+    }
+    Ok(remote)
 }
 
 /// The listener's part of an introduction.
@@ -183,24 +198,14 @@ async fn welcome(
     audience: Audience,
 ) -> io::Result<Io> {
     let mut wire = network.wrap(stream);
-    let identity = hear(&mut wire).await?;
-    say(&mut wire, &network.identity).await?;
-    let admitted = audience.admits(&identity);
+    let remote = hear(&mut wire, address).await?;
+    say(&mut wire, &network).await?;
+    let admitted = audience.admits(&remote.identity);
     wire.write_all(&[u8::from(admitted)]).await?;
     if !admitted {
         return Err(ErrorKind::PermissionDenied.into());
     }
-    Ok(Io::new(wire, remote(identity, address)))
-}
-
-/// Simulated certificates never expire.
-fn remote(identity: RemoteIdentity, address: String) -> Remote {
-    Remote {
-        identity,
-        address,
-        fingerprint: [1; 32],
-        certified_until: TimeMs(u64::MAX),
-    }
+    Ok(Io::new(wire, remote))
 }
 
 #[async_trait]
@@ -234,6 +239,14 @@ impl Network for SimNetwork {
             .buffer_unordered(INTRODUCTIONS_MAX)
             .filter(|welcomed| std::future::ready(welcomed.is_ok()));
         Ok(incoming.boxed())
+    }
+
+    fn presenting(&self, chain: &[Vec<u8>], _: &[u8]) -> io::Result<Arc<dyn Network>> {
+        let subject = subject_of(&chain[0]).map_err(io::Error::other)?;
+        Ok(Arc::new(Self {
+            login: subject.authentication.id().try_into().ok(),
+            ..Self::new(subject.identity, self.wires.clone())
+        }))
     }
 }
 

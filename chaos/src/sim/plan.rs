@@ -44,6 +44,7 @@ pub enum Stream {
     /// Whether and when nodes are upgraded.
     Upgrades,
     Officers,
+    Visitors,
     /// How the members are changed.
     Acts,
     Operator,
@@ -69,6 +70,7 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Backups => 11,
         Stream::Disaster => 12,
         Stream::Officers => 13,
+        Stream::Visitors => 14,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,

@@ -194,8 +194,13 @@ impl Run {
                     let raiser = is_first.then(|| raise_level(shared.clone()));
                     let raiser = OptionFuture::from(raiser);
                     let keeper = OptionFuture::from(is_first.then(|| take_backups(shared.clone())));
-                    let officers =
-                        OptionFuture::from(is_first.then(|| super::officers::run(shared.clone())));
+                    let officers = || {
+                        futures::future::join(
+                            super::officers::run(shared.clone()),
+                            super::visitors::run(shared.clone()),
+                        )
+                    };
+                    let officers = OptionFuture::from(is_first.then(officers));
                     let prober = is_first.then(|| Custodians::probe(shared, desk));
                     let prober = OptionFuture::from(prober);
                     let operator = OptionFuture::from(operator);

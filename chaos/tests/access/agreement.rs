@@ -140,10 +140,10 @@ fn both_tellings_agree_in_100_000_cases() -> Result<()> {
                 Pairs::new(asked.labels.clone())?,
             );
             let call = Call {
-                principal: &who,
                 source: asked.source,
                 time: TimeMs(time),
                 context: Some(&context),
+                ..Call::of(&who)
             };
             let decided = if act == Act::Random {
                 access.decide_anywhere(&call, act)

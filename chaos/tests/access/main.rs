@@ -1,8 +1,12 @@
-//! Rules, approvals and quotas on real nodes. `CONCLAVE_ROUNDS` makes the random tests longer.
+//! Rules, logins, approvals and quotas on real nodes. `CONCLAVE_ROUNDS` makes the random tests longer.
 
 mod agreement;
 mod approvals;
+mod logins;
+mod providers;
 mod quotas;
+mod revocations;
+mod tokens;
 
 use anyhow::Result;
 use conclave_chaos::real::requests;

@@ -124,6 +124,12 @@ fn write_profiles(cluster: &Cluster, path: &Path) -> Result<()> {
             files.key.display()
         )?;
     }
+    let (web, ca) = (layout.web(1), layout.pki().ca());
+    writeln!(
+        text,
+        "[profiles.me]\nendpoints = {endpoints:?}\nweb = [{web:?}]\nca = \"{}\"",
+        ca.display()
+    )?;
     Ok(fs::write(path, text)?)
 }
 

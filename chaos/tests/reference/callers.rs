@@ -87,7 +87,7 @@ pub(crate) async fn find_out(api: &Api) -> Result<BTreeMap<(String, String), Kno
 impl World {
     async fn prepare(&self) -> Result<Examples> {
         let admin = self.cluster.client("admin")?;
-        for role in ["user", "operator"] {
+        for role in ["user", "operator", "refresh"] {
             admin
                 .change_rules(requests::grant(MASTER, "*", role))
                 .await?;
@@ -152,6 +152,15 @@ impl World {
                 reasons: Seen::new(),
             });
         }
+        if service.name == "LoginService" {
+            // It is on another port. `chaos/tests/access/logins.rs` meets these reasons.
+            return Ok(Known {
+                takes: "a token or an SVID that matches a binding".to_owned(),
+                reasons: ["BINDING_NOT_FOUND", "NODE_SEALED", "TOKEN_INVALID"]
+                    .map(str::to_owned)
+                    .into(),
+            });
+        }
         // Calls about custody go to the sealed node.
         let node = if service.name == "CustodyService" {
             SEALED_NODE
@@ -208,6 +217,16 @@ impl World {
         if ["AccessService.Approve", "AccessService.WithdrawProposal"].contains(&call) {
             ensure!(seen.contains(DENIED));
             return Ok("a principal whom the proposal names".to_owned());
+        }
+        if call == "AccessService.RefreshIssuer" {
+            ensure!(
+                seen.contains(DENIED)
+                    && self
+                        .call("admin-of-all", node, call, good)
+                        .await?
+                        .contains(DENIED)
+            );
+            return Ok("the act `refresh` on `*`".to_owned());
         }
         if seen.is_empty() {
             return Ok("nothing".to_owned());

@@ -3,20 +3,23 @@
 
 use conclave_core::approval::ApprovalRefusal;
 use conclave_core::handover::HandoverRefusal;
+use conclave_core::login::LoginRefusal;
 use conclave_core::members::MemberRefusal;
 use conclave_core::outcome::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
-    Act, Algorithm, AuditSequence, DataKeyId, Denial, Generation, ImportJobId, KeyName, KeyState,
-    KeyringName, Level, Missing, NodeId, Operation, PrincipalName, ProposalId, Protection, Purpose,
-    Refusal, Rule, TimeMs, Transition, VersionNumber,
+    Act, Algorithm, AuditSequence, DataKeyId, Denial, Ended, Generation, ImportJobId, KeyName,
+    KeyState, KeyringName, Level, Missing, NodeId, Operation, PrincipalName, ProposalId,
+    Protection, Purpose, Refusal, Rule, TimeMs, Transition, VersionNumber,
 };
 use conclave_crypto::CryptoError;
 use conclave_env::HsmError;
-use conclave_server::{PageTokenError, ServiceError, ShareProblem};
+use conclave_server::{LoginProblem, PageTokenError, ServiceError, ShareProblem};
 use std::iter::successors;
 
 const VERSION: VersionNumber = VersionNumber(2);
 const NODE: NodeId = NodeId(2);
+const CREDENTIAL: &str =
+    "credential billing 8f14e45fceea167a5a36dedd4bea2543 for payments until 2027-06-01T00:00:00Z";
 const DAY_MS: u64 = 86_400_000;
 
 fn name(text: &str) -> KeyName {
@@ -90,7 +93,14 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Forbidden { .. } => It::CertificateEnded {
             at: TimeMs(20_000 * DAY_MS),
         },
-        It::CertificateEnded { .. } => It::Ciphertext(CryptoError::DoesNotOpen),
+        It::CertificateEnded { .. } => Ended::Certificate.into(),
+        It::Ended(Ended::Certificate) => Ended::Login.into(),
+        It::Ended(Ended::Login) => Ended::Credential.into(),
+        It::Ended(Ended::Credential) => LoginProblem::Expired.into(),
+        It::Login(LoginProblem::Expired) => LoginProblem::Audience.into(),
+        It::Login(LoginProblem::Audience) => LoginProblem::Unbound("00u1a2b3c4".to_owned()).into(),
+        It::Login(_) => It::NoCredential,
+        It::NoCredential => It::Ciphertext(CryptoError::DoesNotOpen),
         It::Ciphertext(_) => It::MacInvalid { key, version },
         It::MacInvalid { .. } => It::SignatureInvalid { key, version },
         It::SignatureInvalid { .. } => It::DoesNotOpen { key, version },
@@ -299,7 +309,11 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         }
         It::Handover(it) => after_handover_refusal(it).map_or(It::RulesChanged, Into::into),
         It::RulesChanged => It::RuleNotFound(rule("allow portal user on payments").into()),
-        It::RuleNotFound(_) => ApprovalRefusal::Expired.into(),
+        It::RuleNotFound(_) => {
+            LoginRefusal::NoIssuer("https://login.example.com".to_owned()).into()
+        }
+        It::Login(LoginRefusal::NoIssuer(_)) => LoginRefusal::Twice(rule(CREDENTIAL).into()).into(),
+        It::Login(LoginRefusal::Twice(_)) => ApprovalRefusal::Expired.into(),
         It::Approval(it) => after_approval_refusal(it)?.into(),
     })
 }

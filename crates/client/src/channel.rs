@@ -7,31 +7,54 @@ use conclave_env::{Expect, Io, Network};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tonic::transport::{Channel, Endpoint, Uri};
+
+/// The network that has the client's present certificate. Each login begins a new round.
+pub(crate) struct Networks {
+    current: Mutex<Arc<dyn Network>>,
+    round: AtomicU64,
+}
 
 /// A node and its connections.
 pub(crate) struct Node {
     address: String,
     endpoint: Endpoint,
-    network: Arc<dyn Network>,
-    connections: Vec<Connection>,
+    networks: Arc<Networks>,
+    connections: Vec<Mutex<Option<Connection>>>,
     /// Counts calls, to use the connections in turn.
     calls: AtomicUsize,
 }
 
-#[derive(Default)]
+/// Replaced in the next round. Calls that are under way finish on the old connection.
 struct Connection {
-    channel: OnceLock<Channel>,
-    session: Mutex<Option<Arc<Session>>>,
+    round: u64,
+    channel: Channel,
+    session: Option<Arc<Session>>,
+}
+
+impl Networks {
+    pub(crate) fn new(first: Arc<dyn Network>) -> Arc<Self> {
+        let (current, round) = (Mutex::new(first), AtomicU64::new(0));
+        Arc::new(Self { current, round })
+    }
+
+    pub(crate) fn round(&self) -> u64 {
+        self.round.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn replace(&self, network: Arc<dyn Network>) {
+        *self.current.lock() = network;
+        self.round.fetch_add(1, Ordering::Release);
+    }
 }
 
 impl Node {
     /// With `connections` of them, at least one.
     pub(crate) fn new(
         address: &str,
-        network: Arc<dyn Network>,
+        networks: Arc<Networks>,
         connections: usize,
     ) -> Result<Self, ClientError> {
         crate::config::check_endpoint(address)?;
@@ -47,10 +70,8 @@ impl Node {
         Ok(Self {
             address: address.to_owned(),
             endpoint,
-            network,
-            connections: (0..connections.max(1))
-                .map(|_| Connection::default())
-                .collect(),
+            networks,
+            connections: (0..connections.max(1)).map(|_| Mutex::default()).collect(),
             calls: AtomicUsize::new(0),
         })
     }
@@ -61,39 +82,38 @@ impl Node {
 
     /// A connection for one call. Must be called inside a tokio runtime, which then drives the connection.
     pub(crate) fn channel(&self) -> Channel {
-        self.channel_of(self.next())
+        self.with_next(|it| it.channel.clone())
     }
 
     /// A session for one use. Opens a new session if there is none or the last one has ended. Must be called
     /// inside a tokio runtime.
     pub(crate) fn session(&self) -> Arc<Session> {
-        let connection = self.next();
-        let mut session = connection.session.lock();
-        match &*session {
-            Some(session) if !session.has_ended() => Arc::clone(session),
-            Some(_) | None => {
-                let opened = Arc::new(Session::open(self.channel_of(connection)));
-                *session = Some(Arc::clone(&opened));
-                opened
-            }
-        }
+        self.with_next(|it| {
+            it.session.take_if(|session| session.has_ended());
+            let open = || Arc::new(Session::open(it.channel.clone()));
+            it.session.get_or_insert_with(open).clone()
+        })
     }
 
-    fn next(&self) -> &Connection {
+    fn with_next<R>(&self, take: impl FnOnce(&mut Connection) -> R) -> R {
         let call = self.calls.fetch_add(1, Ordering::Relaxed);
-        &self.connections[call % self.connections.len()]
+        let mut slot = self.connections[call % self.connections.len()].lock();
+        let round = self.networks.round();
+        slot.take_if(|it| it.round != round);
+        take(slot.get_or_insert_with(|| Connection {
+            round,
+            channel: self.open(),
+            session: None,
+        }))
     }
 
-    fn channel_of(&self, connection: &Connection) -> Channel {
-        let open = || {
-            let (network, address) = (Arc::clone(&self.network), self.address.clone());
-            let connector = tower::service_fn(move |_: Uri| {
-                let (network, address) = (Arc::clone(&network), address.clone());
-                async move { connect(&*network, &address).await.map(TokioIo::new) }
-            });
-            self.endpoint.connect_with_connector_lazy(connector)
-        };
-        connection.channel.get_or_init(open).clone()
+    fn open(&self) -> Channel {
+        let (network, address) = (self.networks.current.lock().clone(), self.address.clone());
+        let connector = tower::service_fn(move |_: Uri| {
+            let (network, address) = (Arc::clone(&network), address.clone());
+            async move { connect(&*network, &address).await.map(TokioIo::new) }
+        });
+        self.endpoint.connect_with_connector_lazy(connector)
     }
 }
 

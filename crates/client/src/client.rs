@@ -1,14 +1,15 @@
 //! [`Client`]: calls a cluster, no matter which node answers.
 
 use crate::calls::{ApiRequest, Use};
-use crate::channel::Node;
+use crate::channel::{Networks, Node};
 use crate::config::ClientConfig;
 use crate::discovery::Discovery;
 use crate::error::{CallFailure, ClientError};
 use crate::limits::{ATTEMPTS_MAX, SESSION_REQUEST_BYTES_MAX};
 use crate::pool::Pool;
-use crate::retry::{Verdict, judge, leaves_open, pause};
-use conclave_env::{Entropy, Network};
+use crate::renewal::Renewal;
+use crate::retry::{Verdict, is_about_certificate, judge, leaves_open, pause};
+use conclave_env::Entropy;
 use std::error::Error as _;
 use std::future::Future;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub struct Client {
     /// The nodes of the configuration.
     pub(crate) given: Arc<Pool>,
     discovery: Option<Arc<Discovery>>,
-    network: Arc<dyn Network>,
+    networks: Arc<Networks>,
+    renewal: Option<Arc<Renewal>>,
     entropy: Arc<dyn Entropy>,
     deadline: Duration,
     attempt: Duration,
@@ -44,24 +46,28 @@ impl Client {
     /// if there are no endpoints or too many, [`ClientError::ConnectionCount`] for the connections.
     pub fn connect(config: ClientConfig) -> Result<Self, ClientError> {
         config.check()?;
+        let networks = Networks::new(config.network.clone());
+        let login = config.login.clone();
+        let renewal = login.map(|it| Renewal::new(it, config.clone(), networks.clone()));
         let ClientConfig {
             endpoints,
-            network,
             entropy,
             deadline,
             attempt,
             connections,
             shares_stream,
             learns_members,
+            ..
         } = config;
         let open =
-            |address: &String| Node::new(address, Arc::clone(&network), connections).map(Arc::new);
+            |address: &String| Node::new(address, Arc::clone(&networks), connections).map(Arc::new);
         let nodes = endpoints.iter().map(open).collect::<Result<_, _>>()?;
         let given = Arc::new(Pool::new(nodes));
         Ok(Self {
             discovery: learns_members.then(|| Arc::new(Discovery::new(given.clone()))),
             given,
-            network,
+            networks,
+            renewal,
             entropy,
             deadline,
             attempt,
@@ -98,7 +104,7 @@ impl Client {
     pub(crate) fn open(&self, address: &str) -> Result<Arc<Node>, ClientError> {
         match self.given.find(address) {
             Some(node) => Ok(node),
-            None => Node::new(address, Arc::clone(&self.network), self.connections).map(Arc::new),
+            None => Node::new(address, Arc::clone(&self.networks), self.connections).map(Arc::new),
         }
     }
 
@@ -202,10 +208,14 @@ impl Client {
         F: Future<Output = Result<R, Status>>,
     {
         let end = Instant::now() + self.deadline;
+        // Taken when the call has asked for a new certificate. It does so only once.
+        let mut login = match &self.renewal {
+            Some(renewal) => Some((renewal, Box::pin(renewal.ensure(end)).await?)),
+            None => None,
+        };
         let pool = self.pool();
         let mut place = pool.current();
-        let mut hopeless = 0;
-        let mut attempt = 0;
+        let (mut hopeless, mut attempt, mut is_refused) = (0, 0, false);
         let (mut open, mut told) = (None, None);
         loop {
             let node = pool.node(place);
@@ -236,10 +246,27 @@ impl Client {
             } else if status.source().is_none() {
                 told = Some(failure());
             }
+            // A node that is down must not hide that the others refuse the certificate.
+            is_refused = is_about_certificate(&status) || (is_refused && verdict != Verdict::Final);
+            let is_due = is_refused && (give_up || attempt as usize >= pool.len());
+            if let Some((renewal, round)) = login.take_if(|_| is_due) {
+                match Box::pin(renewal.replace(round, status.code(), end)).await {
+                    Ok(()) if Instant::now() < end => {
+                        hopeless = 0;
+                        continue;
+                    }
+                    Err(error) if open.is_none() => return Err(error),
+                    Ok(()) | Err(_) => {}
+                }
+            }
             if give_up {
                 // The last attempt may say "nothing was done", but an earlier one may have done something.
                 // And what a node said tells more than a node that cannot be reached.
-                let earlier = open.or(told).filter(|_| verdict != Verdict::Final);
+                let earlier = if status.code() == Code::Unauthenticated {
+                    open
+                } else {
+                    open.or(told).filter(|_| verdict != Verdict::Final)
+                };
                 let failure = CallFailure {
                     attempts: attempt,
                     ..earlier.unwrap_or_else(failure)

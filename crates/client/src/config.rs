@@ -2,7 +2,8 @@
 
 use crate::error::ClientError;
 use crate::limits::{ATTEMPT_MAX, CONNECTIONS_MAX, DEADLINE_DEFAULT, ENDPOINTS_MAX};
-use conclave_env::os::{OsEntropy, TlsNetwork};
+use crate::login::{Login, Proof};
+use conclave_env::os::{OsEntropy, TlsDialer, TlsNetwork};
 use conclave_env::{Entropy, Network, RemoteIdentity};
 use std::env;
 use std::path::{Path, PathBuf};
@@ -29,6 +30,8 @@ pub struct ClientConfig {
     /// Whether the client also calls voters that are not among the endpoints, and drops members that have left. By default it does,
     /// unless there is only one endpoint: that may be a load balancer, or a node that you chose on purpose.
     pub learns_members: bool,
+    /// How the client gets its certificates, if `network` has none.
+    pub login: Option<Login>,
 }
 
 impl ClientConfig {
@@ -47,12 +50,16 @@ impl ClientConfig {
             attempt: ATTEMPT_MAX,
             connections: 1,
             shares_stream: true,
+            login: None,
         }
     }
 
     /// Reads the same environment variables as the command line. `CONCLAVE_ENDPOINTS` has the nodes, separated by commas.
     /// `CONCLAVE_CA`, `CONCLAVE_CERT` and `CONCLAVE_CERT_KEY` name PEM files with the authorities, the client's
     /// certificate and its private key.
+    ///
+    /// If `CONCLAVE_TOKEN_FILE` is set, or `CONCLAVE_SVID` with `CONCLAVE_SVID_KEY`, the client logs in instead. Then `CONCLAVE_WEB`
+    /// has the web ports of the nodes.
     ///
     /// # Errors
     /// [`ClientError::Variable`] names one that is not set, [`ClientError::Tls`] says what is wrong with a file.
@@ -66,14 +73,52 @@ impl ClientConfig {
             value.ok_or(ClientError::Variable { name })
         };
         let file = |name| given(name).map(PathBuf::from);
-        let endpoints = given("CONCLAVE_ENDPOINTS")?;
-        let endpoints = endpoints
-            .split(',')
-            .map(str::trim)
-            .filter(|one| !one.is_empty());
-        let endpoints = endpoints.map(str::to_owned).collect();
-        let (ca, cert) = (file("CONCLAVE_CA")?, file("CONCLAVE_CERT")?);
-        Self::from_files(endpoints, &ca, &cert, &file("CONCLAVE_CERT_KEY")?)
+        let list = |name| {
+            let all = given(name)?;
+            let all = all.split(',').map(str::trim).filter(|one| !one.is_empty());
+            Ok::<_, ClientError>(all.map(str::to_owned).collect())
+        };
+        let (endpoints, ca) = (list("CONCLAVE_ENDPOINTS")?, file("CONCLAVE_CA")?);
+        let proof = match (file("CONCLAVE_TOKEN_FILE"), file("CONCLAVE_SVID")) {
+            (Ok(token), _) => Proof::TokenFile(token),
+            (_, Ok(cert)) => Proof::Svid {
+                cert,
+                key: file("CONCLAVE_SVID_KEY")?,
+            },
+            _ => {
+                return Self::from_files(
+                    endpoints,
+                    &ca,
+                    &file("CONCLAVE_CERT")?,
+                    &file("CONCLAVE_CERT_KEY")?,
+                );
+            }
+        };
+        let login = Login {
+            endpoints: list("CONCLAVE_WEB")?,
+            proof,
+            principal: None,
+        };
+        Self::logging_in(endpoints, &ca, login)
+    }
+
+    /// For a client without a certificate. It logs in at its first call, and again whenever it must. `ca` is a PEM file with the
+    /// authorities of the nodes.
+    ///
+    /// # Errors
+    /// [`ClientError::Tls`] says what is wrong with the file.
+    pub fn logging_in(
+        endpoints: Vec<String>,
+        ca: &Path,
+        login: Login,
+    ) -> Result<Self, ClientError> {
+        let network = TlsDialer::new(ca).map_err(|error| ClientError::Tls {
+            problem: error.to_string(),
+        })?;
+        Ok(Self {
+            login: Some(login),
+            ..Self::new(endpoints, Arc::new(network), Arc::new(OsEntropy::new()))
+        })
     }
 
     /// Reads PEM files: the authorities, the client's certificate and its private key. Must be called on a tokio runtime.
@@ -137,6 +182,7 @@ impl ClientConfig {
         }
         self.endpoints
             .iter()
+            .chain(self.login.iter().flat_map(|it| &it.endpoints))
             .try_for_each(|endpoint| check_endpoint(endpoint))
     }
 }
@@ -171,6 +217,14 @@ mod tests {
             (
                 &["CONCLAVE_ENDPOINTS", "CONCLAVE_CA", "CONCLAVE_CERT"],
                 "CONCLAVE_CERT_KEY",
+            ),
+            (
+                &["CONCLAVE_ENDPOINTS", "CONCLAVE_CA", "CONCLAVE_TOKEN_FILE"],
+                "CONCLAVE_WEB",
+            ),
+            (
+                &["CONCLAVE_ENDPOINTS", "CONCLAVE_CA", "CONCLAVE_SVID"],
+                "CONCLAVE_SVID_KEY",
             ),
         ] {
             assert_eq!(set(names), format!("the variable {missing} is not set"));

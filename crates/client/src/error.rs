@@ -5,6 +5,7 @@ use crate::remedy::remedy;
 use conclave_crypto::CryptoError;
 use std::error::Error as _;
 use std::io;
+use std::sync::Arc;
 use thiserror::Error;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -45,6 +46,15 @@ pub enum ClientError {
         /// Which one, and what to do about it.
         problem: String,
     },
+    /// The client has nothing to log in with.
+    #[error("{problem}")]
+    Proof {
+        /// What is missing.
+        problem: String,
+    },
+    /// The call was not made, or not repeated, because the client could not log in.
+    #[error("cannot log in: {0}")]
+    Login(Arc<ClientError>),
     /// Input or output failed.
     #[error("{action}: {source}")]
     Io {
@@ -99,6 +109,8 @@ impl ClientError {
             Self::ConnectionCount { .. } => "BAD_CONNECTION_COUNT",
             Self::Variable { .. } => "BAD_ENVIRONMENT",
             Self::Tls { .. } => "BAD_CREDENTIALS",
+            Self::Proof { .. } => "NO_PROOF",
+            Self::Login(why) => why.reason(),
             Self::Io { .. } => "IO_FAILED",
             Self::NotACiphertext { .. } => "NOT_A_CIPHERTEXT",
             Self::ChunkDamaged { .. } => "CIPHERTEXT_INVALID",
@@ -122,6 +134,8 @@ impl ClientError {
                 "get a certificate for the program from the authority that signs the certificates \
                  of the nodes"
             }
+            Self::Proof { .. } => "check where the token or the SVID comes from, and try again",
+            Self::Login(why) => why.remedy(),
             Self::Io { source, .. } if source.kind() == io::ErrorKind::InvalidData => {
                 "give base64 text, or leave out --base64"
             }
@@ -145,7 +159,9 @@ impl ClientError {
     pub fn call(&self) -> Option<&CallFailure> {
         match self {
             Self::Call(call) => Some(call),
-            Self::Endpoint { .. }
+            Self::Login(why) => why.call(),
+            Self::Proof { .. }
+            | Self::Endpoint { .. }
             | Self::EndpointCount { .. }
             | Self::ConnectionCount { .. }
             | Self::Variable { .. }
@@ -195,6 +211,8 @@ impl CallFailure {
                 "node {endpoint} cannot be reached: {}",
                 printable(&causes(status))
             )
+        } else if status.code() == Code::Unimplemented && status.message().is_empty() {
+            format!("{endpoint} does not offer this call")
         } else {
             printable(status.message())
         };

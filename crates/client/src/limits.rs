@@ -46,3 +46,7 @@ pub const CHUNKS_READ_AHEAD: usize = 16;
 pub const MEMBERS_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a node may take for the next piece of a backup.
 pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(120);
+/// The shortest time between two logins of one client.
+pub const LOGINS_APART: Duration = Duration::from_secs(1);
+/// If an early login fails, the client keeps its certificate, and tries again after this time.
+pub const LOGIN_AGAIN_PAUSE: Duration = Duration::from_secs(30);

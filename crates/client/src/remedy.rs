@@ -30,7 +30,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         "PAGE_TOKEN_INVALID" => "begin the list again, without a page token",
         "VERSION_NOT_FOUND" => "look for the version with `conclave key get`",
         "CERTIFICATE_ENDED" => {
-            "get a new certificate from the authority of the cluster; a program loads it from the \
+            "run `conclave login` again, or get a new certificate from the authority of the cluster; a program loads it from the \
              same files by itself"
         }
         "PERMISSION_DENIED" => {
@@ -184,6 +184,16 @@ fn of_rules(reason: &str) -> Option<&'static str> {
         "APPROVERS_MISSING" | "KEY_NOT_ENROLLED" => {
             "see the `enrol` rules with `conclave access list`, and compare them with `ssh-keygen -l`"
         }
+        "TOKEN_INVALID" => "docs/logins.md lists what a token needs",
+        "BINDING_NOT_FOUND" => {
+            "ask an administrator for a `bind` rule; if you have several, choose one with --as"
+        }
+        "ISSUER_NOT_FOUND" => "see the issuers with `conclave access issuer list`",
+        "CREDENTIAL_EXISTS" => "change the rule with `conclave access edit '*'`",
+        "CREDENTIAL_INVALID" => "check the credential, and that you call the right port",
+        "AUTHENTICATION_ENDED" => {
+            "run `conclave login` again, or ask an administrator for a new certificate or credential"
+        }
         "KEYRING_OPEN" => "see `conclave access close --help`",
         "PROPOSAL_VOID" => "ask the requester to repeat the command",
         "APPROVAL_NOT_COUNTED" => "ask another approver: see `conclave proposal list`",
@@ -214,7 +224,9 @@ fn by_code(code: Code) -> &'static str {
         }
         Code::FailedPrecondition => "bring it into the state that the message asks for first",
         Code::ResourceExhausted | Code::Aborted => "try again in a moment",
-        Code::Unimplemented => "compare the versions of client and node",
+        Code::Unimplemented => {
+            "check that you call the API port, and compare the versions of client and node"
+        }
         Code::Ok | Code::Internal | Code::DataLoss => "look at the node's log",
     }
 }

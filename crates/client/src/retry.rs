@@ -60,6 +60,11 @@ pub(crate) fn judge(status: &Status) -> Verdict {
     }
 }
 
+/// Whether another certificate might help.
+pub(crate) fn is_about_certificate(status: &Status) -> bool {
+    status.code() == Code::Unauthenticated || judge_transport(status) == Verdict::OnlyElsewhere
+}
+
 /// Whether the call may still take effect although this attempt failed, because no node has said that
 /// nothing was done.
 pub(crate) fn leaves_open(status: &Status) -> bool {

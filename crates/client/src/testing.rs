@@ -2,7 +2,7 @@
 
 use crate::{Client, ClientConfig, v1};
 use async_trait::async_trait;
-use conclave_core::{NodeId, TimeMs};
+use conclave_core::NodeId;
 use conclave_env::os::OsEntropy;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use futures::{Stream, StreamExt as _};
@@ -42,12 +42,7 @@ pub(crate) struct TestNetwork {
 fn io(stream: tokio::io::DuplexStream) -> Io {
     Io::new(
         stream,
-        Remote {
-            identity: RemoteIdentity::Node(NodeId(1)),
-            address: "test".into(),
-            fingerprint: [1; 32],
-            certified_until: TimeMs(u64::MAX),
-        },
+        Remote::believed(RemoteIdentity::Node(NodeId(1)), "test".into()),
     )
 }
 

@@ -20,7 +20,7 @@ pub use statement::heading;
 pub(crate) use statement::statement;
 
 /// The acts that a `require` rule can name. Their changes hold no key material, so they can wait.
-pub const ACTS: [Act; 8] = [
+pub const ACTS: [Act; 9] = [
     Act::ExportKey,
     Act::ChangeState,
     Act::LabelKey,
@@ -29,6 +29,7 @@ pub const ACTS: [Act; 8] = [
     Act::DeleteDataKey,
     Act::ManageAccess,
     Act::ForgetPersonalData,
+    Act::RefreshIssuer,
 ];
 
 /// Checks a signature of a statement. It must give the same answer on every node. This crate links no cryptography, so the caller

@@ -1,12 +1,41 @@
-//! How callers prove who they are.
+//! How callers prove who they are, and what such a proof is worth at a place in the log.
 
+use crate::access::Scope;
+use crate::ids::CredentialId;
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 
-/// The credential of a caller. A secret credential is only named by its hash.
+/// A caller's proof. A certificate is named by the SHA-256 of its public key: anybody can change the bytes of an ECDSA signature
+/// and keep it valid, so a hash of the whole certificate would not survive a thief.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Authentication {
-    /// The SHA-256 fingerprint of a certificate, which the caller proved to own by mutual TLS.
+    /// A certificate from an authority in the nodes' configuration.
     Certificate([u8; 32]),
+    /// A certificate from a login.
+    Login([u8; 32]),
+    /// A shared secret.
+    Credential(CredentialId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing<'a> {
+    Certified,
+    /// An admin on `*` can give this to any name. So it counts neither for custodians nor in closed keyrings.
+    LoggedIn,
+    /// Like a login, but only within this scope.
+    Credential(&'a Scope),
+    Ended(Ended),
+}
+
+/// Why a caller's proof counts no more.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ended {
+    #[error("the certificate is revoked")]
+    Certificate,
+    #[error("the login has ended")]
+    Login,
+    #[error("the credential has expired, or no rule names it")]
+    Credential,
 }
 
 impl Authentication {
@@ -14,13 +43,26 @@ impl Authentication {
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Certificate(_) => "mtls",
+            Self::Login(_) => "login",
+            Self::Credential(_) => "credential",
         }
     }
 
-    /// Identifies the credential among all credentials of its kind.
+    /// Identifies the proof among all proofs of its kind.
     pub fn id(&self) -> &[u8] {
         match self {
-            Self::Certificate(fingerprint) => fingerprint,
+            Self::Certificate(key) | Self::Login(key) => key,
+            Self::Credential(id) => id.as_bytes(),
+        }
+    }
+}
+
+impl Standing<'_> {
+    pub fn check(self) -> Result<(), Ended> {
+        if let Self::Ended(why) = self {
+            Err(why)
+        } else {
+            Ok(())
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::import::ImportMethod;
 use crate::key::{Material, Wrapped};
 use crate::level::Level;
 use crate::lifecycle::Transition;
+use crate::login::LoginStep;
 use crate::members::MemberChange;
 use crate::names::{KeyName, KeyringName};
 use crate::period::{ImportLife, RotationPeriod, WaitingPeriod};
@@ -151,6 +152,7 @@ pub enum Change {
     Handover(HandoverStep),
     Backup(BackupStep),
     Approval(ApprovalStep),
+    Login(LoginStep),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -309,6 +311,7 @@ impl Change {
             Self::Handover(step) => step.describe(),
             Self::Backup(step) => step.describe(),
             Self::Approval(step) => step.describe(),
+            Self::Login(step) => step.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),

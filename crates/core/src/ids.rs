@@ -106,6 +106,10 @@ id!(
     ImportJobId
 );
 id!(
+    /// A credential: a part of the hash of its name. Only its holder knows the name.
+    CredentialId
+);
+id!(
     /// A request, drawn by the client and kept across its retries.
     RequestId
 );

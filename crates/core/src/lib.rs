@@ -37,6 +37,7 @@ pub mod key;
 mod level;
 pub mod lifecycle;
 pub mod limits;
+pub mod login;
 pub mod members;
 mod names;
 pub mod next_level;
@@ -49,7 +50,7 @@ pub use access::{Access, Act, Call, Forbidden, Rule, RulesChange, Scope, Target}
 pub use algorithm::{Algorithm, Protection, Purpose};
 pub use alias::{Alias, AliasView, ExpectedAlias};
 pub use audit::{AuditOutcome, AuditRecord, AuditTree, CreatedKey};
-pub use authentication::Authentication;
+pub use authentication::{Authentication, Ended, Standing};
 pub use batch::{BatchId, UseBatch};
 pub use change::{Change, ImportTarget, KeySpec, NewImportJob};
 pub use codec::{DecodeError, Later, sha256};
@@ -59,8 +60,9 @@ pub use custody::{Custodian, Custody, CustodyEvent, Missing, RootWrapped};
 pub use data_key::{DataKey, DataKeyUse, NewDataKey, RewrapPolicy, Rewrapped};
 pub use destruction::{Destroyed, Destruction};
 pub use ids::{
-    AttemptId, AuditSequence, ClusterId, DataKeyId, DiskId, Generation, ImportJobId, KekNumber,
-    KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId, TimeMs, VersionNumber,
+    AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Generation, ImportJobId,
+    KekNumber, KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId, TimeMs,
+    VersionNumber,
 };
 pub use import::{ImportJob, ImportMethod};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Material, Usage, VersionView, Versions, Wrapped};

@@ -110,6 +110,16 @@ pub const ENCRYPTED_SHARE_BYTES_MAX: usize = 4 * 1024;
 pub const OLD_SETS_MAX: usize = 1_000;
 /// The cluster counts on a custodian who has proved their share within this time.
 pub const SHARE_PROVED_WITHIN_MS: u64 = 365 * 86_400_000;
+/// How long the certificate of a login is valid.
+pub const LOGIN_LIFE_MS: u64 = 3_600_000;
+/// The row of a login lasts a little longer than its certificate, because clocks differ.
+pub const LOGIN_KEPT_MS: u64 = LOGIN_LIFE_MS + 300_000;
+/// Bindings share this room.
+pub const LOGINS_MAX: usize = 200_000;
+/// Issuers with keys.
+pub const ISSUERS_MAX: usize = 256;
+/// The keys of one issuer, without the members that Conclave does not read. An RSA key has about 420 bytes.
+pub const KEY_SET_BYTES_MAX: usize = 32 * 1024;
 pub const PROPOSALS_MAX: usize = 1_000;
 pub const PROPOSALS_PER_KEYRING_MAX: usize = 100;
 pub const PROPOSALS_PER_PRINCIPAL_MAX: usize = 16;

@@ -11,6 +11,7 @@ use crate::ids::{AuditSequence, DataKeyId, ImportJobId, LogIndex, TimeMs, Versio
 use crate::key::KeyView;
 use crate::level::Level;
 use crate::lifecycle::{KeyState, Transition};
+use crate::login::LoginRefusal;
 use crate::members::MemberRefusal;
 use crate::names::{KeyName, KeyringName};
 use crate::period::write_length;
@@ -247,6 +248,8 @@ pub enum Refusal {
     RulesChanged,
     #[error(transparent)]
     Approval(#[from] ApprovalRefusal),
+    #[error(transparent)]
+    Login(#[from] LoginRefusal),
 }
 
 struct Length(u64);
@@ -288,6 +291,8 @@ pub enum LimitedThing {
     Proposals,
     ProposalsOfPrincipal,
     StatementBytes,
+    Issuers,
+    Logins,
 }
 
 impl std::fmt::Display for LimitedThing {
@@ -305,6 +310,10 @@ impl std::fmt::Display for LimitedThing {
             Self::Proposals => "proposals on this keyring: approve or withdraw some",
             Self::ProposalsOfPrincipal => "proposals for one principal: withdraw some",
             Self::StatementBytes => "bytes for the text of a proposal: change less at a time",
+            Self::Issuers => "issuers with keys: remove some",
+            Self::Logins => {
+                "logins under this binding in an hour: keep a certificate until it ends"
+            }
             Self::Joined => "principals who have joined as custodians",
         })
     }
@@ -393,7 +402,7 @@ impl Refusal {
     /// The name in the audit log and in errors. Stable: programs depend on it.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::PermissionDenied(_) => "PERMISSION_DENIED",
+            Self::PermissionDenied(it) => it.refusal().as_str(),
             Self::NotFormed => "CLUSTER_NOT_FORMED",
             Self::KeyNotFound(_) => "KEY_NOT_FOUND",
             Self::KeyExists(_) => "KEY_EXISTS",
@@ -433,6 +442,7 @@ impl Refusal {
             Self::RuleNotFound(_) => "RULE_NOT_FOUND",
             Self::RulesChanged => "RULES_CHANGED",
             Self::Approval(it) => it.reason(),
+            Self::Login(it) => it.reason(),
         }
     }
 }

@@ -133,6 +133,8 @@ pub enum UseRefusal {
     /// The key cannot agree on a secret with this public key.
     PublicKeyInvalid,
     QuotaExceeded,
+    /// The caller's certificate, login or credential counts no more.
+    AuthenticationEnded,
 }
 
 impl UseRefusal {
@@ -155,6 +157,7 @@ impl UseRefusal {
             Self::KeyNotExportable => "KEY_NOT_EXPORTABLE",
             Self::PublicKeyInvalid => "PUBLIC_KEY_INVALID",
             Self::QuotaExceeded => "QUOTA_EXCEEDED",
+            Self::AuthenticationEnded => "AUTHENTICATION_ENDED",
         }
     }
 
@@ -168,6 +171,7 @@ impl UseRefusal {
             | Self::KeyCompromised
             | Self::KeyPurpose
             | Self::QuotaExceeded
+            | Self::AuthenticationEnded
             | Self::KeyNotExportable => true,
             Self::CiphertextInvalid
             | Self::MaterialTampered

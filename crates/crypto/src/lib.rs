@@ -28,6 +28,7 @@ pub mod agree;
 pub mod approval;
 pub mod audit;
 pub mod context;
+pub mod credential;
 mod encoding;
 mod error;
 mod hkdf;

@@ -76,7 +76,7 @@ pub fn mix_entropy<const N: usize>(hsm: &Secret<32>, os: &Secret<32>, label: &[u
     derive(MIX_LABEL, both.as_slice(), label)
 }
 
-fn derive<const N: usize>(salt: &[u8], input: &[u8], info: &[u8]) -> Secret<N> {
+pub(crate) fn derive<const N: usize>(salt: &[u8], input: &[u8], info: &[u8]) -> Secret<N> {
     let prk = Secret::<32>::from_fn(|out| hkdf::extract(salt, input, out));
     Secret::from_fn(|out| hkdf::expand(prk.expose(), &[info], out))
 }

@@ -191,6 +191,7 @@ mod tests {
         Secret<32>,
         Secret<113>,
         SecretBytes,
+        crate::credential::ServiceKey,
         RootKey,
         KeyMaterial,
         SoftwareKek,

@@ -33,9 +33,12 @@ pub const CERTIFICATE_LOOK_INTERVAL: Duration = Duration::from_secs(60);
 pub const CERTIFICATE_GRACE: Duration = Duration::from_secs(60);
 /// How long a handshake waits for a signature of the HSM.
 pub const CERTIFICATE_SIGNATURE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Handshakes that may wait for a signature of the HSM. Each of them holds a thread. Further handshakes are refused. The two ports
+/// Handshakes that may wait for a signature of the HSM. Each of them holds a thread. Further handshakes are refused. The three ports
 /// together take at most half of these places, so that the node's own connections always find one.
-pub const CERTIFICATE_SIGNATURES_MAX: usize = 64;
+pub const CERTIFICATE_SIGNATURES_MAX: usize = 96;
+/// Certificates that a stranger may show, and the bytes of all of them.
+pub const STRANGER_CHAIN_MAX: usize = 5;
+pub const STRANGER_CHAIN_BYTES_MAX: usize = 16 * 1024;
 /// Clients of one port whose greetings are answered at the same time. Each answer takes a signature. Other clients wait.
 pub const GREETINGS_ANSWERED_MAX: usize = 12;
 /// The same limit for clients that have to greet a second time.

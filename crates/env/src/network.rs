@@ -1,13 +1,20 @@
-//! Authenticated connections. Both ends have proved their identity.
+//! Connections. The node at the end of a connection has proved its identity. So has its caller, except on the port for strangers.
 
 use async_trait::async_trait;
-use conclave_core::{NodeId, PrincipalName, TimeMs};
+use conclave_core::{Authentication, NodeId, PrincipalName, TimeMs};
 use futures::stream::BoxStream;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
+
+/// The common name of the authority that signs the certificates of logins.
+pub const LOGIN_AUTHORITY: &str = "Conclave logins";
+
+/// Returns the Ed25519 key of this authority, if the node knows it by now.
+pub type LoginAuthority = Arc<dyn Fn() -> Option<[u8; 32]> + Send + Sync>;
 
 /// The node or principal that a certificate names. Its one URI subject alternative name is `conclave://CLUSTER/node/ID` or
 /// `conclave://CLUSTER/principal/NAME`; any other certificate is refused.
@@ -16,6 +23,8 @@ pub enum RemoteIdentity {
     Node(NodeId),
     /// A workload or a person.
     Principal(PrincipalName),
+    /// Anybody, with the certificates that it showed. It has the key of the first one, but nobody has verified them.
+    Stranger(Arc<[Vec<u8>]>),
 }
 
 impl fmt::Display for RemoteIdentity {
@@ -23,6 +32,7 @@ impl fmt::Display for RemoteIdentity {
         match self {
             Self::Node(id) => write!(f, "node {id}"),
             Self::Principal(name) => write!(f, "principal {name}"),
+            Self::Stranger(_) => f.write_str("a stranger"),
         }
     }
 }
@@ -33,10 +43,23 @@ pub struct Remote {
     pub identity: RemoteIdentity,
     /// For example `203.0.113.7:51234`.
     pub address: String,
-    /// SHA-256 of the certificate.
-    pub fingerprint: [u8; 32],
+    /// `None` for a stranger.
+    pub authentication: Option<Authentication>,
     /// When the certificate ends. The connection may outlive the certificate, so servers must check each call.
     pub certified_until: TimeMs,
+}
+
+impl Remote {
+    /// For adapters without certificates.
+    pub fn believed(identity: RemoteIdentity, address: String) -> Self {
+        let is_known = !matches!(identity, RemoteIdentity::Stranger(_));
+        Self {
+            identity,
+            address,
+            authentication: is_known.then_some(Authentication::Certificate([1; 32])),
+            certified_until: TimeMs(u64::MAX),
+        }
+    }
 }
 
 /// A certificate or list that a network uses to prove our identity, or to check that of others.
@@ -64,6 +87,8 @@ pub enum Audience {
     Peers,
     /// Principals only.
     Clients,
+    /// Anybody. The listener names nobody.
+    Strangers,
 }
 
 /// The node that a caller wants to reach. The connection fails if another node answers.
@@ -78,6 +103,7 @@ impl Audience {
         match identity {
             RemoteIdentity::Node(_) => self == Self::Peers,
             RemoteIdentity::Principal(_) => self == Self::Clients,
+            RemoteIdentity::Stranger(_) => self == Self::Strangers,
         }
     }
 }
@@ -87,7 +113,10 @@ impl Expect {
         match (self, identity) {
             (Self::Node(expected), RemoteIdentity::Node(found)) => expected == *found,
             (Self::AnyNode, RemoteIdentity::Node(_)) => true,
-            (Self::Node(_) | Self::AnyNode, RemoteIdentity::Principal(_)) => false,
+            (
+                Self::Node(_) | Self::AnyNode,
+                RemoteIdentity::Principal(_) | RemoteIdentity::Stranger(_),
+            ) => false,
         }
     }
 }
@@ -174,6 +203,14 @@ pub trait Network: Send + Sync + 'static {
     async fn connect(&self, address: &str, expect: Expect) -> io::Result<Io>;
 
     async fn listen(&self, address: &str, audience: Audience) -> io::Result<Incoming>;
+
+    /// Lets listeners for clients accept the certificates of logins. Listeners for peers never do, and outgoing connections neither.
+    fn trust_logins(&self, _authority: LoginAuthority) {}
+
+    /// For a client that logs in: the same network, with these certificates and this private key, all in DER.
+    fn presenting(&self, _chain: &[Vec<u8>], _key: &[u8]) -> io::Result<Arc<dyn Network>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Counts the incoming connections that were refused since the start. Either the certificate was missing, unknown, expired or
     /// for another port, or the handshake took too long. Open connections that were ended later count too. An adapter that refuses

@@ -25,11 +25,14 @@ static VALUES: &[(&str, &[u8])] = &[
     ("custodian", b"custodian-1"),
     ("custodians", b"custodian-1,custodian-2"),
     ("data_key_id", &[1; 16]),
+    ("expires_at", b"filled"),
     ("generation", b"1"),
     ("goal", b"1"),
     ("handover_id", &[1; 16]),
     ("import_job_id", &[1; 16]),
+    ("issuer", b"https://issuer.example"),
     ("items", b"filled"),
+    ("key_set", KEY_SET),
     ("kind", b"1"),
     ("length", b"32"),
     ("level", b"2"),
@@ -45,6 +48,8 @@ static VALUES: &[(&str, &[u8])] = &[
     ("proof", &[1; 32]),
     ("recipient", RECIPIENT),
     ("proposal_id", b"1"),
+    ("scope", b"demo"),
+    ("seconds", b"4000000000"),
     ("sequences", b"1"),
     ("set", b"cards"),
     ("set_id", &[1; 16]),
@@ -68,7 +73,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     from_end label labels lifetime method newest page_size page_token pre_active prefix protection public_key purpose \
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
     learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key \
-    expected_revision source time";
+    expected_revision source time after nanos";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [
@@ -79,15 +84,19 @@ pub const PEER: [u8; 44] = [
 /// From the documentation of age.
 const RECIPIENT: &[u8] = b"age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 
+/// From RFC 8037, appendix A.2.
+const KEY_SET: &[u8] =
+    br#"{"keys":[{"kid":"1","kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+
 static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("the compiler wrote them"));
 
-/// All calls that take a single request.
+/// All calls of the API port that take a single request.
 pub fn calls() -> Vec<MethodDescriptor> {
     let services: Vec<_> = POOL.services().collect();
     let services = services
         .iter()
-        .filter(|it| it.package_name() == "conclave.v1");
+        .filter(|it| it.package_name() == "conclave.v1" && it.name() != "LoginService");
     let calls = services.flat_map(|it| it.methods());
     calls.filter(|it| !it.is_client_streaming()).collect()
 }
@@ -191,6 +200,7 @@ impl Examples {
             Kind::Enum(_) => Value::EnumNumber(number(value).cast_signed()),
             Kind::Uint32 => Value::U32(number(value)),
             Kind::Uint64 => Value::U64(number(value).into()),
+            Kind::Int64 => Value::I64(number(value).into()),
             kind => panic!("{}: no example has a {kind:?}", field.full_name()),
         };
         if field.is_map() {

@@ -113,6 +113,12 @@ fn secrets_are_neither_shown_nor_left_after_wiping() {
     checked.extend(check::<v1::UseReply>(&message("conclave.v1.UseReply")));
     let share = message("conclave.v1.SubmitShareRequest");
     checked.extend(check::<v1::SubmitShareRequest>(&share));
+    let login = message("conclave.v1.LoginRequest");
+    checked.extend(check::<v1::LoginRequest>(&login));
+    let keys = message("conclave.v1.RefreshIssuerRequest");
+    checked.extend(check::<v1::RefreshIssuerRequest>(&keys));
+    let credential = message("conclave.v1.DrawCredentialResponse");
+    checked.extend(check::<v1::DrawCredentialResponse>(&credential));
     let messages = pool.all_messages();
     let marked: BTreeSet<_> = messages
         .flat_map(|it| it.fields().filter(is_marked).collect::<Vec<_>>())

@@ -10,13 +10,16 @@ use crate::pipeline::{Judged, Refusals, Refused, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
 use conclave_core::access::Effect;
 use conclave_core::{
-    Actor, Body, Change, Command, Later, LogIndex, Outcome, PrincipalName, Refusal, RequestId,
-    Write, Written,
+    Actor, Authentication, Body, Change, Command, Later, LogIndex, Outcome, PrincipalName, Refusal,
+    RequestId, Write, Written,
 };
-use conclave_env::{Env, Turns};
+use conclave_env::{Env, Remote, RemoteIdentity, Turns};
 use conclave_proto::ApiRequest;
 use conclave_proto::v1::{ReadConsistency, SealState};
 use conclave_raft::{Agreement, Replica};
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::JoinError;
@@ -52,6 +55,9 @@ pub struct NodeContext {
     /// Bytes for requests and unread answers.
     pub(crate) memory: Pool,
     pub(crate) backups: crate::callers::Turns,
+    /// Calls of callers without a name, by their network. `true` for callers whose proof has ended: they must not hold up logins.
+    pub(crate) strangers: Turns<(Option<IpAddr>, bool)>,
+    pub(crate) bearers: crate::intake::Bearers,
 }
 
 impl NodeContext {
@@ -61,9 +67,44 @@ impl NodeContext {
         request: &tonic::Request<T>,
     ) -> Result<Caller, ServiceError> {
         self.admit_one(
-            &Party::of(request)?,
+            &self.party(request)?,
             &Terms::of(request, request.get_ref().request_id()),
         )
+    }
+
+    pub(crate) fn party<T>(&self, request: &tonic::Request<T>) -> Result<Party, ServiceError> {
+        self.party_at(request.extensions().get(), request.metadata().as_ref())
+    }
+
+    /// Names the caller by the connection's certificate. If it has none, by the credential in the headers.
+    pub(crate) fn party_at(
+        &self,
+        remote: Option<&Remote>,
+        headers: &HeaderMap,
+    ) -> Result<Party, ServiceError> {
+        let nobody = || ServiceError::Forbidden {
+            action: "call this service",
+            takes: "a certificate of a principal",
+        };
+        let remote = remote.ok_or_else(nobody)?;
+        let (principal, authentication) = match (&remote.identity, remote.authentication) {
+            (RemoteIdentity::Principal(name), Some(it)) => (name.clone(), it),
+            (RemoteIdentity::Stranger(_), _) => {
+                let header = headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok());
+                let given = header.and_then(|it| it.split_once(' '));
+                let given = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+                let (_, given) = given.ok_or(ServiceError::NoCredential)?;
+                let verified = self.unsealed()?.verify_credential(given);
+                let (name, id) = verified.ok_or(ServiceError::NoCredential)?;
+                (name, Authentication::Credential(id))
+            }
+            (RemoteIdentity::Node(_) | RemoteIdentity::Principal(_), _) => return Err(nobody()),
+        };
+        Ok(Party::new(
+            principal,
+            authentication,
+            remote.address.clone(),
+        ))
     }
 
     /// Like [`Self::admit`], for one of the requests on a session.
@@ -157,6 +198,8 @@ impl NodeContext {
                 self.catch_up(&replica, caller.deadline).await?;
             }
         }
+        // Some reads need no rule.
+        replica.with_state(|state| caller.reads(state).standing.check())?;
         Ok(replica)
     }
 
@@ -224,6 +267,12 @@ impl NodeContext {
         let node = self.config.node;
         self.why_keyless()
             .map_or(Ok(()), |why| Err(ServiceError::Keyless { node, why }))
+    }
+
+    /// The error says so if this node will never have keys.
+    pub(crate) fn unsealed(&self) -> Result<Arc<Unsealed>, ServiceError> {
+        let keys = self.seal.unsealed();
+        keys.map_err(|sealed| self.check_takes_keys().err().unwrap_or(sealed))
     }
 
     pub(crate) fn seal_state(&self, has_custody: bool) -> SealState {
@@ -299,13 +348,24 @@ impl NodeContext {
         change: Change,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
+        self.write_as(Actor::Node, "", change, deadline).await
+    }
+
+    /// Commits a write that has no request id of a caller.
+    pub(crate) async fn write_as(
+        &self,
+        actor: Actor,
+        source: &str,
+        change: Change,
+        deadline: Instant,
+    ) -> Result<Written, ServiceError> {
         let mut request = [0; 16];
         self.env.entropy.fill(&mut request);
         let write = Write {
             request: RequestId(request),
             attempt: 0,
-            actor: Actor::Node,
-            source: String::new(),
+            actor,
+            source: source.to_owned(),
             change,
             later: Later::default(),
         };

@@ -55,6 +55,33 @@ pub const DEADLINE_MAX: Duration = Duration::from_secs(60);
 /// How long a stream of audit records waits for news before it looks again.
 pub const TAIL_POLL: Duration = Duration::from_millis(500);
 
+pub const TOKEN_BYTES_MAX: usize = 16 * 1024;
+/// Room for a token that is a little too long, so that it gets its own error.
+pub const LOGIN_BYTES_MAX: usize = TOKEN_BYTES_MAX + 4 * 1024;
+/// Kubernetes replaces a token after this time at the latest. An older token is refused, whenever it expires.
+pub const TOKEN_AGE_MAX: Duration = Duration::from_secs(86_400);
+/// How far an issuer's clock may be ahead of the node's.
+pub const TOKEN_AHEAD_MAX: Duration = Duration::from_secs(30);
+/// The modulus of an issuer's RSA key.
+pub const ISSUER_RSA_BYTES: std::ops::RangeInclusive<usize> = 256..=512;
+/// A login's certificate begins this early, for nodes and clients whose clocks are behind.
+pub const CERTIFICATE_BACKDATED: Duration = Duration::from_secs(300);
+pub const LOGIN_DEADLINE: Duration = Duration::from_secs(5);
+/// How often a node verifies a token again because the issuer's rules or keys have changed meanwhile.
+pub const LOGIN_TRIES_MAX: usize = 3;
+/// Calls of strangers that a node works on: for one IPv4 address or one IPv6 /64 network, and for all together. Others wait.
+pub const STRANGERS_EACH: usize = 8;
+pub const STRANGERS_MAX: usize = 512;
+/// A stranger's call that fails keeps its turn for this long.
+pub const STRANGER_PAUSE: Duration = Duration::from_millis(250);
+/// Bytes that a client may send on a connection to the web port before the node reads them.
+pub const WEB_WINDOW_BYTES: u32 = 64 * 1024;
+/// Few, because the calls of strangers wait for their turns.
+pub const WEB_CALLS_PER_CONNECTION_MAX: u32 = 16;
+/// How often a node checks that the proofs on a connection still count.
+pub const ENDED_LOOK_INTERVAL: Duration = Duration::from_secs(5);
+pub const REFUSED_LOGIN_LOG_INTERVAL: Duration = Duration::from_secs(1);
+
 pub const CALLS_PER_CONNECTION_MAX: u32 = 256;
 /// A use counts until its reply is on its way.
 pub const SESSION_USES_MAX: usize = 256;

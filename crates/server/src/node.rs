@@ -1,4 +1,4 @@
-//! A node from start to stop: its replica, its services on two ports, and its jobs.
+//! A node from start to stop: its replica, its services on their ports, and its jobs.
 
 use crate::callers::Pool;
 use crate::config::Config;
@@ -6,12 +6,13 @@ use crate::context::NodeContext;
 use crate::jobs;
 use crate::limits::{
     BACKUPS_MAX, BATCH_ITEMS_EACH, CALLS_IN_FLIGHT_MAX, READ_AT_ONCE_BYTES, REQUESTS_BYTES_MAX,
-    SESSION_USES_EACH, SHUTDOWN_MAX,
+    SESSION_USES_EACH, SHUTDOWN_MAX, STRANGERS_EACH, STRANGERS_MAX,
 };
 use crate::material::Seal;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
 use crate::serve::{self, Services};
+use conclave_core::State;
 use conclave_env::{Audience, Env, Turns};
 use conclave_raft::{RaftError, Replica, ReplicaConfig};
 use std::io;
@@ -33,7 +34,7 @@ pub enum StartError {
 pub struct Node {
     context: Arc<NodeContext>,
     stop: watch::Sender<bool>,
-    /// The client port and the jobs.
+    /// The client port, the web port and the jobs.
     tasks: JoinSet<()>,
     /// The peer port. Other nodes need it until this node has stopped replicating.
     peer_port: JoinHandle<()>,
@@ -90,42 +91,23 @@ impl Node {
         };
         let clients = listen(&api, Audience::Clients).await?;
         let peers = listen(&peer, Audience::Peers).await?;
+        let web = match &config.web {
+            Some(web) => Some(listen(&web.listen, Audience::Strangers).await?),
+            None => None,
+        };
         let replica = Replica::start(&env, replica_config(&config, draw(&env))).await?;
         let slot = ReplicaSlot::new(replica, env.entropy.clone());
         let (pipeline, committer) = UsePipeline::start(slot.clone(), config.node, draw(&env));
         let (stop, stopping) = watch::channel(false);
-        let context = Arc::new(NodeContext {
-            seal: Seal::new(config.node),
-            refusals: Refusals::new(pipeline.clone(), slot.clone(), config.node),
-            pipeline,
-            started: Instant::now(),
-            dismissal: watch::Sender::default(),
-            stopping: stopping.clone(),
-            reads: Reads::new(slot.clone()),
-            replica: slot,
-            // Two places for each connection. One principal alone gets half of them, so each client has room for its
-            // session.
-            open_calls: Pool::new(
-                CALLS_IN_FLIGHT_MAX.max(config.connections_max.saturating_mul(2)),
-            ),
-            calls: Pool::new(CALLS_IN_FLIGHT_MAX),
-            session_uses: Arc::new(Turns::new(SESSION_USES_EACH, None)),
-            session_refusals: Arc::new(Turns::new(SESSION_USES_EACH, None)),
-            reading: Arc::new(Turns::new(READ_AT_ONCE_BYTES, Some(READ_AT_ONCE_BYTES))),
-            items: crate::callers::Turns::new(
-                "earlier batches of this caller kept the node busy",
-                BATCH_ITEMS_EACH,
-                None,
-            ),
-            memory: Pool::new(REQUESTS_BYTES_MAX),
-            backups: crate::callers::Turns::new(
-                "other backups were under way",
-                1,
-                Some(BACKUPS_MAX),
-            ),
-            config,
+        let context = Arc::new(NodeContext::new(
             env,
-        });
+            config,
+            (slot, pipeline),
+            stopping.clone(),
+        ));
+        let weak = Arc::downgrade(&context);
+        let authority = move || weak.upgrade()?.login_authority();
+        context.env.network.trust_logins(Arc::new(authority));
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             // The committer is not joined: it ends with the last handle to the pipeline, which may outlive this node.
@@ -138,6 +120,9 @@ impl Node {
             clients,
             stopping.clone(),
         ));
+        if let Some(web) = web {
+            tasks.spawn(serve::web(context.clone(), web, stopping.clone()));
+        }
         let peer_port = tokio::spawn(serve::peers(context.clone(), peers));
         jobs::spawn(&context, &stopping, &mut tasks);
         tracing::info!(node = %context.config.node, api, peer, "the node runs");
@@ -183,6 +168,54 @@ impl Node {
 }
 
 impl NodeContext {
+    fn new(
+        env: Env,
+        config: Config,
+        (slot, pipeline): (ReplicaSlot, UsePipeline),
+        stopping: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            seal: Seal::new(config.node),
+            refusals: Refusals::new(pipeline.clone(), slot.clone(), config.node),
+            pipeline,
+            started: Instant::now(),
+            dismissal: watch::Sender::default(),
+            stopping,
+            reads: Reads::new(slot.clone()),
+            replica: slot,
+            // Two places for each connection. One principal alone gets half of them, so each client has room for its
+            // session.
+            open_calls: Pool::new(
+                CALLS_IN_FLIGHT_MAX.max(config.connections_max.saturating_mul(2)),
+            ),
+            calls: Pool::new(CALLS_IN_FLIGHT_MAX),
+            session_uses: Arc::new(Turns::new(SESSION_USES_EACH, None)),
+            session_refusals: Arc::new(Turns::new(SESSION_USES_EACH, None)),
+            reading: Arc::new(Turns::new(READ_AT_ONCE_BYTES, Some(READ_AT_ONCE_BYTES))),
+            items: crate::callers::Turns::new(
+                "earlier batches of this caller kept the node busy",
+                BATCH_ITEMS_EACH,
+                None,
+            ),
+            memory: Pool::new(REQUESTS_BYTES_MAX),
+            backups: crate::callers::Turns::new(
+                "other backups were under way",
+                1,
+                Some(BACKUPS_MAX),
+            ),
+            strangers: Turns::new(STRANGERS_EACH, Some(STRANGERS_MAX)),
+            bearers: crate::intake::Bearers::default(),
+            config,
+            env,
+        }
+    }
+
+    /// An unsealed node derives the key itself. A sealed one reads it in the state.
+    fn login_authority(&self) -> Option<[u8; 32]> {
+        let own = self.seal.unsealed().ok().map(|it| it.login_authority());
+        own.or_else(|| self.replica.any()?.with_state(State::login_authority))
+    }
+
     /// Replaces a replica whose storage failed.
     pub(crate) async fn restart_replica(&self) -> Result<(), RaftError> {
         let config = replica_config(&self.config, draw(&self.env));

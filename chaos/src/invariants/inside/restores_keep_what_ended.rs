@@ -2,6 +2,7 @@
 //! nothing in silence (P6).
 
 use super::destroyed_is_erased::Material;
+use crate::model::ISSUER;
 use crate::sim::ledger::{Ledger, Shadow};
 use anyhow::{Result, ensure};
 use conclave_backup::Verified;
@@ -29,6 +30,11 @@ pub fn check_state(old: &State, new: &State, is_loss_reported: bool) -> Result<(
     ensure!(
         old.access().rules().eq(new.access().rules()),
         "the restored cluster has other rules"
+    );
+    let [before, after] = [old, new].map(|it| it.key_set(ISSUER).map(|it| &it.text));
+    ensure!(
+        after.is_none() || after == before,
+        "the restored cluster trusts keys that the issuer has withdrawn"
     );
     ensure!(
         old.members()

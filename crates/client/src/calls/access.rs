@@ -16,6 +16,12 @@ unary! { AccessServiceClient<_>:
     approve = approve(ApproveRequest) -> ApproveResponse;
     /// Ends a proposal that the caller has made.
     withdraw_proposal = withdraw_proposal(WithdrawProposalRequest) -> WithdrawProposalResponse;
+    /// One page of the issuers that rules name, and their keys.
+    list_issuers = list_issuers(ListIssuersRequest) -> ListIssuersResponse;
+    /// Replaces the public keys of an issuer.
+    refresh_issuer = refresh_issuer(RefreshIssuerRequest) -> Issuer;
+    /// Makes a shared secret, and the rule that you must add for it.
+    draw_credential = draw_credential(DrawCredentialRequest) -> DrawCredentialResponse;
     /// The caller's principal.
     who_am_i = who_am_i(WhoAmIRequest) -> WhoAmIResponse;
 }

@@ -79,6 +79,8 @@ acts! {
     TransferLeader,     "leader",          ADMIN | OPERATOR,        Cluster,    "choose the leader";
     TakeBackup,         "backup",          ADMIN | OPERATOR,        Cluster,    "take backups";
     Approve,            "approve",         0,                       Nothing,    "act on this proposal";
+    RefreshIssuer,      "refresh",         0,                       Cluster,    "replace the keys of an issuer";
+    LogIn,              "login",           0,                       Nothing,    "log in";
 }
 
 impl Act {

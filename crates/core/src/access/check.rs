@@ -1,6 +1,7 @@
 //! Why a line is no rule.
 
 use super::act::{Act, On};
+use super::identity::{Identity, SPIFFE, trust_domain};
 use super::rule::{Condition, Effect, Rule, Scope};
 use crate::approval::ACTS;
 use crate::limits::{APPROVERS_MAX, RULE_BYTES_MAX, RULE_CONDITIONS_MAX};
@@ -45,6 +46,21 @@ pub enum RuleError {
         "an `enrol` rule names one principal, is on a keyring or on `*`, and has no conditions"
     )]
     Enrolment,
+    #[error("an `admit` rule is on one keyring, and has no conditions")]
+    Admission,
+    #[error(
+        "a `bind` rule must name the claim `sub`: other claims alone also match the tokens of strangers"
+    )]
+    NoSubject,
+    #[error(
+        "a `bind` rule cannot name an e-mail address, because addresses change hands: use the id in `sub`"
+    )]
+    Address,
+    #[error(
+        "the issuer of a SPIFFE id is its trust domain: write `issuer spiffe://example.org`, and `bind NAME to \
+         spiffe://example.org when sub = spiffe://example.org/PATH`"
+    )]
+    TrustDomain,
 }
 
 /// Refuses rules that would not do what they seem to say.
@@ -68,6 +84,40 @@ pub(super) fn check(rule: &Rule) -> Result<(), RuleError> {
     {
         return Err(RuleError::Enrolment);
     }
+    if rule.effect == Effect::Admit
+        && !(matches!(rule.scope, Scope::Keyring(_)) && rule.when.is_empty())
+    {
+        return Err(RuleError::Admission);
+    }
+    rule.identity().map_or(Ok(()), check_identity)?;
+    check_acts(rule)
+}
+
+fn check_identity(identity: &Identity) -> Result<(), RuleError> {
+    match identity {
+        Identity::Issuer { url, .. } if trust_domain(url).is_some_and(|it| it != url) => {
+            Err(RuleError::TrustDomain)
+        }
+        Identity::Binding { claims, .. } if claims.len() > RULE_CONDITIONS_MAX => {
+            Err(RuleError::Length)
+        }
+        Identity::Binding { issuer, claims } => {
+            let subject = claims.get("sub").ok_or(RuleError::NoSubject)?;
+            // GitHub's claims have an `@`, too, but also a `/`.
+            let is_address = |it: &String| it.contains('@') && !it.contains('/');
+            if claims.values().any(is_address) {
+                return Err(RuleError::Address);
+            }
+            if trust_domain(subject) != issuer.starts_with(SPIFFE).then_some(issuer) {
+                return Err(RuleError::TrustDomain);
+            }
+            Ok(())
+        }
+        Identity::Issuer { .. } | Identity::Credential { .. } | Identity::Revoked(_) => Ok(()),
+    }
+}
+
+fn check_acts(rule: &Rule) -> Result<(), RuleError> {
     if rule.acts.contains(Act::ManageAccess) && !rule.is_limit() {
         // A denial on one key leaves `access` alone, so it misleads nobody.
         let allows = rule.effect == Effect::Allow;

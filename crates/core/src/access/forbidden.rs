@@ -1,7 +1,9 @@
 //! Why the rules refuse a call. A caller reads only rules about itself, and reads a denial only if another rule allows the act.
 
 use super::act::{Act, On};
-use super::rule::Rule;
+use super::rule::{Rule, Scope};
+use crate::authentication::Ended;
+use crate::uses::UseRefusal;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -25,6 +27,13 @@ pub enum Why {
         name: String,
         is_above: bool,
     },
+    Ended(Ended),
+    /// The caller's credential is only for this scope.
+    Scope(Scope),
+    /// The keyring is closed, and the caller has a login or a credential.
+    NotAdmitted,
+    /// The act is for custodians, and the caller has a login or a credential.
+    NotCertified,
 }
 
 impl Forbidden {
@@ -53,6 +62,24 @@ impl Forbidden {
                 let place = if *is_above { "`*`" } else { "the keyring" };
                 format!("a rule depends on the label {name:?}, so this needs `{act}` on {place}")
             }
+            Why::Ended(why) => why.to_string(),
+            Why::Scope(scope) => format!("the credential is only for {scope}"),
+            Why::NotAdmitted => {
+                "in a closed keyring, a login or a credential needs an `admit` rule".to_owned()
+            }
+            Why::NotCertified => {
+                "a custodian needs a certificate from your certificate authority, and not a login"
+                    .to_owned()
+            }
+        }
+    }
+
+    /// The reason for the audit log and for errors.
+    pub fn refusal(&self) -> UseRefusal {
+        if matches!(self.why, Why::Ended(_)) {
+            UseRefusal::AuthenticationEnded
+        } else {
+            UseRefusal::PermissionDenied
         }
     }
 

@@ -1,25 +1,32 @@
 //! The access rules. [`Access::decide`] judges uses and reads on the nodes, and writes in `apply` (docs/adr/0030).
 
 mod act;
+mod book;
 mod change;
 mod check;
 mod forbidden;
+mod identity;
 mod parse;
 mod powers;
 pub(crate) mod quota;
 mod rule;
 mod show;
+mod words;
 
 pub use act::{Act, Acts};
 pub use change::RulesChange;
 pub use check::RuleError;
 pub use forbidden::{Forbidden, Why};
+pub(crate) use identity::hexadecimal;
+pub use identity::{Identity, SPIFFE, trust_domain};
 pub use powers::Power;
 pub use quota::Quota;
 pub use rule::{Call, Condition, Effect, Hours, Rule, Scope, Target};
 
+use crate::authentication::Standing;
 use crate::ids::Revision;
 use crate::names::PrincipalName;
+use book::{Book, EMPTY};
 use rule::EVERY;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,59 +40,8 @@ pub struct Access {
     /// For each subject, the keyrings that have rules for it. Includes `*`.
     keyrings_of: BTreeMap<String, BTreeSet<String>>,
     count: usize,
-}
-
-/// The rules on a keyring and on its keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Book {
-    /// Each list is sorted.
-    by_subject: BTreeMap<String, Vec<Rule>>,
-    changed: Revision,
-    count: usize,
-    /// The number of limits and of rules with hours. Without them, a use need not look for them.
-    timed: usize,
-    /// For each label, the number of conditions on it: in `allow` rules, and in all others.
-    labels: BTreeMap<String, [usize; 2]>,
-}
-
-static EMPTY: Book = Book {
-    by_subject: BTreeMap::new(),
-    changed: Revision(0),
-    count: 0,
-    timed: 0,
-    labels: BTreeMap::new(),
-};
-
-impl Book {
-    fn list(&self, subject: &str) -> &[Rule] {
-        self.by_subject.get(subject).map_or(&[], Vec::as_slice)
-    }
-
-    fn about<'a>(&'a self, principal: &PrincipalName) -> impl Iterator<Item = &'a Rule> + use<'a> {
-        self.list(principal.as_str()).iter().chain(self.list(EVERY))
-    }
-
-    fn rules(&self) -> impl Iterator<Item = &Rule> {
-        self.by_subject.values().flatten()
-    }
-
-    fn count_labels(&mut self, rule: &Rule, step: isize) {
-        for condition in &rule.when {
-            let Condition::Label { name, .. } = condition else {
-                continue;
-            };
-            let [allows, others] = self.labels.entry(name.clone()).or_default();
-            let count = if rule.effect == Effect::Allow {
-                allows
-            } else {
-                others
-            };
-            *count = count.saturating_add_signed(step);
-            if self.labels.get(name) == Some(&[0, 0]) {
-                self.labels.remove(name);
-            }
-        }
-    }
+    /// The number of revoked certificates. Without any, a use need not look for its own.
+    revoked: usize,
 }
 
 impl Access {
@@ -96,6 +52,8 @@ impl Access {
         act: Act,
         target: Target<'_>,
     ) -> Result<&Rule, Forbidden> {
+        let refuse = |why| Forbidden { act, why };
+        call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
         let (mut allows, mut denies, mut unmet, mut outside) = (None, None, None, None);
         let mut is_closed = false;
         for rule in self
@@ -116,22 +74,50 @@ impl Access {
                 | Effect::Close
                 | Effect::Limit(_)
                 | Effect::Require(_)
-                | Effect::Enrol(_) => continue,
+                | Effect::Enrol(_)
+                | Effect::Admit
+                | Effect::Identity(_) => continue,
             };
             slot.get_or_insert(rule);
         }
         let why = match (allows, denies, unmet, outside) {
-            (Some(rule), None, ..) => return Ok(rule),
+            (Some(rule), None, ..) => {
+                return self.reach(call, target).map(|()| rule).map_err(refuse);
+            }
             (Some(_), Some(rule), ..) => Why::Denied(rule.clone().into()),
             (None, _, Some(rule), _) => Why::Unmet(rule.clone().into()),
             (None, _, None, Some(rule)) => Why::Closed(rule.clone().into()),
             (None, _, None, None) => Why::NoRule,
         };
-        Err(Forbidden { act, why })
+        Err(refuse(why))
+    }
+
+    /// Refuses a login or a credential that does not reach the target.
+    pub(crate) fn reach(&self, call: &Call<'_>, target: Target<'_>) -> Result<(), Why> {
+        let mut own = self.own(target.keyring).about(call.principal);
+        match call.standing {
+            Standing::Certified => Ok(()),
+            Standing::Ended(why) => Err(Why::Ended(why)),
+            Standing::Credential(scope) if !scope.contains(target) => {
+                Err(Why::Scope(scope.clone()))
+            }
+            Standing::Credential(_) | Standing::LoggedIn => {
+                let is_admitted =
+                    !self.is_closed(target.keyring) || own.any(|it| it.effect == Effect::Admit);
+                is_admitted.then_some(()).ok_or(Why::NotAdmitted)
+            }
+        }
     }
 
     /// Decides a call that has no key: one for random bytes, or one with an id that does not exist.
     pub fn decide_anywhere(&self, call: &Call<'_>, act: Act) -> Result<&Rule, Forbidden> {
+        match call.standing {
+            Standing::Ended(_) => return self.decide(call, act, Target::CLUSTER),
+            Standing::Credential(scope @ Scope::Keyring(_)) if act == Act::Random => {
+                return self.decide(call, act, scope.into());
+            }
+            Standing::Certified | Standing::LoggedIn | Standing::Credential(_) => {}
+        }
         // A caller who may use some keys may learn that an id is unknown.
         let mut rules = self.allowing(call.principal, act);
         if act != Act::Random {
@@ -368,7 +354,12 @@ impl Access {
         let step = if is_there { 1 } else { -1 };
         book.count_labels(rule, step);
         let timed = (rule.is_limit() || rule.has_hours()).then_some(&mut book.timed);
-        for count in [&mut self.count, &mut book.count].into_iter().chain(timed) {
+        let revoked = rule.is_revocation().then_some(&mut self.revoked);
+        for count in [&mut self.count, &mut book.count]
+            .into_iter()
+            .chain(timed)
+            .chain(revoked)
+        {
             *count = count.saturating_add_signed(step);
         }
     }

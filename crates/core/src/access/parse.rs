@@ -2,14 +2,17 @@
 
 use super::act::{Act, Acts};
 use super::check::{RuleError, check};
+use super::identity::Identity;
 use super::quota::Quota;
-use super::rule::{Condition, DAY_MINUTES, EVERY, Effect, Hours, Rule, Scope, network_of};
-use super::show::{DAYS, clock, is_plain};
+use super::rule::{Condition, EVERY, Effect, Hours, Rule, Scope};
+use super::words::{
+    credential, days, fingerprint, is_hexadecimal, minutes, network, offset, rate, time, unquote,
+    url,
+};
 use crate::approval::Requirement;
 use crate::limits::RULE_BYTES_MAX;
 use crate::names::{KeyName, KeyringName, NameError, PrincipalName};
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 impl FromStr for Rule {
@@ -59,11 +62,11 @@ struct Words<'a>(&'a str);
 
 impl<'a> Words<'a> {
     fn rule(&mut self) -> Result<Rule, RuleError> {
-        let verbs = ["allow", "deny", "limit", "require", "enrol", "close"];
-        let (principal, acts, effect) = match self
-            .take("allow, deny, limit, require, enrol or close", |it| {
-                verbs.contains(&it).then_some(it)
-            })? {
+        let verbs = "allow deny limit require enrol close admit issuer bind credential revoke";
+        let wanted =
+            "allow, deny, limit, require, enrol, close, admit, issuer, bind, credential or revoke";
+        let verb = self.take(wanted, |word| verbs.split(' ').find(|it| *it == word))?;
+        let (principal, acts, effect) = match verb {
             "allow" => (self.subject()?, self.acts()?, Effect::Allow),
             "deny" => (self.subject()?, self.acts()?, Effect::Deny),
             "limit" => (self.subject()?, self.acts()?, Effect::Limit(self.quota()?)),
@@ -79,12 +82,14 @@ impl<'a> Words<'a> {
                 let effect = Effect::Require(self.requirement()?);
                 (None, self.acts()?, effect)
             }
-            _ => {
+            "admit" => (self.subject()?, Acts::default(), Effect::Admit),
+            "close" => {
                 return Ok(Rule::bare(
                     Effect::Close,
                     Scope::Keyring(KeyringName::new(self.any("a keyring")?)?),
                 ));
             }
+            _ => return self.identity(verb),
         };
         self.keyword("`on`")?;
         let scope = self.any("a keyring, a key or `*`")?.parse()?;
@@ -100,6 +105,54 @@ impl<'a> Words<'a> {
             })?;
         }
         Ok(rule)
+    }
+
+    fn identity(&mut self, verb: &str) -> Result<Rule, RuleError> {
+        let url =
+            |words: &mut Self| words.take("a URL that begins with `https://` or `spiffe://`", url);
+        let principal = matches!(verb, "bind" | "credential")
+            .then(|| Ok::<_, RuleError>(PrincipalName::new(self.any("a principal")?)?));
+        let principal = principal.transpose()?;
+        let identity = match verb {
+            "issuer" => {
+                let url = url(self)?;
+                let audience = self.skip("for").then(|| self.text("an audience"));
+                let audience = audience.transpose()?;
+                Identity::Issuer { url, audience }
+            }
+            "bind" => {
+                self.keyword("`to`")?;
+                let (issuer, mut claims) = (url(self)?, BTreeMap::new());
+                self.keyword("`when`")?;
+                self.list("and", |words| {
+                    let name = words.text("the name of a claim, such as `sub`")?;
+                    words.keyword("`=`")?;
+                    let value = words.text("a plain word, or a value in double quotes")?;
+                    let earlier = claims.insert(name, value);
+                    earlier.map_or(Ok(()), |_| Err(RuleError::Contradiction))
+                })?;
+                Identity::Binding { issuer, claims }
+            }
+            "credential" => {
+                let id = self.take("the id of a credential: 32 hexadecimal digits", credential)?;
+                self.keyword("`for`")?;
+                let scope = self.any("a keyring, a key or `*`")?.parse()?;
+                self.keyword("`until`")?;
+                let until = self.take("a time in UTC, such as `2027-03-01T12:00:00Z`", time)?;
+                Identity::Credential { id, scope, until }
+            }
+            _ => {
+                self.keyword("`certificate`")?;
+                let wanted = "the SHA-256 of the certificate's public key: 64 hexadecimal digits";
+                let key = |it: &str| is_hexadecimal(it, 64).then(|| it.to_owned());
+                Identity::Revoked(self.take(wanted, key)?)
+            }
+        };
+        Ok(Rule::of_identity(principal, identity))
+    }
+
+    fn text(&mut self, wanted: &'static str) -> Result<String, RuleError> {
+        self.take(wanted, |it| unquote(it).filter(|it| !it.is_empty()))
     }
 
     fn subject(&mut self) -> Result<Option<PrincipalName>, RuleError> {
@@ -247,75 +300,4 @@ impl<'a> Words<'a> {
         self.0 = rest;
         word
     }
-}
-
-fn rate(word: &str, quota: &mut Quota) -> Option<()> {
-    let (number, slot) = match word.split_once('/')? {
-        (number, "s") => (number, &mut quota.second),
-        (number, "day") => (number, &mut quota.day),
-        _ => return None,
-    };
-    slot.replace(number.parse().ok()?).is_none().then_some(())
-}
-
-fn fingerprint(word: &str) -> Option<Effect> {
-    let hash = word.strip_prefix("SHA256:")?;
-    (hash.len() == 43
-        && hash
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "+/".contains(it)))
-    .then(|| Effect::Enrol(word.to_owned()))
-}
-
-fn network(word: &str) -> Option<Condition> {
-    let (network, bits) = word.split_once('/')?;
-    let (network, prefix_bits): (IpAddr, _) = (network.parse().ok()?, bits.parse().ok()?);
-    (network_of(network.to_canonical(), prefix_bits)? == network).then_some(Condition::Source {
-        network,
-        prefix_bits,
-    })
-}
-
-fn days(word: &str) -> Option<(u8, u8)> {
-    let day = |name| DAYS.iter().position(|it| *it == name)?.try_into().ok();
-    let (first, last) = word.split_once('-').unwrap_or((word, word));
-    day(first).zip(day(last))
-}
-
-fn minutes(word: &str) -> Option<(u16, u16)> {
-    let (begin, end) = word.split_once('-')?;
-    minute(begin)
-        .zip(minute(end))
-        .filter(|(begin, end)| begin != end && *begin < DAY_MINUTES)
-}
-
-fn minute(text: &str) -> Option<u16> {
-    let (hours, minutes) = text.split_once(':')?;
-    let minute = hours
-        .parse::<u16>()
-        .ok()?
-        .checked_mul(60)?
-        .checked_add(minutes.parse().ok()?)?;
-    (minute <= DAY_MINUTES && clock(minute) == text).then_some(minute)
-}
-
-fn offset(word: &str) -> Option<i16> {
-    let (sign, time) = word.split_at_checked(1)?;
-    let minutes = minute(time).filter(|it| *it <= 14 * 60)?.cast_signed();
-    if sign == "-" {
-        minutes.checked_neg()
-    } else {
-        Some(minutes)
-    }
-}
-
-fn unquote(word: &str) -> Option<String> {
-    if is_plain(word) {
-        return Some(word.to_owned());
-    }
-    let inner = word.strip_prefix('"')?.strip_suffix('"')?;
-    inner
-        .split("\"\"")
-        .all(|it| !it.contains(['"', '\t']))
-        .then(|| inner.replace("\"\"", "\""))
 }

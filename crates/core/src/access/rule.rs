@@ -1,8 +1,10 @@
 //! A rule, and the calls that it matches. Matching cannot fail: something that is absent equals nothing.
 
 use super::act::{Act, Acts, On};
+use super::identity::Identity;
 use super::quota::Quota;
 use crate::approval::Requirement;
+use crate::authentication::Standing;
 use crate::codec::Later;
 use crate::context::{EncryptionContext, Labels, Pairs};
 use crate::ids::TimeMs;
@@ -40,6 +42,10 @@ pub enum Effect {
     Require(Requirement),
     /// The fingerprint of a key with which the principal approves. The rule has no acts.
     Enrol(String),
+    /// The principal's logins and credentials count on this keyring, even if it is closed. The rule has no acts.
+    Admit,
+    /// The rule is on `*`, and has no acts.
+    Identity(Box<Identity>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,6 +79,7 @@ pub struct Hours {
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
     pub principal: &'a PrincipalName,
+    pub standing: Standing<'a>,
     /// An IP address, with or without a port.
     pub source: &'a str,
     pub time: TimeMs,
@@ -107,8 +114,12 @@ impl Rule {
         }
     }
 
-    /// The principal's name, or `*`.
+    /// The principal's name, or `*`. An issuer and a revoked certificate are their own subjects, so that no decision reads them.
+    /// No principal can have such a name.
     pub fn subject(&self) -> &str {
+        if let Some(Identity::Issuer { url: it, .. } | Identity::Revoked(it)) = self.identity() {
+            return it;
+        }
         self.principal.as_ref().map_or(EVERY, PrincipalName::as_str)
     }
 
@@ -173,6 +184,14 @@ impl Scope {
         }
     }
 
+    pub(super) fn contains(&self, target: Target<'_>) -> bool {
+        match self {
+            Self::All => true,
+            Self::Keyring(name) => name.as_str() == target.keyring,
+            Self::Key(name) => Some(name) == target.key,
+        }
+    }
+
     /// For a key, its keyring. A caller needs `access` there to change the rules on this scope.
     #[must_use]
     pub fn home(&self) -> Self {
@@ -227,10 +246,11 @@ impl Hours {
 }
 
 impl<'a> Call<'a> {
-    /// A call from nowhere, at the time 0, without a context.
+    /// A call with a certificate, from nowhere, at the time 0, without a context.
     pub fn of(principal: &'a PrincipalName) -> Self {
         Self {
             principal,
+            standing: Standing::Certified,
             source: "",
             time: TimeMs(0),
             context: None,

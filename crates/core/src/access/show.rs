@@ -1,9 +1,12 @@
 //! Writes rules as text. A rule has one written form, and reading this form gives the same rule.
 
+use super::identity::Identity;
 use super::quota::Quota;
 use super::rule::{Condition, Effect, Hours, Rule, Scope};
 use crate::approval::Requirement;
+use crate::ids::TimeMs;
 use crate::names::PrincipalName;
+use prost_types::Timestamp;
 use std::fmt::{self, Display, Formatter};
 
 pub(super) const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
@@ -43,6 +46,8 @@ impl Display for Rule {
                 )
             }
             Effect::Close => return write!(f, "close {scope}"),
+            Effect::Identity(it) => return identity(f, subject, it),
+            Effect::Admit => write!(f, "admit {subject}"),
             Effect::Allow => write!(f, "allow {subject} {acts}"),
             Effect::Deny => write!(f, "deny {subject} {acts}"),
             Effect::Limit(Quota { second, day }) => {
@@ -58,6 +63,45 @@ impl Display for Rule {
             }
         }?;
         write!(f, " on {scope}{}", self.conditions())
+    }
+}
+
+fn identity(f: &mut Formatter<'_>, subject: &str, identity: &Identity) -> fmt::Result {
+    match identity {
+        Identity::Issuer { url, audience } => {
+            write!(f, "issuer {url}")?;
+            audience
+                .iter()
+                .try_for_each(|it| write!(f, " for {}", quote(it)))
+        }
+        Identity::Binding { issuer, claims } => {
+            let mut claims: Vec<_> = claims.iter().collect();
+            claims.sort_by_key(|(name, _)| *name != "sub");
+            let claim =
+                |(name, value): (&String, &String)| format!("{} = {}", quote(name), quote(value));
+            let claims: Vec<_> = claims.into_iter().map(claim).collect();
+            write!(
+                f,
+                "bind {subject} to {issuer} when {}",
+                claims.join(" and ")
+            )
+        }
+        Identity::Credential { id, scope, until } => {
+            write!(
+                f,
+                "credential {subject} {id} for {scope} until {}",
+                moment(*until)
+            )
+        }
+        Identity::Revoked(key) => write!(f, "revoke certificate {key}"),
+    }
+}
+
+/// In whole seconds, as in `2027-03-01T12:00:00Z`.
+pub(super) fn moment(time: TimeMs) -> Timestamp {
+    Timestamp {
+        seconds: (time.0 / 1_000).cast_signed(),
+        nanos: 0,
     }
 }
 

@@ -4,6 +4,7 @@
 use super::{ApprovalStep, Export, ExportedTo, Proposal};
 use crate::change::Change;
 use crate::ids::{ClusterId, ProposalId, VersionNumber};
+use crate::login::LoginStep;
 use crate::names::KeyName;
 
 /// How the statement of this proposal begins.
@@ -89,6 +90,9 @@ fn lines(change: &Change) -> Vec<String> {
             )]
         }
         Change::Approval(ApprovalStep::Export(it)) => export(it),
+        Change::Login(LoginStep::Refresh { issuer, keys }) => {
+            vec![format!("trust these keys of issuer {issuer}: {keys}")]
+        }
         other => vec![other.describe().operation.to_owned()],
     }
 }

@@ -33,7 +33,7 @@ impl State {
     /// The `require` rules that cover a change.
     pub(super) fn requirements<'a>(&'a self, change: &'a Change) -> BTreeSet<&'a Rule> {
         let it = change.describe();
-        if !ACTS.contains(&it.act) {
+        if !ACTS.contains(&it.act) || self.keeps_key_set(change) {
             return BTreeSet::new();
         }
         let acts = self.targets(&it).into_iter().map(|target| (it.act, target));

@@ -24,6 +24,7 @@ impl State {
         self.correct_import_jobs(to);
         // Their statements name a time of expiry that is now too far away.
         self.forget_proposals(TimeMs(u64::MAX));
+        self.end_all_logins();
         let mut keys = std::mem::take(&mut self.keys);
         for key in keys.values_mut() {
             self.correct_key(key, to);

@@ -102,7 +102,7 @@ impl Denial {
     /// The reason for the audit log.
     pub fn refusal(&self) -> UseRefusal {
         match self {
-            Self::Permission { .. } => UseRefusal::PermissionDenied,
+            Self::Permission { why, .. } => why.refusal(),
             Self::Quota { .. } => UseRefusal::QuotaExceeded,
             Self::NotExportable(_) => UseRefusal::KeyNotExportable,
             Self::KeyNotFound(_) => UseRefusal::KeyNotFound,

@@ -97,6 +97,9 @@ impl State {
         for (id, job) in &self.imports {
             rows.add(Table::Imports, id.as_bytes(), job);
         }
+        for (name, value) in self.logins.rows() {
+            (rows.0)(Table::Logins, &name, &value);
+        }
     }
 
     /// Adds the access rules and the custody.

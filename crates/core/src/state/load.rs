@@ -80,6 +80,7 @@ struct Loader {
     rules: Vec<Rule>,
     rules_changed: BTreeMap<String, Revision>,
     meters: Meters,
+    logins: super::logins::Logins,
     proposals: BTreeMap<ProposalId, Proposal>,
     custody: Option<Custody>,
     succession: Succession,
@@ -203,6 +204,10 @@ impl Loader {
                 self.requests.insert(number, parse(table, key, value)?);
             }
             Table::Batches => self.batches_row(key, value)?,
+            Table::Logins => {
+                let loaded = self.logins.load_row(key, value);
+                loaded.map_err(|e| corrupt(table, key, &e.to_string()))?;
+            }
         }
         Ok(())
     }
@@ -253,6 +258,7 @@ impl Loader {
 
         let mut state = State {
             meters: self.meters,
+            logins: self.logins,
             proposals: self.proposals,
             cluster: meta.cluster,
             level: self.level,

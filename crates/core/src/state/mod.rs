@@ -22,6 +22,7 @@ mod labels;
 mod level;
 mod list;
 mod load;
+mod logins;
 mod members;
 mod proposals;
 mod quotas;
@@ -98,6 +99,7 @@ pub struct State {
     erased: BTreeMap<NodeId, Revision>,
     access: Access,
     meters: quotas::Meters,
+    logins: logins::Logins,
     proposals: BTreeMap<ProposalId, Proposal>,
     custody: Option<Custody>,
     succession: Succession,

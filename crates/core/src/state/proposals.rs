@@ -3,8 +3,9 @@
 use super::journal::Note;
 use super::writes::{Answer, limit};
 use super::{Place, State};
-use crate::access::Rule;
+use crate::access::{Call, Rule, Target};
 use crate::approval::{ApprovalRefusal, ApprovalStep, Export, Proposal, statement};
+use crate::authentication::Ended;
 use crate::change::{About, Change};
 use crate::codec::{self, Later};
 use crate::command::{Actor, Write};
@@ -41,7 +42,9 @@ impl State {
         if self.time >= proposal.expires_at {
             return Err(ApprovalRefusal::Expired);
         }
-        if proposal.revision != self.revision_for(&proposal.write.change) {
+        let is_revoked = matches!(&proposal.write.actor, Actor::Principal(name, proof)
+            if self.standing(name, proof, self.time).check().is_err_and(|it| it != Ended::Login));
+        if is_revoked || proposal.revision != self.revision_for(&proposal.write.change) {
             return Err(ApprovalRefusal::Outdated);
         }
         Ok(())
@@ -62,7 +65,8 @@ impl State {
     }
 
     /// Whether a principal may take this step. No rule allows it: the proposal names who may.
-    pub(super) fn is_about_own_proposal(&self, who: &PrincipalName, change: &Change) -> bool {
+    pub(super) fn is_about_own_proposal(&self, call: &Call<'_>, change: &Change) -> bool {
+        let who = call.principal;
         let Change::Approval(step) = change else {
             return false;
         };
@@ -72,10 +76,13 @@ impl State {
                 .proposals
                 .get(id)
                 .is_some_and(|it| self.is_concerned(who, it)),
-            ApprovalStep::Withdraw(id) => self
-                .proposals
-                .get(id)
-                .is_some_and(|it| it.requester == *who),
+            ApprovalStep::Withdraw(id) => self.proposals.get(id).is_some_and(|it| {
+                it.requester == *who
+                    && self
+                        .access
+                        .reach(call, Target::keyring(&it.keyring))
+                        .is_ok()
+            }),
         }
     }
 

@@ -127,7 +127,7 @@ impl State {
             };
             let call = Call {
                 context: Some(context),
-                ..self.call(&record.principal, &record.source)
+                ..self.call(&record.principal, &record.authentication, &record.source)
             };
             for (rule, quota) in self.access.limits(call, act, self.target(&key.name)) {
                 if limits.iter().all(|(known, _)| known != rule) {

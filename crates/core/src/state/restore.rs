@@ -21,7 +21,7 @@ use crate::outcome::{Refusal, Written};
 use crate::uses::Operation;
 
 /// These records are about the old nodes, or change nothing.
-const NEEDLESS: &str = "AddMember CancelUnseal ConfirmBackup ConfirmShare DemoteMembers JoinCluster MemberDemoted \
+const NEEDLESS: &str = "AddMember CancelUnseal ConfirmBackup ConfirmShare DemoteMembers JoinCluster Login MemberDemoted \
     MemberPromoted MemberRemoved PromoteMembers RemoveMembers RenewNode RestoreCluster ResumeUnsealed RewrapVersions Seal \
     QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal";
 
@@ -94,6 +94,7 @@ impl State {
         self.batches.clear();
         // After the backup, they may have been withdrawn or carried out.
         self.proposals.clear();
+        self.end_all_logins();
         self.succession.backup = backup.or(self.succession.backup);
         // After the backup, somebody may have imported a key with a job, and then destroyed the key. The job's private key
         // could still unwrap that key's material.
@@ -150,6 +151,7 @@ impl State {
                 };
                 self.commit_rules(place.revision, &remove, &add);
             }
+            "RefreshIssuer" => return self.refresh_again(&record.detail),
             "UpdateKeyLabels" => return self.label_again(place, record),
             "DeleteDataKey" => self
                 .remove_data_key(DataKeyId::from_slice(&record.data_key_id)?)

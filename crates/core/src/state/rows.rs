@@ -82,6 +82,8 @@ tables! {
     PersonalData = "personal-data",
     /// Where the leaves are that have moved from [`Table::Audit`] into segments. Only the state machine writes this table.
     Tiles = "tiles",
+    /// Logins, the keys of issuers, and the key that verifies the certificates of logins.
+    Logins = "logins",
 }
 
 impl Table {
@@ -150,7 +152,7 @@ pub(super) fn batch_row(node: NodeId, batch: BatchId) -> Vec<u8> {
 }
 
 impl State {
-    fn save<T: Serialize>(&mut self, table: Table, key: impl Into<Vec<u8>>, value: &T) {
+    pub(super) fn save<T: Serialize>(&mut self, table: Table, key: impl Into<Vec<u8>>, value: &T) {
         let value = Some(codec::encode(value));
         self.changes.push(RowChange {
             table,
@@ -159,7 +161,7 @@ impl State {
         });
     }
 
-    fn remove(&mut self, table: Table, key: impl Into<Vec<u8>>) {
+    pub(super) fn remove(&mut self, table: Table, key: impl Into<Vec<u8>>) {
         self.changes.push(RowChange {
             table,
             key: key.into(),

@@ -3,11 +3,15 @@
 use super::journal::Note;
 use super::writes::{Answer, limit};
 use super::{Place, State};
-use crate::access::{Act, Call, Effect, Forbidden, Rule, RulesChange, Scope, Target, Why};
+use crate::access::{
+    Act, Call, Effect, Forbidden, Identity, Rule, RulesChange, Scope, Target, Why,
+};
 use crate::approval::ApprovalRefusal;
+use crate::authentication::{Authentication, Standing};
 use crate::change::{About, By, Change, Descriptor};
 use crate::ids::Revision;
 use crate::limits::{LIMITS_PER_SUBJECT_MAX, RULES_PER_KEYRING_MAX, RULES_PER_SUBJECT_MAX};
+use crate::login::LoginRefusal;
 use crate::names::{KeyName, PrincipalName};
 use crate::outcome::{LimitedThing, Refusal, SharedThing, Written};
 use std::cell::LazyCell;
@@ -15,9 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
     /// A call at recorded time.
-    pub fn call<'a>(&self, principal: &'a PrincipalName, source: &'a str) -> Call<'a> {
+    pub fn call<'a>(
+        &'a self,
+        principal: &'a PrincipalName,
+        authentication: &Authentication,
+        source: &'a str,
+    ) -> Call<'a> {
         Call {
             principal,
+            standing: self.standing(principal, authentication, self.time),
             source,
             time: self.time,
             context: None,
@@ -39,12 +49,23 @@ impl State {
         if it.by == By::Node {
             return Err(it.act.into());
         }
-        if it.by == By::Anybody
-            || (it.act.is_for_custodians() && self.is_custodian(call.principal))
-            || self.is_about_own_share(call.principal, change)
-            || self.is_about_own_proposal(call.principal, change)
-        {
+        let refuse = |why| Forbidden { act: it.act, why };
+        if it.act == Act::LogIn {
+            // The node has verified a token. `step_login` checks the rest.
             return Ok(());
+        }
+        call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
+        if self.is_about_own_proposal(call, change) {
+            return Ok(());
+        }
+        let is_custodian = it.by == By::Anybody
+            || (it.act.is_for_custodians() && self.is_custodian(call.principal))
+            || self.is_about_own_share(call.principal, change);
+        if is_custodian && call.standing == Standing::Certified {
+            return Ok(());
+        }
+        if is_custodian && it.act == Act::Unseal {
+            return Err(refuse(Why::NotCertified));
         }
         let targets = self.targets(&it);
         if targets.is_empty() {
@@ -167,6 +188,7 @@ impl State {
         for rule in remove {
             self.remove_rule(rule);
         }
+        self.end_logins_of(remove);
         for rule in add {
             self.save_rule(rule);
         }
@@ -195,6 +217,22 @@ impl State {
                 });
             }
             let neighbours = self.access.neighbours(rule);
+            if let Some((url, _)) = rule
+                .binding()
+                .filter(|(url, _)| !self.access.has_issuer(url))
+            {
+                return Err(LoginRefusal::NoIssuer(url.to_owned()).into());
+            }
+            // Otherwise the credential would go on working after one of its rules is removed.
+            if let Some(Identity::Credential { id, .. }) = rule.identity()
+                && neighbours
+                    .iter()
+                    .filter_map(|it| it.credential(*id))
+                    .count()
+                    > 1
+            {
+                return Err(LoginRefusal::Twice(rule.clone().into()).into());
+            }
             for (count, what, max) in [
                 (
                     self.access.count_on(home.keyring()),

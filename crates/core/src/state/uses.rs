@@ -11,7 +11,7 @@ use crate::ids::{AuditSequence, KeyId, VersionNumber};
 use crate::key::Usage;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::outcome::Outcome;
-use crate::uses::{UseRecord, UsedKey, Verdict};
+use crate::uses::{UseRecord, UseRefusal, UsedKey, Verdict};
 use std::collections::BTreeSet;
 
 /// The versions that a batch used. The usage of each version is saved once for the whole batch.
@@ -51,9 +51,16 @@ impl State {
     }
 
     pub fn is_decision_current(&self, record: &UseRecord) -> bool {
+        // A login and the end of an hour change no revision. An item that failed says nothing about its caller.
+        let call = self.call(&record.principal, &record.authentication, &record.source);
+        let says_ended = record.refusal == Some(UseRefusal::AuthenticationEnded);
+        if record.refusal.is_none_or(UseRefusal::is_denial)
+            && call.standing.check().is_err() != says_ended
+        {
+            return false;
+        }
         if record.key.is_none() {
             // A use without a key depends on the rules of many keyrings, so it is decided again here.
-            let call = self.call(&record.principal, &record.source);
             let is_allowed = self
                 .access
                 .decide_anywhere(&call, record.operation.act())

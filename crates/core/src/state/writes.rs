@@ -4,9 +4,10 @@ use super::custody::principal_of;
 use super::journal::Note;
 use super::requests::{Remembered, is_old};
 use super::{Place, State};
-use crate::access::{Call, Scope};
+use crate::access::{Call, Scope, Why};
 use crate::approval::ApprovalStep;
 use crate::audit::AuditOutcome;
+use crate::authentication::{Ended, Standing};
 use crate::change::{About, By, Change};
 use crate::command::{Actor, Write};
 use crate::custody::CustodyEvent;
@@ -49,21 +50,24 @@ impl State {
     /// Records writes that a node refused, if `apply` would also refuse the first of them. Otherwise the outcome is a
     /// conflict, and the node checks again.
     pub(super) fn record_refused(&mut self, place: Place, first: &Write, count: u32) -> Refusal {
-        let Actor::Principal(principal, _) = &first.actor else {
+        let Actor::Principal(principal, authentication) = &first.actor else {
             return Refusal::Conflict;
         };
         if !is_bounded(first) {
             return Refusal::Malformed(Malformation::Text);
         }
         let Err(refusal) = self.check_write(
-            &self.call(principal, &first.source),
+            &self.call(principal, authentication, &first.source),
             first.request,
             &first.change,
         ) else {
             return Refusal::Conflict;
         };
         let mut note = self.note(&first.change);
-        if matches!(first.change, Change::SetLabels { .. } | Change::Rules(_)) {
+        if matches!(
+            first.change,
+            Change::SetLabels { .. } | Change::Rules(_) | Change::Login(_)
+        ) {
             // Anybody can cause this record, and the log keeps it for ever. So labels and rules are left out.
             note.detail = String::new();
         }
@@ -91,6 +95,12 @@ impl State {
             };
         }
         let mut answer = self.write_once(place, write, None);
+        // The caller may log in again, and repeat the request.
+        if let Err(Refusal::PermissionDenied(it)) = &answer
+            && matches!(it.why, Why::Ended(_))
+        {
+            return answer;
+        }
         if let (Ok(_), Change::Approval(ApprovalStep::Approve(id, _))) = (&answer, &write.change) {
             answer = self.complete_proposal(place, *id);
         }
@@ -112,7 +122,7 @@ impl State {
             ..self.note(&write.change)
         };
         let answer = self
-            .authorise(place, write)
+            .authorise(place, write, approved.is_some())
             .and_then(|()| self.check_level(write.change.since()))
             .and_then(|()| self.check_own_name(&write.change))
             .and_then(|()| {
@@ -212,21 +222,26 @@ impl State {
         }
     }
 
-    fn authorise(&self, place: Place, write: &Write) -> Result<(), Refusal> {
+    fn authorise(&self, place: Place, write: &Write, is_approved: bool) -> Result<(), Refusal> {
         let Write {
             actor,
             change,
             source,
             ..
         } = write;
-        let Actor::Principal(principal, _) = actor else {
+        let Actor::Principal(principal, authentication) = actor else {
             let it = change.describe();
             return match it.by {
                 By::Node | By::PermittedOrNode => self.check_due(place, change),
                 By::Permitted | By::Anybody => Err(Refusal::PermissionDenied(it.act.into())),
             };
         };
-        Ok(self.authorise_principal(&self.call(principal, source), change)?)
+        let mut call = self.call(principal, authentication, source);
+        // Approvals can take a day, and a login lasts for an hour.
+        if is_approved && call.standing == Standing::Ended(Ended::Login) {
+            call.standing = Standing::LoggedIn;
+        }
+        Ok(self.authorise_principal(&call, change)?)
     }
 
     /// Refuses an automatic rotation that is not due, because another node may have been faster.
@@ -242,6 +257,7 @@ impl State {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each change")]
     fn carry_out(&mut self, place: Place, write: &Write, note: &mut Note) -> Answer {
         let Write { actor, change, .. } = write;
         match change {
@@ -307,6 +323,7 @@ impl State {
             Change::Handover(step) => self.step_handover(place, actor, step, note),
             Change::Backup(step) => self.step_backup(step),
             Change::Approval(step) => self.step_approval(place, principal_of(actor)?, step, note),
+            Change::Login(step) => self.step_login(place, actor, step),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => self.forget_records(place, records, note),
@@ -356,6 +373,7 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Members(change) if !change.is_well_formed())
         || matches!(&write.change, Change::Rules(change) if !change.is_well_formed())
         || matches!(&write.change, Change::Approval(step) if !step.is_bounded())
+        || matches!(&write.change, Change::Login(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }

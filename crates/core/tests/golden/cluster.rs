@@ -16,6 +16,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let all = members.chain(handovers()).chain(backups()).zip(110..);
     all.map(|((name, actor, change), request)| (name, write(request, actor, change)))
         .chain(crate::rules::commands())
+        .chain(crate::rules::logins())
         .collect()
 }
 

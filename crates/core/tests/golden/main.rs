@@ -128,6 +128,10 @@ fn rows_are_read_and_written_as_before() {
         .filter(|table| ![Table::AuditTree, Table::Tiles].contains(table))
         .collect();
     assert_eq!(tables, all, "a row of each table");
+    assert!(
+        state.login_authority().is_some(),
+        "the login is too late for its keys"
+    );
     let written = rows.iter().map(|((table, key), value)| {
         let length = u32::try_from(key.len()).expect("short").to_be_bytes();
         let row = [&length, key.as_slice(), value].concat();

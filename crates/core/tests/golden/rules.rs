@@ -1,8 +1,12 @@
-//! Commands with every kind of rule, condition and step of an approval.
+//! Commands with every kind of rule, condition, step of an approval and step of a login.
 
-use crate::values::{by, write};
+use crate::values::{by, principal, write};
 use conclave_core::approval::{ApprovalStep, Export, ExportedTo, Signature};
-use conclave_core::{Change, Command, EncryptionContext, KeyName, ProposalId, VersionNumber};
+use conclave_core::login::LoginStep;
+use conclave_core::{
+    Actor, Authentication, Change, Command, CredentialId, EncryptionContext, KeyName, ProposalId,
+    Revision, VersionNumber,
+};
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let add = |line: &str| Change::add_rule(line.parse().expect("a good rule"));
@@ -60,5 +64,57 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.into_iter()
         .zip(200..)
         .map(|((name, change), request)| (name, write(request, by("root"), change)))
+        .collect()
+}
+
+/// The index of the command `refresh-issuer`.
+const REFRESHED: Revision = Revision(102);
+
+pub(crate) fn logins() -> Vec<(&'static str, Command)> {
+    let rule = |line: &str| line.parse().expect("a good rule");
+    let add = |line: &str| (by("root"), Change::add_rule(rule(line)));
+    let binding = "bind ann to https://i when sub = 1 and ref = main";
+    let refresh = LoginStep::Refresh {
+        issuer: "https://i".into(),
+        keys: "{}".into(),
+    };
+    let login = LoginStep::LogIn {
+        binding: Box::new(rule(binding)),
+        audience: Some("cli".into()),
+        keys: REFRESHED,
+        authority: [9; 32],
+    };
+    let ann = |authentication| Actor::Principal(principal("ann"), authentication);
+    let all = [
+        ("allow-refresh", add("allow root refresh on *")),
+        ("issuer", add("issuer https://i for cli")),
+        ("bind", add(binding)),
+        ("admit", add("admit ann on a")),
+        (
+            "credential",
+            add(&format!(
+                "credential ann {:032} for a until 2030-01-01T00:00:00Z",
+                0
+            )),
+        ),
+        (
+            "revoke-certificate",
+            add(&format!("revoke certificate {:064}", 0)),
+        ),
+        ("refresh-issuer", (by("root"), Change::Login(refresh))),
+        (
+            "login",
+            (ann(Authentication::Login([5; 32])), Change::Login(login)),
+        ),
+        (
+            "by-credential",
+            (
+                ann(Authentication::Credential(CredentialId([0; 16]))),
+                Change::CorrectTime,
+            ),
+        ),
+    ];
+    let all = all.into_iter().zip(220..);
+    all.map(|((name, (actor, change)), request)| (name, write(request, actor, change)))
         .collect()
 }

@@ -74,8 +74,8 @@ fn wrong_permission_checked() {
         | Act::Random => role == "user",
         Act::UseCompromised => role == "use-compromised",
         Act::ReadKey => role != "use-compromised",
-        // No rule allows these.
-        Act::Unseal | Act::Approve => false,
+        // None of these roles has them.
+        Act::Unseal | Act::Approve | Act::LogIn | Act::RefreshIssuer => false,
         Act::CreateKey
         | Act::ExportKey
         | Act::DestroyKey

@@ -295,3 +295,72 @@ fn the_guard_on_all_keyrings_stays_while_an_open_keyring_relies_on_it() {
     cluster.pass(remove("close a"));
     assert_eq!(cluster.refuses("lead", remove(above)), "KEYRING_OPEN");
 }
+
+#[test]
+fn a_proposal_outlives_its_login_but_not_its_binding_or_its_certificate() {
+    use crate::logins::LOGIN;
+    let binding = "bind lead to https://i.example when sub = 1";
+    let revocation = format!("revoke certificate {}", "05".repeat(32));
+    for (change, is_done) in [
+        (add("allow x user on b"), true),
+        (remove(binding), false),
+        (add(&revocation), false),
+    ] {
+        let mut cluster = Cluster::guarded();
+        cluster.pass(add("admit lead on a"));
+        let (issuer, keys) = ("https://i.example".to_owned(), String::new());
+        let refresh = Change::Login(conclave_core::login::LoginStep::Refresh { issuer, keys });
+        for change in [
+            add("issuer https://i.example"),
+            add(binding),
+            add("allow root refresh on *"),
+            refresh,
+        ] {
+            cluster.must("root", change);
+        }
+        cluster
+            .write_by(("lead", LOGIN), cluster.login(binding))
+            .unwrap();
+        let Err(Refusal::Approval(No::Needed { id, .. })) =
+            cluster.write_by(("lead", LOGIN), suspend())
+        else {
+            panic!("no proposal");
+        };
+        cluster.time += 5 * 3_600_000;
+        cluster.must("root", change);
+        // A new rule does not bring the proposal back.
+        cluster.must("root", add(binding));
+        assert_eq!(cluster.sign(id, "ciso", "ciso") == COUNTS, is_done);
+        assert_eq!(cluster.sign(id, "dpo", "dpo") == DONE, is_done);
+    }
+}
+
+#[test]
+fn only_new_keys_of_an_issuer_wait_for_approvals() {
+    let refresh = |keys: &str| {
+        let (issuer, keys) = ("https://i.example".to_owned(), keys.to_owned());
+        Change::Login(conclave_core::login::LoginStep::Refresh { issuer, keys })
+    };
+    let mut cluster = Cluster::with_rules(&[
+        "issuer https://i.example",
+        "allow timer refresh on *",
+        &enrol("ciso", "ciso", "*"),
+        &enrol("dpo", "dpo", "*"),
+    ]);
+    let mut approve = |name, change| {
+        let Err(Refusal::Approval(No::Needed { id, .. })) = cluster.write(name, change) else {
+            panic!("no proposal");
+        };
+        assert_eq!(cluster.state.key_set("https://i.example"), None);
+        assert_eq!(cluster.sign(id, "ciso", "ciso"), COUNTS);
+        assert_eq!(cluster.sign(id, "dpo", "dpo"), DONE);
+    };
+    approve("root", add("require 2 of ciso,dpo,lead for refresh on *"));
+    approve("timer", refresh("one"));
+    cluster.must("timer", refresh("one"));
+    assert!(cluster.write("timer", refresh("of a thief")).is_err());
+    assert_eq!(
+        cluster.state.key_set("https://i.example").unwrap().text,
+        "one"
+    );
+}

@@ -201,12 +201,30 @@ impl Cluster {
         by: &str,
         change: Change,
     ) -> Result<Written, Refusal> {
+        self.ask_by(request, (by, Authentication::Certificate([1; 32])), change)
+    }
+
+    pub(crate) fn write_by(
+        &mut self,
+        by: (&str, Authentication),
+        change: Change,
+    ) -> Result<Written, Refusal> {
+        self.requests += 1;
+        self.ask_by(self.requests, by, change)
+    }
+
+    fn ask_by(
+        &mut self,
+        request: u64,
+        (by, authentication): (&str, Authentication),
+        change: Change,
+    ) -> Result<Written, Refusal> {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&request.to_be_bytes());
         let write = Write {
             request: RequestId(id),
             attempt: 0,
-            actor: Actor::Principal(who(by), Authentication::Certificate([1; 32])),
+            actor: Actor::Principal(who(by), authentication),
             source: "test".to_owned(),
             change,
             later: Later::default(),

@@ -11,6 +11,7 @@ mod expiry;
 mod handover;
 mod imports;
 mod log;
+mod logins;
 mod names;
 mod personal_data;
 mod purposes;

@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, batch, create, key, permits, ring, use_record, who};
 use conclave_core::{
-    Act, Call, Change, Direction, ExpectedAlias, KeyListing, Labels, Operation, Outcome, Rule,
-    RulesChange, TimeMs, UseRecord, Verdict,
+    Act, Authentication, Call, Change, Direction, ExpectedAlias, KeyListing, Labels, Operation,
+    Outcome, Rule, RulesChange, TimeMs, UseRecord, Verdict,
 };
 use proptest::prelude::*;
 
@@ -53,7 +53,9 @@ impl Cluster {
     pub(crate) fn encryption(&self, by: &str, count: u32) -> UseRecord {
         let (principal, operation) = (who(by), Operation::Encrypt);
         let permit = self.state.decide_use(
-            &self.state.call(&principal, ""),
+            &self
+                .state
+                .call(&principal, &Authentication::Certificate([1; 32]), ""),
             operation,
             Direction::Protect,
             &key("a/k"),

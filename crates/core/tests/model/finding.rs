@@ -146,6 +146,7 @@ impl Model {
             | Change::Handover(_)
             | Change::Backup(_)
             | Change::Approval(_)
+            | Change::Login(_)
             | Change::Custody(_) => return Ok(()),
         };
         if self.aliases.contains_key(name.as_str()) {

@@ -133,6 +133,7 @@ impl Model {
             | Change::Handover(_)
             | Change::Backup(_)
             | Change::Approval(_)
+            | Change::Login(_)
             | Change::Custody(CustodyEvent::Resumed) => (&["admin"], None),
             Change::JoinCustody { .. } => return true,
             Change::Custody(_) | Change::ConfirmShare { .. } => {
@@ -237,7 +238,11 @@ impl Model {
 
             Change::InitCustody(custody) => self.init_custody(custody),
             Change::Custody(event) => self.custody_event(event),
-            Change::Members(_) | Change::Handover(_) | Change::Backup(_) | Change::Approval(_) => {
+            Change::Members(_)
+            | Change::Handover(_)
+            | Change::Backup(_)
+            | Change::Approval(_)
+            | Change::Login(_) => {
                 unreachable!("the model does not draw these changes")
             }
             Change::CorrectTime => self.correct_time(),
@@ -365,6 +370,7 @@ fn asked(change: &Change) -> String {
         | Change::Handover(_)
         | Change::Backup(_)
         | Change::Approval(_)
+        | Change::Login(_)
         | Change::Custody(_) => {
             format!("{change:?}")
         }

@@ -58,10 +58,8 @@ impl MemNetwork {
 
     fn remote(identity: &RemoteIdentity, address: &str, certified_until: TimeMs) -> Remote {
         Remote {
-            identity: identity.clone(),
-            address: address.to_owned(),
-            fingerprint: [1; 32],
             certified_until,
+            ..Remote::believed(identity.clone(), address.to_owned())
         }
     }
 }

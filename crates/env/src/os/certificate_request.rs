@@ -1,6 +1,8 @@
 //! Certificate requests (PKCS #10, RFC 2986) for nodes that have their private key in the HSM.
 
-use super::der::{OCTET_STRING, SEQUENCE, SET, UTF8_STRING, bit_string, element, unsigned};
+use super::der::{
+    COMMON_NAME, OCTET_STRING, SEQUENCE, SET, UTF8_STRING, bit_string, element, unsigned,
+};
 use super::identity::uri_of_node;
 use super::network::server_name;
 use base64::Engine as _;
@@ -10,7 +12,6 @@ use rustls_pki_types::{IpAddr, ServerName};
 use std::io;
 
 /// Object identifiers, in DER.
-const COMMON_NAME: [u8; 5] = [6, 3, 0x55, 4, 3];
 const SUBJECT_ALT_NAME: [u8; 5] = [6, 3, 0x55, 0x1D, 0x11];
 const EXTENDED_KEY_USAGE: [u8; 5] = [6, 3, 0x55, 0x1D, 0x25];
 const SERVER_AUTH: [u8; 10] = [6, 8, 0x2B, 6, 1, 5, 5, 7, 3, 1];

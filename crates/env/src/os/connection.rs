@@ -5,7 +5,8 @@ use super::credentials::Credentials;
 use super::identity::{Subject, subject_of};
 use super::tls::{Proof, Side, Tls};
 use crate::limits::{CERTIFICATE_GRACE, CERTIFICATE_LOOK_INTERVAL};
-use crate::{Clock as _, Remote, RemoteIdentity};
+use crate::{Clock as _, Io, Remote, RemoteIdentity};
+use conclave_core::Authentication;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use rustls::AlertDescription;
@@ -55,12 +56,7 @@ impl Peer {
     }
 
     pub(super) fn remote(&self, address: String) -> Remote {
-        Remote {
-            identity: self.subject.identity.clone(),
-            address,
-            fingerprint: self.subject.fingerprint,
-            certified_until: self.subject.until,
-        }
+        self.subject.remote(address)
     }
 
     /// Waits until the connection must end, and says why.
@@ -71,7 +67,9 @@ impl Peer {
                 return denied(format!("the certificate of {} has ended", self.subject));
             }
             let current = changes.borrow_and_update().clone();
-            if !Arc::ptr_eq(&current, &self.judged_by) {
+            // The files say nothing about logins.
+            let is_login = matches!(self.subject.authentication, Authentication::Login(_));
+            if !is_login && !Arc::ptr_eq(&current, &self.judged_by) {
                 let is_ours_new = current.own.chain != self.judged_by.own.chain;
                 if is_ours_new && matches!(self.proof.side, Side::Server(_)) {
                     let text = "our certificate was renewed: connect again, with the new one";
@@ -93,7 +91,16 @@ fn has_ended(subject: &Subject) -> bool {
     OsClock.now().0 > subject.until.0.saturating_add(grace_ms)
 }
 
-/// A TLS stream that can be ended early.
+impl Io {
+    /// The same connection, but it ends when `end` says why.
+    #[must_use]
+    pub fn until(self, end: impl Future<Output = io::Error> + Send + 'static) -> Self {
+        let remote = self.remote().clone();
+        Self::new(Connection::new(self, end), remote)
+    }
+}
+
+/// A stream that can be ended early.
 pub(super) struct Connection<S> {
     stream: S,
     /// `None` after this has ended the connection.

@@ -2,6 +2,8 @@
 
 use super::tls::{Proof, Tls, TlsError, TlsFiles};
 use crate::limits::CREDENTIALS_LOOK_INTERVAL;
+use crate::network::LoginAuthority;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
@@ -12,6 +14,7 @@ pub(super) struct Credentials {
     current: watch::Sender<Arc<Tls>>,
     /// Only one connection is checked at a time.
     turn: Semaphore,
+    pub(super) logins: Mutex<Option<LoginAuthority>>,
 }
 
 impl Credentials {
@@ -21,6 +24,7 @@ impl Credentials {
             files,
             current: watch::Sender::new(Arc::new(tls)),
             turn: Semaphore::new(1),
+            logins: Mutex::default(),
         }))
     }
 

@@ -6,6 +6,8 @@ pub(super) const OCTET_STRING: u8 = 0x04;
 pub(super) const UTF8_STRING: u8 = 0x0C;
 pub(super) const SEQUENCE: u8 = 0x30;
 pub(super) const SET: u8 = 0x31;
+/// A whole object identifier.
+pub(super) const COMMON_NAME: [u8; 5] = [6, 3, 0x55, 4, 3];
 
 pub(super) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).expect("nothing of ours has 64 KiB");

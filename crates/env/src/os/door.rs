@@ -7,8 +7,10 @@ use super::refusals::Refusals;
 use super::tls::{Side, Tls};
 use crate::limits::{
     ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, SECOND_GREETINGS_MAX,
+    STRANGER_CHAIN_BYTES_MAX, STRANGER_CHAIN_MAX,
 };
-use crate::{Audience, Io, RemoteIdentity, Turns};
+use crate::{Audience, Io, Remote, RemoteIdentity, Turns};
+use conclave_core::Authentication;
 use rustls::HandshakeKind;
 use rustls::server::Acceptor;
 use std::io;
@@ -31,7 +33,14 @@ pub(super) struct Door {
     handshakes: Arc<Places<IpAddr>>,
     answers: Turns<IpAddr>,
     second_answers: Turns<IpAddr>,
-    connections: Arc<Places<RemoteIdentity>>,
+    connections: Arc<Places<Holder>>,
+}
+
+/// Who holds a connection.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Holder {
+    Known(RemoteIdentity),
+    Network(IpAddr),
 }
 
 impl Door {
@@ -93,6 +102,9 @@ impl Door {
         let tls = self.credentials.current();
         let shaken = self.shake_hands(tcp, address, &tls).await;
         let mut stream = shaken.map_err(|error| error.to_string())?;
+        if self.audience == Audience::Strangers {
+            return self.greet_stranger(stream, address);
+        }
         let peer = Peer::new(stream.get_ref().1.peer_certificates(), Side::Client, tls);
         let peer = match peer.and_then(|peer| self.check_audience(peer)) {
             Ok(peer) => peer,
@@ -103,18 +115,59 @@ impl Door {
             }
         };
         let remote = peer.remote(address.to_string());
-        let mut place = self.connections.take(remote.identity.clone());
-        let (credentials, refusals) = (self.credentials.clone(), self.refusals.clone());
+        // This door cannot know whether a login still counts. So its name counts for nothing here.
+        let holder = if matches!(remote.authentication, Some(Authentication::Login(_))) {
+            Holder::Network(network_of(address.ip()))
+        } else {
+            Holder::Known(remote.identity.clone())
+        };
+        let refused = peer.until_refused(self.credentials.clone());
+        Ok(Io::new(
+            self.hold(stream, (holder, address), refused),
+            remote,
+        ))
+    }
+
+    fn greet_stranger(
+        &self,
+        stream: TlsStream<TcpStream>,
+        address: SocketAddr,
+    ) -> Result<Io, String> {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let bytes: usize = chain.iter().map(|it| it.len()).sum();
+        if chain.len() > STRANGER_CHAIN_MAX || bytes > STRANGER_CHAIN_BYTES_MAX {
+            return Err(format!(
+                "{} certificates of {bytes} bytes are too many",
+                chain.len()
+            ));
+        }
+        let identity = RemoteIdentity::Stranger(chain.iter().map(|it| it.to_vec()).collect());
+        let holder = Holder::Network(network_of(address.ip()));
+        let connection = self.hold(stream, (holder, address), std::future::pending());
+        Ok(Io::new(
+            connection,
+            Remote::believed(identity, address.to_string()),
+        ))
+    }
+
+    /// The connection ends when it loses its place, or when `refused` says why.
+    fn hold(
+        &self,
+        stream: TlsStream<TcpStream>,
+        (holder, address): (Holder, SocketAddr),
+        refused: impl Future<Output = io::Error> + Send + 'static,
+    ) -> Connection<TlsStream<TcpStream>> {
+        let (mut place, refusals) = (self.connections.take(holder), self.refusals.clone());
         let end = async move {
             let why = tokio::select! {
                 biased;
                 () = place.lost() => denied("this caller has the most connections, and the port is full".to_owned()),
-                why = peer.until_refused(credentials) => why,
+                why = refused => why,
             };
             refusals.note(address, &why.to_string());
             why
         };
-        Ok(Io::new(Connection::new(stream, end), remote))
+        Connection::new(stream, end)
     }
 
     /// Our answer to a greeting needs a signature, maybe of the HSM, before we know anything about the client. So clients get their
@@ -129,7 +182,8 @@ impl Door {
         let greeting = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
         let turn = self.answers.take(network, 1).await;
         let mut kind = None;
-        let accepting = greeting.into_stream_with(tls.server.clone(), |it| {
+        let config = tls.server(self.audience, self.credentials.logins.lock().clone());
+        let accepting = greeting.into_stream_with(config, |it| {
             kind = it.handshake_kind();
         });
         drop(turn);
@@ -151,13 +205,14 @@ impl Door {
         let port = match self.audience {
             Audience::Peers => "nodes",
             Audience::Clients => "clients",
+            Audience::Strangers => "strangers",
         };
         Err(format!("{identity} on the port for {port}"))
     }
 }
 
 /// The addresses that one stranger can easily use: one IPv4 address, or an IPv6 /64 network.
-fn network_of(address: IpAddr) -> IpAddr {
+pub fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => address.into(),
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

@@ -1,8 +1,8 @@
-//! Reads from a certificate whom it names and when it ends. Only for certificates that our authorities have
-//! signed.
+//! Reads from a certificate whom it names and when it ends. Verifies nothing.
 
-use crate::RemoteIdentity;
-use conclave_core::{ClusterId, NodeId, PrincipalName, TimeMs, sha256};
+use super::logins::is_login_authority;
+use crate::{Remote, RemoteIdentity};
+use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName, TimeMs, sha256};
 use std::fmt;
 use thiserror::Error;
 use x509_parser::prelude::{ASN1Time, FromDer, GeneralName, X509Certificate};
@@ -10,12 +10,11 @@ use x509_parser::prelude::{ASN1Time, FromDer, GeneralName, X509Certificate};
 const SCHEME: &str = "conclave://";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Subject {
-    pub(super) cluster: ClusterId,
-    pub(super) identity: RemoteIdentity,
-    pub(super) until: TimeMs,
-    /// SHA-256 of the certificate.
-    pub(super) fingerprint: [u8; 32],
+pub struct Subject {
+    pub cluster: ClusterId,
+    pub identity: RemoteIdentity,
+    pub until: TimeMs,
+    pub authentication: Authentication,
 }
 
 impl fmt::Display for Subject {
@@ -25,7 +24,7 @@ impl fmt::Display for Subject {
 }
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub(super) enum IdentityError {
+pub enum IdentityError {
     #[error("the certificate cannot be read")]
     Unreadable,
     #[error("the certificate has {0} URI names, exactly one is needed")]
@@ -34,16 +33,55 @@ pub(super) enum IdentityError {
         "the certificate's URI name is neither {SCHEME}CLUSTER/node/ID nor {SCHEME}CLUSTER/principal/NAME"
     )]
     Uri,
+    #[error("the certificate comes from a login, but names a node")]
+    LoginOfNode,
 }
 
-/// Reads the only URI among the subject's alternative names. Ignores everything else, also the common name.
-pub(super) fn subject_of(certificate: &[u8]) -> Result<Subject, IdentityError> {
-    let fingerprint = sha256(certificate);
-    let (rest, certificate) =
-        X509Certificate::from_der(certificate).map_err(|_| IdentityError::Unreadable)?;
-    if !rest.is_empty() {
-        return Err(IdentityError::Unreadable);
+impl Subject {
+    pub fn remote(&self, address: String) -> Remote {
+        Remote {
+            identity: self.identity.clone(),
+            address,
+            authentication: Some(self.authentication),
+            certified_until: self.until,
+        }
     }
+}
+
+/// Reads the only URI among the subject's alternative names. Ignores the common name.
+pub fn subject_of(certificate: &[u8]) -> Result<Subject, IdentityError> {
+    let certificate = read(certificate)?;
+    let (cluster, identity) = parse(only_uri(&certificate)?).ok_or(IdentityError::Uri)?;
+    let key = sha256(certificate.public_key().raw);
+    let authentication = match (is_login_authority(certificate.issuer().as_raw()), &identity) {
+        (false, _) => Authentication::Certificate(key),
+        (true, RemoteIdentity::Principal(_)) => Authentication::Login(key),
+        (true, _) => return Err(IdentityError::LoginOfNode),
+    };
+    Ok(Subject {
+        cluster,
+        identity,
+        until: time_of(certificate.validity().not_after),
+        authentication,
+    })
+}
+
+pub(super) fn uri_of(certificate: &[u8]) -> Result<String, IdentityError> {
+    only_uri(&read(certificate)?).map(str::to_owned)
+}
+
+pub(super) fn is_of_login(certificate: &[u8]) -> bool {
+    read(certificate).is_ok_and(|it| is_login_authority(it.issuer().as_raw()))
+}
+
+fn read(certificate: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
+    match X509Certificate::from_der(certificate) {
+        Ok(([], certificate)) => Ok(certificate),
+        Ok(_) | Err(_) => Err(IdentityError::Unreadable),
+    }
+}
+
+fn only_uri<'a>(certificate: &X509Certificate<'a>) -> Result<&'a str, IdentityError> {
     let names = certificate
         .subject_alternative_name()
         .map_err(|_| IdentityError::Unreadable)?;
@@ -58,16 +96,10 @@ pub(super) fn subject_of(certificate: &[u8]) -> Result<Subject, IdentityError> {
             }
         })
         .collect();
-    let [uri] = uris[..] else {
-        return Err(IdentityError::UriCount(uris.len()));
-    };
-    let (cluster, identity) = parse(uri).ok_or(IdentityError::Uri)?;
-    Ok(Subject {
-        cluster,
-        identity,
-        until: time_of(certificate.validity().not_after),
-        fingerprint,
-    })
+    match uris[..] {
+        [uri] => Ok(uri),
+        _ => Err(IdentityError::UriCount(uris.len())),
+    }
 }
 
 /// Times before 1970 become 1970.
@@ -81,6 +113,10 @@ pub(super) fn time_of(time: ASN1Time) -> TimeMs {
 
 pub(super) fn uri_of_node(cluster: ClusterId, node: NodeId) -> String {
     format!("{SCHEME}{cluster}/node/{node}")
+}
+
+pub fn uri_of_principal(cluster: ClusterId, principal: &PrincipalName) -> String {
+    format!("{SCHEME}{cluster}/principal/{principal}")
 }
 
 /// Each identity has one spelling: no case folding, no escapes, no leading zeros.

@@ -6,9 +6,11 @@ mod clock;
 mod connection;
 mod credentials;
 mod der;
+mod dialer;
 mod door;
 mod entropy;
 mod identity;
+mod logins;
 mod memory;
 mod network;
 #[cfg(feature = "pkcs11")]
@@ -23,7 +25,11 @@ mod trust;
 
 pub use certificate_key::CertificateKey;
 pub use clock::OsClock;
+pub use dialer::TlsDialer;
+pub use door::network_of;
 pub use entropy::OsEntropy;
+pub use identity::{Subject, subject_of, uri_of_principal};
+pub use logins::{is_authority, spiffe_id, verify_chain};
 pub use memory::{Hardening, LockedBuf, harden_process, lock_for_life};
 pub use network::TlsNetwork;
 #[cfg(feature = "pkcs11")]

@@ -1,4 +1,4 @@
-//! TCP with TLS. In every connection, both ends have proved their identity.
+//! TCP with TLS, for nodes and for clients with certificate files.
 
 use super::connection::{Connection, Peer, denied, explain};
 use super::credentials::Credentials;
@@ -6,11 +6,14 @@ use super::door::Door;
 use super::refusals::Refusals;
 use super::tls::{PrivateKey, Side, TlsError, TlsFiles};
 use crate::limits::{CONNECT_TIMEOUT, CONNECTIONS_MAX_DEFAULT, HANDSHAKES_MAX};
-use crate::network::{Audience, Credential, Expect, Incoming, Io, Network, RemoteIdentity};
+use crate::network::{
+    Audience, Credential, Expect, Incoming, Io, LoginAuthority, Network, RemoteIdentity,
+};
 use async_trait::async_trait;
 use conclave_core::ClusterId;
 use futures::StreamExt;
 use parking_lot::Mutex;
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
 use std::path::Path;
@@ -20,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 /// Makes and accepts connections with our certificate. Loads the files again when they change.
 pub struct TlsNetwork {
@@ -77,13 +81,8 @@ impl TlsNetwork {
     }
 
     async fn connect_in_time(&self, address: &str, expect: Expect) -> io::Result<Io> {
-        let name = server_name(address)?;
-        #[expect(clippy::disallowed_methods, reason = "the one place that dials out")]
-        let tcp = TcpStream::connect(address).await?;
-        tcp.set_nodelay(true)?;
         let tls = self.credentials.current();
-        let connecting = TlsConnector::from(tls.client.clone()).connect(name.clone(), tcp);
-        let stream = connecting.await.map_err(|error| explain(address, error))?;
+        let (stream, name) = dial(address, tls.client.clone()).await?;
         let certificates = stream.get_ref().1.peer_certificates();
         let peer = Peer::new(certificates, Side::Server(name), tls)
             .map_err(|reason| denied(format!("{address} is refused: {reason}")))?;
@@ -130,6 +129,10 @@ impl Network for TlsNetwork {
         Ok(incoming.map(Ok).boxed())
     }
 
+    fn trust_logins(&self, authority: LoginAuthority) {
+        *self.credentials.logins.lock() = Some(authority);
+    }
+
     fn refused_connections(&self) -> u64 {
         self.refusals.count()
     }
@@ -139,7 +142,24 @@ impl Network for TlsNetwork {
     }
 }
 
-fn check_expected(address: &str, identity: &RemoteIdentity, expect: Expect) -> io::Result<()> {
+pub(super) async fn dial(
+    address: &str,
+    config: Arc<ClientConfig>,
+) -> io::Result<(TlsStream<TcpStream>, ServerName<'static>)> {
+    let name = server_name(address)?;
+    #[expect(clippy::disallowed_methods, reason = "the one place that dials out")]
+    let tcp = TcpStream::connect(address).await?;
+    tcp.set_nodelay(true)?;
+    let connecting = TlsConnector::from(config).connect(name.clone(), tcp);
+    let stream = connecting.await.map_err(|error| explain(address, error))?;
+    Ok((stream, name))
+}
+
+pub(super) fn check_expected(
+    address: &str,
+    identity: &RemoteIdentity,
+    expect: Expect,
+) -> io::Result<()> {
     if expect.accepts(identity) {
         return Ok(());
     }

@@ -1,14 +1,15 @@
-//! Loads certificates, and makes the TLS settings from them: TLS 1.3, both sides prove who they are, and ring does the
-//! cryptography.
+//! Loads certificates, and makes the TLS settings from them: TLS 1.3, and ring does the cryptography.
 
 use super::certificate_key::CertificateKey;
 use super::clock::OsClock;
 use super::identity::{Subject, subject_of, time_of};
+use super::logins::Callers;
 use super::trust::Trust;
-use crate::{Clock, Credential, CredentialKind, HsmError};
+use crate::network::LoginAuthority;
+use crate::{Audience, Clock, Credential, CredentialKind, HsmError};
 use conclave_core::TimeMs;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 #[cfg(feature = "fips")]
 use rustls::crypto::default_fips_provider as default_provider;
@@ -134,7 +135,6 @@ pub(super) struct Proof {
 pub(super) struct Tls {
     pub(super) own: Arc<Own>,
     pub(super) client: Arc<ClientConfig>,
-    pub(super) server: Arc<ServerConfig>,
     trust: Trust,
     /// Taken before the files were read.
     stamps: Vec<Stamp>,
@@ -175,36 +175,49 @@ impl TlsFiles {
 impl Tls {
     pub(super) fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         let stamps = files.stamps();
-        let provider = Arc::new(default_provider());
+        let provider = provider();
         let own = Arc::new(Own::load(files, &provider)?);
         let trust = Trust::load(files, &provider)?;
-        Self::new(own, trust, stamps, provider)
+        Self::new(own, trust, stamps, &provider)
     }
 
     /// The same settings with the current revocation lists, whatever is wrong with the other files. `None` if nothing is new, or
     /// the lists cannot be used.
     pub(super) fn with_new_lists(&self, files: &TlsFiles) -> Option<Self> {
-        let provider = Arc::new(default_provider());
+        let provider = provider();
         let trust = self.trust.with_new_lists(files, &provider)?;
-        Self::new(self.own.clone(), trust, self.stamps.clone(), provider).ok()
+        Self::new(self.own.clone(), trust, self.stamps.clone(), &provider).ok()
     }
 
     fn new(
         own: Arc<Own>,
         trust: Trust,
         stamps: Vec<Stamp>,
-        provider: Arc<CryptoProvider>,
+        provider: &Arc<CryptoProvider>,
     ) -> Result<Self, TlsError> {
-        let (servers, clients) = (trust.servers.clone(), trust.clients.clone());
+        let servers = trust.servers.clone();
         let tls = Self {
-            client: Arc::new(client_config(&provider, servers, own.key.clone())),
-            server: Arc::new(server_config(provider, clients, own.key.clone())),
+            client: Arc::new(client_config(provider, servers, own.key.clone())),
             own,
             trust,
             stamps,
         };
         tls.check_lists()?;
         Ok(tls)
+    }
+
+    pub(super) fn server(
+        &self,
+        audience: Audience,
+        logins: Option<LoginAuthority>,
+    ) -> Arc<ServerConfig> {
+        let files = self.trust.clients.clone();
+        let callers = match audience {
+            Audience::Peers => files,
+            Audience::Clients => Arc::new(Callers::principals(files, logins)),
+            Audience::Strangers => Arc::new(Callers::strangers()),
+        };
+        Arc::new(server_config(provider(), callers, self.own.key.clone()))
     }
 
     /// Whether the files and the set of valid authorities are unchanged.
@@ -375,10 +388,14 @@ fn signing_key(
         .map_err(|_| unusable())
 }
 
-fn client_config(
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(default_provider())
+}
+
+pub(super) fn client_config(
     provider: &Arc<CryptoProvider>,
     servers: Arc<WebPkiServerVerifier>,
-    key: Arc<SingleCertAndKey>,
+    key: Arc<dyn ResolvesClientCert>,
 ) -> ClientConfig {
     let mut config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])

@@ -2,7 +2,9 @@
 
 use super::clock::OsClock;
 use super::identity::time_of;
-use super::tls::{TlsError, TlsFiles, broken, check_valid, read_all, read_certificates, validity};
+use super::tls::{
+    TlsError, TlsFiles, broken, check_valid, provider, read_all, read_certificates, validity,
+};
 use crate::{Clock as _, Credential, CredentialKind};
 use conclave_core::TimeMs;
 use rustls::RootCertStore;
@@ -105,6 +107,13 @@ impl Trust {
         let lists = self.lists.iter().flat_map(|it| &it.credentials);
         self.authorities.credentials.iter().chain(lists)
     }
+}
+
+/// Verifies nodes, without revocation lists.
+pub(super) fn servers_of(ca: &Path) -> Result<Arc<WebPkiServerVerifier>, TlsError> {
+    let roots = Authorities::read(ca)?.roots;
+    let servers = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
+    servers.map_err(|_| broken(ca, "certificate of an authority"))
 }
 
 impl Authorities {

@@ -4,6 +4,7 @@
 
 mod authority;
 mod credentials;
+mod logins;
 mod signatures;
 
 use authority::{Authority, Issued, uri};

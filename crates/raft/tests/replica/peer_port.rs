@@ -1,7 +1,7 @@
 //! Tests who may call the peer port, and for what.
 
 use crate::support::{CLUSTER, Cluster, by, grant, has_grant};
-use conclave_core::{NodeId, TimeMs};
+use conclave_core::NodeId;
 use conclave_env::{Batch, Database, Expect, Io, Network, Remote, RemoteIdentity, Storage as _};
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
 use conclave_proto::peer::v1::propose_reply::Result as Reply;
@@ -133,12 +133,7 @@ async fn strangers_and_stopped_replicas() {
     let service = cluster.replica(1).peer_service();
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let principal = conclave_core::PrincipalName::new("admin").unwrap();
-    let remote = Remote {
-        identity: RemoteIdentity::Principal(principal),
-        address: "memory".into(),
-        fingerprint: [1; 32],
-        certified_until: TimeMs(u64::MAX),
-    };
+    let remote = Remote::believed(RemoteIdentity::Principal(principal), "memory".into());
     let incoming = futures::stream::iter([Ok::<_, std::io::Error>(Io::new(theirs, remote))]);
     let server = tonic::transport::Server::builder().add_service(service);
     let server =

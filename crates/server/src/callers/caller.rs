@@ -4,9 +4,10 @@ use super::{Asker, Portion};
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX};
 use conclave_core::{
-    Act, Actor, Authentication, Call, Change, Later, PrincipalName, RequestId, State, Target, Write,
+    Act, Actor, Authentication, Call, Change, Later, PrincipalName, RequestId, Standing, State,
+    Target, Write,
 };
-use conclave_env::{Clock, Entropy, Env, Remote, RemoteIdentity};
+use conclave_env::{Clock, Entropy, Env};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const ATTEMPT_HEADER: &str = "conclave-attempt";
 
 /// A call under way, and who makes it.
 pub struct Caller {
-    /// Proved by the certificate.
+    /// Proved by a certificate or a credential.
     pub principal: PrincipalName,
     pub authentication: Authentication,
     /// The address that the call came from.
@@ -44,29 +45,37 @@ pub(crate) struct Party {
 }
 
 impl Party {
-    /// Refuses a connection that is not a principal's.
-    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Result<Self, ServiceError> {
-        Self::at(request.extensions().get())
-    }
-
-    pub(crate) fn at(remote: Option<&Remote>) -> Result<Self, ServiceError> {
-        let stranger = || ServiceError::Forbidden {
-            action: "call this service",
-            takes: "a certificate of a principal",
-        };
-        let remote = remote.ok_or_else(stranger)?;
-        let RemoteIdentity::Principal(principal) = &remote.identity else {
-            return Err(stranger());
-        };
-        Ok(Self {
-            principal: principal.clone(),
-            authentication: Authentication::Certificate(remote.fingerprint),
-            source: remote.address.clone(),
-        })
+    /// For a caller who has proved this name.
+    pub(crate) fn new(
+        principal: PrincipalName,
+        authentication: Authentication,
+        source: String,
+    ) -> Self {
+        Self {
+            principal,
+            authentication,
+            source,
+        }
     }
 
     pub(crate) fn principal(&self) -> &PrincipalName {
         &self.principal
+    }
+
+    pub(crate) fn authentication(&self) -> Authentication {
+        self.authentication
+    }
+
+    pub(crate) fn source(&self) -> &str {
+        &self.source
+    }
+
+    pub(crate) fn standing<'a>(&self, state: &'a State, clock: &dyn Clock) -> Standing<'a> {
+        state.standing(
+            &self.principal,
+            &self.authentication,
+            clock.now().max(state.time()),
+        )
     }
 }
 
@@ -85,6 +94,10 @@ impl<'a> Terms<'a> {
             timeout: asked_time(request.metadata()),
         }
     }
+
+    pub(crate) fn time(&self) -> Duration {
+        allowed_time(self.timeout)
+    }
 }
 
 impl Caller {
@@ -100,7 +113,7 @@ impl Caller {
             source: party.source.clone(),
             request: parse_request_id(terms.request_id, &*env.entropy)?,
             attempt: terms.attempt,
-            deadline: Instant::now() + allowed_time(terms.timeout),
+            deadline: Instant::now() + terms.time(),
             place: Mutex::new(Some(place)),
             clock: env.clock.clone(),
         })
@@ -121,14 +134,16 @@ impl Caller {
     }
 
     /// For a decision that the log will check.
-    pub(crate) fn call(&self, state: &State) -> Call<'_> {
-        state.call(&self.principal, &self.source)
+    pub(crate) fn call<'a>(&'a self, state: &'a State) -> Call<'a> {
+        state.call(&self.principal, &self.authentication, &self.source)
     }
 
     /// For a read. Recorded time stands still while the cluster is idle, and a read does not move it. So this node's clock counts.
-    pub(crate) fn reads(&self, state: &State) -> Call<'_> {
+    pub(crate) fn reads<'a>(&'a self, state: &'a State) -> Call<'a> {
+        let time = self.clock.now().max(state.time());
         Call {
-            time: self.clock.now().max(state.time()),
+            time,
+            standing: state.standing(&self.principal, &self.authentication, time),
             ..self.call(state)
         }
     }

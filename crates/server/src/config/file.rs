@@ -1,6 +1,6 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Hsm, JoinFile, Keys, Log, Raft, Tls, TlsKey};
+use super::{Hsm, JoinFile, Keys, Log, Raft, Tls, TlsKey, Web};
 use conclave_core::limits::VOTERS_MAX;
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
@@ -21,6 +21,7 @@ pub(super) struct File {
     pub(super) raft: Raft,
     #[serde(default)]
     pub(super) keys: Keys,
+    pub(super) web: Option<Web>,
 }
 
 #[derive(Deserialize)]
@@ -184,6 +185,11 @@ pub(super) fn check_raft(raft: &Raft) -> Result<(), String> {
         return Err("snapshot_every_entries must be at least 10".to_owned());
     }
     Ok(())
+}
+
+pub(super) fn check_web(web: Option<&Web>) -> Result<(), String> {
+    let is_good = web.is_none_or(|it| is_address(&it.listen));
+    is_good.then_some(()).ok_or("write host:port".to_owned())
 }
 
 pub(super) fn check_tls_key(key: &TlsKey, hsm: &Hsm) -> Result<(), String> {

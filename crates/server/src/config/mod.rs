@@ -2,6 +2,8 @@
 
 mod file;
 mod join_file;
+#[cfg(test)]
+mod tests;
 
 pub use join_file::JoinFile;
 
@@ -64,6 +66,15 @@ pub struct Config {
     pub hsm: Hsm,
     pub raft: Raft,
     pub keys: Keys,
+    /// `None`: the node has no web port.
+    pub web: Option<Web>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Web {
+    /// `host:port`.
+    pub listen: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -295,6 +306,7 @@ impl Config {
         } = place.map_err(|(field, rule)| wrong(field, rule))?;
         file::check_raft(&file.raft).map_err(|rule| wrong("raft", rule))?;
         file::check_tls_key(&file.tls.key, &file.hsm).map_err(|rule| wrong("tls.key", rule))?;
+        file::check_web(file.web.as_ref()).map_err(|rule| wrong("web.listen", rule))?;
         let hours = |it: u16| Duration::from_secs(u64::from(it) * 3_600);
 
         Ok(Self {
@@ -324,6 +336,7 @@ impl Config {
             hsm: file::locate(file.hsm, base),
             raft: file.raft,
             keys: file.keys,
+            web: file.web,
         })
     }
 
@@ -337,93 +350,4 @@ fn read(path: &Path) -> Result<String, ConfigError> {
         path: path.to_owned(),
         source,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn text() -> String {
-        let member = |n: u64| {
-            format!(
-                "[[cluster.members]]\nid = {n}\nname = \"node{n}\"\napi = \"127.0.0.1:710{n}\"\n\
-                 peer = \"127.0.0.1:720{n}\"\n"
-            )
-        };
-        format!(
-            "[cluster]\nid = \"{}\"\nadmins = [\"admin\"]\n{}{}{}[node]\nid = 2\n\
-             data_dir = \"data\"\n[tls]\nca = \"ca.pem\"\ncert = \"c.pem\"\nkey = \"k.pem\"\n\
-             crl = [\"revoked.pem\"]\n\
-             [hsm]\nkind = \"software\"\n",
-            "ab".repeat(16),
-            member(1),
-            member(2),
-            member(3)
-        )
-    }
-
-    fn parse(text: &str) -> Result<Config, ConfigError> {
-        Config::parse(text, Path::new("/etc/conclave/node.toml"))
-    }
-
-    #[test]
-    fn a_good_file_is_accepted_and_paths_are_relative_to_it() {
-        let config = parse(&text()).unwrap();
-        assert_eq!(config.this_member().api, "127.0.0.1:7102");
-        assert_eq!(config.data_dir, Path::new("/etc/conclave/data"));
-        assert_eq!(config.tls.crl, [Path::new("/etc/conclave/revoked.pem")]);
-        assert_eq!(config.raft.heartbeat_ms, 100);
-        let key = Path::new("/etc/conclave/k.pem");
-        assert_eq!(config.tls.key, TlsKey::File(key.to_owned()));
-    }
-
-    #[test]
-    fn the_level_rises_by_itself_only_on_request() {
-        assert_eq!(parse(&text()).unwrap().raise_level_after, None);
-        let text = text().replace("admins", "raise_level_after_hours = 2\nadmins");
-        assert_eq!(
-            parse(&text).unwrap().raise_level_after,
-            Some(Duration::from_secs(7_200))
-        );
-    }
-
-    #[test]
-    fn the_private_key_may_be_in_the_hsm() {
-        let pkcs11 = "kind = \"pkcs11\"\nmodule = \"m.so\"\ntoken = \"t\"\npin_file = \"pin\"";
-        let text = text().replace("kind = \"software\"", pkcs11);
-        let config = parse(&text.replace("k.pem", "hsm:node2")).unwrap();
-        assert_eq!(config.tls.key, TlsKey::Hsm("node2".to_owned()));
-    }
-
-    #[test]
-    fn each_rule_is_enforced_and_named() {
-        let cases = [
-            ("id = 2\ndata_dir", "id = 7\ndata_dir", "node.id"),
-            ("abab", "zz", "cluster.id"),
-            ("[\"admin\"]", "[]", "cluster.admins"),
-            ("[\"admin\"]", "[\"Admin\"]", "cluster.admins"),
-            ("127.0.0.1:7103", "127.0.0.1:7102", "cluster.members"),
-            ("127.0.0.1:7103", "127.0.0.1", "cluster.members"),
-            ("id = 3", "id = 2", "cluster.members"),
-            ("data_dir", "data_dirr", "data_dirr"),
-            ("kind = \"software\"", "kind = \"paper\"", "paper"),
-            ("\"k.pem\"", "\"hsm:\"", "tls.key"),
-            ("\"k.pem\"", "\"hsm:node2\"", "tls.key"),
-        ];
-        for (from, to, named) in cases {
-            let error = parse(&text().replacen(from, to, 1))
-                .unwrap_err()
-                .to_string();
-            assert!(error.contains(named), "{from} -> {to}: {error}");
-        }
-    }
-
-    #[test]
-    fn an_even_number_of_members_is_refused() {
-        let text = text();
-        let cut = text.find("[[cluster.members]]\nid = 3").unwrap();
-        let end = text.find("[node]").unwrap();
-        let two = format!("{}{}", &text[..cut], &text[end..]);
-        assert!(parse(&two).unwrap_err().to_string().contains("odd"));
-    }
 }

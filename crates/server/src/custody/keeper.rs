@@ -6,8 +6,10 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::{ServiceError, ShareProblem};
 use crate::material::{Attempt, Closings, Keks, Unsealed, keep_from_swap};
+use conclave_core::access::Why;
 use conclave_core::{
-    Act, AttemptId, Change, Custody, CustodyEvent, PrincipalName, Refusal, SetId, Target,
+    Act, AttemptId, Change, Custody, CustodyEvent, Forbidden, PrincipalName, Refusal, SetId,
+    Standing, Target,
 };
 use conclave_crypto::{RootKey, Share, ShareSet, root, share};
 use conclave_env::HsmError;
@@ -116,7 +118,14 @@ pub(super) fn check_caller(
         }
         let is_for_custodians = matches!(act, Act::Seal | Act::Unseal);
         if is_for_custodians && state.is_custodian(&caller.principal) {
-            return Ok(());
+            match caller.reads(state).standing {
+                Standing::Certified => return Ok(()),
+                Standing::LoggedIn if act == Act::Unseal => {
+                    let why = Why::NotCertified;
+                    return Err(Forbidden { act, why }.into());
+                }
+                Standing::LoggedIn | Standing::Credential(_) | Standing::Ended(_) => {}
+            }
         }
         caller.may(state, act, Target::CLUSTER)
     })

@@ -1,8 +1,9 @@
 //! The gRPC code and the reason of each error.
 
 use super::ServiceError;
+use conclave_core::login::LoginRefusal;
 use conclave_core::members::MemberRefusal;
-use conclave_core::{Denial, Refusal, UseRefusal};
+use conclave_core::{Denial, Forbidden, Refusal, UseRefusal};
 use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -36,11 +37,14 @@ impl ServiceError {
             Self::Refused(it @ Refusal::KeyringFull { .. }) => (refusal_code(it), it.reason(), Some(Use::LimitReached)),
             Self::Refused(it) => (refusal_code(it), it.reason(), None),
             Self::Share(it) => (it.code(), it.reason(), None),
+            Self::Login(it) => (it.row().0, it.row().1, None),
 
             Self::Invalid { .. }           => (InvalidArgument,    "INVALID_REQUEST",         None),
             Self::PageToken(_)             => (InvalidArgument,    "PAGE_TOKEN_INVALID",      None),
             Self::Forbidden { .. }         => (PermissionDenied,   "PERMISSION_DENIED",       None),
             Self::CertificateEnded { .. }  => (Unauthenticated,    "CERTIFICATE_ENDED",       None),
+            Self::Ended(_)                 => (Unauthenticated,    "AUTHENTICATION_ENDED",    None),
+            Self::NoCredential             => (Unauthenticated,    "CREDENTIAL_INVALID",      None),
             Self::Ciphertext(_)            => (InvalidArgument,    "CIPHERTEXT_INVALID",      Some(Use::CiphertextInvalid)),
             Self::DoesNotOpen { .. }       => (InvalidArgument,    "CIPHERTEXT_INVALID",      Some(Use::CiphertextInvalid)),
             Self::PublicKeyInvalid(_)      => (InvalidArgument,    "PUBLIC_KEY_INVALID",      Some(Use::PublicKeyInvalid)),
@@ -88,9 +92,17 @@ impl From<ServiceError> for Status {
     }
 }
 
+fn forbidden_code(why: &Forbidden) -> Code {
+    if why.refusal() == UseRefusal::AuthenticationEnded {
+        Code::Unauthenticated
+    } else {
+        Code::PermissionDenied
+    }
+}
+
 fn denial_code(denial: &Denial) -> Code {
     match denial {
-        Denial::Permission { .. } | Denial::Compromised { .. } => Code::PermissionDenied,
+        Denial::Permission { why, .. } | Denial::Compromised { why, .. } => forbidden_code(why),
         Denial::Quota { .. } => Code::ResourceExhausted,
         Denial::KeyNotFound(_) | Denial::VersionNotFound { .. } => Code::NotFound,
         Denial::State { .. }
@@ -102,16 +114,18 @@ fn denial_code(denial: &Denial) -> Code {
 
 fn refusal_code(refusal: &Refusal) -> Code {
     match refusal {
-        Refusal::PermissionDenied(_) => Code::PermissionDenied,
+        Refusal::PermissionDenied(why) => forbidden_code(why),
         Refusal::KeyNotFound(_)
         | Refusal::VersionNotFound { .. }
         | Refusal::DataKeyNotFound(_)
         | Refusal::ImportJobNotFound(_)
         | Refusal::AliasNotFound(_)
         | Refusal::RuleNotFound(_)
+        | Refusal::Login(LoginRefusal::NoIssuer(_))
         | Refusal::Members(MemberRefusal::NotFound(_))
         | Refusal::RecordNotFound { .. } => Code::NotFound,
         Refusal::KeyExists(_)
+        | Refusal::Login(LoginRefusal::Twice(_))
         | Refusal::Members(MemberRefusal::Exists(_) | MemberRefusal::Claimed(_))
         | Refusal::AliasExists { .. } => Code::AlreadyExists,
         Refusal::NotFormed => Code::Unavailable,

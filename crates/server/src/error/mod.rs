@@ -1,15 +1,19 @@
 //! Why a call fails.
 
 mod codes;
+mod login;
 mod page_token;
 mod share;
 
 use crate::time::timestamp;
 use conclave_core::approval::Export;
-use conclave_core::{DataKeyId, Denial, Forbidden, KekNumber, Level, NodeId, Refusal, TimeMs};
+use conclave_core::{
+    DataKeyId, Denial, Ended, Forbidden, KekNumber, Level, NodeId, Refusal, TimeMs,
+};
 use conclave_crypto::CryptoError;
 use conclave_env::{HsmError, StoreError};
 use conclave_raft::RaftError;
+pub use login::LoginProblem;
 pub use page_token::PageTokenError;
 pub use share::ShareProblem;
 use std::fmt::Display;
@@ -37,6 +41,15 @@ pub enum ServiceError {
     },
     #[error("your certificate expired at {}: renew it, and connect again", timestamp(*.at))]
     CertificateEnded { at: TimeMs },
+    #[error(transparent)]
+    Ended(#[from] Ended),
+    #[error(transparent)]
+    Login(#[from] LoginProblem),
+    #[error(
+        "this call needs a credential of this cluster in the header `authorization: Bearer CREDENTIAL`; with a certificate, call \
+         the API port"
+    )]
+    NoCredential,
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("{0}")]

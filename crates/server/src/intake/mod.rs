@@ -4,6 +4,10 @@
 
 mod answers;
 mod certified;
+mod recognise;
+mod strangers;
+#[cfg(test)]
+mod tests;
 
 use crate::callers::{Party, Portion, give_way};
 use crate::context::NodeContext;
@@ -25,14 +29,19 @@ use http_body_util::{BodyExt as _, StreamBody};
 use parking_lot::Mutex;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost::{DecodeError, Message as _};
+pub(crate) use recognise::{Bearers, watched};
 use std::collections::VecDeque;
+use std::future::ready;
 use std::mem;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+pub(crate) use strangers::Strangers;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
+use tonic::server::NamedService;
+use tower::ServiceExt as _;
 
 /// gRPC puts a flag and the length before each message.
 const PREFIX_BYTES: usize = 5;
@@ -47,10 +56,15 @@ pub(crate) struct Intake<S> {
     pub(crate) inner: S,
 }
 
+impl<S: NamedService> NamedService for Intake<S> {
+    const NAME: &'static str = S::NAME;
+}
+
 impl<S> Service<Request<Body>> for Intake<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>>,
+    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send + 'static,
+    S::Error: Send,
 {
     type Response = Response<Body>;
     type Error = S::Error;
@@ -61,14 +75,42 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let party = match self
+            .context
+            .party_at(request.extensions().get(), request.headers())
+        {
+            Ok(party) => party,
+            Err(error) => return Box::pin(ready(Ok(Status::from(error).into_http()))),
+        };
+        if self.context.has_ended(&party).is_none() {
+            return self.pass(&party, request);
+        }
+        let mut this = self.clone();
+        Box::pin(async move {
+            if let Err(error) = this.context.recognise_late(&party).await {
+                return Ok(Status::from(error).into_http());
+            }
+            this.inner.ready().await?;
+            this.pass(&party, request).await
+        })
+    }
+}
+
+impl<S> Intake<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+    S::Future: Send + 'static,
+{
+    fn pass(
+        &mut self,
+        party: &Party,
+        request: Request<Body>,
+    ) -> BoxFuture<Response<Body>, S::Error> {
+        self.context.note_bearer(party);
+        let principal = party.principal().clone();
         let memory = Arc::default();
-        let party = Party::at(request.extensions().get());
-        let opened = party.and_then(|it| {
-            let principal = it.principal();
-            Ok((principal.clone(), self.context.open_call(principal)?))
-        });
-        let (principal, open) = match opened {
-            Ok(opened) => opened,
+        let open = match self.context.open_call(&principal) {
+            Ok(open) => open,
             Err(error) => return Box::pin(async { Ok(Status::from(error).into_http()) }),
         };
         let (mut head, body) = request.into_parts();
@@ -354,82 +396,4 @@ fn count_fields(mut message: &[u8], is_nested: bool, count: &mut usize) -> Resul
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use prost_types::field_descriptor_proto::{Label, Type};
-    use prost_types::{DescriptorProto, FileDescriptorSet};
-    use std::collections::BTreeMap;
-
-    fn messages(prefix: &str, of: &[DescriptorProto], all: &mut BTreeMap<String, DescriptorProto>) {
-        for message in of {
-            let name = format!("{prefix}.{}", message.name());
-            messages(&name, &message.nested_type, all);
-            all.insert(name, message.clone());
-        }
-    }
-
-    /// The repeated fields that are at least `levels` levels deep in a message.
-    fn lists_below(levels: u8, name: &str, all: &BTreeMap<String, DescriptorProto>) -> Vec<String> {
-        let mut lists = Vec::new();
-        for field in all.get(name).iter().flat_map(|it| &it.field) {
-            if levels == 0 && field.label() == Label::Repeated {
-                lists.push(format!("{name}.{}", field.name()));
-            }
-            let deeper = levels.saturating_sub(1);
-            lists.extend(lists_below(deeper, field.type_name(), all));
-        }
-        lists
-    }
-
-    #[test]
-    fn no_list_is_too_deep_to_be_counted() {
-        let set = FileDescriptorSet::decode(conclave_proto::DESCRIPTORS).unwrap();
-        let mut all = BTreeMap::new();
-        for file in &set.file {
-            messages(
-                &format!(".{}", file.package()),
-                &file.message_type,
-                &mut all,
-            );
-        }
-        let services = set.file.iter().flat_map(|file| &file.service);
-        let mut methods = 0;
-        for method in services.flat_map(|service| &service.method) {
-            methods += 1;
-            let counted = if is_nested(method.name()) { 2 } else { 1 };
-            let lists = lists_below(counted, method.input_type(), &all);
-            assert!(lists.is_empty(), "{}: {lists:?}", method.name());
-            // A packed list counts as one field, so only the length of the request bounds it.
-            let mut fields = all[method.input_type()].field.iter();
-            let is_packed =
-                fields.any(|it| it.label() == Label::Repeated && it.r#type() == Type::Uint64);
-            assert!(
-                !is_packed || bytes_max(method.name()) * 8 <= SMALL_REQUEST_BYTES_MAX,
-                "{}",
-                method.name()
-            );
-        }
-        assert!(methods > 50, "{methods}");
-        let key = lists_below(1, ".conclave.v1.ImportKeyRequest", &all);
-        assert_eq!(key, [".conclave.v1.CreateKeyRequest.labels"]);
-    }
-
-    #[test]
-    fn what_the_decoder_passes_over_hides_no_fields() {
-        let count = |message: &[u8], is_nested| {
-            let mut count = 0;
-            drop(count_fields(message, is_nested, &mut count));
-            count
-        };
-        // Field 15 with a byte that is no message; field 1 with three empty fields.
-        let message = [15 << 3 | 2, 1, 0, 1 << 3 | 2, 6, 42, 0, 42, 0, 42, 0];
-        assert_eq!(count(&message, false), 2);
-        // The bad byte counts as a field too.
-        assert_eq!(count(&message, true), 6);
-        let many = [42, 0].repeat(2 * FIELDS_MAX);
-        assert_eq!(count(&many, false), FIELDS_MAX + 1);
-    }
 }

@@ -16,6 +16,7 @@ mod pairs;
 mod ready;
 mod receiving;
 mod seal;
+mod service;
 mod signing;
 mod software_keks;
 
@@ -64,6 +65,7 @@ pub struct Unsealed {
     software: RwLock<SoftwareKeks>,
     integrity: IntegrityKey,
     audit_seed: AuditSigningSeed,
+    service: service::Service,
     versions: Arc<LoadedVersions>,
     drawn: Drawn,
     at_hsm: Turns,
@@ -138,6 +140,7 @@ impl Unsealed {
             generation,
             software: RwLock::default(),
             audit_seed,
+            service: service::Service::new(&integrity),
             integrity,
             versions: Arc::new(LoadedVersions::new(LOADED_VERSIONS_MAX, hsm.clone())),
             drawn: Drawn::new(),

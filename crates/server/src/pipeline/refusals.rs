@@ -91,7 +91,12 @@ impl Refused {
     /// `apply` does not need them: it compares revisions.
     fn without_contexts(self) -> Self {
         match self {
-            Self::Use(record) if record.refusal == Some(UseRefusal::PermissionDenied) => {
+            Self::Use(record)
+                if matches!(
+                    record.refusal,
+                    Some(UseRefusal::PermissionDenied | UseRefusal::AuthenticationEnded)
+                ) =>
+            {
                 Self::Use(Box::new(UseRecord {
                     context: EncryptionContext::default(),
                     destination_context: EncryptionContext::default(),
@@ -107,9 +112,9 @@ impl Refused {
         match self {
             Self::Use(record) => state.is_decision_current(record),
             Self::Write(write) => match &write.actor {
-                Actor::Principal(principal, _) => state
+                Actor::Principal(principal, authentication) => state
                     .check_write(
-                        &state.call(principal, &write.source),
+                        &state.call(principal, authentication, &write.source),
                         write.request,
                         &write.change,
                     )

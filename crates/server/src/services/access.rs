@@ -11,7 +11,7 @@ use conclave_core::limits::SIGNATURE_BYTES_MAX;
 use conclave_core::outcome::Malformation;
 use conclave_core::{
     Access, Act, Call, Change, Forbidden, PrincipalName, ProposalId, Refusal, Revision, Rule,
-    RulesChange, Scope, State, Target, Written,
+    RulesChange, Scope, Standing, State, Target, Written,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, access_service_server::AccessService};
@@ -145,6 +145,34 @@ impl AccessService for AccessApi {
         self.0.write(&caller, Change::Approval(step)).await?;
         Ok(Response::new(wire::WithdrawProposalResponse {}))
     }
+
+    async fn list_issuers(
+        &self,
+        request: Request<wire::ListIssuersRequest>,
+    ) -> Result<Response<wire::ListIssuersResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.issuers(&caller, request.get_ref()).await?,
+        ))
+    }
+
+    async fn refresh_issuer(
+        &self,
+        request: Request<wire::RefreshIssuerRequest>,
+    ) -> Result<Response<wire::Issuer>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.refresh(&caller, request.into_inner()).await?,
+        ))
+    }
+
+    async fn draw_credential(
+        &self,
+        request: Request<wire::DrawCredentialRequest>,
+    ) -> Result<Response<wire::DrawCredentialResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(self.draw(&caller, request.get_ref()).await?))
+    }
 }
 
 fn rules(field: &'static str, lines: &[String]) -> Result<BTreeSet<Rule>, ServiceError> {
@@ -155,7 +183,7 @@ fn rules(field: &'static str, lines: &[String]) -> Result<BTreeSet<Rule>, Servic
     (1..).zip(lines).map(read).collect()
 }
 
-fn optional_principal(name: &str) -> Result<Option<PrincipalName>, ServiceError> {
+pub(super) fn optional_principal(name: &str) -> Result<Option<PrincipalName>, ServiceError> {
     (!name.is_empty())
         .then(|| convert::principal(name))
         .transpose()
@@ -295,7 +323,7 @@ fn test(
                 scope.keyring()
             },
         )?;
-        call.principal = other;
+        (call.principal, call.standing) = (other, Standing::Certified);
     }
     if !asked.source.is_empty() {
         asked

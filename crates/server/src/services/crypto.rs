@@ -8,7 +8,7 @@ mod session;
 mod signatures;
 
 use super::convert;
-use crate::callers::{Caller, Party};
+use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::intake::Admitted;
@@ -45,7 +45,7 @@ macro_rules! calls {
                 &self,
                 request: Request<Streaming<wire::UseRequest>>,
             ) -> Result<Response<session::Replies>, Status> {
-                let party = Party::of(&request)?;
+                let party = self.0.party(&request)?;
                 let admitted = request.extensions().get::<Admitted>().cloned();
                 let admitted = admitted.unwrap_or_default();
                 let replies = session::converse(self.0.clone(), party, admitted, request.into_inner());

@@ -215,10 +215,7 @@ impl NodeContext {
         let mut has_caught_up = false;
         for round in 0..DECISIONS_MAX {
             self.step_in(caller)?;
-            let unsealed = self
-                .seal
-                .unsealed()
-                .map_err(|sealed| self.check_takes_keys().err().unwrap_or(sealed))?;
+            let unsealed = self.unsealed()?;
             let replica = self.replica.get()?;
             self.check_state(&replica, caller.deadline).await?;
             let mut record = blank_record(caller, it.operation());

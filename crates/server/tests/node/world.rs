@@ -381,7 +381,7 @@ impl World {
     pub(crate) fn channel_until(&self, identity: RemoteIdentity, end: TimeMs) -> Channel {
         let address = match identity {
             RemoteIdentity::Node(_) => peer(self.id),
-            RemoteIdentity::Principal(_) => api(self.id),
+            RemoteIdentity::Principal(_) | RemoteIdentity::Stranger(_) => api(self.id),
         };
         let network = self.network.seen_by(identity).certified_until(end);
         let connect = tower::service_fn(move |_: http::Uri| {

@@ -27,6 +27,7 @@ file that CONCLAVE_CONFIG names:
   ca = \"ca.pem\"            # relative to this file
   cert = \"alice.pem\"
   cert_key = \"alice.key\"
+  web = [\"kms1.example:7301\"]    # for `conclave login`, which replaces cert and cert_key
 
 Exit codes: 0 done, 1 refused or failed, 2 wrong usage. Standard output carries only what
 was asked for.";
@@ -173,6 +174,11 @@ mod tests {
         "conclave access add allow bob user on payments",
         "conclave access remove allow bob admin on *",
         "conclave access list",
+        "conclave access revoke stolen.pem",
+        "conclave access issuer refresh spiffe://example.org --from -",
+        "conclave access credential create app --for a --until 2030-01-01T00:00:00Z --out f",
+        "conclave login --web a:1 --token-file f --as app",
+        "conclave login --issuer https://a --client-id c",
         "conclave access whoami",
         "conclave completions bash",
     ];
@@ -263,6 +269,11 @@ mod tests {
         ),
         ("conclave status --timeout soon", ErrorKind::ValueValidation),
         ("conclave status --output xml", ErrorKind::InvalidValue),
+        ("conclave login", ErrorKind::MissingRequiredArgument),
+        (
+            "conclave login --token-file f --github a",
+            ErrorKind::ArgumentConflict,
+        ),
         ("conclave access add", ErrorKind::MissingRequiredArgument),
         (
             "conclave custody seal --node 1 --all",

@@ -17,11 +17,22 @@ pub(crate) struct Settings {
     pub(crate) cert_key: PathBuf,
 }
 
+pub(crate) struct LoginSettings {
+    pub(crate) web: Vec<String>,
+    pub(crate) ca: PathBuf,
+    /// For the certificate and its key.
+    pub(crate) file: PathBuf,
+    /// Whether commands would use another certificate.
+    pub(crate) is_hidden: bool,
+}
+
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Profile {
     #[serde(default)]
     endpoints: Vec<String>,
+    #[serde(default)]
+    web: Vec<String>,
     ca: Option<PathBuf>,
     cert: Option<PathBuf>,
     cert_key: Option<PathBuf>,
@@ -37,9 +48,36 @@ struct ProfileFile {
 
 /// Fills in the settings that have no option.
 pub(crate) fn resolve(global: &Global) -> Result<Settings, CliError> {
-    let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+    settle(global, &variable, profile_path(&variable).as_deref())
+}
+
+pub(crate) fn resolve_login(
+    global: &Global,
+    web: Vec<String>,
+    out: Option<PathBuf>,
+) -> Result<LoginSettings, CliError> {
     let file = profile_path(&variable);
-    settle(global, &variable, file.as_deref())
+    let chosen = choose(global, &variable, file.as_deref(), |it| {
+        it.is_whole() && !it.web.is_empty()
+    })?;
+    let missing = |what: &str| CliError::Settings {
+        problem: format!("you did not say {what}"),
+        remedy: "see `conclave login --help`",
+    };
+    let web = [web, chosen.web].into_iter().find(|it| !it.is_empty());
+    let out = out.or(login_file(global, file.as_deref())?);
+    Ok(LoginSettings {
+        web: web.ok_or_else(|| missing("at which web ports to log in (--web)"))?,
+        ca: chosen
+            .ca
+            .ok_or_else(|| missing("which authority to trust (--ca)"))?,
+        file: out.ok_or_else(|| missing("where to keep the certificate (--out)"))?,
+        is_hidden: chosen.cert.is_some(),
+    })
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 fn profile_path(variable: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
@@ -58,8 +96,24 @@ fn settle(
     variable: &dyn Fn(&str) -> Option<String>,
     file: Option<&Path>,
 ) -> Result<Settings, CliError> {
+    let mut chosen = choose(global, variable, file, Profile::is_whole)?;
+    if chosen.cert.is_none() && chosen.cert_key.is_none() {
+        chosen.cert = login_file(global, file)?.filter(|it| it.exists());
+        chosen.cert_key.clone_from(&chosen.cert);
+    }
+    chosen.into_settings()
+}
+
+/// Reads the default profile only if the other settings are not enough.
+fn choose(
+    global: &Global,
+    variable: &dyn Fn(&str) -> Option<String>,
+    file: Option<&Path>,
+    is_enough: fn(&Profile) -> bool,
+) -> Result<Profile, CliError> {
     let options = Profile {
         endpoints: global.endpoints.clone(),
+        web: Vec::new(),
         ca: global.ca.clone(),
         cert: global.cert.clone(),
         cert_key: global.cert_key.clone(),
@@ -68,23 +122,38 @@ fn settle(
         Some(name) => named_profile(name, file)?,
         None => Profile::default(),
     };
-    let chosen = options.or(named).or(from_environment(variable));
-    let chosen = if chosen.is_whole() {
-        chosen
-    } else {
-        chosen.or(default_profile(file)?)
-    };
-    chosen.into_settings()
+    // A profile for logins has no certificate, and takes none from elsewhere.
+    let logs_in = !named.web.is_empty() && named.cert.is_none();
+    let own = options.or(named);
+    let mut chosen = own.clone().or(from_environment(variable));
+    if !is_enough(&chosen) {
+        chosen = chosen.or(default_profile(file)?);
+    }
+    if logs_in {
+        (chosen.cert, chosen.cert_key) = (own.cert, own.cert_key);
+    }
+    Ok(chosen)
+}
+
+/// Each profile has its own login, beside the file of profiles.
+fn login_file(global: &Global, file: Option<&Path>) -> Result<Option<PathBuf>, CliError> {
+    let name = global.profile.clone().or(read(file)?.default);
+    let name = format!(
+        "logins/{}.pem",
+        name.as_deref().unwrap_or("default").replace('/', "-")
+    );
+    Ok(file.map(|it| it.with_file_name(name)))
 }
 
 fn from_environment(variable: &dyn Fn(&str) -> Option<String>) -> Profile {
-    let endpoints = variable("CONCLAVE_ENDPOINTS").unwrap_or_default();
-    let endpoints = endpoints
-        .split(',')
-        .map(str::trim)
-        .filter(|one| !one.is_empty());
+    let list = |name| {
+        let all = variable(name).unwrap_or_default();
+        let all = all.split(',').map(str::trim).filter(|one| !one.is_empty());
+        all.map(str::to_owned).collect()
+    };
     Profile {
-        endpoints: endpoints.map(str::to_owned).collect(),
+        endpoints: list("CONCLAVE_ENDPOINTS"),
+        web: list("CONCLAVE_WEB"),
         ca: variable("CONCLAVE_CA").map(PathBuf::from),
         cert: variable("CONCLAVE_CERT").map(PathBuf::from),
         cert_key: variable("CONCLAVE_CERT_KEY").map(PathBuf::from),
@@ -143,13 +212,10 @@ impl Profile {
     }
 
     fn or(self, other: Self) -> Self {
-        let endpoints = if self.endpoints.is_empty() {
-            other.endpoints
-        } else {
-            self.endpoints
-        };
+        let first = |own: Vec<String>, other| if own.is_empty() { other } else { own };
         Self {
-            endpoints,
+            endpoints: first(self.endpoints, other.endpoints),
+            web: first(self.web, other.web),
             ca: self.ca.or(other.ca),
             cert: self.cert.or(other.cert),
             cert_key: self.cert_key.or(other.cert_key),
@@ -175,7 +241,9 @@ impl Profile {
             ca: self
                 .ca
                 .ok_or_else(|| missing("which authority to trust (--ca)"))?,
-            cert: self.cert.ok_or_else(|| missing("who you are (--cert)"))?,
+            cert: self
+                .cert
+                .ok_or_else(|| missing("who you are (--cert, or `conclave login`)"))?,
             cert_key: self
                 .cert_key
                 .ok_or_else(|| missing("how to prove who you are (--cert-key)"))?,
@@ -279,6 +347,22 @@ mod tests {
         assert_eq!(settings.endpoints, ["prod:1", "prod:2"]);
         assert_eq!(settings.ca, dir.path().join("prod-ca.pem"));
         assert_eq!(settings.cert, Path::new("mine.pem"));
+    }
+
+    #[test]
+    fn a_profile_for_logins_takes_its_own_login_and_no_other_certificate() {
+        let (dir, path) = file(&format!("{FILE}[profiles.me]\nweb = [\"web:1\"]"));
+        let global = Global {
+            profile: Some("me".to_owned()),
+            ..Global::default()
+        };
+        let error = settle(&global, &environment, Some(&path)).unwrap_err();
+        assert!(error.to_string().contains("conclave login"), "{error}");
+        let login = dir.path().join("logins/me.pem");
+        fs::create_dir(dir.path().join("logins")).unwrap();
+        fs::write(&login, "").unwrap();
+        let settings = settle(&global, &environment, Some(&path)).unwrap();
+        assert_eq!([&settings.cert, &settings.cert_key], [&login, &login]);
     }
 
     #[test]

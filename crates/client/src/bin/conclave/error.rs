@@ -48,6 +48,9 @@ pub(crate) enum CliError {
     },
     #[error("cannot set up TLS: {problem}")]
     Tls { problem: String },
+    /// An issuer of tokens failed or refused.
+    #[error("{0}")]
+    Issuer(String),
     /// Bytes would go to a terminal.
     #[error("the result is binary and standard output is a terminal")]
     Terminal,
@@ -119,6 +122,7 @@ impl CliError {
             Self::Proof { .. } => "PROOF_INVALID",
             Self::Settings { .. } => "BAD_SETTINGS",
             Self::Tls { .. } => "TLS_FAILED",
+            Self::Issuer(_) => "ISSUER_FAILED",
             Self::Terminal => "TERMINAL",
             Self::Refused(_) | Self::No => "PERMISSION_DENIED",
             Self::Usage { .. } => "USAGE",
@@ -148,7 +152,12 @@ impl CliError {
             | Self::Nodes { remedy, .. }
             | Self::NothingDone { remedy, .. } => remedy,
             Self::Tls { .. } => {
-                "check that --ca, --cert and --cert-key name PEM files that belong together"
+                "check that --ca, --cert and --cert-key name PEM files that belong together; if a login has ended, run \
+                 `conclave login` again"
+            }
+            Self::Issuer(_) => {
+                "check the issuer's URL and settings; if its certificate is from your own authority, name this authority's file in \
+                 SSL_CERT_FILE"
             }
             Self::Terminal => {
                 "add --out FILE, or send it into a pipe; encrypt writes text with --base64"
@@ -187,6 +196,7 @@ impl CliError {
             | Self::BrokenPipe
             | Self::Refused(_)
             | Self::No
+            | Self::Issuer(_)
             | Self::Interrupted => 1,
         }
     }

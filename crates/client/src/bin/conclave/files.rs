@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Read, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use zeroize::Zeroizing;
@@ -10,6 +10,18 @@ use zeroize::Zeroizing;
 /// Reads a file of at most `max` bytes; the copy is wiped when it is dropped.
 pub(crate) fn read(path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, CliError> {
     let file = File::open(path).map_err(CliError::file("read", path))?;
+    read_from(file, path, max)
+}
+
+/// Like [`read`], but `-` is standard input.
+pub(crate) fn read_or_stdin(path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, CliError> {
+    if path == Path::new("-") {
+        return read_from(std::io::stdin(), Path::new("standard input"), max);
+    }
+    read(path, max)
+}
+
+fn read_from(file: impl Read, path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, CliError> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(max + 1));
     let bound = u64::try_from(max).unwrap_or(u64::MAX);
     file.take(bound + 1)

@@ -49,3 +49,13 @@ pub(crate) const BACKUP_ATTEMPTS_MAX: u32 = 4;
 pub(crate) const SCHEDULE_SECONDS_MAX: u64 = 366 * 86_400;
 pub(crate) const RULES_PER_PAGE: u32 = 1_000;
 pub(crate) const RULES_FILE_BYTES_MAX: usize = 16 << 20;
+/// Bytes of a file with a token or a login.
+pub(crate) const TOKEN_FILE_BYTES_MAX: usize = 17 * 1024;
+pub(crate) const KEY_SET_FILE_BYTES_MAX: usize = 128 * 1024;
+pub(crate) const ISSUER_ANSWER_BYTES_MAX: usize = KEY_SET_FILE_BYTES_MAX;
+/// For one request to an issuer.
+pub(crate) const ISSUER_DEADLINE: Duration = Duration::from_secs(20);
+/// How long a person may take to confirm a login in the browser.
+pub(crate) const DEVICE_WAIT_MAX: Duration = Duration::from_secs(1_800);
+/// The pause between two questions whether the person has confirmed, unless the issuer names another (RFC 8628).
+pub(crate) const DEVICE_POLL_PAUSE: Duration = Duration::from_secs(5);

@@ -8,6 +8,7 @@ mod destination;
 mod error;
 mod files;
 mod fleet;
+mod https;
 mod limits;
 mod output;
 mod parse;
@@ -31,6 +32,16 @@ fn main() -> ExitCode {
     // Forbids core dumps and debuggers, because this process sees plaintext and shares. Goes on if
     // the system does not allow this.
     let _ = harden_process();
+    // Before the parser, because its errors repeat arguments.
+    if std::env::args_os().any(|it| parse::is_secret(&it.to_string_lossy())) {
+        let error = CliError::Usage {
+            problem: "an argument is a token or a credential, and other programs can see arguments"
+                .to_owned(),
+            remedy: "give the name of a file that holds it, or - for standard input",
+        };
+        Output::new(output::Format::Text).error(&error);
+        return ExitCode::from(error.exit_code());
+    }
     let cli = Cli::parse();
     let output = Output::new(cli.global.output);
     let runtime = tokio::runtime::Builder::new_multi_thread()

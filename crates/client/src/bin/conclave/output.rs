@@ -97,7 +97,7 @@ pub(crate) fn say(text: &str) {
 }
 
 /// Removes control characters, so that a node's text cannot control the terminal.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let shown = |c: char| {
         if c.is_control() && c != '\n' {
             '\u{fffd}'

@@ -1,12 +1,13 @@
 //! The options, output and client of a command.
 
 use crate::cli::Global;
-use crate::connection::{self, Settings};
+use crate::connection::{self, LoginSettings, Settings};
 use crate::error::CliError;
 use crate::limits::CUSTODY_DEADLINE;
 use crate::output::Output;
 use conclave_client::limits::DEADLINE_DEFAULT;
 use conclave_client::{Client, ClientConfig, ClientError};
+use std::path::PathBuf;
 use std::time::Duration;
 
 pub(crate) struct Session {
@@ -27,6 +28,18 @@ impl Session {
     /// A client with time for ceremonies.
     pub(crate) fn custody_client(&self) -> Result<Client, CliError> {
         self.open(CUSTODY_DEADLINE)
+    }
+
+    pub(crate) fn deadline(&self) -> Duration {
+        self.global.timeout.unwrap_or(DEADLINE_DEFAULT)
+    }
+
+    pub(crate) fn login_settings(
+        &self,
+        web: Vec<String>,
+        out: Option<PathBuf>,
+    ) -> Result<LoginSettings, CliError> {
+        connection::resolve_login(&self.global, web, out)
     }
 
     fn open(&self, deadline: Duration) -> Result<Client, CliError> {

@@ -2,7 +2,7 @@
 //! slowed down.
 
 use async_trait::async_trait;
-use conclave_core::{NodeId, TimeMs};
+use conclave_core::NodeId;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -208,12 +208,8 @@ impl Network for TestNetwork {
             cuts,
             wires: self.wires.clone(),
         };
-        let remote = |node: NodeId| Remote {
-            identity: RemoteIdentity::Node(node),
-            address: format!("memory-{node}"),
-            fingerprint: [1; 32],
-            certified_until: TimeMs(u64::MAX),
-        };
+        let remote =
+            |node: NodeId| Remote::believed(RemoteIdentity::Node(node), format!("memory-{node}"));
         let theirs = Io::new(wire(theirs, self.node), remote(self.node));
         accept
             .send(theirs)

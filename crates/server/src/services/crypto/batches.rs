@@ -6,6 +6,7 @@ use crate::error::ServiceError;
 use crate::limits::BATCH_ITEMS_MAX;
 use crate::uses::{ONE_EACH, Results};
 use conclave_proto::v1 as wire;
+use tonic::Code;
 
 /// The result of a batch of one.
 pub(super) fn only<T>(results: Results<T>) -> Result<T, ServiceError> {
@@ -53,14 +54,16 @@ impl CryptoApi {
 }
 
 /// The results as a caller sees them. Fails the whole call if the node could do nothing for any item, so that the client
-/// asks another node. If an attempt may have done something, the error says so.
+/// asks another node, or logs in again. If an attempt may have done something, the error says so.
 pub(super) fn each<T>(
     results: Results<T>,
 ) -> Result<impl Iterator<Item = Result<T, wire::ItemError>>, ServiceError> {
-    let is_the_nodes = |it: &Result<T, ServiceError>| it.as_ref().is_err_and(ServiceError::passes);
+    let is_the_calls = |it: &ServiceError| it.passes() || it.code() == Code::Unauthenticated;
     let mut errors = results.iter().filter_map(|it| it.as_ref().err());
     let open = |it: &&ServiceError| !it.did_nothing();
-    if results.iter().all(is_the_nodes)
+    if results
+        .iter()
+        .all(|it| it.as_ref().is_err_and(is_the_calls))
         && let Some(error) = errors.clone().find(open).or_else(|| errors.next())
     {
         return Err(error.clone());
@@ -92,6 +95,8 @@ mod tests {
         let unknown = Err(ServiceError::Unknown { why: why() });
         let failed = each(vec![away(), unknown]).map(Iterator::count);
         assert_eq!(failed.unwrap_err().reason(), "OUTCOME_UNKNOWN");
+        let ended = each(vec![Err::<u8, _>(conclave_core::Ended::Login.into())]);
+        assert!(ended.is_err());
         for mixed in [vec![Ok(1), away()], vec![away(), bad()], vec![bad()]] {
             let count = mixed.len();
             assert_eq!(each(mixed).unwrap().count(), count);

@@ -15,6 +15,7 @@ pub(crate) mod finding;
 pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod key;
+mod login;
 pub(crate) mod mac;
 mod members;
 pub(crate) mod proof;
@@ -79,6 +80,8 @@ pub(crate) enum Command {
     /// Check backups, without a cluster
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Exchange a token for a certificate that lasts an hour
+    Login(login::LoginArgs),
     /// Who may do what
     #[command(subcommand)]
     Access(access::AccessCommand),
@@ -113,6 +116,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Audit(command) => audit::run(command, session).await,
         Command::Cluster(command) => cluster::run(&command, session).await,
         Command::Backup(command) => backup::run(&command, session),
+        Command::Login(args) => login::run(args, session).await,
         Command::Approve(args) => approve::approve(args, session).await,
         Command::Proposal(command) => approve::run(command, session).await,
         Command::Access(command) => access::run(command, session).await,

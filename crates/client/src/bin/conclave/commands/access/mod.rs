@@ -2,6 +2,7 @@
 
 mod edit;
 mod effect;
+mod identity;
 
 use super::crypt;
 use crate::error::CliError;
@@ -25,9 +26,11 @@ Examples:
   conclave access add 'deny * export on *'
   conclave access add 'limit portal decrypt 200/s, 50000/day on payments'
   conclave access add 'require 2 of ciso,dpo,platform for destroy on payments'
+  conclave access add 'issuer https://login.example.com'
+  conclave access add 'bind portal to https://login.example.com when sub = 00u1a2b3c4'
 
 A denial always wins, and the order of rules never matters. docs/access.md lists the acts, roles
-and conditions.")]
+and conditions. docs/logins.md explains issuers and bindings.")]
     Add(Line),
     /// Remove a rule
     #[command(after_help = "Example:\n  conclave access remove 'allow portal user on payments'")]
@@ -71,6 +74,23 @@ Example:
         /// The keyring must have an admin of its own
         #[arg(value_parser = keyring)]
         keyring: String,
+    },
+    /// The issuers of tokens, and their keys
+    #[command(subcommand)]
+    Issuer(identity::IssuerCommand),
+    /// Shared secrets, for programs that cannot use a certificate
+    #[command(subcommand)]
+    Credential(identity::CredentialCommand),
+    /// Revoke a certificate on all nodes at once, and every other certificate for the same key
+    #[command(after_help = "\
+Examples:
+  conclave access revoke stolen.pem
+  conclave access revoke 9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
+
+A program that logs in gets a new certificate by itself. To stop it, remove its `bind` rule.")]
+    Revoke {
+        /// A PEM file, or the `credential_id` of an audit record
+        certificate: String,
     },
     /// Show who you are to the cluster, and the rules about you
     #[command(after_help = "Example:\n  conclave access whoami")]
@@ -120,6 +140,11 @@ pub(crate) async fn run(command: AccessCommand, session: &Session) -> Result<(),
         AccessCommand::Add(it) => change.add = one(it.rule.join(" "))?,
         AccessCommand::Remove(it) => change.remove = one(it.rule.join(" "))?,
         AccessCommand::Close { keyring } => change.add = one(format!("close {keyring}"))?,
+        AccessCommand::Revoke { certificate } => {
+            change.add = [identity::revocation(&certificate, session)?].into();
+        }
+        AccessCommand::Issuer(it) => return identity::issuer(it, client, session).await,
+        AccessCommand::Credential(it) => return identity::credential(it, client, session).await,
         AccessCommand::Edit(args) => return edit::run(args, client, session).await,
         AccessCommand::Test(args) => return test(args, client, session).await,
         AccessCommand::Who { key } => return effect::who(key, client, session).await,
@@ -137,9 +162,13 @@ pub(crate) async fn run(command: AccessCommand, session: &Session) -> Result<(),
             return print(Some(&me), &fetch(client, "", &me).await?.rules, session);
         }
     }
+    make(&change, client, session).await
+}
+
+async fn make(change: &RulesChange, client: &Client, session: &Session) -> Result<(), CliError> {
     let present = Present::of(change.home().keyring(), client).await?;
-    send(&change, client).await?;
-    effect::print(&present, &change, session)
+    send(change, client).await?;
+    effect::print(&present, change, session)
 }
 
 impl Present {

@@ -1,0 +1,291 @@
+//! `conclave access issuer`, `credential` and `revoke`.
+
+use super::{bad_rule, fetch, make};
+use crate::error::CliError;
+use crate::https::{Https, text};
+use crate::limits::{KEY_SET_FILE_BYTES_MAX, MATERIAL_BYTES_MAX};
+use crate::parse::{credential_id, moment, principal};
+use crate::session::Session;
+use crate::{files, show, table};
+use clap::Subcommand;
+use conclave_client::{Client, v1};
+use conclave_core::access::{Identity, SPIFFE};
+use conclave_core::{Rule, RulesChange};
+use conclave_env::RemoteIdentity;
+use conclave_env::os::subject_of;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum IssuerCommand {
+    /// Show the issuers that rules name, and their keys
+    #[command(after_help = "Example:\n  conclave access issuer list")]
+    List,
+    /// Bring the present keys of issuers into the cluster; run this from a timer
+    #[command(after_help = "\
+You need the rule `allow NAME refresh on *`. Only the role `all` includes this act, because
+anybody who can replace an issuer's keys can log in with any binding of that issuer.
+
+Examples:
+  conclave access issuer refresh
+  conclave access issuer refresh spiffe://example.org --from bundle.json
+  kubectl get --raw /openid/v1/jwks | conclave access issuer refresh https://kubernetes.default.svc.cluster.local --from -")]
+    Refresh {
+        /// Only this issuer [default: all issuers with an https URL]
+        issuer: Option<String>,
+        /// A file with the keys, - for standard input, or an https URL [default: the `jwks_uri` in the issuer's configuration]
+        #[arg(long, requires = "issuer")]
+        from: Option<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CredentialCommand {
+    /// Make a secret for a program that cannot use a certificate
+    #[command(after_help = "\
+Nobody can get the secret again. `conclave access list --for PRINCIPAL` shows its rule.
+
+Example:
+  conclave access credential create billing --for payments --until 2027-06-01T00:00:00Z --out billing.secret")]
+    Create {
+        /// The principal that a caller with this secret acts as
+        #[arg(value_parser = principal)]
+        principal: String,
+        /// The keyring or the key that the secret is for, or '*'
+        #[arg(long = "for", value_name = "SCOPE")]
+        scope: String,
+        /// When the secret expires, such as 2027-06-01T00:00:00Z
+        #[arg(long, value_name = "TIME", value_parser = moment)]
+        until: prost_types::Timestamp,
+        /// A new file for the secret
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Revoke a credential: remove its rule
+    #[command(
+        after_help = "Example:\n  conclave access credential revoke 8f14e45fceea167a5a36dedd4bea2543"
+    )]
+    Revoke {
+        /// The id in its rule and in audit records; or a file with the secret, - for standard input
+        credential: String,
+    },
+}
+
+pub(super) async fn issuer(
+    command: IssuerCommand,
+    client: &Client,
+    session: &Session,
+) -> Result<(), CliError> {
+    let (issuer, from) = match command {
+        IssuerCommand::List => return print(&list(client).await?, session),
+        IssuerCommand::Refresh { issuer, from } => (issuer, from),
+    };
+    if let Some(issuer) = issuer {
+        return print(&[refresh(issuer, from.as_deref(), client).await?], session);
+    }
+    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    for it in list(client)
+        .await?
+        .into_iter()
+        .filter(|it| !it.url.starts_with(SPIFFE))
+    {
+        // One issuer that is down must not leave the others with old keys.
+        match refresh(it.url.clone(), None, client).await {
+            Ok(issuer) => done.push(issuer),
+            Err(error) => failed.push((it.url, error)),
+        }
+    }
+    print(&done, session)?;
+    let last = failed.pop();
+    for (url, error) in failed {
+        session.output.note(&format!("{url}: {error}"));
+    }
+    last.map_or(Ok(()), |(_, error)| Err(error))
+}
+
+async fn list(client: &Client) -> Result<Vec<v1::Issuer>, CliError> {
+    let mut all: Vec<v1::Issuer> = Vec::new();
+    loop {
+        let after = all.last().map(|it| it.url.clone()).unwrap_or_default();
+        let page = client
+            .list_issuers(v1::ListIssuersRequest {
+                after,
+                page_size: 0,
+            })
+            .await?;
+        if page.issuers.is_empty() {
+            return Ok(all);
+        }
+        all.extend(page.issuers);
+    }
+}
+
+async fn refresh(
+    issuer: String,
+    from: Option<&str>,
+    client: &Client,
+) -> Result<v1::Issuer, CliError> {
+    let key_set = match from {
+        Some(url) if url.contains("://") => Https::new()?.get(url, None).await?.to_string(),
+        Some(file) => String::from_utf8_lossy(&files::read_or_stdin(
+            file.as_ref(),
+            KEY_SET_FILE_BYTES_MAX,
+        )?)
+        .into_owned(),
+        None if issuer.starts_with(SPIFFE) => {
+            return Err(CliError::Usage {
+                problem: "a trust domain does not say where its bundle is".to_owned(),
+                remedy: "give the bundle with --from; `spire-server bundle show -format spiffe` prints it",
+            });
+        }
+        None => {
+            let https = Https::new()?;
+            let found = https.discover(&issuer).await?;
+            https
+                .get(text(&found, "jwks_uri", &issuer)?, None)
+                .await?
+                .to_string()
+        }
+    };
+    let request_id = Vec::new();
+    Ok(client
+        .refresh_issuer(v1::RefreshIssuerRequest {
+            request_id,
+            issuer,
+            key_set,
+        })
+        .await?)
+}
+
+fn print(issuers: &[v1::Issuer], session: &Session) -> Result<(), CliError> {
+    let refreshed = |it: &v1::Issuer| it.refreshed_at.as_ref().map(|at| show::time(Some(at)));
+    let row = |it: &v1::Issuer| {
+        let keys = (it.key_ids.len() + it.authorities as usize).to_string();
+        vec![
+            it.url.clone(),
+            it.audiences.join(","),
+            keys,
+            refreshed(it).unwrap_or("never".to_owned()),
+        ]
+    };
+    let json = |it: &v1::Issuer| json!({ "url": it.url, "audiences": it.audiences, "key_ids": it.key_ids, "authorities": it.authorities, "refreshed_at": refreshed(it) });
+    session.output.print(
+        || {
+            table::render(
+                &["ISSUER", "AUDIENCE", "KEYS", "REFRESHED"],
+                &issuers.iter().map(row).collect::<Vec<_>>(),
+            )
+        },
+        || json!({ "issuers": issuers.iter().map(json).collect::<Vec<_>>() }),
+    )
+}
+
+pub(super) async fn credential(
+    command: CredentialCommand,
+    client: &Client,
+    session: &Session,
+) -> Result<(), CliError> {
+    let mut change = RulesChange::default();
+    match command {
+        CredentialCommand::Create {
+            principal,
+            scope,
+            until,
+            out,
+        } => {
+            if out == Path::new("-") {
+                return Err(CliError::Usage {
+                    problem: "the secret goes only into a file".to_owned(),
+                    remedy: "give the name of a new file with --out",
+                });
+            }
+            let expires_at = Some(until);
+            let drawn = client
+                .draw_credential(v1::DrawCredentialRequest {
+                    principal,
+                    scope,
+                    expires_at,
+                })
+                .await?;
+            change.add.insert(drawn.rule.parse().map_err(bad_rule)?);
+            // First, because the rule may have to wait for approvals.
+            files::write_new(&out, Zeroizing::new(drawn.credential).as_bytes())?;
+            session.output.note(&format!(
+                "wrote the secret to {}. It works only with this rule, and with an `allow` rule for its principal:",
+                out.display()
+            ));
+        }
+        CredentialCommand::Revoke { credential } => {
+            let wanted = id_of(credential)?;
+            let is_it = |it: &Rule| matches!(it.identity(), Some(Identity::Credential { id, .. }) if id.to_string() == wanted);
+            let rules = fetch(client, "*", "").await?.rules;
+            change.remove = rules
+                .iter()
+                .filter_map(|it| it.text.parse().ok())
+                .filter(is_it)
+                .collect();
+            if change.remove.is_empty() {
+                return Err(CliError::NothingDone {
+                    problem: "no rule that you may see has a credential with this id".to_owned(),
+                    remedy: "look for the id with `conclave access list`",
+                });
+            }
+        }
+    }
+    make(&change, client, session).await
+}
+
+fn is_credential_id(text: &str) -> bool {
+    hex::decode(text).is_ok_and(|it| it.len() == 16)
+}
+
+/// `credential` is an id, or a file.
+fn id_of(credential: String) -> Result<String, CliError> {
+    if is_credential_id(&credential) {
+        return Ok(credential);
+    }
+    let secret = files::read_or_stdin(credential.as_ref(), MATERIAL_BYTES_MAX)?;
+    credential_id(&String::from_utf8_lossy(&secret)).ok_or_else(|| CliError::Usage {
+        problem: format!("{credential} holds no credential"),
+        remedy: "give the file that `conclave access credential create` has written, or the id in the rule",
+    })
+}
+
+/// `certificate` is a file, or the SHA-256 of a public key.
+pub(super) fn revocation(certificate: &str, session: &Session) -> Result<Rule, CliError> {
+    let path = Path::new(certificate);
+    if let Ok(rule) = format!("revoke certificate {certificate}").parse() {
+        session.output.note(
+            "note: this must be the SHA-256 of a public key, as audit records have it. The fingerprint of a certificate \
+             revokes nothing. If you are not sure, give the certificate's file",
+        );
+        return Ok(rule);
+    }
+    if is_credential_id(certificate) {
+        return Err(CliError::Usage {
+            problem: "this is the id of a credential, not of a certificate".to_owned(),
+            remedy: "run `conclave access credential revoke` with it",
+        });
+    }
+    let der = CertificateDer::from_pem_slice(&files::read(path, MATERIAL_BYTES_MAX)?).ok();
+    let subject = der.and_then(|it| subject_of(&it).ok());
+    if subject
+        .as_ref()
+        .is_some_and(|it| matches!(it.identity, RemoteIdentity::Node(_)))
+    {
+        return Err(CliError::NothingDone {
+            problem: "this is the certificate of a node, and rules do not stop nodes".to_owned(),
+            remedy: "have your authority revoke it: see \"Somebody was on a node\" in docs/operations.md",
+        });
+    }
+    let key = subject.and_then(|it| it.authentication.id().try_into().ok());
+    key.as_ref()
+        .map(Rule::revoking)
+        .ok_or_else(|| CliError::NoKey {
+            path: path.to_owned(),
+            expected: "a certificate of a principal, in PEM",
+        })
+}

@@ -1,0 +1,202 @@
+//! `conclave login`.
+
+use crate::destination::Destination;
+use crate::error::CliError;
+use crate::https::{Https, text};
+use crate::limits::{DEVICE_POLL_PAUSE, DEVICE_WAIT_MAX, TOKEN_FILE_BYTES_MAX};
+use crate::parse::{endpoints, principal};
+use crate::session::Session;
+use crate::{files, output};
+use clap::{ArgGroup, Args};
+use conclave_client::{ClientError, Login, Proof};
+use conclave_env::os::{OsEntropy, TlsDialer};
+use futures::FutureExt as _;
+use reqwest::Url;
+use serde_json::json;
+use std::env;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use zeroize::Zeroizing;
+
+/// The first line of a login's file. No other file is overwritten.
+const MARK: &str = "# Written by `conclave login`. Keep this file secret.\n";
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("proof").required(true), after_help = "\
+Examples:
+  conclave login --issuer https://login.example.com --client-id conclave    a person, with a browser
+  conclave login --token-file /var/run/secrets/conclave/token               Kubernetes, or any OIDC token
+  conclave login --github CLUSTER_ID                                        GitHub Actions
+  conclave login --svid svid.pem --svid-key svid_key.pem                    SPIFFE
+
+Later commands use the login for an hour, unless you give them another certificate. If the issuer
+needs a client secret, set CONCLAVE_CLIENT_SECRET. docs/logins.md explains issuers and bindings.")]
+pub(crate) struct LoginArgs {
+    /// A node's web port; repeat the option for several nodes [default: `web` in the profile, or `CONCLAVE_WEB`]
+    #[arg(long, value_name = "HOST:PORT", value_parser = endpoints)]
+    web: Vec<String>,
+    /// A file with a token, or - for standard input
+    #[arg(long, value_name = "FILE", group = "proof")]
+    token_file: Option<PathBuf>,
+    /// Ask GitHub Actions for a token with this audience: usually the cluster's id
+    #[arg(long, value_name = "AUDIENCE", group = "proof")]
+    github: Option<String>,
+    /// Confirm the login in a browser at this issuer (the device flow)
+    #[arg(long, value_name = "URL", group = "proof", requires = "client_id")]
+    issuer: Option<String>,
+    /// The id under which the issuer knows Conclave
+    #[arg(long, value_name = "ID", requires = "issuer")]
+    client_id: Option<String>,
+    /// An X.509-SVID, a PEM file
+    #[arg(long, value_name = "FILE", group = "proof", requires = "svid_key")]
+    svid: Option<PathBuf>,
+    /// The private key of the SVID, a PEM file
+    #[arg(long, value_name = "FILE", requires = "svid")]
+    svid_key: Option<PathBuf>,
+    /// Who you want to be, if you have several bindings
+    #[arg(long = "as", value_name = "PRINCIPAL", value_parser = principal)]
+    principal: Option<String>,
+    /// Write the certificate and its key into this file, for --cert and --cert-key or for another program
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+pub(crate) async fn run(args: LoginArgs, session: &Session) -> Result<(), CliError> {
+    let settings = session.login_settings(args.web.clone(), args.out.clone())?;
+    let network = TlsDialer::new(&settings.ca).map_err(|it| CliError::Tls {
+        problem: it.to_string(),
+    })?;
+    let path = &settings.file;
+    let is_other = |old: Zeroizing<Vec<u8>>| !old.is_empty() && !old.starts_with(MARK.as_bytes());
+    if path.is_file() && files::read(path, TOKEN_FILE_BYTES_MAX).map_or(true, is_other) {
+        return Err(CliError::Exists { path: path.clone() });
+    }
+    if args.out.is_none() {
+        files::create_dir(path.parent().unwrap_or(Path::new(".")))?;
+    }
+    let destination = Destination::open(Some(path), false)?;
+    let login = Login {
+        endpoints: settings.web,
+        principal: args.principal.clone(),
+        proof: proof(&args).await?,
+    };
+    let done = login
+        .once(
+            Arc::new(network),
+            Arc::new(OsEntropy::new()),
+            session.deadline(),
+        )
+        .await?;
+    let pem = Zeroizing::new([MARK, &done.pem()].concat());
+    destination.put(pem.as_bytes()).await?;
+    if settings.is_hidden && args.out.is_none() {
+        session.output.note(
+            "note: your settings name another certificate, and commands will use that one: unset CONCLAVE_CERT and \
+             CONCLAVE_CERT_KEY, or use a profile without `cert`",
+        );
+    }
+    let seconds = done.lifetime.as_secs();
+    session.output.print(
+        || {
+            format!(
+                "logged in as {} for {} minutes",
+                done.principal,
+                seconds / 60
+            )
+        },
+        || json!({ "principal": done.principal, "lifetime_seconds": seconds, "file": path }),
+    )
+}
+
+async fn proof(args: &LoginArgs) -> Result<Proof, CliError> {
+    let token = Zeroizing::new(match args {
+        LoginArgs {
+            svid: Some(cert),
+            svid_key: Some(key),
+            ..
+        } => {
+            let (cert, key) = (cert.clone(), key.clone());
+            return Ok(Proof::Svid { cert, key });
+        }
+        LoginArgs {
+            issuer: Some(issuer),
+            client_id: Some(id),
+            ..
+        } => from_browser(issuer, id).await?,
+        LoginArgs {
+            github: Some(audience),
+            ..
+        } => from_github(audience).await?,
+        LoginArgs { token_file, .. } => {
+            let read = files::read_or_stdin(
+                token_file.as_deref().expect("clap requires one proof"),
+                TOKEN_FILE_BYTES_MAX,
+            )?;
+            String::from_utf8_lossy(&read).into_owned()
+        }
+    });
+    Ok(Proof::Token(Arc::new(move || {
+        std::future::ready(Ok(token.to_string())).boxed()
+    })))
+}
+
+async fn from_github(audience: &str) -> Result<String, CliError> {
+    let variable = |name| env::var(format!("ACTIONS_ID_TOKEN_REQUEST_{name}")).ok();
+    let url =
+        variable("URL").and_then(|it| Url::parse_with_params(&it, [("audience", audience)]).ok());
+    let (url, bearer) = url.zip(variable("TOKEN")).ok_or_else(|| CliError::Settings {
+        problem: "GitHub Actions has not set ACTIONS_ID_TOKEN_REQUEST_URL and ACTIONS_ID_TOKEN_REQUEST_TOKEN".to_owned(),
+        remedy: "give the job `permissions: id-token: write`",
+    })?;
+    let answer = Https::new()?.get(url.as_str(), Some(&bearer)).await?;
+    text(&answer, "value", url.as_str()).map(str::to_owned)
+}
+
+/// The device flow of RFC 8628.
+async fn from_browser(issuer: &str, client_id: &str) -> Result<String, CliError> {
+    let https = Https::new()?;
+    let found = https.discover(issuer).await?;
+    let (begin, poll) = (
+        text(&found, "device_authorization_endpoint", issuer)?,
+        text(&found, "token_endpoint", issuer)?,
+    );
+    let secret = env::var("CONCLAVE_CLIENT_SECRET").ok().map(Zeroizing::new);
+    let mut client = vec![("client_id", client_id)];
+    client.extend(secret.iter().map(|it| ("client_secret", it.as_str())));
+
+    let device = https
+        .post(begin, &[&client[..], &[("scope", "openid")]].concat())
+        .await?;
+    let code = text(&device, "user_code", begin)?;
+    // Google uses the second name.
+    let page = text(&device, "verification_uri", begin)
+        .or_else(|_| text(&device, "verification_url", begin))?;
+    output::say(&output::printable(&format!(
+        "Open {page} and enter the code {code}"
+    )));
+
+    let seconds = |name: &str| {
+        device[name]
+            .as_u64()
+            .map(|it| Duration::from_secs(it).min(DEVICE_WAIT_MAX))
+    };
+    let end = Instant::now() + seconds("expires_in").unwrap_or(DEVICE_WAIT_MAX);
+    let mut pause = seconds("interval")
+        .unwrap_or(DEVICE_POLL_PAUSE)
+        .max(Duration::from_secs(1));
+    client.push(("grant_type", "urn:ietf:params:oauth:grant-type:device_code"));
+    client.push(("device_code", text(&device, "device_code", begin)?));
+    while Instant::now() < end {
+        sleep(pause).await;
+        let answer = https.post(poll, &client).await?;
+        match answer["error"].as_str() {
+            Some("authorization_pending") => {}
+            Some("slow_down") => pause += DEVICE_POLL_PAUSE,
+            Some(_) | None => return text(&answer, "id_token", poll).map(str::to_owned),
+        }
+    }
+    let problem = "nobody has entered the code in time".to_owned();
+    Err(ClientError::Proof { problem }.into())
+}

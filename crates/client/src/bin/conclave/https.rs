@@ -1,0 +1,121 @@
+//! Asks issuers of tokens for JSON. Trusts the system's authorities, or those in the file that `SSL_CERT_FILE` names.
+
+use crate::error::CliError;
+use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_DEADLINE};
+use conclave_env::os::share_tls_provider;
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use reqwest::redirect::Policy;
+use reqwest::{Client, RequestBuilder, StatusCode, Url};
+use serde_json::Value;
+use std::error::Error;
+use std::fmt::Display;
+use std::iter::successors;
+
+pub(crate) struct Https(Client);
+
+impl Https {
+    pub(crate) fn new() -> Result<Self, CliError> {
+        share_tls_provider();
+        // A redirect could lead a secret to another host.
+        let client = Client::builder()
+            .https_only(true)
+            .redirect(Policy::none())
+            .timeout(ISSUER_DEADLINE);
+        client
+            .build()
+            .map(Self)
+            .map_err(|error| failed("an issuer", causes(error)))
+    }
+
+    /// The issuer's description of itself (OIDC Discovery 1.0).
+    pub(crate) async fn discover(&self, issuer: &str) -> Result<Value, CliError> {
+        let url = format!(
+            "{}/.well-known/openid-configuration",
+            issuer.trim_end_matches('/')
+        );
+        let found = self.get(&url, None).await?;
+        if found["issuer"] != issuer {
+            return Err(failed(
+                &url,
+                format!("it describes the issuer {}", found["issuer"]),
+            ));
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn get(&self, url: &str, bearer: Option<&str>) -> Result<Value, CliError> {
+        let request = bearer
+            .iter()
+            .fold(self.0.get(url), RequestBuilder::bearer_auth);
+        match ask(url, request).await? {
+            (status, _) if !status.is_success() => Err(failed(url, format!("it answers {status}"))),
+            (_, Value::Null) => Err(failed(url, "the answer is not JSON")),
+            (_, json) => Ok(json),
+        }
+    }
+
+    /// Also returns the JSON of a refusal, which names the error (RFC 6749, section 5.2).
+    pub(crate) async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<Value, CliError> {
+        let encoded = Url::parse_with_params("form:", form).expect("the base is valid");
+        let request = self
+            .0
+            .post(url)
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        match ask(
+            url,
+            request.body(encoded.query().unwrap_or_default().to_owned()),
+        )
+        .await?
+        {
+            (status, Value::Null) => Err(failed(url, format!("it answers {status}, without JSON"))),
+            (_, json) => Ok(json),
+        }
+    }
+}
+
+/// A member of an answer that must be there.
+pub(crate) fn text<'a>(answer: &'a Value, name: &str, url: &str) -> Result<&'a str, CliError> {
+    answer[name]
+        .as_str()
+        .ok_or_else(|| match answer["error"].as_str() {
+            Some(error) => failed(
+                url,
+                format!(
+                    "it says {error} {}",
+                    answer["error_description"].as_str().unwrap_or_default()
+                ),
+            ),
+            None => failed(url, format!("its answer has no `{name}`")),
+        })
+}
+
+async fn ask(url: &str, request: RequestBuilder) -> Result<(StatusCode, Value), CliError> {
+    let broken = |error| failed(url, causes(error));
+    let mut answer = request
+        .header(ACCEPT, "application/json")
+        .send()
+        .await
+        .map_err(broken)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = answer.chunk().await.map_err(broken)? {
+        body.extend(chunk);
+        if body.len() > ISSUER_ANSWER_BYTES_MAX {
+            return Err(failed(url, "the answer is too long"));
+        }
+    }
+    Ok((
+        answer.status(),
+        serde_json::from_slice(&body).unwrap_or_default(),
+    ))
+}
+
+fn causes(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let all = successors(Some(&error as &dyn Error), |it| (*it).source());
+    all.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+fn failed(url: &str, why: impl Display) -> CliError {
+    let place = url.split('?').next().unwrap_or_default();
+    CliError::Issuer(format!("cannot use {place}: {why}").trim_end().to_owned())
+}

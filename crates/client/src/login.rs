@@ -1,0 +1,196 @@
+//! Exchanges a token for a certificate. [`crate::renewal`] repeats this for a client that runs for longer than an hour.
+
+use crate::calls::limited;
+use crate::client::Client;
+use crate::config::ClientConfig;
+use crate::error::ClientError;
+use crate::v1::{self, login_service_client::LoginServiceClient};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_crypto::sign::{self, SigningKey, SigningKind};
+use conclave_crypto::{CryptoError, PrivateMaterial, Secret};
+use conclave_env::{Entropy, Network};
+use futures::future::BoxFuture;
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+use zeroize::Zeroizing;
+
+/// Characters of a line in PEM (RFC 7468).
+const PEM_LINE: usize = 64;
+
+/// How a client logs in. docs/logins.md explains what the cluster needs for this.
+#[derive(Clone)]
+pub struct Login {
+    /// The web ports of nodes, `host:port` each.
+    pub endpoints: Vec<String>,
+    /// What the client shows.
+    pub proof: Proof,
+    /// Only needed if the proof matches the bindings of several principals.
+    pub principal: Option<String>,
+}
+
+/// What a client shows to log in. Files are read again for each login, so their owner can replace them.
+#[derive(Clone)]
+pub enum Proof {
+    /// A file with an OIDC token or a JWT-SVID, such as the token of a Kubernetes service account.
+    TokenFile(PathBuf),
+    /// A function that returns a token. It is called for each login.
+    Token(Arc<dyn Fn() -> BoxFuture<'static, io::Result<String>> + Send + Sync>),
+    /// The X.509-SVID of a SPIFFE workload, in PEM files.
+    Svid {
+        /// The certificate, followed by intermediate ones if there are any.
+        cert: PathBuf,
+        /// Its private key.
+        key: PathBuf,
+    },
+}
+
+/// The result of a login: a certificate and its private key.
+pub struct LoggedIn {
+    /// The name in the certificate.
+    pub principal: String,
+    /// How long the certificate is valid after the login.
+    pub lifetime: Duration,
+    certificate: Vec<u8>,
+    /// PKCS#8.
+    key: PrivateMaterial,
+}
+
+impl Login {
+    /// Logs in once, with a new key. `network` needs no certificate. A [`Client`] does this by itself if its configuration has a
+    /// login.
+    ///
+    /// # Errors
+    /// [`ClientError::Proof`] if the proof cannot be read, and [`ClientError::Call`] if the cluster refuses it.
+    pub async fn once(
+        &self,
+        network: Arc<dyn Network>,
+        entropy: Arc<dyn Entropy>,
+        deadline: Duration,
+    ) -> Result<LoggedIn, ClientError> {
+        let (key, public_key) = new_key(&*entropy).map_err(ClientError::Crypto)?;
+        let (network, token) = self.proof.prepare(network).await?;
+        let client = Client::connect(ClientConfig {
+            // The web port does not list the members.
+            learns_members: false,
+            ..ClientConfig::new(self.endpoints.clone(), network, entropy).with_deadline(deadline)
+        })?;
+        let request = v1::LoginRequest {
+            token: token.trim().to_owned(),
+            public_key,
+            principal: self.principal.clone().unwrap_or_default(),
+        };
+        let invoke = |channel, request| async move {
+            limited!(LoginServiceClient<_>, channel)
+                .login(request)
+                .await
+        };
+        let answer = client.call(request, invoke).await?;
+        let lifetime = answer.lifetime.and_then(|it| it.try_into().ok());
+        let lifetime =
+            lifetime.filter(|it: &Duration| (1..=u32::MAX.into()).contains(&it.as_secs()));
+        let what = "the certificate has no lifetime";
+        Ok(LoggedIn {
+            principal: answer.principal,
+            lifetime: lifetime.ok_or(ClientError::BadAnswer { what })?,
+            certificate: answer.certificate,
+            key,
+        })
+    }
+}
+
+impl Proof {
+    /// The network for the login, and the token.
+    async fn prepare(
+        &self,
+        network: Arc<dyn Network>,
+    ) -> Result<(Arc<dyn Network>, Zeroizing<String>), ClientError> {
+        match self {
+            Self::TokenFile(path) => Ok((network, read(path)?)),
+            Self::Token(fetch) => {
+                let token = fetch().await.map_err(|error| ClientError::Proof {
+                    problem: format!("there is no token: {error}"),
+                })?;
+                Ok((network, Zeroizing::new(token)))
+            }
+            Self::Svid { cert, key } => {
+                let unusable = || ClientError::Proof {
+                    problem: format!(
+                        "{} and {} are not a certificate and its private key, in PEM",
+                        cert.display(),
+                        key.display()
+                    ),
+                };
+                let (chain, private) = (read(cert)?, read(key)?);
+                let chain = CertificateDer::pem_slice_iter(chain.as_bytes());
+                let chain: Result<Vec<_>, _> = chain.map(|it| it.map(|it| it.to_vec())).collect();
+                let private =
+                    PrivateKeyDer::from_pem_slice(private.as_bytes()).map_err(|_| unusable())?;
+                let shown = network.presenting(
+                    &chain.map_err(|_| unusable())?,
+                    Zeroizing::new(private).secret_der(),
+                );
+                Ok((shown.map_err(|_| unusable())?, Zeroizing::default()))
+            }
+        }
+    }
+}
+
+impl LoggedIn {
+    /// The certificate and the private key, for one file.
+    pub fn pem(&self) -> Zeroizing<String> {
+        let parts = [
+            ("CERTIFICATE", &self.certificate[..]),
+            ("PRIVATE KEY", self.key.expose()),
+        ];
+        // Large enough, so that growing leaves no copy of the key behind.
+        let mut pem = Zeroizing::new(String::with_capacity(2 * self.certificate.len() + 1_024));
+        for (label, der) in parts {
+            pem.extend(["-----BEGIN ", label, "-----\n"]);
+            for line in der.chunks(PEM_LINE / 4 * 3) {
+                STANDARD.encode_string(line, &mut pem);
+                pem.push('\n');
+            }
+            pem.extend(["-----END ", label, "-----\n"]);
+        }
+        pem
+    }
+
+    /// `network`, with this certificate.
+    ///
+    /// # Errors
+    /// [`ClientError::BadAnswer`] if the certificate does not belong to the key.
+    pub fn network(&self, network: &dyn Network) -> Result<Arc<dyn Network>, ClientError> {
+        let shown = network.presenting(std::slice::from_ref(&self.certificate), self.key.expose());
+        let what = "the certificate of the login cannot be used";
+        shown.map_err(|_| ClientError::BadAnswer { what })
+    }
+}
+
+fn read(path: &Path) -> Result<Zeroizing<String>, ClientError> {
+    let text = fs::read_to_string(path).map_err(|error| ClientError::Proof {
+        problem: format!("cannot read {}: {error}", path.display()),
+    });
+    text.map(Zeroizing::new)
+}
+
+/// A key of P-256, which all TLS libraries can use: the private key in PKCS#8, and the public key.
+fn new_key(entropy: &dyn Entropy) -> Result<(PrivateMaterial, Vec<u8>), CryptoError> {
+    let kind = SigningKind::EcdsaP256;
+    let draw = || {
+        sign::generate(
+            kind,
+            Secret::<32>::from_fn(|seed| entropy.fill(seed)).expose(),
+        )
+    };
+    // One draw in 2^32 is no key.
+    let key = draw().or_else(|_| draw())?;
+    Ok((
+        sign::export(kind, &key)?,
+        SigningKey::new(kind, &key)?.public_key().spki(),
+    ))
+}

@@ -1,0 +1,107 @@
+//! A client's logins over hours, with a paused clock.
+
+use super::*;
+use crate::login::Proof;
+use crate::v1::login_service_server::{LoginService, LoginServiceServer};
+use crate::v1::{LoginRequest, LoginResponse};
+use conclave_core::NodeId;
+use conclave_env::mem::{MemEntropy, MemNetwork};
+use conclave_env::{Audience, Expect, Incoming, Io, Network, RemoteIdentity};
+use futures::future::try_join_all;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::sleep;
+use tonic::{Request, Response, Status};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct Node {
+    keys: Mutex<BTreeSet<Vec<u8>>>,
+    refuses: AtomicBool,
+}
+
+#[tonic::async_trait]
+impl LoginService for Node {
+    async fn login(
+        &self,
+        request: Request<LoginRequest>,
+    ) -> Result<Response<LoginResponse>, Status> {
+        if self.refuses.load(Ordering::Relaxed) {
+            return Err(Status::permission_denied("no binding"));
+        }
+        self.keys.lock().insert(request.into_inner().public_key);
+        let lifetime = (60 * MINUTE).try_into().ok();
+        Ok(Response::new(LoginResponse {
+            lifetime,
+            ..LoginResponse::default()
+        }))
+    }
+}
+
+#[derive(Clone)]
+struct Stranger(MemNetwork);
+
+#[async_trait::async_trait]
+impl Network for Stranger {
+    async fn connect(&self, address: &str, expect: Expect) -> io::Result<Io> {
+        self.0.connect(address, expect).await
+    }
+
+    async fn listen(&self, address: &str, audience: Audience) -> io::Result<Incoming> {
+        self.0.listen(address, audience).await
+    }
+
+    fn presenting(&self, _: &[Vec<u8>], _: &[u8]) -> io::Result<Arc<dyn Network>> {
+        Ok(Arc::new(self.clone()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_renews_early_and_keeps_its_certificate_while_it_cannot() {
+    let (node, network) = (
+        Arc::<Node>::default(),
+        MemNetwork::new(RemoteIdentity::Node(NodeId(1))),
+    );
+    let incoming = network.listen("web:1", Audience::Strangers).await.unwrap();
+    let service = LoginServiceServer::from_arc(node.clone());
+    tokio::spawn(
+        tonic::transport::Server::builder()
+            .add_service(service)
+            .serve_with_incoming(incoming),
+    );
+    let network = Arc::new(Stranger(
+        network.seen_by(RemoteIdentity::Stranger(Arc::default())),
+    ));
+    let login = Login {
+        endpoints: vec!["web:1".to_owned()],
+        proof: Proof::Token(Arc::new(|| async { Ok("token".to_owned()) }.boxed())),
+        principal: None,
+    };
+    let config = ClientConfig::new(Vec::new(), network.clone(), Arc::new(MemEntropy::new(1)));
+    let renewal = Renewal::new(login, config, Networks::new(network));
+    let after = async |minutes| {
+        sleep(MINUTE * minutes).await;
+        let rounds = try_join_all((0..100).map(|_| renewal.ensure(Instant::now() + MINUTE))).await;
+        rounds.map(|it| it[99]).map_err(|it| it.to_string())
+    };
+    assert_eq!(after(0).await, Ok(1));
+    assert_eq!(after(29).await, Ok(1));
+    // No call waits for the second login.
+    assert_eq!(after(2).await, Ok(1));
+    assert_eq!(after(1).await, Ok(2));
+    node.refuses.store(true, Ordering::Relaxed);
+    assert_eq!(after(57).await, Ok(2));
+    assert_eq!(after(2).await, Err("cannot log in: no binding".to_owned()));
+    node.refuses.store(false, Ordering::Relaxed);
+    assert_eq!(after(0).await, Ok(3));
+    for _ in 0..2 {
+        renewal
+            .replace(3, Code::Unauthenticated, Instant::now() + MINUTE)
+            .await
+            .unwrap();
+    }
+    assert_eq!(node.keys.lock().len(), 4);
+}

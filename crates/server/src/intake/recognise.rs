@@ -1,0 +1,133 @@
+//! Refuses callers whose certificate is revoked, or whose login or credential has ended. Places belong to a name, and the rightful
+//! owner of this name may need them. So new calls of such callers take no place, and their connections are closed. Decisions check
+//! the same again, at their place in the log.
+
+use super::strangers::Kept;
+use crate::callers::Party;
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{DEADLINE_DEFAULT, ENDED_LOOK_INTERVAL};
+use conclave_core::{Authentication, Ended};
+use conclave_env::os::network_of;
+use conclave_env::{Incoming, Turn};
+use futures::{StreamExt as _, TryStreamExt as _};
+use http::HeaderMap;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, timeout};
+
+/// For each connection at the web port, by its address: the credentials that it has shown, by their ids.
+pub(crate) type Bearers = Mutex<BTreeMap<String, BTreeMap<Vec<u8>, Party>>>;
+
+/// An open connection.
+struct Watched {
+    context: Arc<NodeContext>,
+    address: String,
+    /// `None` at the web port.
+    certified: Option<Party>,
+}
+
+/// Closes each connection soon after a proof on it has ended. This also frees the places of calls whose answers nobody reads.
+pub(crate) fn watched(context: Arc<NodeContext>, incoming: Incoming) -> Incoming {
+    let watch = move |io: conclave_env::Io| {
+        let watched = Watched {
+            certified: context.party_at(Some(io.remote()), &HeaderMap::new()).ok(),
+            context: context.clone(),
+            address: io.remote().address.clone(),
+        };
+        if watched.certified.is_none() {
+            let mut bearers = context.bearers.lock();
+            bearers.insert(watched.address.clone(), BTreeMap::new());
+        }
+        io.until(watched.until_ended())
+    };
+    incoming.map_ok(watch).boxed()
+}
+
+impl Watched {
+    async fn until_ended(self) -> io::Error {
+        // Two looks, so that the caller can hear the reason first, and a node that lags behind a login can catch up.
+        let mut had_ended = false;
+        loop {
+            sleep(ENDED_LOOK_INTERVAL).await;
+            let mut parties = Vec::from_iter(self.certified.clone());
+            if parties.is_empty() {
+                let bearers = self.context.bearers.lock();
+                parties.extend(
+                    bearers
+                        .get(&self.address)
+                        .into_iter()
+                        .flat_map(BTreeMap::values)
+                        .cloned(),
+                );
+            }
+            match parties.iter().find_map(|it| self.context.has_ended(it)) {
+                Some(why) if had_ended => {
+                    return io::Error::new(io::ErrorKind::PermissionDenied, why);
+                }
+                ended => had_ended = ended.is_some(),
+            }
+        }
+    }
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        if self.certified.is_none() {
+            self.context.bearers.lock().remove(&self.address);
+        }
+    }
+}
+
+impl NodeContext {
+    /// By what this node has applied.
+    pub(super) fn has_ended(&self, party: &Party) -> Option<Ended> {
+        let (replica, clock) = (self.replica.any()?, &*self.env.clock);
+        replica.with_state(|state| party.standing(state, clock).check().err())
+    }
+
+    /// Notes a credential before its call takes a place.
+    pub(super) fn note_bearer(&self, party: &Party) {
+        if let Authentication::Credential(id) = party.authentication()
+            && let Some(shown) = self.bearers.lock().get_mut(party.source())
+        {
+            shown
+                .entry(id.as_bytes().to_vec())
+                .or_insert_with(|| party.clone());
+        }
+    }
+
+    /// For a caller who seems to have ended. This node may only lag behind a login.
+    pub(super) async fn recognise_late(&self, party: &Party) -> Result<(), ServiceError> {
+        let mut kept = Kept(Some(self.strangers_turn(party.source(), true).await?));
+        self.catch_up(&self.replica.get()?, Instant::now() + DEADLINE_DEFAULT)
+            .await?;
+        if let Some(why) = self.has_ended(party) {
+            return Err(why.into());
+        }
+        kept.0 = None;
+        Ok(())
+    }
+
+    pub(super) async fn strangers_turn(
+        &self,
+        address: &str,
+        has_ended: bool,
+    ) -> Result<Turn, ServiceError> {
+        let network = address
+            .parse()
+            .ok()
+            .map(|it: SocketAddr| network_of(it.ip()));
+        let turn = timeout(
+            DEADLINE_DEFAULT,
+            self.strangers.take((network, has_ended), 1),
+        )
+        .await;
+        turn.map_err(|_| ServiceError::Overloaded {
+            what: "calls of callers who are not logged in",
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! Limits the calls of callers who have no name yet. They take nothing from the places and the memory of principals.
+
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{LOGIN_DEADLINE, STRANGER_PAUSE};
+use conclave_env::Remote;
+use http::{Request, Response};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Service};
+use tonic::server::NamedService;
+use tower::ServiceExt as _;
+
+/// For a service with single, small messages.
+#[derive(Clone)]
+pub(crate) struct Strangers<S> {
+    pub(crate) context: Arc<NodeContext>,
+    pub(crate) inner: S,
+}
+
+impl<S: NamedService> NamedService for Strangers<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<Request<Body>> for Strangers<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+    S::Error: Send,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = BoxFuture<Response<Body>, S::Error>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let Self { context, inner } = self.clone();
+        let remote = request.extensions().get::<Remote>();
+        let address = remote.map(|it| it.address.clone()).unwrap_or_default();
+        Box::pin(async move {
+            let turn = match context.strangers_turn(&address, false).await {
+                Ok(turn) => turn,
+                Err(error) => return Ok(Status::from(error).into_http()),
+            };
+            let mut kept = Kept(Some(turn));
+            let Ok(answer) = timeout(LOGIN_DEADLINE * 2, inner.oneshot(request)).await else {
+                let why = "the request took too long to arrive".to_owned();
+                return Ok(Status::from(ServiceError::Deadline { why }).into_http());
+            };
+            // Only a call that failed has its status among its headers.
+            if answer
+                .as_ref()
+                .is_ok_and(|it| !it.headers().contains_key("grpc-status"))
+            {
+                kept.0 = None;
+            }
+            answer
+        })
+    }
+}
+
+/// Keeps a turn for a moment after its call has failed, or its caller has gone. This bounds the rate of such calls.
+pub(super) struct Kept(pub(super) Option<conclave_env::Turn>);
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        if let (Some(turn), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn(async move {
+                sleep(STRANGER_PAUSE).await;
+                drop(turn);
+            });
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Exchanges a token or a workload's certificate for a certificate of a principal (docs/adr/0032).
+
+mod certificate;
+mod keys;
+mod token;
+
+use crate::callers::{Asker, parallel};
+use crate::context::NodeContext;
+use crate::error::{LoginProblem, ServiceError};
+use crate::limits::LOGIN_TRIES_MAX;
+pub(crate) use certificate::Applicant;
+use conclave_core::access::trust_domain;
+use conclave_core::login::{KeySet, LoginStep};
+use conclave_core::{
+    Actor, Authentication, Change, Ended, PrincipalName, Refusal, Rule, State, TimeMs,
+};
+use conclave_env::os::{spiffe_id, verify_chain};
+pub(crate) use keys::Keys;
+use std::collections::BTreeMap;
+use token::Claims;
+
+/// What a stranger shows.
+#[derive(Clone, Copy)]
+pub(crate) enum Proof<'a> {
+    Token(&'a str),
+    /// An X.509-SVID. The stranger has proved in the handshake that it has the key.
+    Chain(&'a [Vec<u8>]),
+}
+
+pub(crate) struct Login<'a> {
+    pub(crate) proof: Proof<'a>,
+    pub(crate) applicant: Applicant,
+    /// Chooses among several bindings.
+    pub(crate) principal: Option<PrincipalName>,
+    pub(crate) source: &'a str,
+    pub(crate) asker: Asker,
+}
+
+/// What an issuer's rules and keys say at one place in the log.
+struct Issuer {
+    url: String,
+    /// The audience in tokens, and as its rule has it.
+    audiences: BTreeMap<String, Option<String>>,
+    keys: KeySet,
+}
+
+impl NodeContext {
+    /// Returns the principal, and its certificate in DER. The log has the login by then.
+    pub(crate) async fn log_in(
+        &self,
+        login: &Login<'_>,
+    ) -> Result<(PrincipalName, Vec<u8>), ServiceError> {
+        let (url, deadline) = (login.proof.issuer()?, login.asker.deadline);
+        for _ in 0..LOGIN_TRIES_MAX {
+            let unsealed = self.unsealed()?;
+            let replica = self.replica.get()?;
+            self.check_state(&replica, deadline).await?;
+            self.catch_up(&replica, deadline).await?;
+            let issuer = replica.with_state(|state| Issuer::find(state, &url))?;
+            let now = replica.time().unwrap_or_else(|| self.env.clock.now());
+            let verify = || login.proof.verify(&issuer, now);
+            let (claims, audience) = parallel::long(&login.asker, verify).await??;
+            let key = login.applicant.key();
+            let (principal, binding) = replica.with_state(|state| {
+                if state.access().is_revoked(&key) {
+                    return Err(ServiceError::Ended(Ended::Certificate));
+                }
+                Ok(choose(state, &url, &claims, login.principal.as_ref())?)
+            })?;
+            let change = Change::Login(LoginStep::LogIn {
+                binding: binding.into(),
+                audience,
+                keys: issuer.keys.revision,
+                authority: unsealed.login_authority(),
+            });
+            let who = Actor::Principal(principal.clone(), Authentication::Login(key));
+            match self.write_as(who, login.source, change, deadline).await {
+                Err(ServiceError::Refused(Refusal::Conflict)) => continue,
+                written => written?,
+            };
+            let certificate =
+                login
+                    .applicant
+                    .certify(&unsealed, (self.config.cluster, &principal), now)?;
+            return Ok((principal, certificate));
+        }
+        Err(ServiceError::Contended)
+    }
+}
+
+impl Issuer {
+    fn find(state: &State, url: &str) -> Result<Self, LoginProblem> {
+        let cluster = state.cluster().unwrap_or_default().to_string();
+        let named = |it: Option<&str>| (it.unwrap_or(&cluster).to_owned(), it.map(str::to_owned));
+        let audiences: BTreeMap<_, _> = state.access().audiences(url).map(named).collect();
+        if audiences.is_empty() {
+            return Err(LoginProblem::issuer(url));
+        }
+        let keys = state.key_set(url).ok_or(LoginProblem::NoKeys)?.clone();
+        let url = url.to_owned();
+        Ok(Self {
+            url,
+            audiences,
+            keys,
+        })
+    }
+}
+
+impl Proof<'_> {
+    /// Whose keys must verify the proof. A SPIFFE id always belongs to its trust domain, whoever claims to have issued it.
+    fn issuer(self) -> Result<String, LoginProblem> {
+        match self {
+            Self::Token(token) => token::unverified(token)?.issuer().map(str::to_owned),
+            Self::Chain(chain) => {
+                let id = Self::id(chain)?;
+                let domain = trust_domain(&id).map(str::to_owned);
+                domain.ok_or_else(|| LoginProblem::Chain("it has no SPIFFE id".to_owned()))
+            }
+        }
+    }
+
+    /// Also returns the audience, as the issuer's rule has it.
+    fn verify(
+        self,
+        issuer: &Issuer,
+        now: TimeMs,
+    ) -> Result<(Claims, Option<String>), LoginProblem> {
+        let keys = Keys::of(&issuer.keys);
+        match self {
+            Self::Token(token) => token::verify(token, issuer, &keys, now),
+            Self::Chain(chain) => {
+                verify_chain(chain, &keys.authorities(), now).map_err(LoginProblem::Chain)?;
+                // A certificate has no audience, so any rule of the issuer will do.
+                let audience = issuer.audiences.values().next().cloned().flatten();
+                Ok((Claims::of_subject(Self::id(chain)?), audience))
+            }
+        }
+    }
+
+    fn id(chain: &[Vec<u8>]) -> Result<String, LoginProblem> {
+        spiffe_id(chain.first().ok_or(LoginProblem::Nothing)?).map_err(LoginProblem::Chain)
+    }
+}
+
+fn choose(
+    state: &State,
+    url: &str,
+    claims: &Claims,
+    wanted: Option<&PrincipalName>,
+) -> Result<(PrincipalName, Rule), LoginProblem> {
+    let mut found = BTreeMap::new();
+    for rule in state.access().bindings(url) {
+        if let (Some(principal), Some((_, exact))) = (&rule.principal, rule.binding())
+            && wanted.is_none_or(|it| it == principal)
+            && exact.iter().all(|(name, value)| claims.has(name, value))
+        {
+            found.entry(principal).or_insert(rule);
+        }
+    }
+    match (found.pop_first(), found.pop_first()) {
+        (Some((principal, _)), None) if state.access().is_shut_out(principal) => {
+            Err(LoginProblem::ShutOut(principal.clone()))
+        }
+        (Some((principal, rule)), None) => Ok((principal.clone(), rule.clone())),
+        (Some((one, _)), Some((other, _))) => {
+            Err(LoginProblem::Several(one.clone(), other.clone()))
+        }
+        (None, _) => Err(LoginProblem::unbound(claims.subject()?)),
+    }
+}
