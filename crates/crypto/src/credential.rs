@@ -54,12 +54,7 @@ impl ServiceKey {
 
     /// `None` unless this cluster has made the credential. It may be revoked.
     pub fn verify(&self, credential: &str) -> Option<(PrincipalName, CredentialId)> {
-        let mut parts = credential
-            .strip_prefix(PREFIX)?
-            .strip_prefix('.')?
-            .splitn(3, '.');
-        let (name, secret) = (read::<16>(parts.next()?)?, read::<32>(parts.next()?)?);
-        let principal = PrincipalName::new(parts.next()?).ok()?;
+        let (name, secret, principal) = parse(credential)?;
         let is_right = self
             .secret(&principal, &name)
             .expose()
@@ -71,6 +66,20 @@ impl ServiceKey {
         let info = fields(&[SECRET_LABEL, principal.as_str().as_bytes(), name.expose()]);
         derive(&[], self.expose(), &Zeroizing::new(info))
     }
+}
+
+/// The id in the rule of a credential. `None` if the text does not have the form of a credential. Verifies nothing.
+pub fn credential_id(credential: &str) -> Option<CredentialId> {
+    parse(credential).map(|(name, ..)| id_of(&name))
+}
+
+fn parse(credential: &str) -> Option<(Secret<16>, Secret<32>, PrincipalName)> {
+    let mut parts = credential
+        .strip_prefix(PREFIX)?
+        .strip_prefix('.')?
+        .splitn(3, '.');
+    let (name, secret) = (read(parts.next()?)?, read(parts.next()?)?);
+    Some((name, secret, PrincipalName::new(parts.next()?).ok()?))
 }
 
 fn id_of(name: &Secret<16>) -> CredentialId {

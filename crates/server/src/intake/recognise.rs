@@ -7,7 +7,7 @@ use crate::callers::Party;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, ENDED_LOOK_INTERVAL};
-use conclave_core::{Authentication, Ended};
+use conclave_core::{Authentication, CredentialId, Ended};
 use conclave_env::os::network_of;
 use conclave_env::{Incoming, Turn};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
 
 /// For each connection at the web port, by its address: the credentials that it has shown, by their ids.
-pub(crate) type Bearers = Mutex<BTreeMap<String, BTreeMap<Vec<u8>, Party>>>;
+pub(crate) type Bearers = Mutex<BTreeMap<String, BTreeMap<CredentialId, Party>>>;
 
 /// An open connection.
 struct Watched {
@@ -94,9 +94,7 @@ impl NodeContext {
         if let Authentication::Credential(id) = party.authentication()
             && let Some(shown) = self.bearers.lock().get_mut(party.source())
         {
-            shown
-                .entry(id.as_bytes().to_vec())
-                .or_insert_with(|| party.clone());
+            shown.entry(id).or_insert_with(|| party.clone());
         }
     }
 

@@ -316,14 +316,7 @@ pub(crate) fn is_secret(argument: &str) -> bool {
     let value = argument.rsplit('=').next().unwrap_or_default();
     let parts: Vec<_> = value.split('.').collect();
     let is_token = matches!(parts[..], [header, claims, _] if header.starts_with("eyJ") && claims.starts_with("eyJ"));
-    is_token || credential_id(value).is_some()
-}
-
-/// The id in the rule of a credential. `conclave_crypto::ServiceKey` makes credentials.
-pub(crate) fn credential_id(credential: &str) -> Option<String> {
-    let (name, _) = credential.strip_prefix("cvc1.")?.split_once('.')?;
-    let name = hex::decode(name).ok().filter(|it| it.len() == 16)?;
-    Some(hex::encode(&conclave_core::sha256(&name)[..16]))
+    is_token || conclave_crypto::credential::credential_id(value).is_some()
 }
 
 #[cfg(test)]
@@ -332,8 +325,8 @@ mod tests {
 
     #[test]
     fn secrets_are_told_from_names() {
-        let credential = "cvc1.09090909090909090909090909090909.7868.pay.api";
-        let id = credential_id(credential);
+        let credential = &*format!("cvc1.{}.{}.pay.api", "09".repeat(16), "78".repeat(32));
+        let id = conclave_crypto::credential::credential_id(credential).map(|it| it.to_string());
         assert_eq!(id.as_deref(), Some("06232b08dabb5a4fdb466598179349c8"));
         assert!(
             [credential, "--token-file=eyJh.eyJp.c2ln"]

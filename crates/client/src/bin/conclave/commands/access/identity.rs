@@ -4,13 +4,14 @@ use super::{bad_rule, fetch, make};
 use crate::error::CliError;
 use crate::https::{Https, text};
 use crate::limits::{KEY_SET_FILE_BYTES_MAX, MATERIAL_BYTES_MAX};
-use crate::parse::{credential_id, moment, principal};
+use crate::parse::{moment, principal};
 use crate::session::Session;
 use crate::{files, show, table};
 use clap::Subcommand;
 use conclave_client::{Client, v1};
 use conclave_core::access::{Identity, SPIFFE};
 use conclave_core::{Rule, RulesChange};
+use conclave_crypto::credential::credential_id;
 use conclave_env::RemoteIdentity;
 use conclave_env::os::subject_of;
 use rustls_pki_types::CertificateDer;
@@ -248,7 +249,8 @@ fn id_of(credential: String) -> Result<String, CliError> {
         return Ok(credential);
     }
     let secret = files::read_or_stdin(credential.as_ref(), MATERIAL_BYTES_MAX)?;
-    credential_id(&String::from_utf8_lossy(&secret)).ok_or_else(|| CliError::Usage {
+    let id = credential_id(String::from_utf8_lossy(&secret).trim());
+    id.map(|it| it.to_string()).ok_or_else(|| CliError::Usage {
         problem: format!("{credential} holds no credential"),
         remedy: "give the file that `conclave access credential create` has written, or the id in the rule",
     })
