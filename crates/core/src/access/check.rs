@@ -37,7 +37,7 @@ pub enum RuleError {
     )]
     Contradiction,
     #[error(
-        "`require M of` needs M from 2, and more than M approvers, because one may lose a key; at most {APPROVERS_MAX}"
+        "`require M of` needs M from 2 upwards. Name more than M approvers, because one may lose a key, but at most {APPROVERS_MAX}"
     )]
     Approvers,
     #[error("a `require` rule has no conditions and no roles, and its acts are {}", ACTS.map(Act::as_str).join(", "))]
@@ -53,7 +53,8 @@ pub enum RuleError {
     )]
     NoSubject,
     #[error(
-        "a `bind` rule cannot name an e-mail address, because addresses change hands: use the id in `sub`"
+        "a `bind` rule cannot name an e-mail address, because another person may get this address later: make the issuer put a \
+         permanent id in `sub`, and use that id"
     )]
     Address,
     #[error(

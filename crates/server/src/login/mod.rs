@@ -107,7 +107,7 @@ impl Issuer {
 }
 
 impl Proof<'_> {
-    /// Whose keys must verify the proof. A SPIFFE id always belongs to its trust domain, whoever claims to have issued it.
+    /// Returns the URL of the proof's issuer. The issuer of a SPIFFE id is always its trust domain, and the claim `iss` is ignored.
     fn issuer(self) -> Result<String, LoginProblem> {
         match self {
             Self::Token(token) => token::unverified(token)?.issuer().map(str::to_owned),

@@ -88,7 +88,7 @@ impl Claims {
         }
     }
 
-    /// Every other audience could show the token to us, so there must be only one.
+    /// A token must have only one audience. Otherwise another service that receives the token could log in with it.
     fn audience(&self) -> Result<&str, LoginProblem> {
         match self
             .0
