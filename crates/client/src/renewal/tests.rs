@@ -105,3 +105,27 @@ async fn a_client_renews_early_and_keeps_its_certificate_while_it_cannot() {
     }
     assert_eq!(node.keys.lock().len(), 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_function_for_tokens_is_asked_again_after_it_has_panicked() {
+    let has_run = AtomicBool::new(false);
+    let token = move || {
+        assert!(
+            has_run.swap(true, Ordering::Relaxed),
+            "the first call panics"
+        );
+        async { Err(io::Error::other("asked again")) }.boxed()
+    };
+    let login = Login {
+        endpoints: vec!["web:1".to_owned()],
+        proof: Proof::Token(Arc::new(token)),
+        principal: None,
+    };
+    let network = Arc::new(MemNetwork::new(RemoteIdentity::Stranger(Arc::default())));
+    let config = ClientConfig::new(Vec::new(), network.clone(), Arc::new(MemEntropy::new(1)));
+    let renewal = Renewal::new(login, config, Networks::new(network));
+    for words in ["panicked", "asked again"] {
+        let error = renewal.ensure(Instant::now() + MINUTE).await.unwrap_err();
+        assert!(error.to_string().contains(words), "{error}");
+    }
+}

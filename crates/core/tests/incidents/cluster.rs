@@ -213,7 +213,7 @@ impl Cluster {
         self.ask_by(self.requests, by, change)
     }
 
-    fn ask_by(
+    pub(crate) fn ask_by(
         &mut self,
         request: u64,
         (by, authentication): (&str, Authentication),

@@ -311,3 +311,18 @@ fn a_login_cannot_join_the_custodians() {
     let answer = Cluster::logged_in().write_by(("ann", LOGIN), Change::JoinCustody { recipient });
     assert!(matches!(answer, Err(Refusal::PermissionDenied(_))));
 }
+
+#[test]
+fn a_write_that_failed_with_an_ended_login_can_be_repeated_after_a_new_login() {
+    let mut cluster = Cluster::with_issuer();
+    cluster.must("root", add("allow ann admin on a"));
+    let write = |it: &mut Cluster| it.ask_by(1_000, ("ann", LOGIN), add("allow bob user on a"));
+    assert_eq!(
+        write(&mut cluster).unwrap_err().reason(),
+        "AUTHENTICATION_ENDED"
+    );
+    cluster
+        .write_by(("ann", LOGIN), cluster.login(BINDING))
+        .unwrap();
+    assert!(write(&mut cluster).is_ok());
+}
