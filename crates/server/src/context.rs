@@ -10,8 +10,8 @@ use crate::pipeline::{Judged, Refusals, Refused, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
 use conclave_core::access::Effect;
 use conclave_core::{
-    Actor, Authentication, Body, Change, Command, Later, LogIndex, Outcome, PrincipalName, Refusal,
-    RequestId, Write, Written,
+    Actor, Authentication, Body, Change, Command, CredentialId, Later, LogIndex, Outcome,
+    PrincipalName, Refusal, RequestId, Write, Written,
 };
 use conclave_env::{Env, Remote, RemoteIdentity, Turns};
 use conclave_proto::ApiRequest;
@@ -19,6 +19,8 @@ use conclave_proto::v1::{ReadConsistency, SealState};
 use conclave_raft::{Agreement, Replica};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -57,7 +59,8 @@ pub struct NodeContext {
     pub(crate) backups: crate::callers::Turns,
     /// Calls of callers without a name, by their network. `true` for callers whose proof has ended: they must not hold up logins.
     pub(crate) strangers: Turns<(Option<IpAddr>, bool)>,
-    pub(crate) bearers: crate::intake::Bearers,
+    /// For each connection at the web port, by its address: the credentials that it has shown.
+    pub(crate) bearers: Mutex<BTreeMap<String, BTreeMap<CredentialId, Party>>>,
 }
 
 impl NodeContext {

@@ -204,7 +204,7 @@ impl NodeContext {
                 Some(BACKUPS_MAX),
             ),
             strangers: Turns::new(STRANGERS_EACH, Some(STRANGERS_MAX)),
-            bearers: crate::intake::Bearers::default(),
+            bearers: parking_lot::Mutex::default(),
             config,
             env,
         }

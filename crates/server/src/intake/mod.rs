@@ -29,7 +29,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use parking_lot::Mutex;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost::{DecodeError, Message as _};
-pub(crate) use recognise::{Bearers, watched};
+pub(crate) use recognise::watched;
 use std::collections::VecDeque;
 use std::future::ready;
 use std::mem;

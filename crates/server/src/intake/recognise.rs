@@ -7,20 +7,16 @@ use crate::callers::Party;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, ENDED_LOOK_INTERVAL};
-use conclave_core::{Authentication, CredentialId, Ended};
+use conclave_core::{Authentication, Ended};
 use conclave_env::os::network_of;
 use conclave_env::{Incoming, Turn};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::HeaderMap;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
-
-/// For each connection at the web port, by its address: the credentials that it has shown, by their ids.
-pub(crate) type Bearers = Mutex<BTreeMap<String, BTreeMap<CredentialId, Party>>>;
 
 /// An open connection.
 struct Watched {
