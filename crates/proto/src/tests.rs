@@ -13,6 +13,8 @@ use zeroize::Zeroize;
 
 /// In hexadecimal, these bytes have no letters (91 to 94), so no word contains one by chance.
 const CANARY: [u8; 4] = [145, 146, 147, 148];
+/// For secrets in `string` fields. It has four bytes, too.
+const TEXT_CANARY: &str = "~^~^";
 
 /// A `bytes` field with one of these words in its name is secret, unless `OPEN` or `NOT_SECRET` says otherwise.
 const SECRET: [&str; 15] = [
@@ -58,7 +60,11 @@ fn with_one_secret(of: &MessageDescriptor) -> Vec<(String, DynamicMessage)> {
     let mut all = Vec::new();
     for field in of.fields() {
         let secrets = if is_marked(&field) {
-            let canary = Value::Bytes(CANARY.to_vec().into());
+            let canary = if field.kind() == Kind::String {
+                Value::String(TEXT_CANARY.to_owned())
+            } else {
+                Value::Bytes(CANARY.to_vec().into())
+            };
             vec![(field.full_name().to_owned(), canary)]
         } else if let Kind::Message(inner) = field.kind() {
             let inner = with_one_secret(&inner).into_iter();
@@ -87,6 +93,7 @@ fn assert_hidden(shown: &str) {
         let shows = shown.contains(&byte.to_string()) || shown.to_lowercase().contains(&hex);
         assert!(!shows, "{shown}");
     }
+    assert!(!shown.contains(TEXT_CANARY), "{shown}");
     assert!(shown.contains("[4 bytes]"), "{shown}");
 }
 
@@ -99,6 +106,8 @@ fn check<M: Message + Default + Debug + Zeroize>(of: &MessageDescriptor) -> Vec<
         message.zeroize();
         let left = message.encode_to_vec();
         assert!(!left.windows(4).any(|it| it == CANARY), "{name} is left");
+        let is_text_left = left.windows(4).any(|it| it == TEXT_CANARY.as_bytes());
+        assert!(!is_text_left, "{name} is left");
         name
     };
     with_one_secret(of).into_iter().map(check).collect()
