@@ -187,12 +187,9 @@ impl State {
             .iter()
             .filter_map(|it| it.principal.as_ref())
             .collect();
-        let void = self.proposals.iter().filter(|(_, it)| {
+        self.end_proposals(|_, it| {
             matches!(&it.write.actor, Actor::Principal(name, Authentication::Login(_)) if names.contains(name))
         });
-        for id in void.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.remove_proposal(id);
-        }
         let ended: BTreeSet<_> = ended.iter().map(codec::digest).collect();
         if ended.iter().any(|it| self.logins.counts.contains_key(it)) {
             self.end_logins(|it| ended.contains(&it.binding));
@@ -220,6 +217,12 @@ impl State {
         }
         if self.key_set(issuer).is_none() && self.logins.key_sets.len() >= ISSUERS_MAX {
             return Err(limit(LimitedThing::Issuers, ISSUERS_MAX));
+        }
+        if self.key_set(issuer).is_none_or(|it| it.text != keys) {
+            // An older proposal would bring back a key that the issuer has withdrawn.
+            self.end_proposals(|_, it| {
+                matches!(&it.write.change, Change::Login(LoginStep::Refresh { issuer: of, .. }) if of == issuer)
+            });
         }
         let key_set = KeySet {
             text: keys.to_owned(),

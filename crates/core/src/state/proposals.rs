@@ -42,9 +42,9 @@ impl State {
         if self.time >= proposal.expires_at {
             return Err(ApprovalRefusal::Expired);
         }
-        let is_revoked = matches!(&proposal.write.actor, Actor::Principal(name, proof)
-            if self.standing(name, proof, self.time).check().is_err_and(|it| it != Ended::Login));
-        if is_revoked || proposal.revision != self.revision_for(&proposal.write.change) {
+        if self.is_revoked(proposal)
+            || proposal.revision != self.revision_for(&proposal.write.change)
+        {
             return Err(ApprovalRefusal::Outdated);
         }
         Ok(())
@@ -210,6 +210,23 @@ impl State {
         }
     }
 
+    /// Otherwise a thief's proposal would come back when somebody removes the revocation.
+    pub(super) fn end_proposals_of_the_revoked(&mut self) {
+        self.end_proposals(Self::is_revoked);
+    }
+
+    pub(super) fn end_proposals(&mut self, ends: impl Fn(&Self, &Proposal) -> bool) {
+        let ended = self.proposals.iter().filter(|(_, it)| ends(self, it));
+        for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.remove_proposal(id);
+        }
+    }
+
+    fn is_revoked(&self, proposal: &Proposal) -> bool {
+        matches!(&proposal.write.actor, Actor::Principal(name, proof)
+            if self.standing(name, proof, self.time).check().is_err_and(|it| it != Ended::Login))
+    }
+
     /// Finds the usual mistakes before anybody is asked to sign.
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -240,13 +257,7 @@ impl State {
     /// If there is no room, drops the void proposals first.
     fn make_room_for(&mut self, new: &Proposal) -> Result<(), Refusal> {
         if self.check_room_for(new).is_err() {
-            let void = self
-                .proposals
-                .iter()
-                .filter(|(_, it)| self.check_open(it).is_err());
-            for id in void.map(|(id, _)| *id).collect::<Vec<_>>() {
-                self.remove_proposal(id);
-            }
+            self.end_proposals(|state, it| state.check_open(it).is_err());
         }
         self.check_room_for(new)
     }

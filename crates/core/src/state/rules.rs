@@ -189,6 +189,9 @@ impl State {
             self.remove_rule(rule);
         }
         self.end_logins_of(remove);
+        if first.scope.keyring() == "*" {
+            self.end_proposals_of_the_revoked();
+        }
         for rule in add {
             self.save_rule(rule);
         }

@@ -330,6 +330,7 @@ fn a_proposal_outlives_its_login_but_not_its_binding_or_its_certificate() {
         cluster.must("root", change);
         // A new rule does not bring the proposal back.
         cluster.must("root", add(binding));
+        drop(cluster.write("root", remove(&revocation)));
         assert_eq!(cluster.sign(id, "ciso", "ciso") == COUNTS, is_done);
         assert_eq!(cluster.sign(id, "dpo", "dpo") == DONE, is_done);
     }
@@ -358,9 +359,17 @@ fn only_new_keys_of_an_issuer_wait_for_approvals() {
     approve("root", add("require 2 of ciso,dpo,lead for refresh on *"));
     approve("timer", refresh("one"));
     cluster.must("timer", refresh("one"));
-    assert!(cluster.write("timer", refresh("of a thief")).is_err());
+    let [old, new] = ["withdrawn", "two"].map(|it| match cluster.write("timer", refresh(it)) {
+        Err(Refusal::Approval(No::Needed { id, .. })) => id,
+        other => panic!("no proposal: {other:?}"),
+    });
+    let keys = |it: &Cluster| it.state.key_set("https://i.example").unwrap().text.clone();
+    assert_eq!(cluster.sign(old, "ciso", "ciso"), COUNTS);
+    assert_eq!(keys(&cluster), "one");
     assert_eq!(
-        cluster.state.key_set("https://i.example").unwrap().text,
-        "one"
+        ["ciso", "dpo"].map(|it| cluster.sign(new, it, it)),
+        [COUNTS, DONE]
     );
+    assert!(cluster.sign(old, "dpo", "dpo").is_err());
+    assert_eq!(keys(&cluster), "two");
 }
