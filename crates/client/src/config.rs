@@ -2,7 +2,7 @@
 
 use crate::error::ClientError;
 use crate::limits::{ATTEMPT_MAX, CONNECTIONS_MAX, DEADLINE_DEFAULT, ENDPOINTS_MAX};
-use crate::login::{Login, Proof};
+use crate::login::{Login, Proof, contains_secret};
 use conclave_env::os::{OsEntropy, TlsDialer, TlsNetwork};
 use conclave_env::{Entropy, Network, RemoteIdentity};
 use std::env;
@@ -70,6 +70,11 @@ impl ClientConfig {
     fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Result<Self, ClientError> {
         let given = |name| {
             let value = variable(name).filter(|value| !value.is_empty());
+            if value.as_deref().is_some_and(contains_secret) {
+                let problem =
+                    format!("{name} holds a secret, and not the name of a file with the secret");
+                return Err(ClientError::Proof { problem });
+            }
             value.ok_or(ClientError::Variable { name })
         };
         let file = |name| given(name).map(PathBuf::from);
@@ -81,6 +86,7 @@ impl ClientConfig {
         let (endpoints, ca) = (list("CONCLAVE_ENDPOINTS")?, file("CONCLAVE_CA")?);
         let proof = match (file("CONCLAVE_TOKEN_FILE"), file("CONCLAVE_SVID")) {
             (Ok(token), _) => Proof::TokenFile(token),
+            (Err(secret @ ClientError::Proof { .. }), _) => return Err(secret),
             (_, Ok(cert)) => Proof::Svid {
                 cert,
                 key: file("CONCLAVE_SVID_KEY")?,
@@ -201,6 +207,28 @@ pub(crate) fn check_endpoint(endpoint: &str) -> Result<(), ClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_in_place_of_its_file_is_not_repeated() {
+        let value = |name: &str| {
+            Some(
+                if name == "CONCLAVE_TOKEN_FILE" {
+                    "eyJh.eyJp.c2ln"
+                } else {
+                    "a:1"
+                }
+                .to_owned(),
+            )
+        };
+        let error = ClientConfig::from_variables(value)
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(
+            error.contains("CONCLAVE_TOKEN_FILE holds a secret") && !error.contains("eyJ"),
+            "{error}"
+        );
+    }
 
     #[test]
     fn what_the_environment_lacks_is_named() {

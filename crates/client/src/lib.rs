@@ -38,6 +38,6 @@ pub use conclave_proto::{Presented, store, v1};
 pub use config::ClientConfig;
 pub use envelope::{Context, StreamSummary};
 pub use error::{CallFailure, ClientError};
-pub use login::{LoggedIn, Login, Proof};
+pub use login::{LoggedIn, Login, Proof, contains_secret};
 pub use remedy::remedy;
 pub use services::Services;

@@ -7,6 +7,7 @@ use crate::error::ClientError;
 use crate::v1::{self, login_service_client::LoginServiceClient};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_crypto::credential::credential_id;
 use conclave_crypto::sign::{self, SigningKey, SigningKind};
 use conclave_crypto::{CryptoError, PrivateMaterial, Secret};
 use conclave_env::{Entropy, Network};
@@ -72,12 +73,20 @@ impl Login {
         entropy: Arc<dyn Entropy>,
         deadline: Duration,
     ) -> Result<LoggedIn, ClientError> {
-        let (key, public_key) = new_key(&*entropy).map_err(ClientError::Crypto)?;
-        let (network, token) = self.proof.prepare(network).await?;
+        self.ask(&ClientConfig::new(Vec::new(), network, entropy).with_deadline(deadline))
+            .await
+    }
+
+    /// Logs in with the network and the times of a client.
+    pub(crate) async fn ask(&self, of: &ClientConfig) -> Result<LoggedIn, ClientError> {
+        let (key, public_key) = new_key(&*of.entropy).map_err(ClientError::Crypto)?;
+        let (network, token) = self.proof.prepare(of.network.clone()).await?;
         let client = Client::connect(ClientConfig {
             // The web port does not list the members.
             learns_members: false,
-            ..ClientConfig::new(self.endpoints.clone(), network, entropy).with_deadline(deadline)
+            deadline: of.deadline,
+            attempt: of.attempt,
+            ..ClientConfig::new(self.endpoints.clone(), network, of.entropy.clone())
         })?;
         let request = v1::LoginRequest {
             token: token.trim().to_owned(),
@@ -171,6 +180,16 @@ impl LoggedIn {
     }
 }
 
+/// Whether a text contains a JSON Web Token or a credential. Errors repeat the names of files, so programs should refuse such a name.
+pub fn contains_secret(text: &str) -> bool {
+    let mut words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it));
+    words.any(|word| {
+        let parts: Vec<_> = word.split('.').collect();
+        let is_token = matches!(parts[..], [header, claims, _, ..] if header.starts_with("eyJ") && claims.starts_with("eyJ"));
+        is_token || credential_id(word).is_some()
+    })
+}
+
 fn read(path: &Path) -> Result<Zeroizing<String>, ClientError> {
     let text = fs::read_to_string(path).map_err(|error| ClientError::Proof {
         problem: format!("cannot read {}: {error}", path.display()),
@@ -193,4 +212,34 @@ fn new_key(entropy: &dyn Entropy) -> Result<(PrivateMaterial, Vec<u8>), CryptoEr
         sign::export(kind, &key)?,
         SigningKey::new(kind, &key)?.public_key().spki(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_told_from_names() {
+        let credential = &*format!("cvc1.{}.{}.pay.api", "09".repeat(16), "78".repeat(32));
+        let id = credential_id(credential).map(|it| it.to_string());
+        assert_eq!(id.as_deref(), Some("06232b08dabb5a4fdb466598179349c8"));
+        for secret in [credential, "eyJh.eyJp.c2ln"] {
+            for form in [
+                "$",
+                "--token-file=$",
+                "Bearer $",
+                "@$",
+                "\"$\"",
+                "$==",
+                "$\r",
+            ] {
+                assert!(contains_secret(&form.replace('$', secret)), "{form}");
+            }
+        }
+        assert!(
+            !["cvc1.secret.txt", "eyJ.tar.gz"]
+                .into_iter()
+                .any(contains_secret)
+        );
+    }
 }

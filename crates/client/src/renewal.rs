@@ -107,12 +107,7 @@ impl Renewal {
 
     async fn log_in(&self) -> Result<(), ClientError> {
         let (config, asked) = (&self.config, Instant::now());
-        let login = self.login.once(
-            config.network.clone(),
-            config.entropy.clone(),
-            config.deadline,
-        );
-        let done = login.await?;
+        let done = self.login.ask(config).await?;
         let network = done.network(&*config.network)?;
         let mut held = self.held.lock();
         // A call takes some time, so the last hundredth of a certificate's life is not used.

@@ -59,13 +59,18 @@ impl Network for Stranger {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_client_renews_early_and_keeps_its_certificate_while_it_cannot() {
+/// The node serves `web:1`. At `silent:1`, nobody answers.
+async fn world(endpoints: &[&str]) -> (Arc<Node>, Arc<Renewal>) {
     let (node, network) = (
         Arc::<Node>::default(),
         MemNetwork::new(RemoteIdentity::Node(NodeId(1))),
     );
     let incoming = network.listen("web:1", Audience::Strangers).await.unwrap();
+    let silent = network
+        .listen("silent:1", Audience::Strangers)
+        .await
+        .unwrap();
+    tokio::spawn(futures::StreamExt::collect::<Vec<_>>(silent));
     let service = LoginServiceServer::from_arc(node.clone());
     tokio::spawn(
         tonic::transport::Server::builder()
@@ -76,12 +81,27 @@ async fn a_client_renews_early_and_keeps_its_certificate_while_it_cannot() {
         network.seen_by(RemoteIdentity::Stranger(Arc::default())),
     ));
     let login = Login {
-        endpoints: vec!["web:1".to_owned()],
+        endpoints: endpoints.iter().map(|it| (*it).to_owned()).collect(),
         proof: Proof::Token(Arc::new(|| async { Ok("token".to_owned()) }.boxed())),
         principal: None,
     };
-    let config = ClientConfig::new(Vec::new(), network.clone(), Arc::new(MemEntropy::new(1)));
-    let renewal = Renewal::new(login, config, Networks::new(network));
+    let config = ClientConfig {
+        deadline: Duration::from_secs(2),
+        attempt: Duration::from_millis(500),
+        ..ClientConfig::new(Vec::new(), network.clone(), Arc::new(MemEntropy::new(1)))
+    };
+    (node, Renewal::new(login, config, Networks::new(network)))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_node_does_not_take_the_whole_deadline() {
+    let (_, renewal) = world(&["silent:1", "web:1"]).await;
+    assert_eq!(renewal.ensure(Instant::now() + MINUTE).await.ok(), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_renews_early_and_keeps_its_certificate_while_it_cannot() {
+    let (node, renewal) = world(&["web:1"]).await;
     let after = async |minutes| {
         sleep(MINUTE * minutes).await;
         let rounds = try_join_all((0..100).map(|_| renewal.ensure(Instant::now() + MINUTE))).await;

@@ -22,6 +22,7 @@ mod terminal;
 
 use clap::Parser as _;
 use cli::Cli;
+use conclave_client::contains_secret;
 use conclave_env::os::harden_process;
 use error::CliError;
 use output::Output;
@@ -33,9 +34,16 @@ fn main() -> ExitCode {
     // the system does not allow this.
     let _ = harden_process();
     // Before the parser, because its errors repeat arguments.
-    if std::env::args_os().any(|it| parse::is_secret(&it.to_string_lossy())) {
+    let files = [
+        "CONCLAVE_CA",
+        "CONCLAVE_CERT",
+        "CONCLAVE_CERT_KEY",
+        "CONCLAVE_CONFIG",
+    ];
+    let mut given = std::env::args_os().chain(files.into_iter().filter_map(std::env::var_os));
+    if given.any(|it| contains_secret(&it.to_string_lossy())) {
         let error = CliError::Usage {
-            problem: "an argument is a token or a credential, and other programs can see arguments"
+            problem: "an argument or a CONCLAVE_ variable is a token or a credential, and other programs can see it"
                 .to_owned(),
             remedy: "give the name of a file that holds it, or - for standard input",
         };

@@ -311,30 +311,9 @@ impl From<Scheme> for v1::SignatureScheme {
     }
 }
 
-/// Whether an argument, or its value after `=`, looks like a JSON Web Token or a credential.
-pub(crate) fn is_secret(argument: &str) -> bool {
-    let value = argument.rsplit('=').next().unwrap_or_default();
-    let parts: Vec<_> = value.split('.').collect();
-    let is_token = matches!(parts[..], [header, claims, _] if header.starts_with("eyJ") && claims.starts_with("eyJ"));
-    is_token || conclave_crypto::credential::credential_id(value).is_some()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn secrets_are_told_from_names() {
-        let credential = &*format!("cvc1.{}.{}.pay.api", "09".repeat(16), "78".repeat(32));
-        let id = conclave_crypto::credential::credential_id(credential).map(|it| it.to_string());
-        assert_eq!(id.as_deref(), Some("06232b08dabb5a4fdb466598179349c8"));
-        assert!(
-            [credential, "--token-file=eyJh.eyJp.c2ln"]
-                .into_iter()
-                .all(is_secret)
-        );
-        assert!(!["cvc1.secret.txt", "eyJ.tar.gz"].into_iter().any(is_secret));
-    }
 
     #[test]
     fn pairs_part_at_the_first_equals_sign() {
