@@ -59,8 +59,15 @@ pub struct NodeContext {
     pub(crate) backups: crate::callers::Turns,
     /// Calls of callers without a name, by their network. `true` for callers whose proof has ended: they must not hold up logins.
     pub(crate) strangers: Turns<(Option<IpAddr>, bool)>,
-    /// For each connection at the web port, by its address: the credentials that it has shown.
-    pub(crate) bearers: Mutex<BTreeMap<String, BTreeMap<CredentialId, Party>>>,
+    /// The callers at the web port, by their addresses.
+    pub(crate) bearers: Mutex<BTreeMap<String, Bearer>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Bearer {
+    /// One address can have a connection to each address of this node.
+    pub(crate) connections: usize,
+    pub(crate) shown: BTreeMap<CredentialId, Party>,
 }
 
 impl NodeContext {

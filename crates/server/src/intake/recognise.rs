@@ -12,7 +12,7 @@ use conclave_env::os::network_of;
 use conclave_env::{Incoming, Turn};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::HeaderMap;
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +36,10 @@ pub(crate) fn watched(context: Arc<NodeContext>, incoming: Incoming) -> Incoming
         };
         if watched.certified.is_none() {
             let mut bearers = context.bearers.lock();
-            bearers.insert(watched.address.clone(), BTreeMap::new());
+            bearers
+                .entry(watched.address.clone())
+                .or_default()
+                .connections += 1;
         }
         io.until(watched.until_ended())
     };
@@ -56,7 +59,7 @@ impl Watched {
                     bearers
                         .get(&self.address)
                         .into_iter()
-                        .flat_map(BTreeMap::values)
+                        .flat_map(|it| it.shown.values())
                         .cloned(),
                 );
             }
@@ -72,8 +75,14 @@ impl Watched {
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        if self.certified.is_none() {
-            self.context.bearers.lock().remove(&self.address);
+        if self.certified.is_none()
+            && let Entry::Occupied(mut bearer) =
+                self.context.bearers.lock().entry(self.address.clone())
+        {
+            bearer.get_mut().connections -= 1;
+            if bearer.get().connections == 0 {
+                bearer.remove();
+            }
         }
     }
 }
@@ -88,9 +97,9 @@ impl NodeContext {
     /// Notes a credential before its call takes a place.
     pub(super) fn note_bearer(&self, party: &Party) {
         if let Authentication::Credential(id) = party.authentication()
-            && let Some(shown) = self.bearers.lock().get_mut(party.source())
+            && let Some(bearer) = self.bearers.lock().get_mut(party.source())
         {
-            shown.entry(id).or_insert_with(|| party.clone());
+            bearer.shown.entry(id).or_insert_with(|| party.clone());
         }
     }
 

@@ -192,6 +192,12 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let env = real_env(&config).await?;
+    if config.web.is_some() && matches!(config.tls.key, TlsKey::File(_)) {
+        tracing::warn!(
+            "tls.key is a file, and this node has a web port: a thief with this file can log in and use keys. Keep the key in the \
+             HSM (docs/operations.md)"
+        );
+    }
     let node = Node::start(env, config).await?;
     tokio::select! {
         biased;
