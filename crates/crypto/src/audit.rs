@@ -1,5 +1,5 @@
-//! Signed checkpoints of the audit log: C2SP signed-note and tlog-checkpoint, Ed25519. The server signs them, and the
-//! client verifies them.
+//! Signed checkpoints of the audit log: C2SP signed-note and tlog-checkpoint, Ed25519. The server signs them, witnesses
+//! cosign them (C2SP tlog-cosignature), and the client verifies them.
 //!
 //! ```text
 //! origin
@@ -17,7 +17,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 
-const ED25519_KIND: u8 = 1;
+/// The first byte of a public key says whose key it is.
+const LOG: u8 = 1;
+const WITNESS: u8 = 4;
 const SIGNATURE_MARK: &str = "\u{2014} ";
 
 /// `size` is the number of records.
@@ -47,16 +49,56 @@ pub fn extended_checkpoint(
 }
 
 pub fn check_verifier_key(verifier_key: &str) -> Result<(), CryptoError> {
-    Verifier::parse(verifier_key).map(drop)
+    Verifier::parse(verifier_key, LOG).map(drop)
 }
 
 /// The format is `origin+hex key id+base64(0x01 ‖ public key)`.
 pub fn verifier_key(seed: &AuditSigningSeed, origin: &str) -> Result<String, CryptoError> {
-    check_origin(origin)?;
-    let key_pair = key_pair(seed);
-    let public = public_key(&key_pair);
-    let id = hex::encode(key_id(origin, &public));
-    Ok(format!("{origin}+{id}+{}", STANDARD.encode(public)))
+    key_text(seed, origin, LOG)
+}
+
+/// The public key of a witness, in the same format as [`verifier_key`].
+pub fn witness_key(seed: &AuditSigningSeed, name: &str) -> Result<String, CryptoError> {
+    key_text(seed, name, WITNESS)
+}
+
+/// The 32 bytes of the key, without its name. `None` if this is not the key of a witness.
+pub fn witness_identity(witness_key: &str) -> Option<[u8; 32]> {
+    Some(Verifier::parse(witness_key, WITNESS).ok()?.public)
+}
+
+/// The line that a witness adds to a checkpoint. `time_s` is Unix time in seconds.
+pub fn cosign(
+    seed: &AuditSigningSeed,
+    name: &str,
+    checkpoint: &str,
+    time_s: u64,
+) -> Result<String, CryptoError> {
+    check_origin(name)?;
+    let (key_pair, (text, _)) = (key_pair(seed), split(checkpoint)?);
+    let id = key_id(name, &public_key(&key_pair, WITNESS));
+    let signature = key_pair.sign(cosigned(text, time_s).as_bytes());
+    Ok(line(
+        name,
+        &[&id[..], &time_s.to_be_bytes(), signature.as_ref()].concat(),
+    ))
+}
+
+/// When this witness signed the checkpoint, as Unix time in seconds.
+pub fn cosigned_at(witness_key: &str, checkpoint: &str) -> Result<u64, CryptoError> {
+    let (_, time_s) = Verifier::parse(witness_key, WITNESS)?.verify(checkpoint)?;
+    Ok(time_s)
+}
+
+fn cosigned(text: &str, time_s: u64) -> String {
+    format!("cosignature/v1\ntime {time_s}\n{text}")
+}
+
+fn key_text(seed: &AuditSigningSeed, name: &str, kind: u8) -> Result<String, CryptoError> {
+    check_origin(name)?;
+    let public = public_key(&key_pair(seed), kind);
+    let id = hex::encode(key_id(name, &public));
+    Ok(format!("{name}+{id}+{}", STANDARD.encode(public)))
 }
 
 /// Returns the log's size and root. Ignores other signatures and extension lines.
@@ -69,8 +111,8 @@ pub fn verify_checkpoint(verifier_key: &str, note: &str) -> Result<(u64, [u8; 32
             actual,
         });
     }
-    let verifier = Verifier::parse(verifier_key)?;
-    let text = verifier.verify(note)?;
+    let verifier = Verifier::parse(verifier_key, LOG)?;
+    let (text, _) = verifier.verify(note)?;
     let mut lines = text.split_terminator('\n');
     let wanted = |wanted| CryptoError::Checkpoint { wanted };
     if lines.next() != Some(verifier.origin) {
@@ -92,12 +134,13 @@ pub fn verify_checkpoint(verifier_key: &str, note: &str) -> Result<(u64, [u8; 32
 
 struct Verifier<'a> {
     origin: &'a str,
+    kind: u8,
     id: [u8; 4],
     public: [u8; 32],
 }
 
 impl<'a> Verifier<'a> {
-    fn parse(text: &'a str) -> Result<Self, CryptoError> {
+    fn parse(text: &'a str, kind: u8) -> Result<Self, CryptoError> {
         // Base64 may contain '+', so only the first two '+' separate the parts.
         let mut parts = text.splitn(3, '+');
         let (Some(origin), Some(id), Some(key)) = (parts.next(), parts.next(), parts.next()) else {
@@ -107,12 +150,13 @@ impl<'a> Verifier<'a> {
         let key = STANDARD.decode(key).map_err(|_| CryptoError::VerifierKey)?;
         let expected = key_id(origin, &key);
         let public = match key.split_first() {
-            Some((&ED25519_KIND, public)) => public.try_into().ok(),
+            Some((&first, public)) if first == kind => public.try_into().ok(),
             _ => None,
         };
         match public {
             Some(public) if hex::encode(expected) == id => Ok(Self {
                 origin,
+                kind,
                 id: expected,
                 public,
             }),
@@ -120,20 +164,11 @@ impl<'a> Verifier<'a> {
         }
     }
 
-    /// Returns the text that is signed.
-    fn verify<'n>(&self, note: &'n str) -> Result<&'n str, CryptoError> {
+    /// Returns the text that is signed, and the time that a witness gave. The time of the log's own signature is 0.
+    fn verify<'n>(&self, note: &'n str) -> Result<(&'n str, u64), CryptoError> {
         let wanted = |wanted| CryptoError::Checkpoint { wanted };
-        let border = note
-            .rfind("\n\n")
-            .ok_or(wanted("an empty line must follow the text"))?;
-        let (text, signatures) = note.split_at(border.saturating_add(1));
-        let signatures = signatures.strip_prefix('\n').unwrap_or_default();
-        if signatures.is_empty() || !signatures.ends_with('\n') {
-            return Err(wanted(
-                "signatures must follow the empty line, and each must end with a line feed",
-            ));
-        }
-        let mut good = false;
+        let (text, signatures) = split(note)?;
+        let mut signed = None;
         for line in signatures.split_terminator('\n') {
             let parts = line
                 .strip_prefix(SIGNATURE_MARK)
@@ -146,21 +181,24 @@ impl<'a> Verifier<'a> {
                 .split_first_chunk::<4>()
                 .ok_or(wanted("a signature must begin with a key id"))?;
             if name == self.origin && *id == self.id {
-                good = self.signed(text, signature)?;
+                signed = Some(
+                    self.signed(text, signature)
+                        .ok_or_else(|| self.no_signature())?,
+                );
             }
         }
-        if good {
-            Ok(text)
-        } else {
-            Err(self.no_signature())
-        }
+        Ok((text, signed.ok_or_else(|| self.no_signature())?))
     }
 
-    fn signed(&self, text: &str, signature: &[u8]) -> Result<bool, CryptoError> {
-        UnparsedPublicKey::new(&ED25519, self.public)
-            .verify(text.as_bytes(), signature)
-            .map(|()| true)
-            .map_err(|_| self.no_signature())
+    fn signed(&self, text: &str, signature: &[u8]) -> Option<u64> {
+        let key = UnparsedPublicKey::new(&ED25519, self.public);
+        if self.kind == LOG {
+            return key.verify(text.as_bytes(), signature).ok().map(|()| 0);
+        }
+        let (time, signature) = signature.split_first_chunk()?;
+        let time_s = u64::from_be_bytes(*time);
+        let verified = key.verify(cosigned(text, time_s).as_bytes(), signature);
+        verified.ok().map(|()| time_s)
     }
 
     fn no_signature(&self) -> CryptoError {
@@ -170,14 +208,31 @@ impl<'a> Verifier<'a> {
     }
 }
 
+/// The text of a note, and its signature lines.
+fn split(note: &str) -> Result<(&str, &str), CryptoError> {
+    let wanted = |wanted| CryptoError::Checkpoint { wanted };
+    let border = note
+        .rfind("\n\n")
+        .ok_or(wanted("an empty line must follow the text"))?;
+    let (text, signatures) = note.split_at(border.saturating_add(1));
+    let signatures = signatures.strip_prefix('\n').unwrap_or_default();
+    if signatures.is_empty() || !signatures.ends_with('\n') {
+        return Err(wanted(
+            "signatures must follow the empty line, and each must end with a line feed",
+        ));
+    }
+    Ok((text, signatures))
+}
+
 fn sign_note(seed: &AuditSigningSeed, name: &str, text: &str) -> String {
     let key_pair = key_pair(seed);
-    let id = key_id(name, &public_key(&key_pair));
+    let id = key_id(name, &public_key(&key_pair, LOG));
     let signature = [&id, key_pair.sign(text.as_bytes()).as_ref()].concat();
-    format!(
-        "{text}\n{SIGNATURE_MARK}{name} {}\n",
-        STANDARD.encode(signature)
-    )
+    format!("{text}\n{}", line(name, &signature))
+}
+
+fn line(name: &str, signature: &[u8]) -> String {
+    format!("{SIGNATURE_MARK}{name} {}\n", STANDARD.encode(signature))
 }
 
 fn key_pair(seed: &AuditSigningSeed) -> Ed25519KeyPair {
@@ -185,8 +240,8 @@ fn key_pair(seed: &AuditSigningSeed) -> Ed25519KeyPair {
 }
 
 /// The public key, after a byte for its kind.
-fn public_key(key_pair: &Ed25519KeyPair) -> Vec<u8> {
-    [&[ED25519_KIND], key_pair.public_key().as_ref()].concat()
+fn public_key(key_pair: &Ed25519KeyPair, kind: u8) -> Vec<u8> {
+    [&[kind], key_pair.public_key().as_ref()].concat()
 }
 
 fn key_id(name: &str, public: &[u8]) -> [u8; 4] {
@@ -241,6 +296,31 @@ mod tests {
                 "{text}\n— PeterNeumann x08go/ZJkuBS9UG/SffcvIAQxVBtiFupLLr8pAcElZInNIuGUgYN1FFYC2\
                  pZSNXgKvqfqdngotpRZb6KE6RyyBwJnAM=\n"
             )
+        );
+    }
+
+    #[test]
+    fn a_witness_signs_the_time_and_the_text_and_is_no_log() {
+        let witness = witness_key(&seed(2), "w").unwrap();
+        let line = cosign(&seed(2), "w", &note(), 1_679_315_147).unwrap();
+        let both = note() + &line;
+        assert_eq!(cosigned_at(&witness, &both), Ok(1_679_315_147));
+        assert_eq!(verify_checkpoint(&key(), &both), Ok((42, [7; 32])));
+        assert!(cosigned_at(&witness, &note()).is_err());
+        assert!(cosigned_at(&witness, &both.replace("\n42\n", "\n43\n")).is_err());
+        assert!(cosigned_at(&key(), &both).is_err() && check_verifier_key(&witness).is_err());
+        // The message of C2SP tlog-cosignature, word for word.
+        let message = format!(
+            "cosignature/v1\ntime 1679315147\n{ORIGIN}\n42\n{}\n",
+            STANDARD.encode([7; 32])
+        );
+        let bytes = STANDARD
+            .decode(line.trim_end().rsplit(' ').next().unwrap())
+            .unwrap();
+        assert_eq!(bytes[4..12], 1_679_315_147_u64.to_be_bytes());
+        assert_eq!(
+            bytes[12..],
+            *key_pair(&seed(2)).sign(message.as_bytes()).as_ref()
         );
     }
 

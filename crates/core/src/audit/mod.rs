@@ -8,7 +8,8 @@ mod tree;
 pub use personal::forgotten_by;
 pub(crate) use personal::{forgotten_mark, personal_data};
 pub use proof::{
-    SEGMENT_LEVEL, Subtree, TILE_LEVEL, inclusion_path, log_up_to, root_by_path, root_over,
+    SEGMENT_LEVEL, Subtree, TILE_LEVEL, consistency_path, inclusion_path, is_consistent, log_up_to,
+    root_by_path, root_over,
 };
 pub use record::{AuditOutcome, AuditRecord, CreatedKey};
 pub(crate) use record::{use_leaf, words_for};

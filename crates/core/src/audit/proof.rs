@@ -1,4 +1,4 @@
-//! Proofs that a record is in the audit log (RFC 6962 section 2.1.1).
+//! Proofs that a record is in the audit log, and that a log begins with an earlier one (RFC 6962 sections 2.1.1 and 2.1.2).
 
 use super::tree::{AuditTree, Hash, leaf_hash, node_hash};
 use std::ops::Range;
@@ -120,19 +120,62 @@ fn root_of_range<E>(
 /// Computes the root of a log of `size` leaves from the leaf at `sequence` and its proof `path` (RFC 9162 section 2.1.3.2). A
 /// verifier compares the result with the root of a checkpoint. `None` if the path has the wrong length.
 pub fn root_by_path(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> Option<Hash> {
-    let (mut node, mut last) = (sequence, size.checked_sub(1)?);
+    let (_, root) = climb(leaf_hash(leaf), sequence, size.checked_sub(1)?, path)?;
+    Some(root)
+}
+
+/// Proves that the log of `size` leaves begins with the log of `old` leaves. `old` must be at most `size`.
+pub fn consistency_path<E>(
+    old: u64,
+    size: u64,
+    mut root_of: impl FnMut(Subtree) -> Result<Hash, E>,
+) -> Result<Vec<Hash>, E> {
+    let Some(last) = old.checked_sub(1).filter(|_| old != size) else {
+        return Ok(Vec::new());
+    };
+    // The proof is the last complete subtree of the old log, and its path. A verifier knows this subtree if it is the whole old log.
+    let level = old.trailing_zeros();
+    let mut path = inclusion_path(last, size, &mut root_of)?.split_off(level as usize);
+    if !old.is_power_of_two() {
+        let index = last >> level;
+        path.insert(0, root_of(Subtree { level, index })?);
+    }
+    Ok(path)
+}
+
+/// Whether `path` proves that the second log begins with the first one (RFC 9162 section 2.1.4.2). Each log is its size and its root.
+pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), path: &[Hash]) -> bool {
+    let ((old_size, old_root), (size, root)) = (old, new);
+    if old_size == size || old_size == 0 {
+        return path.is_empty() && (old_size < size || old_root == root);
+    }
+    let level = old_size.trailing_zeros();
+    let first = if old_size.is_power_of_two() {
+        Some((&old_root, path))
+    } else {
+        path.split_first()
+    };
+    let [node, last] = [old_size, size].map(|it| it.saturating_sub(1) >> level);
+    old_size < size
+        && first.and_then(|(subtree, path)| climb(*subtree, node, last, path))
+            == Some((old_root, root))
+}
+
+/// Follows a path up from number `node` of the nodes `0..=last` of one level. Returns the root of the log that ends with this node,
+/// and the root of the whole log.
+fn climb(start: Hash, mut node: u64, mut last: u64, path: &[Hash]) -> Option<(Hash, Hash)> {
     if node > last {
         return None;
     }
-    let mut root = leaf_hash(leaf);
+    let (mut earlier, mut root) = (start, start);
     for sibling in path {
         if last == 0 {
             return None;
         }
         if node % 2 == 1 || node == last {
-            root = node_hash(sibling, &root);
+            (earlier, root) = (node_hash(sibling, &earlier), node_hash(sibling, &root));
             // The last node of a level may have no sibling. Then its sibling is on a higher level.
-            while node % 2 == 0 && node != 0 {
+            while node.is_multiple_of(2) && node != 0 {
                 node /= 2;
                 last /= 2;
             }
@@ -142,7 +185,7 @@ pub fn root_by_path(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> Opt
         node /= 2;
         last /= 2;
     }
-    (last == 0).then_some(root)
+    (last == 0).then_some((earlier, root))
 }
 
 #[cfg(test)]
@@ -179,6 +222,11 @@ mod tests {
             root_over(range.map(hash).collect())
         }
 
+        fn consistency(&self, old: u64, size: u64) -> Vec<Hash> {
+            let Ok(path) = consistency_path(old, size, |it| Ok::<_, Infallible>(self.root_of(it)));
+            path
+        }
+
         fn path(&self, sequence: u64, size: u64) -> Vec<Hash> {
             let root_of = |subtree| Ok::<_, Infallible>(self.root_of(subtree));
             let Ok(path) = inclusion_path(sequence, size, root_of);
@@ -198,6 +246,39 @@ mod tests {
         assert_eq!(log.path(4, 7), [leaf(5), leaf(6), root(2, 0)]);
         assert_eq!(log.path(6, 7), [root(1, 2), root(2, 0)]);
         assert!(log.path(0, 1).is_empty());
+        assert_eq!(log.consistency(3, 7), [leaf(2), leaf(3), root(1, 0), l]);
+        assert_eq!(log.consistency(4, 7), [l]);
+        assert_eq!(log.consistency(6, 7), [root(1, 2), leaf(6), root(2, 0)]);
+    }
+
+    #[test]
+    fn a_log_is_consistent_with_its_own_beginnings_only() {
+        let log = Log::of(40);
+        let signed: Vec<_> = (0..=40)
+            .map(|size| (size, Log::of(size).tree.root()))
+            .collect();
+        for (&old, &new) in signed
+            .iter()
+            .flat_map(|old| signed.iter().map(move |new| (old, new)))
+        {
+            let path = log.consistency(old.0.min(new.0), old.0.max(new.0));
+            assert_eq!(is_consistent(old, new, &path), old.0 <= new.0);
+            assert!(!is_consistent(
+                old,
+                new,
+                &[path.as_slice(), &[new.1]].concat()
+            ));
+            if old.0 > 0 {
+                assert!(!is_consistent((old.0, [1; 32]), new, &path));
+                assert!(!is_consistent(old, (new.0, [1; 32]), &path));
+            }
+            for place in 0..path.len() {
+                let mut changed = path.clone();
+                changed[place][0] ^= 1;
+                assert!(!is_consistent(old, new, &changed));
+                assert!(!is_consistent(old, new, &path[..place]));
+            }
+        }
     }
 
     proptest! {
