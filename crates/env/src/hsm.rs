@@ -72,6 +72,18 @@ pub enum HsmError {
     },
 }
 
+/// How much a module has worked since it was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HsmUsage {
+    pub calls: u64,
+    /// Calls that failed, unless the caller's input was wrong.
+    pub errors: u64,
+    /// The time of all calls in the module.
+    pub busy: std::time::Duration,
+    /// Calls that wait now.
+    pub waiting: usize,
+}
+
 impl HsmError {
     pub(crate) fn wrong_kind(operation: &'static str) -> Self {
         Self::Failed {
@@ -125,6 +137,11 @@ const KEEPS_NOTHING: HsmError = HsmError::Unsupported {
 pub trait Hsm: Send + Sync + 'static {
     /// The names of the module and the token, for people.
     fn description(&self) -> String;
+
+    /// All zero for an HSM in the process.
+    fn usage(&self) -> HsmUsage {
+        HsmUsage::default()
+    }
 
     /// False if a key came out of the module in the tests at opening. Such a module offers no kind of key, and accepts no KEK.
     fn keeps_keys(&self) -> bool;

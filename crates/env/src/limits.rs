@@ -79,3 +79,12 @@ pub const ERASURE_PAUSE: Duration = Duration::from_millis(10);
 pub const SCRUB_BYTES: u64 = 64 << 20;
 /// The block cache of all databases together.
 pub const BLOCK_CACHE_BYTES: usize = 8 << 20;
+
+/// Open connections of a port with plain HTTP. A new connection replaces the oldest one.
+pub const HTTP_CONNECTIONS_MAX: usize = 128;
+/// How long such a connection stays open.
+pub const HTTP_CONNECTION_LIFE: Duration = Duration::from_secs(10);
+/// Bytes of the head of a request there, and bytes of its body.
+pub const HTTP_REQUEST_BYTES_MAX: usize = 64 << 10;
+/// The pause after the system could not accept a connection.
+pub const HTTP_ACCEPT_PAUSE: Duration = Duration::from_millis(100);

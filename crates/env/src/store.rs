@@ -260,4 +260,16 @@ pub trait Storage: Send + Sync + 'static {
 
     /// The directory, for messages.
     fn location(&self) -> String;
+
+    /// `None` if the storage does not know it.
+    fn space(&self) -> Option<Space> {
+        None
+    }
+}
+
+/// The bytes of the disk that holds a node's data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Space {
+    pub free: u64,
+    pub total: u64,
 }

@@ -42,6 +42,7 @@ pub use error::{EraseError, ProposeError, RaftError, ReadError};
 pub use identity::{Identity, format, identity};
 pub use level::TooOld;
 pub use machine::{Export, Restoring, export_survivor};
+pub use members::Follower;
 pub use peers::PeerApi;
 pub use replica::Replica;
 pub use status::{ReplicaStatus, Role};

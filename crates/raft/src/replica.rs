@@ -293,6 +293,11 @@ impl Replica {
         self.0.log.syncs()
     }
 
+    /// How often this replica has waited for a sync of its log, and how long in all.
+    pub fn log_waits(&self) -> (u64, Duration) {
+        self.0.log.waits()
+    }
+
     /// The same fault as in [`Replica::status`], but faster to get.
     pub fn fault(&self) -> Option<String> {
         self.0.fault.get()

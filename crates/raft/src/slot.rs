@@ -4,9 +4,10 @@ use crate::fault::Fault;
 use crate::level::TooOld;
 use conclave_env::store::{Checkpoint, Done, Row};
 use conclave_env::{Database, Rows, Storage, Store, StoreError};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// A [`Store`] calls this when it is done.
@@ -21,6 +22,8 @@ pub(crate) struct StoreSlot {
     database: Database,
     store: RwLock<Option<Arc<dyn Store>>>,
     fault: Fault,
+    /// How often somebody has waited for a sync, and how long in all.
+    waits: Arc<Mutex<(u64, Duration)>>,
 }
 
 impl StoreSlot {
@@ -34,6 +37,7 @@ impl StoreSlot {
             database,
             store,
             fault,
+            waits: Arc::default(),
         }))
     }
 
@@ -79,8 +83,12 @@ impl StoreSlot {
 
     /// Makes all earlier writes durable, then calls `done`.
     pub(crate) fn sync_then(&self, done: impl FnOnce(Result<(), StoreError>) + Send + 'static) {
-        let fault = self.fault.clone();
+        let (fault, waits, begun) = (self.fault.clone(), Arc::clone(&self.waits), Instant::now());
         let done: Done = Box::new(move |result| {
+            {
+                let (count, time) = &mut *waits.lock();
+                (*count, *time) = (*count + 1, *time + begun.elapsed());
+            }
             if let Err(error) = &result {
                 fault.set_storage(error);
             }
@@ -101,6 +109,10 @@ impl StoreSlot {
     /// How often the disk was synced since the database was opened. 0 if the database is closed.
     pub(crate) fn syncs(&self) -> u64 {
         self.store.read().as_ref().map_or(0, |store| store.syncs())
+    }
+
+    pub(crate) fn waits(&self) -> (u64, Duration) {
+        *self.waits.lock()
     }
 
     /// Moves earlier writes into table files. An error stops the replica only if the caller passes it to [`Self::note`].

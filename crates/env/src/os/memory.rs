@@ -1,7 +1,6 @@
 //! Keeps secrets out of core dumps, debuggers and swap.
 
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
-use rustix::thread::set_no_new_privs;
+use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 use zeroize::Zeroize;
@@ -34,20 +33,27 @@ impl fmt::Display for Hardening {
     }
 }
 
-/// Forbids core dumps, debuggers of the same user, and new privileges. Call this first in `main`, before there are
+/// Forbids core dumps. On Linux, also forbids debuggers of the same user, and new privileges. Call this first in `main`, before there are
 /// threads: each thread has its own privileges.
 pub fn harden_process() -> Hardening {
     let mut done = Hardening::default();
-    done.note(
-        "forbid debuggers",
-        set_dumpable_behavior(DumpableBehavior::NotDumpable),
-    );
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+        done.note(
+            "forbid debuggers",
+            set_dumpable_behavior(DumpableBehavior::NotDumpable),
+        );
+        done.note(
+            "forbid new privileges",
+            rustix::thread::set_no_new_privs(true),
+        );
+    }
     let none = Rlimit {
         current: Some(0),
         maximum: Some(0),
     };
     done.note("forbid core dumps", setrlimit(Resource::Core, none));
-    done.note("forbid new privileges", set_no_new_privs(true));
     done
 }
 
@@ -159,6 +165,6 @@ mod tests {
         let status = std::fs::read_to_string("/proc/thread-self/status").unwrap();
         assert!(status.lines().any(|line| line == "NoNewPrivs:\t1"));
         let rustix = rustix::process::dumpable_behavior().unwrap();
-        assert_eq!(rustix, DumpableBehavior::NotDumpable);
+        assert_eq!(rustix, rustix::process::DumpableBehavior::NotDumpable);
     }
 }

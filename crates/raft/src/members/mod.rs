@@ -16,7 +16,34 @@ use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Another member, as the leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Follower {
+    pub node: NodeId,
+    pub answers: bool,
+    /// Entries of the leader's log that the follower has not confirmed.
+    pub lag: u64,
+}
+
 impl Replica {
+    /// Empty unless this node leads.
+    pub fn followers(&self) -> Vec<Follower> {
+        let metrics = self.core().raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let others = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(id, _)| **id != metrics.id);
+        let last = metrics.last_log_index.unwrap_or(0);
+        let follower = others.map(|(id, matching)| Follower {
+            node: NodeId(*id),
+            answers: steward::is_heard(&metrics, *id),
+            lag: last.saturating_sub(matching.map_or(0, |it| it.index)),
+        });
+        follower.collect()
+    }
+
     /// From the replicated state. Until this state knows of this node, from the configuration.
     pub fn members(&self) -> Arc<Members> {
         self.core().roster.members()

@@ -152,7 +152,7 @@ impl Steward {
     }
 }
 
-fn is_heard(metrics: &Metrics, id: u64) -> bool {
+pub(super) fn is_heard(metrics: &Metrics, id: u64) -> bool {
     let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
     heard.is_some_and(|at| at.elapsed() < HEARD_WITHIN)
 }

@@ -22,7 +22,7 @@ mod queue;
 mod spki;
 
 use super::priority::stand_back;
-use crate::hsm::{Hash, Imported, RsaSize, SignatureScheme, WrappedPair, check_length};
+use crate::hsm::{Hash, HsmUsage, Imported, RsaSize, SignatureScheme, WrappedPair, check_length};
 use crate::limits::{
     CALLS_TOGETHER_MAX, CERTIFICATE_SIGNATURES_MAX, HMAC_MESSAGE_BYTES_MAX, IMPORTED_BYTES_MAX,
     KEK_BYTES, KEY_BYTES, RANDOM_BYTES_MAX, WRAPPED_BYTES_MAX,
@@ -151,6 +151,12 @@ impl Hsm for Pkcs11Hsm {
         } else {
             format!("{token}, which lets keys out")
         }
+    }
+
+    fn usage(&self) -> HsmUsage {
+        let pools = [&self.quick, &self.long, &self.handshakes].into_iter();
+        let owner = self.owner.add_usage(HsmUsage::default());
+        pools.fold(owner, |sum, it| it.threads.add_usage(sum))
     }
 
     fn keeps_keys(&self) -> bool {

@@ -1,10 +1,12 @@
 //! Threads that take calls from one bounded queue.
 
 use crate::HsmError;
+use crate::hsm::HsmUsage;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 struct Job {
     /// Makes the call. The argument is the number of the thread. Returns a function that hands over the answer.
@@ -19,7 +21,8 @@ type Answer = Box<dyn FnOnce() + Send>;
 /// Dropping this finishes all queued calls, and joins the threads.
 pub(super) struct Threads {
     queue: Arc<Queue>,
-    threads: Vec<JoinHandle<()>>,
+    handles: Vec<JoinHandle<()>>,
+    usage: Arc<Mutex<HsmUsage>>,
 }
 
 struct Queue {
@@ -61,12 +64,13 @@ impl Threads {
         });
         let mut threads = Self {
             queue,
-            threads: Vec::new(),
+            handles: Vec::new(),
+            usage: Arc::default(),
         };
         for number in 0..count {
             let queue = Arc::clone(&threads.queue);
             let builder = std::thread::Builder::new().name(format!("{name}-{number}"));
-            threads.threads.push(builder.spawn(move || {
+            threads.handles.push(builder.spawn(move || {
                 begin();
                 while let Some(jobs) = queue.next(count) {
                     // Hands over all answers together, so that whoever waits is woken once for all of them.
@@ -79,6 +83,16 @@ impl Threads {
             })?);
         }
         Ok(threads)
+    }
+
+    pub(super) fn add_usage(&self, sum: HsmUsage) -> HsmUsage {
+        let own = *self.usage.lock();
+        HsmUsage {
+            calls: sum.calls + own.calls,
+            errors: sum.errors + own.errors,
+            busy: sum.busy + own.busy,
+            waiting: sum.waiting + self.queue.state.lock().jobs.len(),
+        }
     }
 
     /// Runs a call on one of the threads, even if the caller goes away.
@@ -104,8 +118,15 @@ impl Threads {
         caller: Option<Weak<()>>,
     ) -> Result<T, HsmError> {
         let (answer, answered) = tokio::sync::oneshot::channel();
+        let usage = Arc::clone(&self.usage);
         let call = Box::new(move |number| -> Answer {
+            let begun = Instant::now();
             let result = call(number);
+            let has_failed = !matches!(result, Ok(_) | Err(HsmError::Refused { .. }));
+            let mut usage = usage.lock();
+            usage.calls += 1;
+            usage.errors += u64::from(has_failed);
+            usage.busy += begun.elapsed();
             Box::new(move || drop(answer.send(result)))
         });
         let job = Job { call, caller };
@@ -149,7 +170,7 @@ impl Drop for Threads {
     fn drop(&mut self) {
         self.queue.state.lock().is_closing = true;
         self.queue.changed.notify_all();
-        for thread in self.threads.drain(..) {
+        for thread in self.handles.drain(..) {
             // A panic in the thread was already reported.
             let _ = thread.join();
         }

@@ -28,7 +28,7 @@ mod syncer;
 mod watermark;
 
 use crate::limits::PROBE_BYTES;
-use crate::store::{Database, Storage, Store, StoreError};
+use crate::store::{Database, Space, Storage, Store, StoreError};
 use error::{corrupt, io_error};
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -120,5 +120,13 @@ impl Storage for RocksStorage {
 
     fn location(&self) -> String {
         self.data_dir.display().to_string()
+    }
+
+    fn space(&self) -> Option<Space> {
+        let disk = rustix::fs::statvfs(&self.data_dir).ok()?;
+        Some(Space {
+            free: disk.f_bavail.saturating_mul(disk.f_frsize),
+            total: disk.f_blocks.saturating_mul(disk.f_frsize),
+        })
     }
 }

@@ -1,0 +1,118 @@
+//! A small server of plain HTTP, for the port of metrics and for witnesses. It answers one request on each connection.
+
+use crate::limits::{
+    HTTP_ACCEPT_PAUSE, HTTP_CONNECTION_LIFE, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX,
+};
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use tokio::net::TcpListener;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+pub type HttpRequest = Request<Bytes>;
+
+pub struct HttpAnswer {
+    pub status: u16,
+    pub content_type: &'static str,
+    pub body: Bytes,
+}
+
+impl HttpAnswer {
+    /// One line of text.
+    pub fn line(status: u16, text: impl std::fmt::Display) -> Self {
+        Self {
+            status,
+            content_type: "text/plain; charset=utf-8",
+            body: format!("{text}\n").into(),
+        }
+    }
+}
+
+/// Serves until the future is dropped. Idle connections cannot shut others out: a probe that fails can get a node restarted, and
+/// so sealed.
+pub async fn serve_http<F>(
+    listener: TcpListener,
+    answer: impl Fn(HttpRequest) -> F + Clone + Send + Sync + 'static,
+) -> Infallible
+where
+    F: Future<Output = HttpAnswer> + Send + 'static,
+{
+    let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(HTTP_ACCEPT_PAUSE).await;
+            continue;
+        };
+        while tasks.try_join_next().is_some() {}
+        open.retain(|it| !it.is_finished());
+        if open.len() >= HTTP_CONNECTIONS_MAX
+            && let Some(oldest) = open.pop_front()
+        {
+            oldest.abort();
+        }
+        let answer = answer.clone();
+        let service = service_fn(move |request| respond(request, answer.clone()));
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .half_close(true)
+            .max_buf_size(HTTP_REQUEST_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        open.push_back(tasks.spawn(timeout(HTTP_CONNECTION_LIFE, connection)));
+    }
+}
+
+async fn respond<F: Future<Output = HttpAnswer>>(
+    request: Request<Incoming>,
+    answer: impl Fn(HttpRequest) -> F,
+) -> Result<Response<Full<Bytes>>, http::Error> {
+    let (head, body) = request.into_parts();
+    let answer = match Limited::new(body, HTTP_REQUEST_BYTES_MAX).collect().await {
+        Ok(body) => answer(Request::from_parts(head, body.to_bytes())).await,
+        Err(_) => HttpAnswer::line(413, format!("send at most {HTTP_REQUEST_BYTES_MAX} bytes")),
+    };
+    Response::builder()
+        .status(answer.status)
+        .header(CONTENT_TYPE, answer.content_type)
+        .body(Full::new(answer.body))
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "plain HTTP has no `Network`")]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    #[tokio::test]
+    async fn idle_connections_make_room_for_a_probe() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let echo = |it: HttpRequest| async move { HttpAnswer::line(200, it.uri()) };
+        let _server = tokio::spawn(serve_http(listener, echo));
+        let mut idle = Vec::new();
+        for _ in 0..HTTP_CONNECTIONS_MAX {
+            idle.push(TcpStream::connect(address).await.unwrap());
+        }
+        let ask = async |mut stream: TcpStream| {
+            let mut answer = String::new();
+            drop(stream.write_all(b"GET /live HTTP/1.0\r\n\r\n").await);
+            drop(stream.read_to_string(&mut answer).await);
+            answer
+        };
+        assert!(
+            ask(TcpStream::connect(address).await.unwrap())
+                .await
+                .ends_with("/live\n")
+        );
+        assert_eq!(ask(idle.remove(0)).await, "");
+        assert!(ask(idle.remove(0)).await.ends_with("/live\n"));
+    }
+}
