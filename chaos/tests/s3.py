@@ -1,8 +1,9 @@
-"""As much of S3 as backups use, over the directory argv[2], on port argv[1]. It does not check signatures.
+"""As much of S3 as backups and archives use, over the directory argv[2], on port argv[1]. It does not check signatures.
 
 If the directory has a file `stall`, the upload of a backup never ends.
 """
 
+import re
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -34,7 +35,18 @@ class Store(BaseHTTPRequestHandler):
         self.answer(200)
 
     def do_HEAD(self):
-        self.answer(200, self.file().read_bytes())
+        self.answer(200, self.file().read_bytes()) if self.file().is_file() else self.answer(404)
+
+    def do_POST(self):
+        """Deletes objects."""
+        keys = re.findall("<Key>(.*?)</Key>", self.rfile.read(int(self.headers["Content-Length"])).decode())
+        for key in keys:
+            (self.file() / key).unlink()
+        deleted = "".join(f"<Deleted><Key>{key}</Key></Deleted>" for key in keys)
+        self.answer(200, f"<DeleteResult>{deleted}</DeleteResult>".encode())
+
+    def log_message(self, *_):
+        pass
 
     def do_GET(self):
         if "list-type" in self.path:

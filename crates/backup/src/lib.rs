@@ -1,6 +1,7 @@
 //! Backups: their format, where they are kept, and what a restore makes of them (docs/format/backup.md). The command line and
-//! the node use this crate. It sees no key in clear.
+//! the node use this crate. It also keeps archives of the audit log. It sees no key in clear.
 
+mod archive;
 mod check;
 mod deposit;
 mod error;
@@ -12,7 +13,9 @@ mod report;
 mod repository;
 mod s3;
 mod source;
+mod tiles;
 
+pub use archive::{Archive, ArchiveError, Growing};
 pub use check::{Trust, Verified};
 pub use deposit::{Deposit, Deposited};
 pub use error::BackupError;

@@ -25,3 +25,7 @@ pub(crate) const ROW_BYTES: u64 = 64;
 pub(crate) const SEGMENTS_READ_AGAIN: u64 = 16;
 /// The backups of a repository are numbered, with nine digits.
 pub(crate) const SERIAL_MAX: u64 = 999_999_999;
+/// The largest file of an archive is a bundle of 256 leaves, each with its length.
+pub(crate) const ARCHIVE_FILE_BYTES_MAX: u64 = 256 * (2 + 65_535);
+/// Files of an archive that are written at the same time.
+pub(crate) const ARCHIVE_FILES_AT_ONCE: usize = 32;

@@ -10,9 +10,10 @@ use crate::source::Identity;
 use conclave_core::sha256;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Read, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
 
 pub(crate) const BACKUP: &str = ".backup";
 pub(crate) const RECORDS: &str = ".records";
@@ -193,6 +194,57 @@ impl Repository {
             Ok(written.0)
         };
         put().map_err(BackupError::at(&self.location))
+    }
+
+    /// A whole file of at most `max` bytes. `None` if there is no such file.
+    pub(crate) fn get_small(&self, name: &str, max: u64) -> Result<Option<Vec<u8>>, BackupError> {
+        let read = || {
+            let mut bytes = Vec::new();
+            if self.get(name)?.take(max + 1).read_to_end(&mut bytes)? as u64 > max {
+                return Err(io::Error::other("the file is too large"));
+            }
+            Ok(bytes)
+        };
+        match read() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(BackupError::at(self.place(name))),
+        }
+    }
+
+    /// Stores files durably, each whole or not at all. Replaces files with the same names. The names may have folders.
+    pub(crate) fn put_small(&self, files: Vec<(String, Vec<u8>)>) -> Result<(), BackupError> {
+        let put = || {
+            if let Some(bucket) = &self.bucket {
+                return bucket.put_all(files);
+            }
+            let (root, mut folders) = (PathBuf::from(self.place("")), BTreeSet::new());
+            for (name, bytes) in files {
+                let above = Path::new(&name).ancestors().skip(1).map(|it| root.join(it));
+                fs::create_dir_all(above.clone().next().unwrap_or_default())?;
+                folders.extend(above);
+                // The folder of the whole repository decides who may read.
+                let mut draft = tempfile::Builder::new()
+                    .prefix(".unfinished-")
+                    .permissions(Permissions::from_mode(0o644))
+                    .tempfile_in(&root)?;
+                draft.write_all(&bytes)?;
+                draft.as_file().sync_all()?;
+                draft.persist(root.join(name))?;
+            }
+            folders.iter().try_for_each(|it| File::open(it)?.sync_all())
+        };
+        put().map_err(BackupError::at(&self.location))
+    }
+
+    pub(crate) fn delete_folder(&self, name: &str) -> Result<(), BackupError> {
+        let deleted = self.bucket.as_ref().map_or_else(
+            || fs::remove_dir_all(self.place(name)),
+            |it| it.delete_folder(name),
+        );
+        match deleted {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            deleted => deleted.map_err(BackupError::at(self.place(name))),
+        }
     }
 
     fn get(&self, name: &str) -> io::Result<Box<dyn Read>> {

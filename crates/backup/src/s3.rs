@@ -3,6 +3,7 @@
 use crate::limits::{S3_PART_BYTES, S3_PATIENCE, S3_RETRIES_MAX};
 use bytes::{Buf as _, Bytes};
 use conclave_env::os::share_tls_provider;
+use futures::future::try_join_all;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -87,6 +88,20 @@ impl Bucket {
         sent.map(drop).inspect_err(|_| drop(wait(upload.abort())))
     }
 
+    pub(crate) fn put_all(&self, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
+        let put = async |(name, bytes): (String, Vec<u8>)| {
+            self.0.put(&Path::from(name), bytes.into()).await
+        };
+        wait(try_join_all(files.into_iter().map(put))).map(drop)
+    }
+
+    pub(crate) fn delete_folder(&self, name: &str) -> io::Result<()> {
+        let found = wait(self.0.list_with_delimiter(Some(&Path::from(name))))?.objects;
+        found
+            .iter()
+            .try_for_each(|it| wait(self.0.delete(&it.location)))
+    }
+
     pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
         wait(self.0.delete(&Path::from(name)))
     }
@@ -112,6 +127,13 @@ impl Read for Download {
 }
 
 fn wait<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-    block_in_place(|| Handle::current().block_on(call))
-        .map_err(|why| io::Error::other(format!("{why}\n{SETTINGS}")))
+    block_in_place(|| Handle::current().block_on(call)).map_err(|why| {
+        let is_missing = matches!(why, object_store::Error::NotFound { .. });
+        let kind = if is_missing {
+            io::ErrorKind::NotFound
+        } else {
+            io::ErrorKind::Other
+        };
+        io::Error::new(kind, format!("{why}\n{SETTINGS}"))
+    })
 }

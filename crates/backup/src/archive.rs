@@ -1,0 +1,296 @@
+//! [`Archive`]: the audit log outside the cluster, in a directory or in S3, as C2SP tlog-tiles. It has no personal data, because
+//! nobody could erase it there.
+
+use crate::error::BackupError;
+use crate::limits::{ARCHIVE_FILE_BYTES_MAX, ARCHIVE_FILES_AT_ONCE};
+use crate::repository::Repository;
+use crate::tiles::{TileFile, TileName, Tiler, WIDTH, leaves};
+use conclave_core::audit::{
+    Hash, Subtree, TILE_LEVEL, consistency_path, inclusion_path, root_by_path, root_over,
+};
+use conclave_crypto::CryptoError;
+use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
+use conclave_proto::v1::{AuditEntry, RecordProof, RecordProofs};
+use thiserror::Error;
+
+const CHECKPOINT: &str = "checkpoint";
+
+#[derive(Debug, Error)]
+pub enum ArchiveError {
+    #[error(transparent)]
+    Files(#[from] BackupError),
+    #[error("{0} has no archive: there is no file `checkpoint`")]
+    Missing(String),
+    #[error("{place}: {why}")]
+    Checkpoint { place: String, why: CryptoError },
+    #[error("{0} is missing, or was changed")]
+    Damaged(String),
+    #[error("the archive has {size} records, numbered from 0: there is no record {record}")]
+    NoRecord { record: u64, size: u64 },
+    #[error("record {0} has 64 KiB or more, and no bundle can hold it")]
+    TooLong(u64),
+    #[error("the cluster's audit log does not begin with the {0} records of the archive")]
+    TwoHistories(u64),
+}
+
+pub struct Archive {
+    files: Repository,
+    verifier_key: String,
+    /// Empty for a new archive.
+    checkpoint: String,
+    size: u64,
+    root: Hash,
+}
+
+/// An archive that gets more records. Readers see none of them before [`Archive::publish`].
+pub struct Growing {
+    archive: Archive,
+    tiler: Tiler,
+    unwritten: Vec<TileFile>,
+}
+
+impl Archive {
+    /// Verifies the checkpoint, and nothing else.
+    pub fn open(place: &str, verifier_key: &str) -> Result<Self, ArchiveError> {
+        let archive = Self::read(Repository::open(place, &[])?, verifier_key)?;
+        if archive.checkpoint.is_empty() {
+            return Err(ArchiveError::Missing(place.to_owned()));
+        }
+        Ok(archive)
+    }
+
+    /// Opens an archive, or begins a new one.
+    pub fn grow(place: &str, verifier_key: &str) -> Result<Growing, ArchiveError> {
+        let (archive, mut tiler) = (
+            Self::read(Repository::create(place, &[])?, verifier_key)?,
+            Tiler::default(),
+        );
+        for name in TileName::edge(archive.size) {
+            match name.level() {
+                Some(0) => {}
+                Some(level) => tiler.resume(level, &archive.hashes(name)?),
+                None => drop(archive.replay(name, &mut tiler)?),
+            }
+        }
+        if archive.size > 0 && tiler.log.root() != archive.root {
+            return Err(archive.damaged("one of the last tiles"));
+        }
+        Ok(Growing {
+            archive,
+            tiler,
+            unwritten: Vec::new(),
+        })
+    }
+
+    fn read(files: Repository, verifier_key: &str) -> Result<Self, ArchiveError> {
+        check_verifier_key(verifier_key).map_err(BackupError::VerifierKey)?;
+        let found = files.get_small(CHECKPOINT, ARCHIVE_FILE_BYTES_MAX)?;
+        let empty = Self {
+            files,
+            verifier_key: verifier_key.to_owned(),
+            checkpoint: String::new(),
+            size: 0,
+            root: Hash::default(),
+        };
+        match found {
+            Some(bytes) => empty.under(&String::from_utf8_lossy(&bytes)),
+            None => Ok(empty),
+        }
+    }
+
+    fn under(self, checkpoint: &str) -> Result<Self, ArchiveError> {
+        let (size, root) = verify_checkpoint(&self.verifier_key, checkpoint).map_err(|why| {
+            ArchiveError::Checkpoint {
+                place: self.files.place(CHECKPOINT),
+                why,
+            }
+        })?;
+        Ok(Self {
+            checkpoint: checkpoint.to_owned(),
+            size,
+            root,
+            ..self
+        })
+    }
+
+    pub fn checkpoint(&self) -> &str {
+        &self.checkpoint
+    }
+
+    pub fn size(&self) -> u64 {
+        self.size
+    }
+
+    pub fn root(&self) -> Hash {
+        self.root
+    }
+
+    /// Reads every record, and checks that all files belong to the checkpoint.
+    pub fn verify(&self) -> Result<(), ArchiveError> {
+        let mut tiler = Tiler::default();
+        for index in 0..self.size.div_ceil(WIDTH) {
+            let full = self.replay(TileName::of(None, index, self.size), &mut tiler)?;
+            full.iter().try_for_each(|it| self.compare(it))?;
+        }
+        tiler.partial().try_for_each(|it| self.compare(&it))?;
+        if tiler.log.root() != self.root {
+            return Err(self.damaged("a record with its tiles"));
+        }
+        Ok(())
+    }
+
+    /// The same answer as a node gives, but without personal data.
+    pub fn prove(&self, records: &[u64]) -> Result<RecordProofs, ArchiveError> {
+        let size = self.size;
+        let proof = |&record: &u64| {
+            if record >= size {
+                return Err(ArchiveError::NoRecord { record, size });
+            }
+            let name = TileName::of(None, record / WIDTH, size);
+            let bundle = self.tile(name)?;
+            let leaf = leaves(&bundle, record % WIDTH + 1).and_then(|mut it| it.pop());
+            let path = inclusion_path(record, size, |it| self.root_of(it))?;
+            let leaf = leaf.filter(|it| root_by_path(it, record, size, &path) == Some(self.root));
+            let entry = AuditEntry {
+                sequence: record,
+                leaf: leaf
+                    .ok_or_else(|| self.damaged(format!("{name}, or a tile above it,")))?
+                    .to_vec(),
+                ..AuditEntry::default()
+            };
+            Ok(RecordProof {
+                entry: Some(entry),
+                path: path.iter().map(|it| it.to_vec()).collect(),
+            })
+        };
+        Ok(RecordProofs {
+            records: records.iter().map(proof).collect::<Result<_, _>>()?,
+            size,
+            checkpoint: self.checkpoint.clone(),
+            verifier_key: self.verifier_key.clone(),
+        })
+    }
+
+    /// Proves that the archive begins with its first `old` records. `old` must be at most the size.
+    pub fn consistency(&self, old: u64) -> Result<Vec<Hash>, ArchiveError> {
+        consistency_path(old, self.size, |it| self.root_of(it))
+    }
+
+    /// Stores the checkpoint with the lines of its witnesses. Then deletes partial tiles that have become full since `earlier_size`.
+    pub fn publish(&self, cosignatures: &str, earlier_size: u64) -> Result<(), ArchiveError> {
+        let checkpoint = [&self.checkpoint, cosignatures].concat();
+        self.files
+            .put_small(vec![(CHECKPOINT.to_owned(), checkpoint.into())])?;
+        for name in TileName::edge(earlier_size).filter(|it| it.is_full_at(self.size)) {
+            self.files.delete_folder(&format!("{}.p", name.full()))?;
+        }
+        Ok(())
+    }
+
+    fn root_of(&self, subtree: Subtree) -> Result<Hash, ArchiveError> {
+        let (level, range) = subtree.made_of();
+        let hashes = self.hashes(TileName::of(
+            Some(level / TILE_LEVEL),
+            range.start / WIDTH,
+            self.size,
+        ))?;
+        let numbered = (range.start / WIDTH * WIDTH..).zip(hashes);
+        Ok(root_over(
+            numbered
+                .filter(|(at, _)| range.contains(at))
+                .map(|(_, it)| it)
+                .collect(),
+        ))
+    }
+
+    fn hashes(&self, name: TileName) -> Result<Vec<Hash>, ArchiveError> {
+        let (bytes, width) = (
+            self.tile(name)?,
+            usize::try_from(name.width).unwrap_or(usize::MAX),
+        );
+        let hashes = bytes.as_chunks().0.get(..width);
+        Ok(hashes.ok_or_else(|| self.damaged(name))?.to_vec())
+    }
+
+    /// Adds the leaves of a bundle, and returns the files that they fill.
+    fn replay(&self, bundle: TileName, tiler: &mut Tiler) -> Result<Vec<TileFile>, ArchiveError> {
+        let bytes = self.tile(bundle)?;
+        let leaves = leaves(&bytes, bundle.width).ok_or_else(|| self.damaged(bundle))?;
+        Ok(leaves
+            .into_iter()
+            .filter_map(|it| tiler.push(it))
+            .flatten()
+            .collect())
+    }
+
+    fn compare(&self, (name, expected): &TileFile) -> Result<(), ArchiveError> {
+        let is_right = match self.get(*name)? {
+            Some(found) => found == *expected,
+            None => self.tile(*name)?.starts_with(expected),
+        };
+        is_right
+            .then_some(())
+            .ok_or_else(|| self.damaged(format!("{name}, or a file below it,")))
+    }
+
+    /// A writer may have replaced a partial tile by the full one meanwhile.
+    fn tile(&self, name: TileName) -> Result<Vec<u8>, ArchiveError> {
+        let found = match self.get(name)? {
+            None if name != name.full() => self.get(name.full())?,
+            found => found,
+        };
+        found.ok_or_else(|| self.damaged(name))
+    }
+
+    fn get(&self, name: TileName) -> Result<Option<Vec<u8>>, BackupError> {
+        self.files
+            .get_small(&name.to_string(), ARCHIVE_FILE_BYTES_MAX)
+    }
+
+    fn damaged(&self, what: impl std::fmt::Display) -> ArchiveError {
+        ArchiveError::Damaged(format!("{}: {what}", self.files.place("")))
+    }
+}
+
+impl Growing {
+    /// The archive as readers see it.
+    pub fn published(&self) -> &Archive {
+        &self.archive
+    }
+
+    /// The number of the next record.
+    pub fn next(&self) -> u64 {
+        self.tiler.log.size()
+    }
+
+    pub fn push(&mut self, leaf: &[u8]) -> Result<(), ArchiveError> {
+        let too_long = ArchiveError::TooLong(self.next());
+        self.unwritten
+            .extend(self.tiler.push(leaf).ok_or(too_long)?);
+        if self.unwritten.len() >= ARCHIVE_FILES_AT_ONCE {
+            self.write()?;
+        }
+        Ok(())
+    }
+
+    /// Stores the last tiles, if `checkpoint` signs exactly the log that the archive has now.
+    pub fn finish(mut self, checkpoint: &str) -> Result<Archive, ArchiveError> {
+        let (before, log) = (self.archive.size, (self.next(), self.tiler.log.root()));
+        self.archive = self.archive.under(checkpoint)?;
+        if (self.archive.size, self.archive.root) != log {
+            return Err(ArchiveError::TwoHistories(before));
+        }
+        let is_new = |(name, _): &TileFile| TileName::edge(before).all(|old| old != *name);
+        self.unwritten.extend(self.tiler.partial().filter(is_new));
+        self.write()?;
+        Ok(self.archive)
+    }
+
+    fn write(&mut self) -> Result<(), BackupError> {
+        let files = self
+            .unwritten
+            .drain(..)
+            .map(|(name, bytes)| (name.to_string(), bytes));
+        self.archive.files.put_small(files.collect())
+    }
+}
