@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help up down status clean build test prerequisites
+.PHONY: help dev up down status clean build test prerequisites
 
 # Kept across runs and outside the checkout, since RocksDB takes long to compile.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
@@ -21,6 +21,11 @@ help: ## Shows this.
 	@sed -nE 's/^([a-z]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
 	@echo "  HSM=software        with make up: no PKCS#11 module, keys in process memory"
 	@echo "  FIPS=yes            with make up or make build: on the FIPS module (docs/fips.md)"
+
+dev: ## Installs what is missing, builds, and runs one node for development until Ctrl-C.
+	@HSM=software cluster/dev/prerequisites.sh up
+	@$(MAKE) --no-print-directory build
+	@$(CARGO_TARGET_DIR)/release/conclaved dev
 
 up: ## Installs what is missing, builds, starts three nodes, holds the ceremony, shows a key at work.
 	@cluster/dev/prerequisites.sh up

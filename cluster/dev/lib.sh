@@ -41,6 +41,10 @@ web_address() {
     printf '127.0.0.1:730%s' "$1"
 }
 
+metrics_address() {
+    printf '127.0.0.1:740%s' "$1"
+}
+
 # all_endpoints [FUNCTION]: the API addresses of all nodes, or those that the function gives.
 all_endpoints() {
     local node list=''

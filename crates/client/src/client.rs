@@ -36,6 +36,7 @@ pub struct Client {
     attempt: Duration,
     connections: usize,
     shares_stream: bool,
+    traceparent: Option<Arc<str>>,
 }
 
 impl Client {
@@ -73,6 +74,7 @@ impl Client {
             attempt,
             connections,
             shares_stream,
+            traceparent: None,
         })
     }
 
@@ -81,6 +83,16 @@ impl Client {
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         Self {
             deadline,
+            ..self.clone()
+        }
+    }
+
+    /// This client, with calls that belong to a trace. `traceparent` is the header of W3C Trace Context. Nodes ignore a value that
+    /// is not valid.
+    #[must_use]
+    pub fn with_traceparent(&self, traceparent: &str) -> Self {
+        Self {
+            traceparent: Some(traceparent.into()),
             ..self.clone()
         }
     }
@@ -173,8 +185,9 @@ impl Client {
         message.identify(|| self.request_id().to_vec());
         let ask = |node: &Node, attempt, time| {
             let (session, asked) = (node.session(), message.clone().into_use());
+            let traceparent = self.traceparent.as_deref();
             async move {
-                let result = session.ask(asked, attempt, time).await?;
+                let result = session.ask(asked, attempt, time, traceparent).await?;
                 U::answer(result)
                     .ok_or_else(|| Status::internal("the reply does not belong to any request"))
             }
@@ -194,7 +207,10 @@ impl Client {
         F: Future<Output = Result<Response<R>, Status>>,
     {
         self.try_nodes(|node, attempt, time| {
-            let answer = invoke(node.channel(), stamped(prepare(), attempt, time));
+            let answer = invoke(
+                node.channel(),
+                stamped(prepare(), attempt, time, self.traceparent.as_deref()),
+            );
             async { answer.await.map(Response::into_inner) }
         })
         .await
@@ -302,8 +318,11 @@ impl Client {
     }
 }
 
-fn stamped<M>(message: M, attempt: u32, time: Duration) -> Request<M> {
+fn stamped<M>(message: M, attempt: u32, time: Duration, traceparent: Option<&str>) -> Request<M> {
     let mut request = Request::new(message);
+    if let Some(value) = traceparent.and_then(|it| it.parse().ok()) {
+        request.metadata_mut().insert("traceparent", value);
+    }
     request.set_timeout(time);
     request
         .metadata_mut()

@@ -66,12 +66,14 @@ impl Session {
         asked: use_request::Use,
         attempt: u32,
         time: Duration,
+        traceparent: Option<&str>,
     ) -> Answer {
         let mut place = self.place()?;
         let request = UseRequest {
             id: place.id,
             attempt,
             timeout_ms: u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1),
+            traceparent: traceparent.unwrap_or_default().to_owned(),
             r#use: Some(asked),
         };
         // This fails only if the session ends. Then the end is the answer.
@@ -174,7 +176,7 @@ mod tests {
         let session = Session::open(nowhere.connect_with_connector_lazy(never));
         let asked = || use_request::Use::Encrypt(EncryptRequest::default());
         let long = Duration::from_secs(60);
-        let waits = (0..3).map(|_| session.ask(asked(), 0, long));
+        let waits = (0..3).map(|_| session.ask(asked(), 0, long, None));
         let waits = futures::future::join_all(waits);
         assert!(timeout(Duration::from_millis(20), waits).await.is_err());
         assert!(session.waiting.lock().by_id.is_empty());

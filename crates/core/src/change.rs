@@ -321,6 +321,11 @@ impl Change {
         }
     }
 
+    /// The name in the audit log.
+    pub fn operation(&self) -> &'static str {
+        self.describe().operation
+    }
+
     /// The level that the cluster must have for this change.
     pub fn since(&self) -> Level {
         self.describe().since

@@ -198,7 +198,7 @@ impl KeyName {
     }
 
     /// For searching maps by text, without making a [`KeyringName`].
-    pub(crate) fn keyring_str(&self) -> &str {
+    pub fn keyring_str(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
     }
 }

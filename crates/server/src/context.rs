@@ -8,6 +8,7 @@ use crate::limits::{DEADLINE_DEFAULT, DECISIONS_MAX, WRITE_BYTES_MIN};
 use crate::material::{Seal, Unsealed};
 use crate::pipeline::{Judged, Refusals, Refused, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
+use crate::watch::{Stage, Watch};
 use conclave_core::access::Effect;
 use conclave_core::{
     Actor, Authentication, Body, Change, Command, CredentialId, Later, LogIndex, Outcome,
@@ -37,6 +38,7 @@ pub struct NodeContext {
     pub pipeline: UsePipeline,
     pub refusals: Refusals,
     pub seal: Seal,
+    pub watch: Watch,
     pub started: Instant,
     pub(crate) stopping: watch::Receiver<bool>,
     /// Why this node is no member.
@@ -348,8 +350,13 @@ impl NodeContext {
         if let Some(earlier) = self.authorise(caller, &change).await? {
             return Ok(earlier);
         }
-        self.propose_write(caller.write(change), caller.deadline)
-            .await
+        let (mut stopwatch, operation) = (self.watch.begin(caller), change.operation());
+        let written = self
+            .propose_write(caller.write(change), caller.deadline)
+            .await;
+        stopwatch.lap(Stage::Write);
+        stopwatch.end(operation, written.as_ref().err());
+        written
     }
 
     /// Commits an event of the node itself, for example that it was sealed.

@@ -24,6 +24,7 @@ mod services;
 mod stopping;
 mod time;
 mod uses;
+mod watch;
 
 pub use callers::Caller;
 pub use config::{Config, ConfigError};
@@ -31,3 +32,4 @@ pub use context::NodeContext;
 pub use error::{LoginProblem, PageTokenError, ServiceError, ShareProblem};
 pub use node::{Node, StartError};
 pub use serve::Services;
+pub use watch::RecentWarnings;

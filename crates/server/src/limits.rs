@@ -235,3 +235,15 @@ pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(300);
 pub const BACKUPS_MAX: usize = 2;
 /// A page of one keyring's audit records ends after this many records of the whole log.
 pub const RECORDS_EXAMINED_PER_PAGE: u64 = 5_000;
+/// Keyrings, principals and methods that have their own series in the metrics. Later ones share one label.
+pub const KEYRING_LABELS_MAX: usize = 100;
+pub const PRINCIPAL_LABELS_MAX: usize = 500;
+pub const METHOD_LABELS_MAX: usize = 200;
+/// The time between two answers with metrics, so that strangers cannot keep a node busy with them.
+pub const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
+/// Warnings that a node remembers for `conclave debug bundle`.
+pub const RECENT_WARNINGS_MAX: usize = 200;
+pub const RECENT_WARNING_BYTES_MAX: usize = 1_024;
+/// How often a node sends spans to its collector, and how long it waits for the answer.
+pub const TRACES_INTERVAL: Duration = Duration::from_secs(1);
+pub const TRACES_DEADLINE: Duration = Duration::from_secs(5);

@@ -12,6 +12,7 @@ use crate::material::Seal;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
 use crate::serve::{self, Services};
+use crate::watch::Watch;
 use conclave_core::State;
 use conclave_env::{Audience, Env, Turns};
 use conclave_raft::{RaftError, Replica, ReplicaConfig};
@@ -176,6 +177,7 @@ impl NodeContext {
     ) -> Self {
         Self {
             seal: Seal::new(config.node),
+            watch: Watch::new(&env, &config),
             refusals: Refusals::new(pipeline.clone(), slot.clone(), config.node),
             pipeline,
             started: Instant::now(),

@@ -18,6 +18,7 @@ use crate::limits::{
 use crate::replica::ReplicaSlot;
 use conclave_core::{BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, Verdict};
 use filling::{Answered, Company, Filling};
+use parking_lot::Mutex;
 pub(crate) use refusals::{Judged, Refusals, Refused};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,6 +45,7 @@ struct Committer {
     replica: ReplicaSlot,
     node: NodeId,
     incarnation: u64,
+    batches: Arc<Mutex<(u64, u64)>>,
 }
 
 /// Takes use records. Cheap to clone; the pipeline ends when the last clone is dropped.
@@ -51,6 +53,7 @@ struct Committer {
 pub struct UsePipeline {
     waiting: mpsc::Sender<Pending>,
     recorded: Arc<AtomicU64>,
+    batches: Arc<Mutex<(u64, u64)>>,
     /// Bytes on their way into the log.
     log: Arc<Turns>,
 }
@@ -64,12 +67,15 @@ impl UsePipeline {
             replica,
             node,
             incarnation,
+            batches: Arc::default(),
         });
+        let batches = committer.batches.clone();
         let task = tokio::spawn(run(committer, records));
         (
             Self {
                 waiting,
                 recorded: Arc::default(),
+                batches,
                 log: Arc::new(Turns::new(
                     "earlier requests of this caller were not committed in time",
                     LOG_BYTES_EACH,
@@ -83,6 +89,16 @@ impl UsePipeline {
     /// Uses recorded since the start.
     pub fn recorded(&self) -> u64 {
         self.recorded.load(Ordering::Relaxed)
+    }
+
+    /// How many batches were proposed since the start, and how many records they had.
+    pub(crate) fn batches(&self) -> (u64, u64) {
+        *self.batches.lock()
+    }
+
+    /// Records that wait for a batch.
+    pub(crate) fn waiting(&self) -> usize {
+        RECORDS_WAITING_MAX - self.waiting.capacity()
     }
 
     /// Waits until the principal has less on its way into the log. Uses and writes enter the log in the order in which
@@ -197,6 +213,10 @@ async fn run(committer: Arc<Committer>, mut records: mpsc::Receiver<Pending>) {
 
 impl Committer {
     async fn commit(&self, sequence: u64, batch: Vec<Pending>) {
+        {
+            let (batches, records) = &mut *self.batches.lock();
+            (*batches, *records) = (*batches + 1, *records + batch.len() as u64);
+        }
         let latest = batch.iter().map(|pending| pending.deadline).max();
         let patience = Instant::now() + BATCH_PATIENCE;
         let deadline = latest.map_or(patience, |latest| latest.min(patience));

@@ -232,6 +232,10 @@ impl State {
             .map(|(_, key)| key)
     }
 
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
     pub fn access(&self) -> &Access {
         &self.access
     }

@@ -1,6 +1,6 @@
 //! Who calls, for what request, and until when.
 
-use super::{Asker, Portion};
+use super::{Asker, Portion, TraceParent};
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX};
 use conclave_core::{
@@ -28,6 +28,7 @@ pub struct Caller {
     /// Counted from 0.
     pub attempt: u32,
     pub deadline: Instant,
+    pub(crate) traceparent: Option<TraceParent>,
     /// `None` while the call only waits for its refusal to be recorded.
     place: Mutex<Option<Place>>,
     clock: Arc<dyn Clock>,
@@ -84,14 +85,20 @@ pub(crate) struct Terms<'a> {
     pub(crate) request_id: &'a [u8],
     pub(crate) attempt: u32,
     pub(crate) timeout: Option<Duration>,
+    /// Empty if there is none.
+    pub(crate) traceparent: &'a str,
 }
 
 impl<'a> Terms<'a> {
-    pub(crate) fn of<T>(request: &tonic::Request<T>, request_id: &'a [u8]) -> Self {
+    pub(crate) fn of<T>(request: &'a tonic::Request<T>, request_id: &'a [u8]) -> Self {
+        let traceparent = request.metadata().get("traceparent");
         Self {
             request_id,
             attempt: parse_attempt(request.metadata()),
             timeout: asked_time(request.metadata()),
+            traceparent: traceparent
+                .and_then(|it| it.to_str().ok())
+                .unwrap_or_default(),
         }
     }
 
@@ -114,6 +121,7 @@ impl Caller {
             request: parse_request_id(terms.request_id, &*env.entropy)?,
             attempt: terms.attempt,
             deadline: Instant::now() + terms.time(),
+            traceparent: TraceParent::parse(terms.traceparent),
             place: Mutex::new(Some(place)),
             clock: env.clock.clone(),
         })
@@ -128,6 +136,7 @@ impl Caller {
             request,
             attempt: 0,
             deadline: self.deadline,
+            traceparent: self.traceparent,
             place: Mutex::new(self.place()),
             clock: self.clock.clone(),
         }

@@ -3,9 +3,11 @@
 mod caller;
 pub(crate) mod parallel;
 mod pool;
+mod traceparent;
 mod turns;
 
 pub use caller::Caller;
 pub(crate) use caller::{Party, Place, Terms};
 pub(crate) use pool::{Pool, Portion};
+use traceparent::TraceParent;
 pub(crate) use turns::{Asker, Turn, Turns, give_way};

@@ -59,6 +59,10 @@ impl Pool {
         })
     }
 
+    pub(crate) fn total(&self) -> usize {
+        self.0.total
+    }
+
     /// By all principals together.
     pub(crate) fn taken(&self) -> usize {
         self.0.taken.lock().by_all

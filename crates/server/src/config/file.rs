@@ -1,6 +1,6 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Hsm, JoinFile, Keys, Log, Raft, Tls, TlsKey, Web};
+use super::{Hsm, JoinFile, Keys, Log, Port, Raft, Tls, TlsKey, Traces};
 use conclave_core::limits::VOTERS_MAX;
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
@@ -21,7 +21,39 @@ pub(super) struct File {
     pub(super) raft: Raft,
     #[serde(default)]
     pub(super) keys: Keys,
-    pub(super) web: Option<Web>,
+    pub(super) web: Option<Port>,
+    pub(super) metrics: Option<Port>,
+    pub(super) traces: Option<Traces>,
+}
+
+impl File {
+    /// An error names the field.
+    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        check_raft(&self.raft).map_err(|rule| ("raft", rule))?;
+        check_tls_key(&self.tls.key, &self.hsm).map_err(|rule| ("tls.key", rule))?;
+        for (field, port) in [("web.listen", &self.web), ("metrics.listen", &self.metrics)] {
+            if port.as_ref().is_some_and(|it| !is_address(&it.listen)) {
+                return Err((field, "write host:port".to_owned()));
+            }
+        }
+        if self
+            .traces
+            .as_ref()
+            .is_some_and(|it| !is_plain_url(&it.endpoint))
+        {
+            let rule =
+                "write a URL like http://collector:4318, without a password and without a query";
+            return Err(("traces.endpoint", rule.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+/// The configuration must hold no secret, because logs and `conclave debug bundle` show it.
+fn is_plain_url(text: &str) -> bool {
+    let url = text.parse::<http::Uri>();
+    !text.contains(['@', '?', '#'])
+        && url.is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https")))
 }
 
 #[derive(Deserialize)]
@@ -170,7 +202,7 @@ pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, 
     Ok(members)
 }
 
-pub(super) fn check_raft(raft: &Raft) -> Result<(), String> {
+fn check_raft(raft: &Raft) -> Result<(), String> {
     let timing = raft.heartbeat_ms >= 10
         && raft.election_timeout_min_ms >= raft.heartbeat_ms * 3
         && raft.election_timeout_max_ms > raft.election_timeout_min_ms;
@@ -187,12 +219,7 @@ pub(super) fn check_raft(raft: &Raft) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn check_web(web: Option<&Web>) -> Result<(), String> {
-    let is_good = web.is_none_or(|it| is_address(&it.listen));
-    is_good.then_some(()).ok_or("write host:port".to_owned())
-}
-
-pub(super) fn check_tls_key(key: &TlsKey, hsm: &Hsm) -> Result<(), String> {
+fn check_tls_key(key: &TlsKey, hsm: &Hsm) -> Result<(), String> {
     let rule = match (key, hsm) {
         (TlsKey::Hsm(label), _) if label.is_empty() => "write the key's label after hsm:",
         (TlsKey::File(_), _) | (TlsKey::Hsm(_), Hsm::Pkcs11 { .. }) => return Ok(()),

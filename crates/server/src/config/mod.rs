@@ -67,14 +67,39 @@ pub struct Config {
     pub raft: Raft,
     pub keys: Keys,
     /// `None`: the node has no web port.
-    pub web: Option<Web>,
+    pub web: Option<Port>,
+    pub metrics: Option<Port>,
+    pub traces: Option<Traces>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Web {
+pub struct Port {
     /// `host:port`.
     pub listen: String,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Traces {
+    /// The URL of a collector that speaks OTLP over HTTP, without `/v1/traces`.
+    pub endpoint: String,
+    /// Of the calls without a `traceparent`, the node traces one in this many. 0: none.
+    pub one_in: u64,
+    pub per_second_max: u16,
+    /// Whether spans name the key and the principal.
+    pub names: bool,
+}
+
+impl Default for Traces {
+    fn default() -> Self {
+        Self {
+            endpoint: String::new(),
+            one_in: 0,
+            per_second_max: 100,
+            names: false,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -275,6 +300,7 @@ impl Config {
             field,
             rule,
         };
+        file.check().map_err(|(field, rule)| wrong(field, rule))?;
         let id = file::parse_cluster_id(&file.cluster.id)
             .ok_or_else(|| wrong("cluster.id", "32 hexadecimal digits".to_owned()))?;
         let admins = file
@@ -304,9 +330,6 @@ impl Config {
             members,
             ..
         } = place.map_err(|(field, rule)| wrong(field, rule))?;
-        file::check_raft(&file.raft).map_err(|rule| wrong("raft", rule))?;
-        file::check_tls_key(&file.tls.key, &file.hsm).map_err(|rule| wrong("tls.key", rule))?;
-        file::check_web(file.web.as_ref()).map_err(|rule| wrong("web.listen", rule))?;
         let hours = |it: u16| Duration::from_secs(u64::from(it) * 3_600);
 
         Ok(Self {
@@ -337,6 +360,8 @@ impl Config {
             raft: file.raft,
             keys: file.keys,
             web: file.web,
+            metrics: file.metrics,
+            traces: file.traces,
         })
     }
 

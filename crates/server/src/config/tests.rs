@@ -62,6 +62,17 @@ fn each_rule_is_enforced_and_named() {
         ("127.0.0.1:7103", "127.0.0.1:7102", "cluster.members"),
         ("127.0.0.1:7103", "127.0.0.1", "cluster.members"),
         ("[hsm]", "[web]\nlisten = \"7301\"\n[hsm]", "web.listen"),
+        (
+            "[hsm]",
+            "[metrics]\nlisten = '7401'\n[hsm]",
+            "metrics.listen",
+        ),
+        ("[hsm]", "[traces]\none_in = 5\n[hsm]", "traces.endpoint"),
+        (
+            "[hsm]",
+            "[traces]\nendpoint = 'https://a:secret@b'\n[hsm]",
+            "traces.endpoint",
+        ),
         ("id = 3", "id = 2", "cluster.members"),
         ("data_dir", "data_dirr", "data_dirr"),
         ("kind = \"software\"", "kind = \"paper\"", "paper"),

@@ -37,10 +37,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 pub(crate) use strangers::Strangers;
 use tokio::time::{Instant, timeout_at};
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::server::NamedService;
+use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
 /// gRPC puts a flag and the length before each message.
@@ -117,14 +117,15 @@ where
         let admitted = Admitted::default();
         head.extensions.insert(admitted.clone());
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
+        let (context, method) = (self.context.clone(), method.to_owned());
         let incoming = Incoming {
             body,
             context: self.context.clone(),
             principal: principal.clone(),
-            method: method.to_owned(),
+            method: method.clone(),
             buffer: BytesMut::new(),
             message: Bytes::new(),
-            due: (!is_stream(method)).then(|| Instant::now() + MESSAGE_TIME_MAX),
+            due: (!is_stream(&method)).then(|| Instant::now() + MESSAGE_TIME_MAX),
             memory: Arc::clone(&memory),
             admitted,
         };
@@ -134,12 +135,20 @@ where
         });
         let request = Request::from_parts(head, Body::new(StreamBody::new(frames)));
         let answer = self.inner.call(request);
-        let pool = self.context.memory.clone();
         Box::pin(async move {
             let answer = answer.await?;
             // The service needs the request until it answers.
             drop(memory);
-            Ok(answer.map(|body| counted(body, pool, principal, open)))
+            // A call that fails has its code in the headers. A stream that has begun counts as a success.
+            let code = answer
+                .headers()
+                .get("grpc-status")
+                .map(|it| Code::from_bytes(it.as_bytes()));
+            context
+                .watch
+                .counters
+                .call(&method, code.unwrap_or(Code::Ok));
+            Ok(answer.map(|body| counted(body, context.memory.clone(), principal, open)))
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::backup::Pieces;
 use super::custody_status::warning;
+use crate::callers::{Caller, parallel};
 use crate::config::Hsm;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -9,8 +10,9 @@ use crate::intake::Certified;
 use crate::jobs::{certificate_end, warnings};
 use crate::replica::Slot;
 use crate::time::timestamp;
+use crate::watch::RecentWarnings;
 use conclave_core::limits::TIME_CORRECTED_MIN_MS;
-use conclave_core::{Change, Level, NodeId, State};
+use conclave_core::{Act, Change, Level, NodeId, State, Target};
 use conclave_proto::v1::{self as wire, cluster_service_server::ClusterService};
 use conclave_raft::Role;
 use std::sync::Arc;
@@ -28,29 +30,30 @@ fn role(role: Role) -> wire::RaftRole {
     }
 }
 
-impl ClusterApi {
-    fn status_now(&self) -> wire::NodeStatus {
-        let context = &self.0;
-        let config = &context.config;
-        let credentials = context.env.network.credentials();
+impl NodeContext {
+    pub(super) fn status(&self) -> wire::NodeStatus {
+        let (config, space) = (&self.config, self.env.storage.space().unwrap_or_default());
+        let credentials = self.env.network.credentials();
         let common = wire::NodeStatus {
             cluster_id: config.cluster.as_bytes().to_vec(),
             node_id: config.node.0,
             version: conclave_crypto::version().to_owned(),
             hsm: match config.hsm {
                 Hsm::None => "none".to_owned(),
-                Hsm::Pkcs11 { .. } | Hsm::Software => context.env.hsm.description(),
+                Hsm::Pkcs11 { .. } | Hsm::Software => self.env.hsm.description(),
             },
-            uptime_ms: u64::try_from(context.started.elapsed().as_millis()).unwrap_or(u64::MAX),
-            uses_total: context.pipeline.recorded(),
-            refused_connections_total: context.env.network.refused_connections(),
+            uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+            uses_total: self.pipeline.recorded(),
+            refused_connections_total: self.env.network.refused_connections(),
             certificate_ends_at: certificate_end(&credentials).map(timestamp),
-            certificate_warnings: warnings(&credentials, context.env.clock.now()),
+            certificate_warnings: warnings(&credentials, self.env.clock.now()),
+            disk_free_bytes: space.free,
+            disk_bytes: space.total,
             role: wire::RaftRole::Stopped.into(),
-            seal: context.seal_state(false).into(),
+            seal: self.seal_state(false).into(),
             ..wire::NodeStatus::default()
         };
-        let replica = match context.replica.peek() {
+        let replica = match self.replica.peek() {
             Slot::Running(replica) => replica,
             Slot::Failed(storage_fault) => {
                 return wire::NodeStatus {
@@ -76,18 +79,19 @@ impl ClusterApi {
             snapshot_bytes,
             role: role(status.role).into(),
             term: status.term,
+            led: replica.is_led(),
             leader_id: status.leader.map_or(0, |leader| leader.0),
             last_log_index: status.last_log,
             committed_index: status.committed,
             applied_index: status.applied,
             snapshot_index: status.snapshot,
             purged_index: status.purged,
-            seal: context.seal_state(has_custody).into(),
+            seal: self.seal_state(has_custody).into(),
             audit_size,
             audit_root,
             storage_fault: status.fault.unwrap_or_default(),
             custody_warning: replica
-                .with_state(|state| warning(context, state))
+                .with_state(|state| warning(self, state))
                 .unwrap_or_default(),
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),
@@ -100,6 +104,18 @@ impl ClusterApi {
 }
 
 impl ClusterApi {
+    /// Needs no quorum, because somebody asks for the details when the cluster is in trouble.
+    async fn details(&self, caller: &Caller) -> Result<wire::NodeDetails, ServiceError> {
+        let replica = self.0.replica.get()?;
+        replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))?;
+        let details = || wire::NodeDetails {
+            configuration: format!("{:#?}", self.0.config),
+            metrics: self.0.metrics(),
+            warnings: RecentWarnings::lines(),
+        };
+        parallel::long(&caller.asker(), details).await
+    }
+
     /// Refuses a level that some node does not support. The leader checks this again.
     fn check_members(&self, level: Level) -> Result<(), ServiceError> {
         let levels = self.0.replica.get()?.levels().into_iter();
@@ -125,8 +141,12 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<wire::ClusterStatusRequest>,
     ) -> Result<Response<wire::NodeStatus>, Status> {
-        self.0.admit(&request)?;
-        Ok(Response::new(self.status_now()))
+        let caller = self.0.admit(&request)?;
+        let mut status = self.0.status();
+        if request.get_ref().with_details {
+            status.details = Some(self.details(&caller).await?);
+        }
+        Ok(Response::new(status))
     }
 
     async fn correct_time(

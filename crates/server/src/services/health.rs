@@ -18,13 +18,7 @@ pub(crate) async fn watch(
     mut stopping: watch::Receiver<bool>,
 ) {
     loop {
-        let led = || {
-            context
-                .replica
-                .get()
-                .is_ok_and(|replica| replica.status().leader.is_some())
-        };
-        let serves = context.seal.reason().is_none() && led();
+        let serves = context.why_not_ready().is_none();
         let status = if serves {
             ServingStatus::Serving
         } else {

@@ -18,6 +18,7 @@ mod imports;
 mod key;
 mod login;
 mod members;
+mod metrics;
 mod page;
 mod page_token;
 mod peer_gate;

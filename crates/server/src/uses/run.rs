@@ -7,6 +7,7 @@ use crate::error::ServiceError;
 use crate::limits::DECISIONS_MAX;
 use crate::material::Unsealed;
 use crate::pipeline::{Judged, Refused};
+use crate::watch::{Stage, Stopwatch};
 use async_trait::async_trait;
 use conclave_core::{
     DataKeyUse, EncryptionContext, KeyName, Later, Level, Operation, State, UseRecord, UseRefusal,
@@ -184,8 +185,9 @@ impl NodeContext {
         it: U,
         answer: impl Fn(U::Made, &U::Permit) -> A,
     ) -> Results<A> {
-        let count = it.count();
-        match self.commit_use(caller, it).await {
+        let (count, operation) = (it.count(), it.operation());
+        let mut stopwatch = self.watch.begin(caller);
+        let answers: Results<A> = match self.commit_use(caller, it, &mut stopwatch).await {
             Ok((results, permit)) => {
                 let results = results.into_iter();
                 results
@@ -193,7 +195,13 @@ impl NodeContext {
                     .collect()
             }
             Err(error) => (0..count).map(|_| Err(error.clone())).collect(),
-        }
+        };
+        stopwatch.end_use(
+            caller,
+            operation,
+            answers.iter().map(|it| it.as_ref().err()),
+        );
+        answers
     }
 
     /// Decides, computes, and commits the record. `apply` checks that the decision was made on the current state. If so,
@@ -205,6 +213,7 @@ impl NodeContext {
         &self,
         caller: &Caller,
         mut it: U,
+        stopwatch: &mut Stopwatch<'_>,
     ) -> Result<(Results<U::Made>, U::Permit), ServiceError> {
         let needs = it.operation().since();
         if needs > Level::FIRST {
@@ -234,6 +243,8 @@ impl NodeContext {
                 })?;
                 Ok(permit)
             });
+            stopwatch.note_key(&record);
+            stopwatch.lap(Stage::Decide);
             if let Err(unknown @ (ServiceError::UnknownKeyId | ServiceError::UnknownDataKey(_))) =
                 decided
             {
@@ -257,7 +268,10 @@ impl NodeContext {
             let results = results.and_then(check_common);
             record.data_key = it.data_key().map(Box::new).or(record.data_key);
             let tally = Tally::of(&results, it.count());
-            if self.record_all(caller, &replica, record, &tally).await? {
+            stopwatch.lap(Stage::Compute);
+            let is_recorded = self.record_all(caller, &replica, record, &tally).await;
+            stopwatch.lap(Stage::Commit);
+            if is_recorded? {
                 return Ok((results?, decided?));
             }
         }

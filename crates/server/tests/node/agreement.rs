@@ -33,7 +33,10 @@ fn write(world: &World, row: Vec<u8>, value: Option<Vec<u8>>) {
 
 async fn state_fault(world: &World) -> String {
     let mut cluster = ClusterServiceClient::new(world.channel("admin"));
-    let status = cluster.status(wire::ClusterStatusRequest {}).await.unwrap();
+    let status = cluster
+        .status(wire::ClusterStatusRequest::default())
+        .await
+        .unwrap();
     status.into_inner().state_fault
 }
 

@@ -28,6 +28,7 @@ pub(crate) fn encryption(id: u64, key: &str) -> wire::UseRequest {
     };
     wire::UseRequest {
         id,
+        traceparent: String::new(),
         attempt: 3,
         timeout_ms: 5_000,
         r#use: Some(wire::use_request::Use::Encrypt(asked)),

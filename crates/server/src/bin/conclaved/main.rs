@@ -1,24 +1,28 @@
 //! `conclaved`: a node. Parses the command line, builds the real environment, and runs until it is told to stop.
 
+mod dev;
 mod join;
 mod restore;
+mod running;
 
 use anyhow::Context as _;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use conclave_env::os::{
     CertificateKey, Escape, Import, OsClock, OsEntropy, Pin, Pkcs11Config, Pkcs11Hsm, PrivateKey,
     Residency, RocksStorage, TlsError, TlsFiles, TlsNetwork, harden_process,
 };
 use conclave_env::{Entropy, Env, Hsm, RemoteIdentity};
 use conclave_server::config::{self, Config, JoinFile, LogFormat, TlsKey};
-use conclave_server::{ConfigError, Node};
+use conclave_server::{ConfigError, RecentWarnings};
+use running::{Running, told_to_stop};
 use std::io::Write as _;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{EnvFilter, LevelFilter, ParseError};
+use tracing_subscriber::fmt::layer;
+use tracing_subscriber::prelude::*;
 use zeroize::Zeroizing;
 
 /// A node allocates for hundreds of uses, and then frees all of this at once. glibc's allocator is slow at that
@@ -42,6 +46,7 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
+  conclaved dev                         a cluster for development, ready at once
   conclaved format --config node.toml   prepare the data directory, once in a node's life
   conclaved join --config node.toml --file node4.join > node.csr
                                         the same for a node that joins a running cluster
@@ -54,6 +59,9 @@ Examples:
 
 #[derive(Subcommand)]
 enum Task {
+    /// Run a cluster for development: one process, no HSM, unsealed and ready at once. Needs no configuration.
+    #[command(after_help = dev::HELP)]
+    Dev(dev::DevArgs),
     /// Prepare an empty data directory for this node, once in its life.
     ///
     /// A node that lost its data directory must not be formatted again: leave it off, and see "A
@@ -89,16 +97,35 @@ enum Task {
     /// tls.key names the key: "hsm:LABEL". If the HSM has no key with this label, the command makes a key that can never leave
     /// the HSM. Ask your authority for a certificate for this request, and save the certificate in the file that tls.cert names.
     CertificateRequest,
+    /// Write the manual pages of this program into a directory.
+    Manual {
+        /// The directory, which must exist.
+        dir: PathBuf,
+    },
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let hardened = harden_process();
-    if let Some(Task::Drill(args)) = &arguments.command {
-        return complete(restore::drill(args));
+    match &arguments.command {
+        Some(Task::Drill(args)) => return complete(restore::drill(args)),
+        Some(Task::Manual { dir }) => return complete(async { write_manual(dir) }),
+        Some(Task::Dev(_)) if arguments.config.is_some() => {
+            return fail(2, "`dev` writes its own configuration: leave out --config");
+        }
+        Some(Task::Dev(args)) => {
+            return match start_log(&args.log, LogFormat::Text) {
+                Ok(()) => complete(dev::run(args)),
+                Err(error) => fail(2, &format!("--log is wrong: {error}")),
+            };
+        }
+        _ => {}
     }
     let Some(path) = arguments.config else {
-        return fail(2, "--config FILE is needed: see `conclaved --help`");
+        return fail(
+            2,
+            "--config FILE is needed: see `conclaved --help`, or try `conclaved dev`",
+        );
     };
     let loaded = match &arguments.command {
         Some(Task::Join { file }) => {
@@ -111,8 +138,9 @@ fn main() -> ExitCode {
         Ok(config) => config,
         Err(error) => return fail(2, &error.to_string()),
     };
-    if let Err(error) = start_log(&config, &path) {
-        return fail(2, &error.to_string());
+    if let Err(error) = start_log(&config.log.level, config.log.format) {
+        let (field, rule) = ("log.level", error.to_string());
+        return fail(2, &ConfigError::Value { path, field, rule }.to_string());
     }
     for (measure, error) in hardened.failures {
         tracing::warn!(
@@ -125,7 +153,9 @@ fn main() -> ExitCode {
         match arguments.command {
             None => run(config).await,
             Some(Task::Restore(args)) => restore::restore(&args, config).await,
-            Some(Task::Drill(_)) => unreachable!("a drill needs no configuration, and has ended"),
+            Some(Task::Drill(_) | Task::Dev(_) | Task::Manual { .. }) => {
+                unreachable!("these need no configuration, and have ended")
+            }
             Some(Task::Format) => format(&config).await,
             Some(Task::Join { .. }) => join::join(&config).await,
             Some(Task::Check {
@@ -165,32 +195,44 @@ fn fail(code: u8, why: &str) -> ExitCode {
     ExitCode::from(code)
 }
 
-fn start_log(config: &Config, path: &Path) -> Result<(), ConfigError> {
-    // openraft logs every step at `info`: too much, unless `log.level` names openraft.
-    let level = &config.log.level;
-    let quiet = if level.contains("openraft") {
-        ""
-    } else {
-        ",openraft=warn"
+fn start_log(level: &str, format: LogFormat) -> Result<(), ParseError> {
+    // openraft logs every step at `info`: too much, unless the level names openraft.
+    let quiet = match level {
+        "error" | "off" => "",
+        _ if level.contains("openraft") => "",
+        _ => ",openraft=warn",
     };
-    let filter = EnvFilter::try_new(format!("{level}{quiet}")).map_err(|e| ConfigError::Value {
-        path: path.to_owned(),
-        field: "log.level",
-        rule: e.to_string(),
-    })?;
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr);
-    match config.log.format {
-        LogFormat::Text => log.with_ansi(false).init(),
-        LogFormat::Json => log.json().init(),
+    let filter = EnvFilter::try_new(format!("{level}{quiet}"))?;
+    let log = layer().with_ansi(false).with_writer(std::io::stderr);
+    let log = match format {
+        LogFormat::Text => log.boxed(),
+        LogFormat::Json => log.json().boxed(),
+    };
+    let recent = layer()
+        .with_ansi(false)
+        .with_writer(RecentWarnings::default);
+    let both = log.and_then(recent.with_filter(LevelFilter::WARN));
+    tracing_subscriber::registry()
+        .with(both)
+        .with(filter)
+        .init();
+    Ok(())
+}
+
+fn write_manual(dir: &Path) -> anyhow::Result<()> {
+    let mut program = Arguments::command().disable_help_subcommand(true);
+    program.build();
+    for command in program.get_subcommands().chain([&program]) {
+        let written = clap_mangen::Man::new(command.clone())
+            .section("8")
+            .generate_to(dir);
+        written.with_context(|| format!("cannot write into {}", dir.display()))?;
     }
     Ok(())
 }
 
 async fn run(config: Config) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let stop = told_to_stop()?;
     let env = real_env(&config).await?;
     if config.web.is_some() && matches!(config.tls.key, TlsKey::File(_)) {
         tracing::warn!(
@@ -198,14 +240,13 @@ async fn run(config: Config) -> anyhow::Result<()> {
              HSM (docs/operations.md)"
         );
     }
-    let node = Node::start(env, config).await?;
+    let running = Running::start(env, config).await?;
     tokio::select! {
         biased;
-        _ = terminate.recv() => tracing::info!("told to stop"),
-        _ = interrupt.recv() => tracing::info!("told to stop"),
-        why = node.dismissed() => tracing::warn!("{why}"),
+        () = stop => {}
+        why = running.node.dismissed() => tracing::warn!("{why}"),
     }
-    node.shutdown().await;
+    running.shutdown().await;
     Ok(())
 }
 
@@ -298,8 +339,10 @@ async fn request_certificate(config: &Config) -> anyhow::Result<()> {
 }
 
 async fn real_env(config: &Config) -> anyhow::Result<Env> {
-    let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy::new());
-    let hsm = open_hsm(&config.hsm, entropy.clone())?;
+    env_with(open_hsm(&config.hsm, Arc::new(OsEntropy::new()))?, config).await
+}
+
+async fn env_with(hsm: Arc<dyn Hsm>, config: &Config) -> anyhow::Result<Env> {
     let tls = config.tls.clone();
     let network = TlsNetwork::open(TlsFiles {
         ca: tls.ca,
@@ -315,7 +358,7 @@ async fn real_env(config: &Config) -> anyhow::Result<Env> {
     check_identity(&network, config)?;
     Ok(Env {
         clock: Arc::new(OsClock),
-        entropy,
+        entropy: Arc::new(OsEntropy::new()),
         network: Arc::new(network.with_connections_max(config.connections_max)),
         storage: Arc::new(RocksStorage::new(&config.data_dir)),
         hsm,

@@ -7,6 +7,7 @@ use crate::error::ServiceError;
 use crate::intake::{Admitted, unread};
 use crate::limits::{OVERLOADED_PAUSE, SESSION_TURN_MAX, SESSION_USES_MAX, SMALL_ANSWER_BYTES_MAX};
 use crate::stopping::stopped;
+use crate::watch::Stage;
 use conclave_proto::v1::{self as wire, use_reply};
 use futures::future::ready;
 use futures::{FutureExt as _, Stream, StreamExt as _, stream};
@@ -18,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Status, Streaming};
 
 /// The replies of a session, in the order in which they are ready.
@@ -35,7 +36,7 @@ pub(super) fn converse(
     requests: Streaming<wire::UseRequest>,
 ) -> Replies {
     let stopping = Box::pin(stopped(context.stopping.clone()));
-    let api = Arc::new(CryptoApi(context));
+    let api = Arc::new(CryptoApi(context.clone()));
     let party = Arc::new(party);
     let turns = api.0.session_uses.clone();
     let refusals = api.0.session_refusals.clone();
@@ -82,14 +83,19 @@ pub(super) fn converse(
         .map(move |(id, turn, asked)| {
             let (api, party) = (api.clone(), party.clone());
             async move {
-                let reply = async move { api.reply(&party, id, asked).await };
+                let reply = async move { (api.reply(&party, id, asked).await, Instant::now()) };
                 let reply = Own(tokio::spawn(reply)).await;
                 let reply = reply.map_err(|_| Status::unavailable("this node stops"))?;
                 Ok((reply, turn))
             }
         })
         .buffer_unordered(SESSION_USES_MAX)
-        .map(|made| made.map(|((reply, _memory), _turn)| reply))
+        .map(move |made| {
+            made.map(|(((reply, _memory), ready), _turn)| {
+                context.watch.counters.time(Stage::Answer, ready.elapsed());
+                reply
+            })
+        })
         .chain(
             stream::once(async move { end.lock().take() }).filter_map(|why| ready(why.map(Err))),
         );
@@ -162,6 +168,7 @@ impl CryptoApi {
             request_id: request.r#use.as_ref().map_or(&[], request_id),
             attempt: request.attempt,
             timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
+            traceparent: &request.traceparent,
         };
         let caller = self.0.admit_one(party, &terms)?;
         let answer = self.answer(&caller, request.r#use.ok_or_else(unknown)?);

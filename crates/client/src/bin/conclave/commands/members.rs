@@ -255,8 +255,10 @@ impl Cluster<'_> {
     }
 
     async fn check_one_stays_unsealed(&self, leaving: &[u64]) -> Result<(), CliError> {
-        let ask =
-            |node: Client| async move { node.cluster_status(v1::ClusterStatusRequest {}).await };
+        let ask = |node: Client| async move {
+            node.cluster_status(v1::ClusterStatusRequest::default())
+                .await
+        };
         let nodes = fleet::running(&self.now.members);
         let answers = fleet::ask_each(&self.client.with_deadline(STATUS_MAX), nodes, ask).await;
         let unsealed = answers.into_iter().filter_map(|(_, answer)| answer.ok());

@@ -78,7 +78,8 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
 }
 
 async fn ask(node: Client) -> Result<v1::NodeStatus, ClientError> {
-    node.cluster_status(v1::ClusterStatusRequest {}).await
+    node.cluster_status(v1::ClusterStatusRequest::default())
+        .await
 }
 
 async fn note_progress(session: &Session, client: &Client, first: &[Answer<v1::NodeStatus>]) {

@@ -1,0 +1,260 @@
+//! The directory of `conclaved dev`: certificates, and the configurations of nodes and of the command line.
+
+use super::DevArgs;
+use anyhow::{Context as _, Result, ensure};
+use conclave_core::ClusterId;
+use conclave_env::os::{OsClock, OsEntropy};
+use conclave_env::{Clock as _, Entropy as _};
+use conclave_server::Config;
+use conclave_server::config::Port;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
+};
+use rustix::fs::{FlockOperation, flock};
+use std::fmt::Write as _;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::PathBuf;
+use std::time::Duration;
+use tempfile::TempDir;
+
+pub(super) const CUSTODIANS: [&str; 3] = ["alice", "bob", "carol"];
+const USERS: [&str; 2] = ["admin", "app"];
+/// Written after all other files of a new cluster.
+const PROFILES: &str = "profiles.toml";
+/// Written after the first rules and the first key.
+const EXPORTS: &str = "env";
+const PORT_DEFAULT: u16 = 7101;
+const DAY: Duration = Duration::from_secs(86_400);
+
+pub(super) struct Files {
+    dir: PathBuf,
+    pub(super) configs: Vec<Config>,
+    _lock: File,
+    _temporary: Option<TempDir>,
+}
+
+/// The addresses of one node: API, peer, web and metrics.
+type Addresses = [String; 4];
+
+impl Files {
+    pub(super) fn open(args: &DevArgs) -> Result<Self> {
+        let (dir, temporary) = if let Some(dir) = &args.data {
+            (dir.clone(), None)
+        } else {
+            let private = Permissions::from_mode(0o700);
+            let dir = tempfile::Builder::new()
+                .prefix("conclave-dev-")
+                .permissions(private)
+                .tempdir()?;
+            (dir.path().to_owned(), Some(dir))
+        };
+        let shown = dir.display();
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
+        let lock = made.and_then(|()| File::open(&dir));
+        let lock = lock.with_context(|| format!("cannot use the directory {shown}"))?;
+        ensure!(
+            flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok(),
+            "another `conclaved dev` uses {shown}: stop it, or name another directory"
+        );
+        let mut files = Self {
+            dir: dir.canonicalize()?,
+            configs: Vec::new(),
+            _lock: lock,
+            _temporary: temporary,
+        };
+        if !files.path(PROFILES).exists() {
+            ensure!(
+                fs::read_dir(&dir)?.next().is_none(),
+                "{shown} has files, but no complete development cluster: name an empty or a new directory"
+            );
+            files.create(&free_addresses(args)?)?;
+        }
+        let paths = (1..).map(|node| files.path(&format!("node{node}.toml")));
+        let configs = paths
+            .take_while(|it| it.exists())
+            .map(|it| Config::load(&it));
+        files.configs = configs.collect::<Result<_, _>>()?;
+        files.check(args)?;
+        Ok(files)
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
+    pub(super) fn is_new(&self) -> bool {
+        !self.path(EXPORTS).exists()
+    }
+
+    pub(super) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) -> Result<()> {
+        let (path, mut options) = (self.path(name), File::options());
+        let file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&path);
+        let written = file.and_then(|mut it| it.write_all(bytes.as_ref()));
+        written.with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Returns the lines for a shell, and the quoted name of their file.
+    pub(super) fn write_exports(&self) -> Result<(String, String)> {
+        let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
+        let path = |name| self.path(name).display().to_string();
+        let listen = |it: &Option<Port>| it.as_ref().map(|it| it.listen.clone());
+        let list = |of: &dyn Fn(&Config) -> Option<String>| {
+            self.configs
+                .iter()
+                .filter_map(of)
+                .collect::<Vec<_>>()
+                .join(",")
+        };
+        let variables = [
+            ("ENDPOINTS", list(&|it| Some(it.this_member().api.clone()))),
+            ("WEB", list(&|it| listen(&it.web))),
+            ("METRICS", list(&|it| listen(&it.metrics))),
+            ("CA", path("ca.pem")),
+            ("CERT", path("admin.pem")),
+            ("CERT_KEY", path("admin.key")),
+            ("CONFIG", path(PROFILES)),
+        ];
+        let mut lines = String::new();
+        for (name, value) in variables {
+            writeln!(lines, "export CONCLAVE_{name}={}", quoted(&value))?;
+        }
+        // After `make build`, the programs are not on the PATH.
+        let own = std::env::current_exe()?;
+        let on_path = std::env::var_os("PATH").unwrap_or_default();
+        if let Some(dir) = own
+            .parent()
+            .filter(|dir| !std::env::split_paths(&on_path).any(|it| it == *dir))
+        {
+            writeln!(
+                lines,
+                "PATH={}:\"$PATH\"",
+                quoted(&dir.display().to_string())
+            )?;
+        }
+        self.write(EXPORTS, &lines)?;
+        Ok((lines, quoted(&path(EXPORTS))))
+    }
+
+    /// The members and their addresses are replicated, so they cannot change with an option.
+    fn check(&self, args: &DevArgs) -> Result<()> {
+        let (dir, count) = (self.dir.display(), self.configs.len());
+        let first = self
+            .configs
+            .first()
+            .with_context(|| format!("{dir} has no node1.toml"))?;
+        let api = &first.this_member().api;
+        ensure!(
+            args.nodes.is_none_or(|it| usize::from(it) == count)
+                && args
+                    .port
+                    .is_none_or(|it| it == 0 || api.ends_with(&format!(":{it}"))),
+            "the cluster in {dir} has {count} node(s), and the first one is at {api}: leave out --nodes and --port, or name another \
+             directory"
+        );
+        Ok(())
+    }
+
+    fn create(&self, nodes: &[Addresses]) -> Result<()> {
+        let mut cluster = ClusterId::default();
+        OsEntropy::new().fill(&mut cluster.0);
+        self.certify(cluster, nodes.len())?;
+        let mut members = String::new();
+        for (id, [api, peer, ..]) in (1..).zip(nodes) {
+            write!(
+                members,
+                "\n[[cluster.members]]\nid = {id}\nname = 'node{id}'\napi = '{api}'\npeer = '{peer}'\n"
+            )?;
+        }
+        for (id, [.., web, metrics]) in (1..).zip(nodes) {
+            let config = format!(
+                "[cluster]\nid = '{cluster}'\nadmins = ['admin']\n{members}\n\
+                 [node]\nid = {id}\ndata_dir = 'node{id}'\nreflection = true\n\n\
+                 [tls]\nca = 'ca.pem'\ncert = 'node{id}.pem'\nkey = 'node{id}.key'\n\n\
+                 [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\n\n[metrics]\nlisten = '{metrics}'\n"
+            );
+            self.write(&format!("node{id}.toml"), config)?;
+        }
+        let [api, web] = [0, 2].map(|kind| nodes.iter().map(|it| &it[kind]).collect::<Vec<_>>());
+        let common = format!("endpoints = {api:?}\nca = 'ca.pem'\n");
+        let mut profiles = format!(
+            "# Has no certificate: `conclave login` gets one.\n[profiles.me]\n{common}web = {web:?}\n"
+        );
+        for name in USERS.iter().chain(&CUSTODIANS) {
+            write!(
+                profiles,
+                "\n[profiles.{name}]\n{common}cert = '{name}.pem'\ncert_key = '{name}.key'\n"
+            )?;
+        }
+        self.write(PROFILES, profiles)
+    }
+
+    fn certify(&self, cluster: ClusterId, nodes: usize) -> Result<()> {
+        let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(OsClock.now().0);
+        let named = |name: &str, hosts: &[String]| {
+            let mut params = CertificateParams::new(hosts)?;
+            params.distinguished_name.push(DnType::CommonName, name);
+            (params.not_before, params.not_after) = (now - DAY, now + DAY * 3_650);
+            params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+            anyhow::Ok(params)
+        };
+        let mut authority = named("Conclave development CA", &[])?;
+        authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
+        self.write("ca.pem", authority.pem())?;
+        self.write("ca.key", authority.key().serialize_pem())?;
+
+        let nodes = (1..=nodes).map(|id| (format!("node{id}"), format!("node/{id}"), true));
+        let people = USERS
+            .iter()
+            .chain(&CUSTODIANS)
+            .map(|it| ((*it).to_owned(), format!("principal/{it}"), false));
+        let hosts = ["localhost", "127.0.0.1"].map(str::to_owned);
+        for (name, place, serves) in nodes.chain(people) {
+            let (mut params, key) = (
+                named(&name, if serves { &hosts } else { &[] })?,
+                KeyPair::generate()?,
+            );
+            params.subject_alt_names.push(SanType::URI(
+                format!("conclave://{cluster}/{place}").try_into()?,
+            ));
+            params.use_authority_key_identifier_extension = true;
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+            params
+                .extended_key_usages
+                .extend(serves.then_some(ExtendedKeyUsagePurpose::ServerAuth));
+            self.write(
+                &format!("{name}.pem"),
+                params.signed_by(&key, &authority)?.pem(),
+            )?;
+            self.write(&format!("{name}.key"), key.serialize_pem())?;
+        }
+        Ok(())
+    }
+}
+
+/// Tries all ports before any file names them.
+fn free_addresses(args: &DevArgs) -> Result<Vec<Addresses>> {
+    let (first, mut held) = (args.port.unwrap_or(PORT_DEFAULT), Vec::new());
+    let mut take = |offset: u16| {
+        let port = if first == 0 { 0 } else { first + offset };
+        let listener = TcpListener::bind(("127.0.0.1", port))
+            .with_context(|| format!("cannot use port {port}: stop the program that has it, or add --port 0 for free ports"))?;
+        let address = listener.local_addr()?.to_string();
+        held.push(listener);
+        anyhow::Ok(address)
+    };
+    let nodes = 0..args.nodes.unwrap_or(1);
+    nodes
+        .map(|it| Ok([take(it)?, take(it + 100)?, take(it + 200)?, take(it + 300)?]))
+        .collect()
+}

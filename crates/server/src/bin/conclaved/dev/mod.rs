@@ -1,0 +1,111 @@
+//! `conclaved dev`: a cluster in one process, for development. It has real TLS, Raft and RocksDB, but keeps all secrets in one directory.
+
+mod files;
+mod people;
+
+use crate::running::{Running, told_to_stop};
+use anyhow::Result;
+use clap::Args;
+use conclave_env::mem::MemHsm;
+use conclave_env::os::{OsEntropy, RocksStorage};
+use conclave_server::Config;
+use files::Files;
+use futures::future::{select_all, try_join_all};
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+pub(crate) const HELP: &str = "\
+Examples:
+  conclaved dev                     one node; everything is gone when it stops
+  conclaved dev --data ~/conclave   keeps the keys for the next start
+  conclaved dev --nodes 3 --port 0  for tests: three nodes on free ports
+
+The output is shell. Its last line begins with \"# Ready\".";
+
+const FIRST_KEY: &str = "demo/first";
+
+#[derive(Args)]
+pub(crate) struct DevArgs {
+    /// Keep everything in this directory, and use what is there already [default: a temporary directory].
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// How many nodes a new cluster has: 1, 3 or 5 [default: 1].
+    #[arg(long, value_name = "COUNT", value_parser = nodes)]
+    nodes: Option<u16>,
+    /// The API port of a new cluster's first node. Peers, logins and metrics use the ports 100, 200 and 300 above it. 0 chooses
+    /// free ports [default: 7101].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(..=65_000))]
+    port: Option<u16>,
+    /// What the nodes log, for example info.
+    #[arg(long, value_name = "LEVEL", default_value = "error")]
+    pub(crate) log: String,
+}
+
+fn nodes(text: &str) -> Result<u16, &'static str> {
+    let count = text.parse().ok().filter(|it| [1, 3, 5].contains(it));
+    count.ok_or("write 1, 3 or 5")
+}
+
+pub(crate) async fn run(args: &DevArgs) -> Result<()> {
+    let stop = told_to_stop()?;
+    let files = Files::open(args)?;
+    let nodes = try_join_all(files.configs.iter().cloned().map(start)).await?;
+    let serve = async {
+        people::set_up(&files).await?;
+        io::stdout().write_all(greeting(&files, args)?.as_bytes())?;
+        let dismissed = nodes.iter().map(|it| Box::pin(it.node.dismissed()));
+        anyhow::bail!(select_all(dismissed).await.0)
+    };
+    let ended = tokio::select! {
+        biased;
+        () = stop => Ok(()),
+        ended = serve => ended,
+    };
+    // One after the other, so that the leader has somebody to hand over to.
+    for node in nodes {
+        node.shutdown().await;
+    }
+    ended
+}
+
+async fn start(config: Config) -> Result<Running> {
+    let storage = RocksStorage::new(&config.data_dir);
+    if conclave_raft::identity(&storage)?.is_none() {
+        conclave_raft::format(&storage, config.cluster, config.node).await?;
+    }
+    let hsm = Arc::new(MemHsm::new(Arc::new(OsEntropy::new())));
+    Running::start(crate::env_with(hsm, &config).await?, config).await
+}
+
+fn greeting(files: &Files, args: &DevArgs) -> Result<String> {
+    let mut text = "\
+# FOR DEVELOPMENT ONLY. No HSM protects these keys, and all shares of the root key lie in one directory.
+#
+# In another shell, paste these lines:
+
+"
+    .to_owned();
+    let (exports, file) = files.write_exports()?;
+    let fate = if args.data.is_some() {
+        "stay"
+    } else {
+        "are deleted"
+    };
+    write!(
+        text,
+        "{exports}
+# or run:  . {file}
+#
+# Then try:
+#
+#   conclave status
+#   echo hello | conclave encrypt {FIRST_KEY} | conclave decrypt
+#   conclave audit list --limit 3
+#
+# Ready. Stop with Ctrl-C. All keys {fate} then.
+"
+    )?;
+    Ok(text)
+}

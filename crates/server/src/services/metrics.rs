@@ -1,0 +1,187 @@
+//! A node's answers to a monitoring system: its metrics, and whether it is ready. docs/monitoring.md lists the metrics.
+
+use crate::context::NodeContext;
+use crate::limits::RECORDS_WAITING_MAX;
+use conclave_core::limits::KEYS_MAX;
+use conclave_env::CredentialKind;
+use conclave_proto::v1::{NodeStatus, RaftRole, SealState};
+use conclave_raft::{Agreement, Replica};
+use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{EncodeCounterValue, EncodeGaugeValue};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::metrics::info::Info;
+use prometheus_client::registry::Registry;
+use std::fmt::Debug;
+
+impl NodeContext {
+    /// Why clients should call another node.
+    pub fn why_not_ready(&self) -> Option<&'static str> {
+        let Ok(replica) = self.replica.get() else {
+            return Some("the node's storage has failed");
+        };
+        [
+            (*self.stopping.borrow(), "the node stops"),
+            (self.seal.reason().is_some(), "the node is sealed"),
+            (!replica.is_led(), "the node has no leader"),
+            (
+                replica.agreement() != Agreement::Confirmed,
+                "the other nodes have not confirmed this node's state",
+            ),
+        ]
+        .into_iter()
+        .find_map(|(is_so, why)| is_so.then_some(why))
+    }
+
+    /// The text for a scrape.
+    pub fn metrics(&self) -> String {
+        let ids = [
+            ("cluster_id", self.config.cluster.to_string()),
+            ("node_id", self.config.node.to_string()),
+        ];
+        let labels = ids
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()));
+        let mut scrape = Scrape(Registry::with_prefix_and_labels("conclave", labels));
+        let (status, replica) = (self.status(), self.replica.get().ok());
+        self.watch.counters.register(&mut scrape.0);
+        scrape.condition(self, &status);
+        scrape.machine(self, &status);
+        if let Some(replica) = &replica {
+            scrape.raft(replica, &status);
+            scrape.limits(self, replica);
+        }
+        let mut text = String::new();
+        encode(&mut text, &scrape.0).expect("a string takes all");
+        text
+    }
+}
+
+struct Scrape(Registry);
+
+#[rustfmt::skip]
+impl Scrape {
+    fn condition(&mut self, context: &NodeContext, status: &NodeStatus) {
+        self.0.register("build", "The version of the node", Info::new([("version", status.version.clone())]));
+        self.gauge("uptime_seconds", "Time since the node started", status.uptime_ms / 1_000);
+        self.flag("ready", "1 if the node can use keys", context.why_not_ready().is_none());
+        let all = [SealState::Uninitialized, SealState::Sealed, SealState::Unsealed, SealState::Keyless];
+        let name = |it: SealState| it.as_str_name().trim_start_matches("SEAL_STATE_").to_lowercase();
+        self.gauges("seal", "1 for the node's state", "state", all.map(|it| (name(it), (it == status.seal()).into())));
+        let faults = [
+            ("storage", !status.storage_fault.is_empty()),
+            ("clock", !status.clock_fault.is_empty()),
+            ("state", !status.state_fault.is_empty()),
+            ("version", !status.level_fault.is_empty()),
+            ("time", status.recorded_ahead_ms > 0),
+            ("custody", !status.custody_warning.is_empty()),
+        ];
+        self.gauges("fault", "1 if `conclave status` warns of this", "kind", faults.map(|(kind, is_so)| (kind, is_so.into())));
+        self.counter("connections_refused", "Connections that were refused or ended", status.refused_connections_total);
+        let (credentials, now) = (context.env.network.credentials(), context.env.clock.now());
+        let kinds = [("node", CredentialKind::Certificate), ("authority", CredentialKind::Authority), ("crl", CredentialKind::RevocationList)];
+        let left = kinds.into_iter().filter_map(|(name, kind)| {
+            let ends = credentials.iter().filter(|it| it.kind == kind).map(|it| it.ends).min()?;
+            Some((name, (signed(ends.0) - signed(now.0)) / 1_000))
+        });
+        self.gauges("certificate_left_seconds", "Time until the first certificate or list of this kind ends", "kind", left);
+        if let Some(traces) = &context.watch.traces {
+            self.counter("traces_skipped", "Sampled calls beyond traces.per_second_max", traces.skipped());
+        }
+    }
+
+    fn machine(&mut self, context: &NodeContext, status: &NodeStatus) {
+        self.gauge("disk_free_bytes", "Free bytes of the disk with the node's data", status.disk_free_bytes);
+        self.gauge("disk_bytes", "Size of this disk", status.disk_bytes);
+        let hsm = context.env.hsm.usage();
+        self.counter("hsm_calls", "Calls to the PKCS#11 module", hsm.calls);
+        self.counter("hsm_errors", "Calls that the module failed, without those with wrong input", hsm.errors);
+        self.counter("hsm_busy_seconds", "Time of all calls in the module", hsm.busy.as_secs_f64());
+        self.gauge("hsm_waiting", "Calls that wait for the module", hsm.waiting);
+    }
+
+    fn raft(&mut self, replica: &Replica, status: &NodeStatus) {
+        self.flag("raft_leader", "1 if this node leads with a quorum", status.role() == RaftRole::Leader && status.led);
+        self.gauge("raft_term", "The term, which each election raises", status.term);
+        let indexes = [
+            ("last", status.last_log_index),
+            ("committed", status.committed_index),
+            ("applied", status.applied_index),
+            ("snapshot", status.snapshot_index),
+            ("purged", status.purged_index),
+        ];
+        self.gauges("raft_index", "Places in the Raft log", "kind", indexes.map(|(kind, it)| (kind, signed(it))));
+        let followers = replica.followers();
+        let lags = followers.iter().map(|it| (it.node, signed(it.lag)));
+        self.gauges("raft_lag_entries", "On the leader: entries that a follower has not confirmed", "follower", lags);
+        if status.role() == RaftRole::Leader {
+            let voters = replica.members().those(|seat| seat.votes);
+            let others = followers.iter().filter(|it| it.answers && voters.contains(&it.node)).count();
+            let spare = signed(others) - signed(voters.len() / 2);
+            self.gauge("raft_spare_voters", "On the leader: voters that can fail before the quorum is lost", spare);
+        }
+        let (waits, waited) = replica.log_waits();
+        self.counter("log_syncs", "Syncs of the disk for the Raft log", status.log_syncs_total);
+        self.counter("log_sync_waits", "Writes that waited for such a sync", waits);
+        self.counter("log_sync_wait_seconds", "Time that these writes waited", waited.as_secs_f64());
+        self.gauge("audit_records", "Records in the audit log", status.audit_size);
+    }
+
+    fn limits(&mut self, context: &NodeContext, replica: &Replica) {
+        let (batches, records) = context.pipeline.batches();
+        self.counter("commit_batches", "Batches of use records that this node has proposed", batches);
+        self.counter("commit_records", "Use records in these batches", records);
+        let limits = [
+            ("calls", context.calls.taken(), context.calls.total()),
+            ("open_calls", context.open_calls.taken(), context.open_calls.total()),
+            ("request_bytes", context.memory.taken(), context.memory.total()),
+            ("records_waiting", context.pipeline.waiting(), RECORDS_WAITING_MAX),
+            ("keys", replica.with_state(conclave_core::State::key_count), KEYS_MAX),
+        ];
+        self.gauges("limit_used", "How much of a limit is used", "limit", limits.map(|(name, used, _)| (name, signed(used))));
+        self.gauges("limit_max", "The limit", "limit", limits.map(|(name, _, max)| (name, signed(max))));
+    }
+}
+
+impl Scrape {
+    fn flag(&mut self, name: &str, help: &str, is_so: bool) {
+        self.gauge(name, help, i64::from(is_so));
+    }
+
+    fn gauge(
+        &mut self,
+        name: &str,
+        help: &str,
+        value: impl EncodeGaugeValue + Debug + Send + Sync + 'static,
+    ) {
+        self.0.register(name, help, ConstGauge::new(value));
+    }
+
+    fn counter(
+        &mut self,
+        name: &str,
+        help: &str,
+        value: impl EncodeCounterValue + Debug + Send + Sync + 'static,
+    ) {
+        self.0.register(name, help, ConstCounter::new(value));
+    }
+
+    fn gauges(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &'static str,
+        values: impl IntoIterator<Item = (impl ToString, i64)>,
+    ) {
+        let family = Family::<_, Gauge>::default();
+        for (of, value) in values {
+            family.get_or_create(&[(label, of.to_string())]).set(value);
+        }
+        self.0.register(name, help, family);
+    }
+}
+
+fn signed(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}

@@ -1,0 +1,93 @@
+//! What a node counts, times and traces for its operators (docs/monitoring.md). No decision depends on any of it.
+
+mod counters;
+mod names;
+mod recent;
+mod trace;
+
+pub(crate) use counters::Stage;
+pub use recent::RecentWarnings;
+
+use crate::callers::Caller;
+use crate::config::Config;
+use crate::error::ServiceError;
+use conclave_core::{Operation, UseRecord};
+use conclave_env::Env;
+use counters::Counters;
+use std::sync::Arc;
+use tokio::time::Instant;
+use trace::{Trace, Tracer};
+
+pub struct Watch {
+    pub(crate) counters: Counters,
+    pub traces: Option<Tracer>,
+}
+
+/// Times one use or one write.
+pub(crate) struct Stopwatch<'a> {
+    watch: &'a Watch,
+    stage_began: Instant,
+    keyring: Option<Arc<str>>,
+    trace: Option<Box<Trace>>,
+}
+
+impl Watch {
+    pub(crate) fn new(env: &Env, config: &Config) -> Self {
+        Self {
+            counters: Counters::new(),
+            traces: Tracer::new(env, config),
+        }
+    }
+
+    pub(crate) fn begin(&self, caller: &Caller) -> Stopwatch<'_> {
+        Stopwatch {
+            watch: self,
+            trace: self.traces.as_ref().and_then(|it| it.begin(caller)),
+            stage_began: Instant::now(),
+            keyring: None,
+        }
+    }
+}
+
+impl Stopwatch<'_> {
+    /// Ends this stage, and begins the next one.
+    pub(crate) fn lap(&mut self, stage: Stage) {
+        let (began, now) = (self.stage_began, Instant::now());
+        self.stage_began = now;
+        self.watch.counters.time(stage, now - began);
+        if let Some(trace) = &mut self.trace {
+            trace.stages.push((stage, began..now));
+        }
+    }
+
+    /// Only a key that exists counts, so that callers cannot invent names.
+    pub(crate) fn note_key(&mut self, record: &UseRecord) {
+        let key = record.key.as_ref().filter(|it| it.id.is_some());
+        self.keyring = key.map(|it| self.watch.counters.keyrings.label(it.name.keyring_str()));
+        if let Some(trace) = &mut self.trace {
+            trace.key = key.map(|it| it.name.clone());
+        }
+    }
+
+    /// `items` has the error of each item, or `None` for an item that was done.
+    pub(crate) fn end_use<'e>(
+        self,
+        caller: &Caller,
+        operation: Operation,
+        items: impl Iterator<Item = Option<&'e ServiceError>> + Clone,
+    ) {
+        let (counters, keyring) = (&self.watch.counters, self.keyring.as_ref());
+        let done = items.clone().filter(Option::is_none).count();
+        counters.done(operation, keyring, &caller.principal, done);
+        for error in items.clone().flatten() {
+            counters.not_done(operation, keyring, error);
+        }
+        self.end(operation.as_str(), items.flatten().next());
+    }
+
+    pub(crate) fn end(self, operation: &'static str, error: Option<&ServiceError>) {
+        if let (Some(tracer), Some(trace)) = (&self.watch.traces, self.trace) {
+            tracer.end(&trace, operation, error.map(ServiceError::reason));
+        }
+    }
+}
