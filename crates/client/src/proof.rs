@@ -106,6 +106,11 @@ impl RecordProof {
         answer.records.into_iter().map(proof).collect()
     }
 
+    /// The signed checkpoint, with the signatures of its witnesses if it has any.
+    pub fn checkpoint(&self) -> &str {
+        &self.checkpoint
+    }
+
     /// Reads all proofs in a text.
     ///
     /// # Errors

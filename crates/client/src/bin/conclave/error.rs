@@ -1,6 +1,6 @@
 //! The errors of commands.
 
-use conclave_backup::BackupError;
+use conclave_backup::{ArchiveError, BackupError};
 use conclave_client::ClientError;
 use conclave_client::proof::ProofError;
 use conclave_crypto::CryptoError;
@@ -16,6 +16,14 @@ pub(crate) enum CliError {
     Client(#[from] ClientError),
     #[error(transparent)]
     Backup(#[from] BackupError),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// A witness did not sign.
+    #[error("{problem}")]
+    Witness {
+        problem: String,
+        remedy: &'static str,
+    },
     /// A file could not be read or written.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
@@ -116,6 +124,9 @@ impl CliError {
             Self::File { .. } | Self::BrokenPipe => "IO_FAILED",
             Self::Exists { .. } => "FILE_EXISTS",
             Self::Backup(_) => "BACKUP_FAILED",
+            Self::Archive(ArchiveError::TwoHistories(_)) => "TWO_HISTORIES",
+            Self::Archive(_) => "ARCHIVE_FAILED",
+            Self::Witness { .. } => "NOT_WITNESSED",
             Self::TooLarge { .. } => "FILE_TOO_LARGE",
             Self::Custody { .. } => "SHARE_UNREADABLE",
             Self::NoKey { .. } => "KEY_UNREADABLE",
@@ -149,6 +160,7 @@ impl CliError {
             }
             Self::Settings { remedy, .. }
             | Self::Usage { remedy, .. }
+            | Self::Witness { remedy, .. }
             | Self::Nodes { remedy, .. }
             | Self::NothingDone { remedy, .. } => remedy,
             Self::Tls { .. } => {
@@ -167,6 +179,13 @@ impl CliError {
             Self::Backup(_) => {
                 "do not rely on this backup until the command succeeds; see docs/backup.md"
             }
+            Self::Archive(ArchiveError::TwoHistories(_)) => {
+                "keep the archive as it is. If a restore has lost records, begin a new archive; otherwise call the security officer"
+            }
+            Self::Archive(ArchiveError::Damaged(_) | ArchiveError::Checkpoint { .. }) => {
+                "check that the verifier key belongs to this archive. If it does, do not trust the archive, and find out who changed it"
+            }
+            Self::Archive(_) => "check the place of the archive, and see docs/audit.md",
             Self::Interrupted => "run it again",
         }
     }
@@ -190,6 +209,8 @@ impl CliError {
             | Self::Custody { .. }
             | Self::NoKey { .. }
             | Self::Backup(_)
+            | Self::Archive(_)
+            | Self::Witness { .. }
             | Self::Proof { .. }
             | Self::Nodes { .. }
             | Self::NothingDone { .. }

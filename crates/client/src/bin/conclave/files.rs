@@ -1,7 +1,7 @@
 //! Reads small files up to a limit, and writes files that only their owner can read.
 
 use crate::error::CliError;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -44,6 +44,17 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
         .and_then(|()| file.sync_all())
         .and_then(|()| File::open(dir.unwrap_or(Path::new(".")))?.sync_all())
         .map_err(CliError::file("write", path))
+}
+
+/// Replaces a file, or makes it, mode 0600. After a crash, it is either the old or the new file.
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+    let mut draft = path.as_os_str().to_owned();
+    draft.push(".new");
+    drop(fs::remove_file(&draft));
+    write_new(Path::new(&draft), bytes)?;
+    let renamed =
+        fs::rename(&draft, path).and_then(|()| File::open(path.with_file_name("."))?.sync_all());
+    renamed.map_err(CliError::file("write", path))
 }
 
 /// Makes a new, empty file, mode 0600. Never overwrites.

@@ -107,7 +107,10 @@ pub(crate) fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), Cl
         format!(
             "only {up} of {all} nodes answer: if the others are down, nobody can use or change a key"
         )
-    } else if known.clone().all(|status| status.leader_id == 0) {
+    } else if known
+        .clone()
+        .all(|status| status.leader_id == 0 || !status.led)
+    {
         "no node leads, so that nobody can use or change a key".to_owned()
     } else {
         return Ok(());
@@ -165,6 +168,7 @@ mod tests {
             let lost = ClientError::EndpointCount { actual: 0 };
             let status = leader_id.map(|leader_id| v1::NodeStatus {
                 leader_id,
+                led: true,
                 ..v1::NodeStatus::default()
             });
             (Node::unknown(&format!("a:{id}")), status.ok_or(lost))

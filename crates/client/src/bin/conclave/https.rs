@@ -109,7 +109,7 @@ async fn ask(url: &str, request: RequestBuilder) -> Result<(StatusCode, Value), 
     ))
 }
 
-fn causes(error: reqwest::Error) -> String {
+pub(crate) fn causes(error: reqwest::Error) -> String {
     let error = error.without_url();
     let all = successors(Some(&error as &dyn Error), |it| (*it).source());
     all.map(ToString::to_string).collect::<Vec<_>>().join(": ")

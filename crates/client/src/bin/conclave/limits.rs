@@ -59,3 +59,15 @@ pub(crate) const ISSUER_DEADLINE: Duration = Duration::from_secs(20);
 pub(crate) const DEVICE_WAIT_MAX: Duration = Duration::from_secs(1_800);
 /// The pause between two questions whether the person has confirmed, unless the issuer names another (RFC 8628).
 pub(crate) const DEVICE_POLL_PAUSE: Duration = Duration::from_secs(5);
+/// `conclave status` warns if less of a node's disk is free.
+pub(crate) const DISK_FREE_PERCENT_MIN: u64 = 5;
+/// How often an export that follows the log asks for new records.
+pub(crate) const EXPORT_POLL_PAUSE: Duration = Duration::from_millis(500);
+/// For one request to a witness.
+pub(crate) const WITNESS_DEADLINE: Duration = Duration::from_secs(10);
+/// Enough for a signature of Ed25519 and one of ML-DSA.
+pub(crate) const WITNESS_ANSWER_BYTES_MAX: usize = 4 * 1024;
+/// The signatures of this many witnesses fit into a checkpoint.
+pub(crate) const WITNESSES_MAX: usize = 15;
+pub(crate) const WITNESS_PROOF_HASHES_MAX: usize = 63;
+pub(crate) const WITNESS_STATE_BYTES_MAX: usize = 128 * 1024;

@@ -60,7 +60,7 @@ pub(crate) fn raft_role(value: i32) -> String {
     bare(value, "RAFT_ROLE_", v1::RaftRole::as_str_name).to_lowercase()
 }
 
-fn outcome(value: i32) -> String {
+pub(crate) fn outcome(value: i32) -> String {
     bare(value, "OUTCOME_", store::v1::Outcome::as_str_name).to_lowercase()
 }
 

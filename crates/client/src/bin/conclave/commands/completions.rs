@@ -1,10 +1,11 @@
-//! `conclave completions`.
+//! `conclave completions` and `conclave manual`.
 
 use crate::cli::Cli;
 use crate::error::CliError;
 use crate::output;
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
+use std::path::Path;
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -23,4 +24,8 @@ pub(crate) fn run(args: &CompletionsArgs) -> Result<(), CliError> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "conclave", &mut script);
     output::bytes(&script)
+}
+
+pub(crate) fn manual(dir: &Path) -> Result<(), CliError> {
+    clap_mangen::generate_to(Cli::command(), dir).map_err(CliError::file("write into", dir))
 }

@@ -1,7 +1,8 @@
 //! `conclave key`.
 
+use super::audit::proof;
 use super::crypt::context;
-use super::{finding, history, import, proof, rewrap};
+use super::{finding, history, import, rewrap};
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{Protection, algorithm, key_name, moment, pair, period, waiting_period};

@@ -11,6 +11,7 @@ pub(crate) mod completions;
 pub(crate) mod crypt;
 pub(crate) mod custody;
 pub(crate) mod datakey;
+mod debug;
 pub(crate) mod finding;
 pub(crate) mod history;
 pub(crate) mod import;
@@ -18,13 +19,13 @@ pub(crate) mod key;
 mod login;
 pub(crate) mod mac;
 mod members;
-pub(crate) mod proof;
 pub(crate) mod random;
 pub(crate) mod receive;
 pub(crate) mod reencrypt;
 pub(crate) mod rewrap;
 pub(crate) mod sign;
 pub(crate) mod status;
+mod verdict;
 
 use crate::error::CliError;
 use crate::session::Session;
@@ -33,7 +34,7 @@ use clap::Subcommand;
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show every node: leader, sealed or not, lag, audit size and root
+    /// Say whether all is right, and show every node: leader, sealed or not, lag, audit size and root
     #[command(after_help = status::HELP)]
     Status,
     /// The root key and its custodians: the ceremony, unseal, seal
@@ -90,6 +91,15 @@ pub(crate) enum Command {
     /// Changes that wait for approval
     #[command(subcommand)]
     Proposal(approve::ProposalCommand),
+    /// Help to find a fault
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
+    /// Write the manual pages of this program into a directory
+    #[command(after_help = "Example:\n  conclave manual ~/.local/share/man/man1")]
+    Manual {
+        /// The directory, which must exist
+        dir: std::path::PathBuf,
+    },
     /// Print completions for a shell
     #[command(after_help = completions::HELP)]
     Completions(completions::CompletionsArgs),
@@ -120,6 +130,8 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Approve(args) => approve::approve(args, session).await,
         Command::Proposal(command) => approve::run(command, session).await,
         Command::Access(command) => access::run(command, session).await,
+        Command::Debug(command) => debug::run(command, session).await,
+        Command::Manual { dir } => completions::manual(&dir),
         Command::Completions(args) => completions::run(&args),
     }
 }

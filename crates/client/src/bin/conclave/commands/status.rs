@@ -1,6 +1,7 @@
 //! `conclave status`.
 
 use super::catching_up;
+use super::verdict::{self, Verdict};
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::limits::{CATCHING_UP_PAUSE, STATUS_MAX};
@@ -14,67 +15,30 @@ Examples:
   conclave status
   conclave status --output json
 
+The first line says whether you must act, and how. With --output json, `verdict` says it: all-right, act-soon or act-now.
 Every node is asked separately. If a node does not answer, its row says so. APPLIED is the last
 log entry that the node has applied. LAG is how many committed entries the node is behind. The exit
 code is 1 if too few nodes answer, if no node leads, or if audit logs of the same size have
 different roots.
 CERT ENDS is the last day of the node's certificate.";
 
-const TIME_AHEAD: &str = "warning: recorded time is ahead of the clocks of most nodes, so that \
-                          nothing is rotated or forgotten: an administrator must run `conclave \
-                          cluster correct-time`";
-
 pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
-    let client = session.client()?;
-    let nodes = fleet::discover(&client).await;
-    let quick = client.with_deadline(client.deadline().min(STATUS_MAX));
-
-    let answers = fleet::ask_each(&quick, nodes, ask).await;
-    session.output.print(|| text(&answers), || json(&answers))?;
-    let known = answers
-        .iter()
-        .filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)));
-    for (node, status) in known.clone() {
-        for (what, fault) in [
-            ("storage", &status.storage_fault),
-            ("clock", &status.clock_fault),
-            ("state", &status.state_fault),
-            ("version", &status.level_fault),
-        ] {
-            if !fault.is_empty() {
-                let name = &node.name;
-                session
-                    .output
-                    .note(&format!("warning: {what} of {name}: {fault}"));
-            }
-        }
-    }
-    if known
-        .clone()
-        .any(|(_, status)| status.recorded_ahead_ms > 0)
-    {
-        session.output.note(TIME_AHEAD);
-    }
-    for (node, status) in known.clone() {
-        for warning in &status.certificate_warnings {
-            session
-                .output
-                .note(&format!("warning: {}: {warning}", node.name));
-        }
-    }
-    if let Some((_, newest)) = known.clone().max_by_key(|(_, it)| it.applied_index)
-        && !newest.custody_warning.is_empty()
-    {
-        session
-            .output
-            .note(&format!("warning: {}", newest.custody_warning));
+    let (quick, answers) = ask_all(&session.client()?).await;
+    let verdict = Verdict::of(&answers);
+    let text = || format!("{}\n\n{}", verdict.line(), text(&answers));
+    session.output.print(text, || json(&answers))?;
+    for finding in verdict.others() {
+        session.output.note(&format!("warning: {finding}"));
     }
     note_progress(session, &quick, &answers).await;
-    let roots =
-        known.map(|(node, status)| (node.name.as_str(), status.audit_size, &*status.audit_root));
-    fleet::compare_roots(roots)?;
-    fleet::someone_answered(&answers)?;
-    fleet::someone_leads(&answers)
+    verdict::check(&answers)
+}
+
+/// Also returns a client that does not wait long for a node.
+pub(super) async fn ask_all(client: &Client) -> (Client, Vec<Answer<v1::NodeStatus>>) {
+    let quick = client.with_deadline(client.deadline().min(STATUS_MAX));
+    let answers = fleet::ask_each(&quick, fleet::discover(client).await, ask).await;
+    (quick, answers)
 }
 
 async fn ask(node: Client) -> Result<v1::NodeStatus, ClientError> {
@@ -169,7 +133,7 @@ fn text(answers: &[Answer<v1::NodeStatus>]) -> String {
     table::render(&headings, &answers.iter().map(row).collect::<Vec<_>>())
 }
 
-fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
+pub(super) fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
     let committed = committed(answers);
     let nodes = answers.iter().map(|(node, answer)| match answer {
         Ok(status) => {
@@ -203,6 +167,9 @@ fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "state_fault": status.state_fault,
                 "level_fault": status.level_fault,
                 "recorded_ahead_ms": status.recorded_ahead_ms,
+                "led": status.led,
+                "disk_free_bytes": status.disk_free_bytes,
+                "disk_bytes": status.disk_bytes,
                 "uptime_ms": status.uptime_ms,
                 "uses_total": status.uses_total,
                 "log_syncs_total": status.log_syncs_total,
@@ -217,7 +184,9 @@ fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
             "error": error.to_string(),
         }),
     });
-    json!({ "nodes": nodes.collect::<Vec<_>>() })
+    let mut shown = Verdict::of(answers).json();
+    shown["nodes"] = nodes.collect();
+    shown
 }
 
 #[cfg(test)]

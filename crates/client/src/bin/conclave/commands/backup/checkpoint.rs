@@ -5,11 +5,11 @@ use crate::files;
 use conclave_backup::{BackupError, Trust};
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::audit::{AuditTree, Hash, log_up_to, root_by_path};
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::Path;
 
 /// Unlike `audit_root`, this call tries another node if a node cannot sign.
-pub(super) async fn prove(client: &Client, record: u64) -> Result<v1::RecordProofs, ClientError> {
+pub(crate) async fn prove(client: &Client, record: u64) -> Result<v1::RecordProofs, ClientError> {
     client
         .prove_records(v1::ProveRecordsRequest {
             sequences: vec![record],
@@ -42,18 +42,11 @@ pub(super) async fn keep(
             });
         }
     }
-    let mut draft = path.as_os_str().to_owned();
-    draft.push(".new");
-    let draft = PathBuf::from(draft);
-    drop(fs::remove_file(&draft));
-    files::write_new(&draft, new.as_bytes())?;
-    let renamed =
-        fs::rename(&draft, path).and_then(|()| File::open(path.with_file_name("."))?.sync_all());
-    renamed.map_err(CliError::file("write", path))
+    files::replace(path, new.as_bytes())
 }
 
 /// The cluster's log when it had `size` records, at least one.
-pub(super) async fn log_at(
+pub(crate) async fn log_at(
     client: &Client,
     trust: &Trust,
     size: u64,
@@ -65,7 +58,7 @@ pub(super) async fn log_at(
     Ok(log.ok_or(ClientError::BadAnswer { what })?)
 }
 
-fn signed(trust: &Trust, checkpoint: &str) -> Result<(u64, Hash), BackupError> {
+pub(crate) fn signed(trust: &Trust, checkpoint: &str) -> Result<(u64, Hash), BackupError> {
     let mut trust = trust.clone();
     trust.add_checkpoint(checkpoint)?;
     Ok(trust.newest().unwrap_or_default())

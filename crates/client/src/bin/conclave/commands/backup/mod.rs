@@ -1,6 +1,6 @@
 //! `conclave backup verify`, and what it shares with the commands that take backups and drill.
 
-mod checkpoint;
+pub(super) mod checkpoint;
 pub(super) mod drill;
 pub(super) mod take;
 
@@ -133,7 +133,7 @@ fn text(shown: &Value) -> String {
 }
 
 /// The root of the audit log, and the verifier key that comes with it. TLS vouches for the node.
-async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
+pub(super) async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
     let root = client.audit_root(v1::AuditRootRequest::default()).await?;
     if root.verifier_key.is_empty() {
         return Err(CliError::NothingDone {
@@ -146,10 +146,14 @@ async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliErro
 }
 
 /// The first of these records: at least one.
-async fn page(client: &Client, records: Range<u64>) -> Result<Vec<v1::AuditEntry>, ClientError> {
+pub(super) async fn page(
+    client: &Client,
+    records: Range<u64>,
+) -> Result<Vec<v1::AuditEntry>, ClientError> {
     let request = v1::ListAuditRequest {
         start: records.start,
-        page_size: RECORDS_PER_PAGE,
+        page_size: u32::try_from(records.end - records.start)
+            .map_or(RECORDS_PER_PAGE, |it| it.min(RECORDS_PER_PAGE)),
         ..Default::default()
     };
     let mut entries = client.list_audit(request).await?.entries;

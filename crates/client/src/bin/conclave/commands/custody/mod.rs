@@ -10,6 +10,8 @@ mod progress;
 mod share;
 mod unseal;
 
+pub(super) use nodes::status_json;
+
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Subcommand;

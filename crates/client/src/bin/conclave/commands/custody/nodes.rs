@@ -243,7 +243,7 @@ pub(super) fn attempt_text(status: &v1::CustodyStatus) -> String {
     }
 }
 
-pub(super) fn status_json(status: &v1::CustodyStatus) -> Value {
+pub(crate) fn status_json(status: &v1::CustodyStatus) -> Value {
     let attempt = status.attempt.as_ref();
     let custodians = status.custodians.iter().map(|custodian| {
         json!({

@@ -1,5 +1,6 @@
 //! `conclave audit prove`, `conclave audit verify` and `conclave key certificate`.
 
+use super::cosign::{QuorumArgs, Witnessed};
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::files;
@@ -8,10 +9,12 @@ use crate::parse::key_name;
 use crate::session::Session;
 use crate::show;
 use clap::Args;
+use conclave_backup::Archive;
 use conclave_client::proof::{Certified, ProofError, RecordProof};
 use conclave_client::{ClientError, v1};
 use conclave_crypto::CryptoError;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -19,6 +22,12 @@ pub(crate) struct ProveArgs {
     /// The records' numbers; at most 100 records
     #[arg(required = true, value_name = "RECORD")]
     records: Vec<u64>,
+    /// Ask no node, but read this archive. The proofs then have the signatures of its witnesses, and no personal data
+    #[arg(long, value_name = "PLACE", requires = "verifier_key")]
+    archive: Option<String>,
+    /// The cluster's verifier key
+    #[arg(long, value_name = "KEY", requires = "archive")]
+    verifier_key: Option<String>,
     /// Where to write it [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -26,12 +35,14 @@ pub(crate) struct ProveArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// What `audit prove` or `key certificate` wrote
-    #[arg(value_name = "FILE")]
+    /// What `audit prove` or `key certificate` wrote, or an archive: a directory, or `s3://BUCKET/PREFIX`
+    #[arg(value_name = "PLACE")]
     file: PathBuf,
     /// The cluster's verifier key
     #[arg(long, value_name = "KEY")]
     verifier_key: String,
+    #[command(flatten)]
+    quorum: QuorumArgs,
 }
 
 #[derive(Debug, Args)]
@@ -48,6 +59,13 @@ pub(crate) struct CertificateArgs {
 }
 
 pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliError> {
+    if let Some((place, key)) = args.archive.zip(args.verifier_key) {
+        return write(
+            Archive::open(&place, &key)?.prove(&args.records)?,
+            args.out.as_deref(),
+        )
+        .await;
+    }
     let request = v1::ProveRecordsRequest {
         sequences: args.records,
         ..v1::ProveRecordsRequest::default()
@@ -110,15 +128,68 @@ async fn write(proofs: v1::RecordProofs, to: Option<&Path>) -> Result<(), CliErr
 }
 
 pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
-    let bytes = files::read(&args.file, PROOF_BYTES_MAX)?;
-    let proved = proved(&bytes, &args.verifier_key).map_err(|why| refused(&args.file, why))?;
+    let place = args.file.to_string_lossy();
+    if args.file.is_dir() || place.contains("://") {
+        return verify_archive(&place, args, session);
+    }
+    let (bytes, refused) = (files::read(&args.file, PROOF_BYTES_MAX)?, |why| {
+        refused(&args.file, why)
+    });
+    let proofs = std::str::from_utf8(&bytes)
+        .map_err(|_| ProofError::Empty)
+        .and_then(RecordProof::parse)
+        .map_err(refused)?;
+    let proved: Result<Proved, _> = proofs
+        .iter()
+        .map(|it| it.verify(&args.verifier_key))
+        .collect();
+    let (proved, mut witnessed) = (proved.map_err(refused)?, BTreeSet::new());
+    for proof in &proofs {
+        witnessed.extend(args.quorum.check(proof.checkpoint())?);
+    }
     let records = proved.iter().filter_map(|(entry, _)| entry.record.clone());
     let records: Vec<_> = records.collect();
     let certified = Certified::by(&records).ok();
     session.output.print(
-        || text(&proved, certified.as_ref()),
-        || json(&proved, certified.as_ref()),
+        || text(&proved, certified.as_ref()) + &witnesses_text(&witnessed),
+        || with_witnesses(json(&proved, certified.as_ref()), &witnessed),
     )
+}
+
+fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
+    let archive = Archive::open(place, &args.verifier_key)?;
+    let witnessed = args.quorum.check(archive.checkpoint())?;
+    archive.verify()?;
+    let (size, root) = (archive.size(), hex::encode(archive.root()));
+    session.output.print(
+        || {
+            format!(
+                "verified:  all {size} records of {place}\nroot:      {root}{}",
+                witnesses_text(&witnessed)
+            )
+        },
+        || {
+            with_witnesses(
+                json!({ "verified": true, "size": size, "root": root }),
+                &witnessed,
+            )
+        },
+    )
+}
+
+fn witnesses_text(witnessed: &Witnessed<'_>) -> String {
+    let lines = witnessed
+        .iter()
+        .map(|(name, at)| format!("\nwitness:   {name}, {at}"));
+    lines.collect::<Vec<_>>().concat()
+}
+
+fn with_witnesses(mut shown: Value, witnessed: &Witnessed<'_>) -> Value {
+    shown["witnesses"] = witnessed
+        .iter()
+        .map(|(name, at)| json!({ "name": name, "time": at }))
+        .collect();
+    shown
 }
 
 fn refused(path: &Path, why: ProofError) -> CliError {
@@ -140,12 +211,6 @@ fn refused(path: &Path, why: ProofError) -> CliError {
 
 /// Records, each with the size of the log.
 type Proved = Vec<(v1::AuditEntry, u64)>;
-
-fn proved(bytes: &[u8], verifier_key: &str) -> Result<Proved, ProofError> {
-    let text = std::str::from_utf8(bytes).map_err(|_| ProofError::Empty)?;
-    let proofs = RecordProof::parse(text)?;
-    proofs.iter().map(|it| it.verify(verifier_key)).collect()
-}
 
 fn text(proved: &Proved, certified: Option<&Certified>) -> String {
     let records = proved.iter().map(|(entry, size)| {

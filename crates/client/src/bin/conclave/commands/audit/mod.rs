@@ -1,6 +1,12 @@
 //! `conclave audit`.
 
-use super::proof;
+mod archive;
+mod cosign;
+mod export;
+mod ocsf;
+pub(crate) mod proof;
+mod witness;
+
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::limits::RECORDS_PER_PAGE;
@@ -42,6 +48,15 @@ Examples:
         #[arg(long)]
         start: Option<u64>,
     },
+    /// Write records for a SIEM, as JSON or OCSF: once, or as they come
+    #[command(after_help = export::HELP)]
+    Export(export::ExportArgs),
+    /// Copy the log into an archive, which anybody can verify without a cluster
+    #[command(after_help = archive::HELP)]
+    Archive(archive::ArchiveArgs),
+    /// Be a witness: sign the checkpoints of a log, but never those of two histories
+    #[command(after_help = witness::HELP)]
+    Witness(witness::WitnessArgs),
     /// Show the size and the root of the log
     #[command(after_help = "\
 Examples:
@@ -57,16 +72,18 @@ Examples:
 The file is text, C2SP tlog-proof, with the record's bytes in it. `conclave audit verify` reads it
 without a cluster, and so do other tools.
 
-Example:
-  conclave audit prove 4711 4712 --out records.tlog-proof")]
+Examples:
+  conclave audit prove 4711 4712 --out records.tlog-proof
+  conclave audit prove 4711 --archive /srv/audit --verifier-key KEY --out record.tlog-proof")]
     Prove(proof::ProveArgs),
-    /// Verify proofs and certificates of destruction, without a cluster
+    /// Verify proofs, certificates of destruction or a whole archive, without a cluster
     #[command(after_help = "\
 The verifier key is the cluster's public key for its log. Get it from somebody whom you trust, and
 not from the person who gave you the proof. `conclave audit root` prints it, and it never changes.
 
-Example:
-  conclave audit verify gone.tlog-proof --verifier-key 'conclave.example/…+c74f20a3+ARpc…'")]
+Examples:
+  conclave audit verify gone.tlog-proof --verifier-key 'conclave.example/…+c74f20a3+ARpc…'
+  conclave audit verify s3://audit/kms --verifier-key KEY --witnesses 2 --witness-key A --witness-key B --witness-key C")]
     Verify(proof::VerifyArgs),
     /// Forget the personal data of records: callers' addresses and encryption contexts
     #[command(after_help = "\
@@ -102,6 +119,9 @@ pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), 
             .await
         }
         AuditCommand::Tail { start } => tail(start, session).await,
+        AuditCommand::Export(args) => export::run(&args, session).await,
+        AuditCommand::Archive(args) => archive::run(&args, session).await,
+        AuditCommand::Witness(args) => witness::run(args, session).await,
         AuditCommand::Root { all: false } => root(session).await,
         AuditCommand::Root { all: true } => roots(session).await,
         AuditCommand::Prove(args) => proof::prove(args, session).await,

@@ -1,0 +1,262 @@
+//! `conclave audit export`: records for a SIEM, at least once.
+
+use super::ocsf;
+use crate::commands::backup::page;
+use crate::error::CliError;
+use crate::limits::EXPORT_POLL_PAUSE;
+use crate::parse::{key_name, keyring, moment, principal};
+use crate::session::Session;
+use crate::{files, output, show};
+use clap::{Args, ValueEnum};
+use conclave_client::store::v1::AuditRecord;
+use conclave_client::{Client, v1};
+use conclave_core::audit::leaf_hash;
+use prost_types::Timestamp;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+pub(super) const HELP: &str = "\
+Examples:
+  conclave audit export --since 2030-01-01T00:00:00Z --until 2030-04-01T00:00:00Z --key payments --outcome denied
+  conclave audit export --format ocsf --follow --cursor /var/lib/siem/cursor --out /var/log/conclave/audit.jsonl
+
+Each record is one line of JSON. With --cursor, the next run goes on after the last record that was written. After a crash, some
+records can come twice. The lines have personal data, and `conclave audit forget` cannot erase it there.";
+
+#[derive(Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// The form of each line
+    #[arg(long, value_enum, default_value_t = Form::Json)]
+    format: Form,
+    #[command(flatten)]
+    filter: Filter,
+    /// Go on until interrupted, and write each new record
+    #[arg(long, conflicts_with = "until")]
+    follow: bool,
+    /// Note in this file how far the export has come, and go on from there
+    #[arg(long, value_name = "FILE")]
+    cursor: Option<PathBuf>,
+    /// Append to this file, and sync it before the cursor moves [default: standard output]
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Form {
+    /// As `conclave audit list --output json`
+    Json,
+    /// The class API Activity of OCSF
+    Ocsf,
+}
+
+#[derive(Debug, Args)]
+struct Filter {
+    /// Only records from this moment on
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    since: Option<Timestamp>,
+    /// Only records before this moment
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    until: Option<Timestamp>,
+    /// Only the records of this caller
+    #[arg(long, value_name = "NAME", value_parser = principal)]
+    principal: Option<String>,
+    /// Only the records about this key or alias, or about this keyring
+    #[arg(long, value_name = "NAME", value_parser = |it: &str| if it.contains('/') { key_name(it) } else { keyring(it) })]
+    key: Option<String>,
+    /// Only records with this outcome; repeat the option for several
+    #[arg(long = "outcome", value_name = "OUTCOME", value_parser = ["allowed", "denied", "failed"])]
+    outcomes: Vec<String>,
+}
+
+impl Filter {
+    fn takes(&self, record: &AuditRecord) -> bool {
+        let names = [
+            &record.key,
+            &record.alias,
+            &record.destination_key,
+            &record.destination_alias,
+            &record.keyring,
+        ];
+        let is_about = |key: &String| {
+            names
+                .iter()
+                .any(|it| *it == key || it.split('/').next() == Some(key))
+        };
+        self.since.is_none_or(|it| record.time_ms >= ms(it))
+            && self.until.is_none_or(|it| record.time_ms < ms(it))
+            && self
+                .principal
+                .as_ref()
+                .is_none_or(|it| *it == record.principal)
+            && self.key.as_ref().is_none_or(is_about)
+            && (self.outcomes.is_empty() || self.outcomes.contains(&show::outcome(record.outcome)))
+    }
+}
+
+fn ms(moment: Timestamp) -> u64 {
+    u64::try_from(moment.seconds.saturating_mul(1_000) + i64::from(moment.nanos / 1_000_000))
+        .unwrap_or(0)
+}
+
+pub(super) async fn run(args: &ExportArgs, session: &Session) -> Result<(), CliError> {
+    let client = session.client()?;
+    let mut last = args
+        .cursor
+        .as_deref()
+        .map(Mark::read)
+        .transpose()?
+        .flatten();
+    let mut wait = EXPORT_POLL_PAUSE;
+    loop {
+        match catch_up(args, &client, &mut last).await {
+            Ok(()) if args.follow => wait = EXPORT_POLL_PAUSE,
+            Err(CliError::Client(error)) if args.follow && error.call().is_some_and(is_passing) => {
+                session.output.error(&error.into());
+                wait = wait.max(client.deadline());
+            }
+            ended => return ended,
+        }
+        tokio::time::sleep(wait).await;
+    }
+}
+
+fn is_passing(failure: &conclave_client::CallFailure) -> bool {
+    use tonic::Code::{DeadlineExceeded, ResourceExhausted, Unavailable};
+    matches!(
+        failure.code,
+        Unavailable | DeadlineExceeded | ResourceExhausted
+    )
+}
+
+/// Exports up to the present end of the log.
+async fn catch_up(
+    args: &ExportArgs,
+    client: &Client,
+    last: &mut Option<Mark>,
+) -> Result<(), CliError> {
+    let request = v1::ListAuditRequest {
+        newest: true,
+        page_size: 1,
+        ..Default::default()
+    };
+    let size = client.list_audit(request).await?.size;
+    let mut next = match (&*last, args.filter.since) {
+        (Some(mark), _) => mark.check(client, size).await?,
+        (None, Some(since)) => first_since(client, size, ms(since)).await?,
+        (None, None) => 0,
+    };
+    while next < size {
+        let entries = page(client, next..size).await?;
+        let taken = entries
+            .iter()
+            .filter(|it| it.record.as_ref().is_none_or(|it| args.filter.takes(it)));
+        let line = |entry| match args.format {
+            Form::Json => show::audit_json(entry).to_string() + "\n",
+            Form::Ocsf => ocsf::event(entry).to_string() + "\n",
+        };
+        append(args.out.as_deref(), &taken.map(line).collect::<String>())?;
+        next += entries.len() as u64;
+        *last = entries.last().map(Mark::of);
+        if let (Some(path), Some(Mark { record, hash })) = (&args.cursor, &last) {
+            files::replace(path, format!("{record} {hash}\n").as_bytes())?;
+        }
+    }
+    Ok(())
+}
+
+/// Opens the file each time, so that somebody can rotate it.
+fn append(out: Option<&Path>, lines: &str) -> Result<(), CliError> {
+    use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+    let Some(path) = out else {
+        return output::bytes(lines.as_bytes());
+    };
+    let append = || {
+        let mut file = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .mode(0o640)
+            .open(path)?;
+        // After a crash, the last line can be cut. It must not spoil the next one.
+        let (mut end, length) = ([b'\n'], file.metadata()?.len());
+        file.read_at(&mut end, length.saturating_sub(1))?;
+        let start = if end == [b'\n'] { "" } else { "\n" };
+        file.write_all([start, lines].concat().as_bytes())?;
+        file.sync_data()?;
+        File::open(path.with_file_name("."))?.sync_all()
+    };
+    append().map_err(CliError::file("write", path))
+}
+
+/// Recorded time goes back only at a correction. So this can miss only records whose time was wrong.
+async fn first_since(client: &Client, size: u64, since_ms: u64) -> Result<u64, CliError> {
+    let (mut low, mut high) = (0, size);
+    while low < high {
+        let middle = low.midpoint(high);
+        let record = page(client, middle..middle + 1)
+            .await?
+            .pop()
+            .and_then(|it| it.record);
+        if record.is_some_and(|it| it.time_ms < since_ms) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(low)
+}
+
+/// The last record that was examined. After a restore that lost records, another record has its number.
+#[derive(PartialEq, Eq)]
+struct Mark {
+    record: u64,
+    hash: String,
+}
+
+impl Mark {
+    fn of(entry: &v1::AuditEntry) -> Self {
+        Self {
+            record: entry.sequence,
+            hash: hex::encode(leaf_hash(&entry.leaf)),
+        }
+    }
+
+    fn read(path: &Path) -> Result<Option<Self>, CliError> {
+        if !path.try_exists().map_err(CliError::file("read", path))? {
+            return Ok(None);
+        }
+        let text = String::from_utf8_lossy(&files::read(path, 128)?).into_owned();
+        let parts = text.trim().split_once(' ');
+        let mark = parts.and_then(|(record, hash)| {
+            Some(Self {
+                record: record.parse().ok()?,
+                hash: hash.to_owned(),
+            })
+        });
+        mark.map(Some).ok_or_else(|| CliError::NoKey {
+            path: path.to_owned(),
+            expected: "a cursor that `conclave audit export` wrote",
+        })
+    }
+
+    /// Returns the next record.
+    async fn check(&self, client: &Client, size: u64) -> Result<u64, CliError> {
+        let record = self.record;
+        if record < size
+            && page(client, record..record + 1)
+                .await?
+                .first()
+                .map(Self::of)
+                .as_ref()
+                == Some(self)
+        {
+            return Ok(record + 1);
+        }
+        Err(CliError::Nodes {
+            problem: format!("the cluster's log does not have record {record} as it was exported"),
+            remedy: "check that the cursor belongs to this cluster. If a restore has lost records, delete the cursor, and go on with \
+                     --since. Otherwise call the security officer",
+        })
+    }
+}

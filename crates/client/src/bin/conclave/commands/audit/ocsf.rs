@@ -1,0 +1,100 @@
+//! An audit record as an event of the Open Cybersecurity Schema Framework: class 6003, API Activity.
+
+use crate::show;
+use conclave_client::store::v1::Outcome;
+use conclave_client::v1::AuditEntry;
+use conclave_core::audit::leaf_hash;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+const VERSION: &str = "1.3.0";
+const CATEGORY: u32 = 6;
+const CLASS: u32 = 6003;
+
+/// Operations that begin with one of these words have this activity.
+const ACTIVITIES: [(u32, &str, &[&str]); 4] = [
+    (1, "Create", &["Create", "Import"]),
+    (2, "Read", &["Export", "TakeBackup"]),
+    (
+        3,
+        "Update",
+        &[
+            "Activate",
+            "Cancel",
+            "Change",
+            "Deactivate",
+            "Resume",
+            "Rotate",
+            "Schedule",
+            "Set",
+            "Suspend",
+            "Update",
+        ],
+    ),
+    (4, "Delete", &["Delete", "Destroy", "Erase", "Forget"]),
+];
+const OTHER: u32 = 99;
+
+pub(super) fn event(entry: &AuditEntry) -> Value {
+    let record = entry.record.clone().unwrap_or_default();
+    let operation = record.operation.as_str();
+    let known = ACTIVITIES
+        .iter()
+        .find(|(.., words)| words.iter().any(|it| operation.starts_with(it)));
+    let (activity, activity_name) = known.map_or((OTHER, operation), |(id, name, _)| (*id, name));
+    let is_alert = matches!(operation, "QuotaNearlyUsed" | "UnusualRate");
+    let is_done = record.outcome() == Outcome::Allowed;
+    let (status, status_name) = if is_done {
+        (1, "Success")
+    } else {
+        (2, "Failure")
+    };
+    let (severity, severity_name) = match (is_alert, is_done) {
+        (true, _) => (3, "Medium"),
+        (false, false) => (2, "Low"),
+        (false, true) => (1, "Informational"),
+    };
+    let address = entry
+        .personal_data
+        .as_ref()
+        .and_then(|it| it.source_address.parse::<SocketAddr>().ok());
+    let keys = [&record.key, &record.destination_key]
+        .into_iter()
+        .filter(|it| !it.is_empty());
+    let mut event = json!({
+        "category_uid": CATEGORY,
+        "category_name": "Application Activity",
+        "class_uid": CLASS,
+        "class_name": "API Activity",
+        "activity_id": activity,
+        "activity_name": activity_name,
+        "type_uid": CLASS * 100 + activity,
+        "time": record.time_ms,
+        "severity_id": severity,
+        "severity": severity_name,
+        "status_id": status,
+        "status": status_name,
+        "metadata": {
+            "version": VERSION,
+            "product": { "name": "Conclave", "vendor_name": "Conclave" },
+            "uid": hex::encode(leaf_hash(&entry.leaf)),
+            "sequence": entry.sequence,
+        },
+        "actor": if record.principal.is_empty() {
+            json!({ "app_name": "conclaved" })
+        } else {
+            json!({ "user": { "name": record.principal, "credential_uid": hex::encode(&record.credential_id) } })
+        },
+        "api": { "operation": operation, "request": { "uid": hex::encode(&record.request_id) } },
+        "src_endpoint": address.map_or(json!({ "name": "unknown" }), |it| json!({ "ip": it.ip().to_string(), "port": it.port() })),
+        "dst_endpoint": { "uid": record.node_id.to_string() },
+        "resources": keys.map(|it| json!({ "type": "key", "name": it })).collect::<Value>(),
+        "unmapped": show::audit_record_json(entry),
+    });
+    for (field, text) in [("status_code", &record.reason), ("message", &record.detail)] {
+        if !text.is_empty() {
+            event[field] = json!(text);
+        }
+    }
+    event
+}

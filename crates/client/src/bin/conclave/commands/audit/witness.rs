@@ -1,0 +1,328 @@
+//! `conclave audit witness`: signs a checkpoint only if its log begins with the log of the last one (C2SP tlog-witness).
+
+use crate::error::CliError;
+use crate::files;
+use crate::limits::{WITNESS_PROOF_HASHES_MAX, WITNESS_STATE_BYTES_MAX};
+use crate::output::Output;
+use crate::session::Session;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use conclave_core::audit::{Hash, is_consistent};
+use conclave_core::{AuditTree, sha256};
+use conclave_crypto::AuditSigningSeed;
+use conclave_crypto::audit::{check_verifier_key, cosign, verify_checkpoint, witness_key};
+use conclave_env::os::{HttpAnswer, HttpRequest, OsClock, OsEntropy, serve_http};
+use conclave_env::{Clock as _, Entropy as _};
+use parking_lot::Mutex;
+use rustix::fs::{FlockOperation, flock};
+use serde_json::json;
+use std::fs::File;
+use std::future::ready;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+pub(super) const HELP: &str = "\
+Example:
+  conclave audit witness --name witness.example/kms --dir /var/lib/witness --listen 0.0.0.0:7380 --log 'conclave.example/…+c74f20a3+ARpc…'
+
+Run this on a machine that the cluster's operators do not control. It needs no certificate, and sees only sizes and hashes. It prints
+its key: give this key to everybody who verifies the log. The witness speaks plain HTTP, because both sides sign what they send.";
+
+#[derive(Debug, Args)]
+pub(crate) struct WitnessArgs {
+    /// The name in the witness's signatures, such as a URL without https://
+    #[arg(long, value_parser = name)]
+    name: String,
+    /// Where the witness keeps its private key, and the last checkpoint of each log
+    #[arg(long)]
+    dir: PathBuf,
+    /// Where the witness listens
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: String,
+    /// The verifier key of a cluster; repeat the option for several
+    #[arg(long = "log", value_name = "KEY", required = true, value_parser = log)]
+    logs: Vec<String>,
+}
+
+fn name(text: &str) -> Result<String, &'static str> {
+    let is_good = (1..=200).contains(&text.len())
+        && text.chars().all(|it| it.is_ascii_graphic() && it != '+');
+    is_good
+        .then(|| text.to_owned())
+        .ok_or("write at most 200 ASCII characters, without spaces and without +")
+}
+
+fn log(text: &str) -> Result<String, String> {
+    check_verifier_key(text)
+        .map(|()| text.to_owned())
+        .map_err(|it| it.to_string())
+}
+
+struct Witness {
+    name: String,
+    dir: PathBuf,
+    logs: Vec<String>,
+    seed: AuditSigningSeed,
+    output: Output,
+    _lock: File,
+}
+
+/// A request to sign: the size that the witness has seen, the proof, and the checkpoint.
+type Asked<'a> = (u64, Vec<Hash>, &'a str);
+
+pub(super) async fn run(args: WitnessArgs, session: &Session) -> Result<(), CliError> {
+    let listen = args.listen.clone();
+    let witness = Witness::open(args, session.output)?;
+    let listener = TcpListener::bind(&listen)
+        .await
+        .and_then(|it| Ok((it.local_addr()?, it)));
+    let (address, listener) = listener.map_err(|error| CliError::Usage {
+        problem: format!("cannot listen on {listen}: {error}"),
+        remedy: "give a free address of this machine, as HOST:PORT",
+    })?;
+    let key = witness_key(&witness.seed, &witness.name).expect("the parser has checked the name");
+    session.output.print(
+        || format!("listening: http://{address}\nkey:       {key}"),
+        || json!({ "url": format!("http://{address}"), "key": key }),
+    )?;
+    // One request at a time. Otherwise an older checkpoint could replace a newer one.
+    let witness = Arc::new(Mutex::new(witness));
+    match serve_http(listener, move |request| {
+        ready(witness.lock().answer(&request))
+    })
+    .await {}
+}
+
+impl Witness {
+    fn open(
+        WitnessArgs {
+            name, dir, logs, ..
+        }: WitnessArgs,
+        output: Output,
+    ) -> Result<Self, CliError> {
+        files::create_dir(&dir)?;
+        let lock = File::open(&dir).map_err(CliError::file("open", &dir))?;
+        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| CliError::Usage {
+            problem: format!("another witness uses {}", dir.display()),
+            remedy: "stop it, or name another directory",
+        })?;
+        let path = dir.join("private-key");
+        if !path.exists() {
+            files::replace(
+                &path,
+                AuditSigningSeed::from_fn(|it| OsEntropy::new().fill(it)).expose(),
+            )?;
+        }
+        let seed = AuditSigningSeed::from_slice(&files::read(&path, 32)?);
+        let expected = "the private key of a witness";
+        Ok(Self {
+            seed: seed.map_err(|_| CliError::NoKey { path, expected })?,
+            name,
+            dir,
+            logs,
+            output,
+            _lock: lock,
+        })
+    }
+
+    fn answer(&self, request: &HttpRequest) -> HttpAnswer {
+        let asked = std::str::from_utf8(request.body()).ok().and_then(parse);
+        let answer = match (request.method().as_str(), request.uri().path(), asked) {
+            ("POST", "/add-checkpoint", Some(asked)) => self.add(asked),
+            ("POST", "/add-checkpoint", None) => {
+                Ok(HttpAnswer::line(400, "send a request of C2SP tlog-witness"))
+            }
+            ("GET", path, _) => self.show(path),
+            _ => Ok(HttpAnswer::line(
+                404,
+                "this is a witness of C2SP tlog-witness",
+            )),
+        };
+        answer.unwrap_or_else(|error| {
+            self.output.error(&error);
+            HttpAnswer::line(500, "the witness cannot use its files: tell its owner")
+        })
+    }
+
+    fn show(&self, path: &str) -> Result<HttpAnswer, CliError> {
+        let key = self
+            .logs
+            .iter()
+            .find(|key| path == format!("/{}/checkpoint", file_name(key)));
+        let last = key
+            .map(|it| read(&self.dir.join(file_name(it))))
+            .transpose()?
+            .flatten();
+        Ok(last.map_or_else(
+            || HttpAnswer::line(404, "no such checkpoint"),
+            |it| HttpAnswer::line(200, it.trim_end()),
+        ))
+    }
+
+    fn add(&self, (old, proof, checkpoint): Asked<'_>) -> Result<HttpAnswer, CliError> {
+        let Some(key) = self
+            .logs
+            .iter()
+            .find(|key| checkpoint.lines().next() == Some(origin(key)))
+        else {
+            return Ok(HttpAnswer::line(404, "this witness does not know the log"));
+        };
+        let Ok(new) = verify_checkpoint(key, checkpoint) else {
+            return Ok(HttpAnswer::line(
+                403,
+                "the log has not signed this checkpoint",
+            ));
+        };
+        if old > new.0 {
+            return Ok(HttpAnswer::line(
+                400,
+                "the old size is greater than the checkpoint's size",
+            ));
+        }
+        let path = self.dir.join(file_name(key));
+        let last = read(&path)?
+            .map(|it| verify_checkpoint(key, &it))
+            .transpose();
+        let last = last.map_err(|_| CliError::NoKey {
+            path: path.clone(),
+            expected: "a checkpoint of this log",
+        })?;
+        let last = last.unwrap_or((0, AuditTree::default().root()));
+        if old != last.0 {
+            let content_type = "text/x.tlog.size";
+            return Ok(HttpAnswer {
+                content_type,
+                ..HttpAnswer::line(409, last.0)
+            });
+        }
+        // Without what strangers may have added.
+        let (text, signatures) = checkpoint.rsplit_once("\n\n").unwrap_or_default();
+        let own = format!("\u{2014} {} ", origin(key));
+        let own = signatures
+            .split_inclusive('\n')
+            .filter(|it| it.starts_with(&own));
+        let checkpoint = format!("{text}\n\n{}", own.collect::<String>());
+        if !is_consistent(last, new, &proof) {
+            self.keep_refused(&path, &checkpoint, new.0)?;
+            return Ok(HttpAnswer::line(
+                422,
+                "this log does not begin with the log that the witness has seen",
+            ));
+        }
+        let line = cosign(&self.seed, &self.name, &checkpoint, OsClock.now().0 / 1_000)
+            .expect("the checkpoint was verified");
+        files::replace(&path, [checkpoint.as_str(), &line].concat().as_bytes())?;
+        Ok(HttpAnswer::line(200, line.trim_end()))
+    }
+
+    /// The signed checkpoint is evidence. Only the first one is kept, so that nobody can overwrite it or fill the disk.
+    fn keep_refused(&self, last: &Path, checkpoint: &str, size: u64) -> Result<(), CliError> {
+        let path = last.with_extension("refused");
+        if !path.exists() {
+            files::replace(&path, checkpoint.as_bytes())?;
+            self.output.error(&CliError::Witness {
+                problem: format!(
+                    "a checkpoint of {size} records came without a valid proof; it is kept in {}",
+                    path.display()
+                ),
+                remedy: "the log may have two histories: tell its auditors",
+            });
+        }
+        Ok(())
+    }
+}
+
+fn origin(verifier_key: &str) -> &str {
+    verifier_key.split('+').next().unwrap_or_default()
+}
+
+fn file_name(verifier_key: &str) -> String {
+    hex::encode(sha256(origin(verifier_key).as_bytes()))
+}
+
+/// `None` only if there is no such file.
+fn read(path: &Path) -> Result<Option<String>, CliError> {
+    if !path.try_exists().map_err(CliError::file("read", path))? {
+        return Ok(None);
+    }
+    Ok(Some(
+        String::from_utf8_lossy(&files::read(path, WITNESS_STATE_BYTES_MAX)?).into_owned(),
+    ))
+}
+
+fn parse(body: &str) -> Option<Asked<'_>> {
+    let (head, checkpoint) = body.split_once("\n\n")?;
+    let mut lines = head.split('\n');
+    let old = lines.next()?.strip_prefix("old ")?;
+    let old = old.parse().ok().filter(|it: &u64| it.to_string() == old)?;
+    let proof = lines.map(|it| STANDARD.decode(it).ok()?.try_into().ok());
+    let proof: Vec<Hash> = proof.collect::<Option<_>>()?;
+    (proof.len() <= WITNESS_PROOF_HASHES_MAX).then_some((old, proof, checkpoint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::Format;
+    use conclave_core::audit::leaf_hash;
+    use conclave_crypto::audit::{checkpoint, cosigned_at, verifier_key};
+
+    fn seed(byte: u8) -> AuditSigningSeed {
+        AuditSigningSeed::from_fn(|it| it.fill(byte))
+    }
+
+    /// Each letter is a leaf.
+    fn signed(signer: u8, origin: &str, leaves: &str) -> String {
+        let mut log = AuditTree::default();
+        leaves.bytes().for_each(|it| drop(log.append(&[it])));
+        checkpoint(&seed(signer), origin, log.size(), &log.root()).unwrap()
+    }
+
+    #[test]
+    fn a_witness_signs_one_history_also_after_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || {
+            let (name, logs) = ("w".to_owned(), vec![verifier_key(&seed(1), "log").unwrap()]);
+            let (dir, listen) = (dir.path().to_owned(), String::new());
+            Witness::open(
+                WitnessArgs {
+                    name,
+                    dir,
+                    listen,
+                    logs,
+                },
+                Output::new(Format::Json),
+            )
+        };
+        let first = open().unwrap();
+        assert!(open().is_err());
+        let key = witness_key(&first.seed, "w").unwrap();
+        drop(first);
+        let after = |leaf: u8| format!("\n{}", STANDARD.encode(leaf_hash(&[leaf])));
+        for (old, checkpoint, status) in [
+            ("0".to_owned(), signed(1, "other", "ab"), 404),
+            ("0".to_owned(), signed(2, "log", "ab"), 403),
+            ("00".to_owned(), signed(1, "log", "ab"), 400),
+            ("3".to_owned(), signed(1, "log", "ab"), 400),
+            ("0".to_owned(), signed(1, "log", "ab"), 200),
+            ("0".to_owned(), signed(1, "log", "xyz"), 409),
+            ("2".to_owned(), signed(1, "log", "ax"), 422),
+            (format!("2{}", after(b'c')), signed(1, "log", "axc"), 422),
+            ("2".to_owned(), signed(1, "log", "abc"), 422),
+            (format!("2{}", after(b'c')), signed(1, "log", "abc"), 200),
+            ("2".to_owned(), signed(1, "log", "ab"), 409),
+            ("3".to_owned(), signed(1, "log", "abc"), 200),
+        ] {
+            let request = http::Request::post("/add-checkpoint")
+                .body(format!("old {old}\n\n{checkpoint}").into());
+            let answer = open().unwrap().answer(&request.unwrap());
+            assert_eq!(answer.status, status, "old {old}: {checkpoint}");
+            let cosigned = checkpoint + std::str::from_utf8(&answer.body).unwrap();
+            assert_eq!(cosigned_at(&key, &cosigned).is_ok(), status == 200);
+        }
+        let refused = dir.path().join(file_name("log")).with_extension("refused");
+        assert_eq!(read(&refused).unwrap(), Some(signed(1, "log", "ax")));
+    }
+}

@@ -1,0 +1,278 @@
+//! The first line of `conclave status`: is everything all right, and if not, what shall I do?
+
+use super::catching_up;
+use crate::error::CliError;
+use crate::fleet::{self, Answer};
+use crate::limits::DISK_FREE_PERCENT_MIN;
+use conclave_client::v1::{NodeStatus, RaftRole, SealState};
+use serde_json::{Value, json};
+
+/// The worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Now,
+    Soon,
+}
+
+struct Finding {
+    urgency: Urgency,
+    text: String,
+}
+
+pub(super) struct Verdict {
+    findings: Vec<Finding>,
+    summary: String,
+}
+
+type Known<'a> = Vec<(&'a str, &'a NodeStatus)>;
+
+impl Verdict {
+    pub(super) fn of(answers: &[Answer<NodeStatus>]) -> Self {
+        let known: Known<'_> = answers
+            .iter()
+            .filter_map(|(node, it)| Some((node.name.as_str(), it.as_ref().ok()?)))
+            .collect();
+        let serving = names(&known, |it| it.seal() == SealState::Unsealed);
+        let leader = names(&known, |it| it.role() == RaftRole::Leader);
+        let mut verdict = Self {
+            findings: Vec::new(),
+            summary: format!(
+                "{} leads, and clients can use {}",
+                leader.join(", "),
+                serving.join(", ")
+            ),
+        };
+        if let Err(error) = check(answers) {
+            verdict.add(Urgency::Now, format!("{error}: {}", error.remedy()));
+        }
+        verdict.seals(&known, serving.is_empty());
+        for (node, _) in answers.iter().filter(|(_, it)| it.is_err()) {
+            verdict.add(Urgency::Soon, format!("{} gives no status: see why in its row, and start the node or mend its network", node.name));
+        }
+        let committed = known
+            .iter()
+            .map(|(_, it)| it.committed_index)
+            .max()
+            .unwrap_or(0);
+        for (name, status) in &known {
+            verdict.node(name, status, committed);
+        }
+        if known.iter().any(|(_, it)| it.recorded_ahead_ms > 0) {
+            let text = "recorded time is ahead of the clocks of most nodes, so nothing is rotated or forgotten: run `conclave cluster correct-time`";
+            verdict.add(Urgency::Soon, text.to_owned());
+        }
+        let newest = known.iter().max_by_key(|(_, it)| it.applied_index);
+        if let Some((_, status)) = newest.filter(|(_, it)| !it.custody_warning.is_empty()) {
+            verdict.add(Urgency::Soon, status.custody_warning.clone());
+        }
+        verdict.findings.sort_by_key(|it| it.urgency);
+        verdict
+    }
+
+    pub(super) fn line(&self) -> String {
+        match self.findings.first() {
+            None => format!("All right: {}.", self.summary),
+            Some(Finding {
+                urgency: Urgency::Now,
+                text,
+            }) => format!("Act now: {text}."),
+            Some(Finding {
+                urgency: Urgency::Soon,
+                text,
+            }) => format!("Act soon: {text}."),
+        }
+    }
+
+    /// The findings that the first line has no room for.
+    pub(super) fn others(&self) -> impl Iterator<Item = &str> {
+        self.findings.iter().skip(1).map(|it| it.text.as_str())
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let word = match self.findings.first().map(|it| it.urgency) {
+            None => "all-right",
+            Some(Urgency::Now) => "act-now",
+            Some(Urgency::Soon) => "act-soon",
+        };
+        json!({ "verdict": word, "findings": self.findings.iter().map(|it| &it.text).collect::<Vec<_>>() })
+    }
+
+    fn add(&mut self, urgency: Urgency, text: String) {
+        self.findings.push(Finding { urgency, text });
+    }
+
+    fn seals(&mut self, known: &Known<'_>, none_serves: bool) {
+        // A node whose storage has failed does not know of the ceremony.
+        let waiting = names(known, |it| {
+            matches!(it.seal(), SealState::Sealed | SealState::Uninitialized)
+                && it.storage_fault.is_empty()
+        });
+        if waiting.is_empty() {
+            return;
+        }
+        if known
+            .iter()
+            .all(|(_, it)| matches!(it.seal(), SealState::Uninitialized | SealState::Keyless))
+        {
+            self.add(
+                Urgency::Now,
+                "the cluster has no root key yet: hold the ceremony with `conclave custody init`"
+                    .to_owned(),
+            );
+        } else if none_serves {
+            self.add(Urgency::Now, "no node is unsealed, so nobody can use a key: custodians must run `conclave custody unseal`".to_owned());
+        } else {
+            let verb = if waiting.len() == 1 { "is" } else { "are" };
+            self.add(
+                Urgency::Soon,
+                format!(
+                    "{} {verb} sealed: custodians must run `conclave custody unseal`",
+                    waiting.join(", ")
+                ),
+            );
+        }
+    }
+
+    fn node(&mut self, name: &str, status: &NodeStatus, committed: u64) {
+        for (urgency, what, fault) in [
+            (Urgency::Now, "state", &status.state_fault),
+            (Urgency::Now, "storage", &status.storage_fault),
+            (Urgency::Soon, "version", &status.level_fault),
+            (Urgency::Soon, "clock", &status.clock_fault),
+        ] {
+            if !fault.is_empty() {
+                self.add(urgency, format!("{what} of {name}: {fault}"));
+            }
+        }
+        if !status.led && status.role() != RaftRole::Stopped {
+            self.add(
+                Urgency::Soon,
+                format!(
+                    "{name} has no contact with a quorum: check the network between the peer ports"
+                ),
+            );
+        }
+        if status.disk_free_bytes < status.disk_bytes / 100 * DISK_FREE_PERCENT_MIN {
+            let free = indicatif::HumanBytes(status.disk_free_bytes);
+            self.add(Urgency::Soon, format!("the disk of {name} has only {free} left: free some space, or make the disk larger"));
+        }
+        for warning in &status.certificate_warnings {
+            self.add(Urgency::Soon, format!("{name}: {warning}"));
+        }
+        if catching_up::is_behind(status, committed) {
+            self.add(
+                Urgency::Soon,
+                format!("{name} is behind: wait while it catches up, and stop no other node"),
+            );
+        }
+    }
+}
+
+/// Fails if the nodes contradict each other, or cannot decide anything.
+pub(super) fn check(answers: &[Answer<NodeStatus>]) -> Result<(), CliError> {
+    let known = answers
+        .iter()
+        .filter_map(|(node, it)| Some((node, it.as_ref().ok()?)));
+    fleet::compare_roots(
+        known.map(|(node, it)| (node.name.as_str(), it.audit_size, &*it.audit_root)),
+    )?;
+    fleet::someone_answered(answers)?;
+    fleet::someone_leads(answers)
+}
+
+fn names<'a>(known: &Known<'a>, is_so: impl Fn(&NodeStatus) -> bool) -> Vec<&'a str> {
+    known
+        .iter()
+        .filter(|(_, it)| is_so(it))
+        .map(|(name, _)| *name)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_client::ClientError;
+
+    type Fault = fn(&mut NodeStatus);
+
+    /// `change` gets each node's number and status. A node without an id does not answer.
+    fn line(change: impl Fn(u64, &mut NodeStatus)) -> String {
+        let answer = |id: u64| {
+            let role = if id == 1 {
+                RaftRole::Leader
+            } else {
+                RaftRole::Follower
+            };
+            let mut status = NodeStatus {
+                node_id: id,
+                role: role.into(),
+                leader_id: 1,
+                led: true,
+                seal: SealState::Unsealed.into(),
+                ..NodeStatus::default()
+            };
+            change(id, &mut status);
+            let status = Some(status).filter(|it| it.node_id > 0);
+            (
+                fleet::Node::unknown(&format!("n{id}")),
+                status.ok_or(ClientError::EndpointCount { actual: 0 }),
+            )
+        };
+        Verdict::of(&[1, 2, 3].map(answer)).line()
+    }
+
+    #[test]
+    fn the_first_line_names_the_worst_finding() {
+        assert_eq!(
+            line(|_, _| ()),
+            "All right: n1 leads, and clients can use n1, n2, n3."
+        );
+        let faults: [(Fault, &str, &str); 7] = [
+            (
+                |it| it.node_id = 0,
+                "Act soon: n3 gives no status",
+                "Act now: no node answered",
+            ),
+            (
+                |it| it.set_seal(SealState::Sealed),
+                "Act soon: n3 is sealed",
+                "Act now: no node is unsealed",
+            ),
+            (
+                |it| it.set_seal(SealState::Uninitialized),
+                "Act soon: n3 is sealed",
+                "Act now: the cluster has no root key",
+            ),
+            (
+                |it| it.led = false,
+                "Act soon: n3 has no contact",
+                "Act now: no node leads",
+            ),
+            (
+                |it| it.storage_fault = "full".into(),
+                "Act now: storage of n3: full",
+                "Act now: storage of n1",
+            ),
+            (
+                |it| (it.disk_free_bytes, it.disk_bytes) = (40, 1_000),
+                "Act soon: the disk of n3",
+                "Act soon: the disk of n1",
+            ),
+            (
+                |it| it.audit_root = vec![1],
+                "Act now: the audit logs of n1 and n3",
+                "All right",
+            ),
+        ];
+        for (fault, of_one, of_all) in faults {
+            let one = line(|id, it| {
+                if id == 3 {
+                    fault(it);
+                }
+            });
+            assert!(one.starts_with(of_one), "{one}");
+            let all = line(|_, it| fault(it));
+            assert!(all.starts_with(of_all), "{all}");
+        }
+    }
+}
