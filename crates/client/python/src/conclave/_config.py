@@ -1,0 +1,62 @@
+"""Completes the arguments of `Client` from the variables that the Rust client reads, too."""
+
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from conclave._identity import Files, Identity, read_tls
+from conclave._login import Login
+from conclave._pool import checked
+from conclave._renewal import Renewal
+from conclave.errors import ConfigError
+
+File = str | os.PathLike[str]
+
+
+def addresses(given: str | Sequence[str] | None, variable: str) -> tuple[str, ...]:
+    if given is None:
+        given = _variable(variable)
+    if isinstance(given, str):
+        given = [it.strip() for it in given.split(",") if it.strip()]
+    return checked(given)
+
+
+def identity(
+    *,
+    ca: File | None,
+    cert: File | None,
+    cert_key: File | None,
+    token_file: File | None,
+    token: Callable[[], str] | None,
+    web: str | Sequence[str] | None,
+    principal: str,
+    deadline_s: float,
+) -> Identity:
+    if sum(it is not None for it in (cert, token_file, token)) > 1:
+        raise ConfigError("give only one of cert, token_file and token", "BAD_CREDENTIALS")
+    if token is not None and not callable(token):
+        raise ConfigError("token must be a function that returns a token, because tokens expire", "BAD_CREDENTIALS")
+    authorities, svid = _file(ca, "CONCLAVE_CA"), None
+    if cert is None and token_file is None and token is None:
+        token_file = os.environ.get("CONCLAVE_TOKEN_FILE") or None
+        if not token_file and os.environ.get("CONCLAVE_SVID"):
+            svid = _file(None, "CONCLAVE_SVID"), _file(None, "CONCLAVE_SVID_KEY")
+    proof = token if token_file is None else Path(token_file).absolute()
+    if proof is None and svid is None:
+        return Files(authorities, (_file(cert, "CONCLAVE_CERT"), _file(cert_key, "CONCLAVE_CERT_KEY")))
+    read_tls(authorities, None)
+    return Renewal(Login(addresses(web, "CONCLAVE_WEB"), authorities, proof, svid, principal, deadline_s), deadline_s)
+
+
+def _file(given: File | None, variable: str) -> Path:
+    # The file is read again later, and the program may have changed its directory by then.
+    return Path(_variable(variable) if given is None else given).absolute()
+
+
+def _variable(name: str) -> str:
+    value = os.environ.get(name)
+    if not value:
+        raise ConfigError(
+            f"the variable {name} is not set: docs/configuration.md explains its value", "BAD_ENVIRONMENT"
+        )
+    return value

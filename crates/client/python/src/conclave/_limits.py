@@ -1,0 +1,32 @@
+"""All limits of the client. They are the same as those of the Rust client."""
+
+# How long a call may take, all attempts together, when the caller does not say.
+DEADLINE_DEFAULT_S = 10.0
+# How long one attempt may take if there is another node to try. A frozen node costs this time once.
+ATTEMPT_MAX_S = 3.0
+ATTEMPTS_MAX = 64
+# The first pause after all endpoints were tried. Each later pause is twice as long.
+PAUSE_FIRST_S = 0.05
+PAUSE_MAX_S = 1.0
+
+CONNECT_MAX_MS = 1_000
+KEEPALIVE_INTERVAL_MS = 10_000
+KEEPALIVE_TIMEOUT_MS = 5_000
+REQUEST_BYTES_MAX = 20 * 1024 * 1024
+# The ciphertexts of a batch are a little longer than its plaintexts.
+ANSWER_BYTES_MAX = REQUEST_BYTES_MAX + 1024 * 1024
+ENDPOINTS_MAX = 255
+ERROR_TEXT_CHARS_MAX = 1_000
+
+# How often a client that makes calls looks for a new certificate in its files.
+FILES_INTERVAL_S = 1.0
+LOGINS_APART_S = 1.0
+# If an early login fails, the client keeps its certificate, and tries again after this time.
+LOGIN_AGAIN_PAUSE_S = 30.0
+
+# Input up to this size is encrypted by one call, larger input under a data key.
+SINGLE_PLAINTEXT_BYTES_MAX = 32 * 1024
+# 64 KiB of plaintext, header and tag.
+SINGLE_CIPHERTEXT_BYTES_MAX = 64 * 1024 + 256
+WRAPPED_DATA_KEY_BYTES_MAX = 4_096
+STREAM_CHUNKS_MAX = 2**28

@@ -1,0 +1,50 @@
+"""Exchanges a token or an X.509-SVID for a certificate (docs/logins.md)."""
+
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+
+from conclave import v1
+from conclave._caller import Caller
+from conclave._identity import Files, Tls
+from conclave._pool import Pool
+from conclave._services import LoginService
+from conclave.errors import LoginError
+
+
+@dataclass(frozen=True)
+class Login:
+    """Has either a token or an SVID. Reads its files again for each login."""
+
+    web: tuple[str, ...]
+    ca: Path
+    token: Path | Callable[[], str] | None = field(repr=False)
+    svid: tuple[Path, Path] | None
+    principal: str
+    deadline_s: float
+
+    def __call__(self) -> tuple[Tls, float]:
+        """Logs in once, with a new key. Returns the certificate, and its lifetime in seconds."""
+        key = ec.generate_private_key(ec.SECP256R1())
+        public_key = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+        request = v1.LoginRequest(token=self._token().strip(), public_key=public_key, principal=self.principal)
+        files = Files(self.ca, self.svid)
+        answer = LoginService(Caller(Pool(self.web), files, self.deadline_s)).login(request)
+        if answer.lifetime.seconds < 1:
+            raise LoginError("the node's certificate has no lifetime", "BAD_ANSWER")
+        cert = ssl.DER_cert_to_PEM_cert(answer.certificate).encode()
+        private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        return Tls(files.current(0).ca, cert, private), answer.lifetime.seconds
+
+    def _token(self) -> str:
+        if not isinstance(self.token, Path):
+            return self.token() if self.token else ""
+        try:
+            return self.token.read_text("ascii", errors="replace")
+        except OSError as error:
+            # Without the path, because somebody may have given the token itself instead.
+            raise LoginError(f"cannot read the token's file: {error.strerror}", "NO_PROOF") from None

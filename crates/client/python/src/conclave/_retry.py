@@ -1,0 +1,123 @@
+"""Reads the failure of an attempt, and decides whether another attempt is worth it."""
+
+import random
+import re
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any
+
+import grpc
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
+from grpc import StatusCode
+
+from conclave import errors
+from conclave._limits import ERROR_TEXT_CHARS_MAX, PAUSE_FIRST_S, PAUSE_MAX_S
+
+# Reasons of nodes that have certainly done nothing.
+NOTHING_DONE = {"CLUSTER_NOT_FORMED", "NODE_SEALED", "NODE_STOPPING", "NO_QUORUM", "OVERLOADED", "STATE_DIFFERS"}
+
+# gRPC tells these failures apart only by their texts. A text that we do not know counts as a lost answer, which is
+# safe: the client tries again until the deadline.
+NOT_CONNECTED = re.compile("failed to connect to all addresses|errors resolving|DNS resolution failed")
+TLS_FAILED = re.compile("TSI_DATA_CORRUPTED|TSI_PROTOCOL_FAILURE|Secure read failed")
+
+ERRORS: dict[StatusCode, type[errors.CallError]] = {
+    StatusCode.INVALID_ARGUMENT: errors.InvalidArgument,
+    StatusCode.NOT_FOUND: errors.NotFound,
+    StatusCode.ALREADY_EXISTS: errors.AlreadyExists,
+    StatusCode.PERMISSION_DENIED: errors.PermissionDenied,
+    StatusCode.FAILED_PRECONDITION: errors.FailedPrecondition,
+    StatusCode.RESOURCE_EXHAUSTED: errors.ResourceExhausted,
+    StatusCode.UNAUTHENTICATED: errors.Unauthenticated,
+    StatusCode.UNAVAILABLE: errors.Unavailable,
+    StatusCode.DEADLINE_EXCEEDED: errors.Unavailable,
+}
+
+
+class Verdict(Enum):
+    FINAL = auto()  # Every node would answer the same.
+    ELSEWHERE = auto()  # Another node, or the same one later, may do it.
+    ONLY_ELSEWHERE = auto()  # Another node may do it. This one will not, as long as the call lasts.
+
+
+@dataclass(frozen=True)
+class Failure:
+    code: StatusCode
+    reason: str
+    text: str
+    endpoint: str = ""
+
+    @classmethod
+    def of(cls, error: grpc.RpcError, endpoint: str) -> "Failure":
+        return cls(error.code(), _reason(error), error.details() or "", endpoint)
+
+    @property
+    def verdict(self) -> Verdict:
+        if self.reason in ("NODE_SEALED", "STATE_DIFFERS") or self.is_about_tls:
+            return Verdict.ONLY_ELSEWHERE
+        if self.code in (StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED) or self.reason == "OVERLOADED":
+            return Verdict.ELSEWHERE
+        # Conclave always gives a reason. Without one, the connection broke during the answer.
+        if self.code in (StatusCode.UNKNOWN, StatusCode.INTERNAL, StatusCode.CANCELLED) and not self.reason:
+            return Verdict.ELSEWHERE
+        return Verdict.FINAL
+
+    @property
+    def is_not_connected(self) -> bool:
+        return not self.reason and bool(NOT_CONNECTED.match(self.text))
+
+    @property
+    def is_about_tls(self) -> bool:
+        return self.is_not_connected and bool(TLS_FAILED.search(self.text))
+
+    @property
+    def is_about_certificate(self) -> bool:
+        """Whether another certificate might help."""
+        return self.code == StatusCode.UNAUTHENTICATED or self.is_about_tls
+
+    @property
+    def leaves_open(self) -> bool:
+        """Whether the call may still take effect, although this attempt has failed."""
+        return self.verdict != Verdict.FINAL and not self.is_not_connected and self.reason not in NOTHING_DONE
+
+    def error(self, attempts: int = 1) -> errors.CallError:
+        text = self.text
+        if self.is_about_tls:
+            text = f"TLS with node {self.endpoint} has failed, so check the certificate and the authority: {text}"
+        elif self.code == StatusCode.UNIMPLEMENTED and not text:
+            text = f"{self.endpoint} does not offer this call"
+        elif not self.reason and self.verdict != Verdict.FINAL:
+            text = f"node {self.endpoint} did not answer: {text}"
+        error = ERRORS.get(self.code, errors.CallError)(_printable(text), _printable(self.reason))
+        error.code, error.endpoint, error.attempts = self.code, self.endpoint, attempts
+        return error
+
+
+def pause_s(rounds: int) -> float:
+    """The pause after some rounds through all nodes. Clients that failed together do not return together."""
+    return min(PAUSE_FIRST_S * 2.0 ** (rounds - 1), PAUSE_MAX_S) * random.uniform(0.5, 1)
+
+
+def _reason(error: grpc.RpcError) -> str:
+    """Reads `google.rpc.ErrorInfo.reason` from `google.rpc.Status.details`, without a package for these two types."""
+    trailers: Any = error.trailing_metadata() or ()
+    try:
+        for detail in _field(dict(trailers).get("grpc-status-details-bin", b""), 3):
+            if _field(detail, 1) == [b"type.googleapis.com/google.rpc.ErrorInfo"]:
+                return _field(_field(detail, 2)[0], 1)[0].decode(errors="replace")
+    except (DecodeError, IndexError):
+        pass
+    return ""
+
+
+def _field(message: bytes, number: int) -> list[bytes]:
+    fields: Any = UnknownFieldSet(Empty.FromString(message))
+    return [it.data for it in fields if it.field_number == number and isinstance(it.data, bytes)]
+
+
+def _printable(text: str) -> str:
+    """A node's text, shortened and without control characters."""
+    clean = "".join(it if it.isprintable() else "\ufffd" for it in text[:ERROR_TEXT_CHARS_MAX])
+    return clean + "…" if len(text) > ERROR_TEXT_CHARS_MAX else clean

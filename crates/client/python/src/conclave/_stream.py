@@ -1,0 +1,113 @@
+"""The bytes of the stream format (docs/format/stream.md). This module makes no calls."""
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Protocol
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from conclave._limits import STREAM_CHUNKS_MAX, WRAPPED_DATA_KEY_BYTES_MAX
+from conclave.errors import CiphertextError, ConclaveError
+
+MAGIC = b"CONCLAVE"
+FORMAT = b"\x01"
+DATA_KEY_BYTES = 32
+SALT_BYTES = 32
+CHUNK_BYTES = 65_536
+TAG_BYTES = 16
+
+
+class Reader(Protocol):
+    def read(self, size: int, /) -> bytes: ...
+
+
+@dataclass(frozen=True)
+class Header:
+    wrapped_data_key: bytes
+    salt: bytes
+
+    @classmethod
+    def read(cls, source: Reader) -> "Header":
+        """Reads the part after the magic."""
+        prefix = fill(source, 5)
+        if len(prefix) < 5:
+            raise _truncated(len(MAGIC) + len(prefix))
+        length = int.from_bytes(prefix[1:], "big")
+        if prefix[:1] != FORMAT:
+            raise not_a_ciphertext(f"this client does not know the stream format {prefix[0]}")
+        if length > WRAPPED_DATA_KEY_BYTES_MAX:
+            raise not_a_ciphertext("its header is too long")
+        rest = fill(source, length + SALT_BYTES)
+        if len(rest) < length + SALT_BYTES:
+            raise _truncated(len(MAGIC) + len(prefix) + len(rest))
+        return cls(rest[:length], rest[length:])
+
+    def encode(self) -> bytes:
+        return MAGIC + FORMAT + len(self.wrapped_data_key).to_bytes(4, "big") + self.wrapped_data_key + self.salt
+
+    def cipher(self, data_key: bytes) -> AESGCM:
+        info = b"conclave/1/stream" + hashlib.sha256(self.encode()).digest()
+        return AESGCM(HKDF(SHA256(), 32, self.salt, info).derive(data_key))
+
+
+def encrypt_chunks(data_key: bytes, header: Header, source: Reader, already: bytes = b"") -> Iterator[bytes]:
+    """`already` has the bytes that were read from `source` before: at most one chunk."""
+    cipher = header.cipher(data_key)
+    for number, chunk, last in _chunks(source, CHUNK_BYTES, already):
+        yield cipher.encrypt(_nonce(number, last), chunk, None)
+
+
+def open_chunks(data_key: bytes, header: Header, source: Reader) -> Iterator[bytes]:
+    cipher, offset = header.cipher(data_key), len(header.encode())
+    for number, chunk, last in _chunks(source, CHUNK_BYTES + TAG_BYTES, b""):
+        try:
+            plaintext = cipher.decrypt(_nonce(number, last), chunk, None)
+        except InvalidTag:
+            plaintext = None
+        # Only an empty stream may have an empty chunk.
+        if plaintext is None or (number > 0 and not plaintext):
+            # If the last chunk does not open, it was either cut or changed: there is no way to know which.
+            raise _truncated(offset + len(chunk)) if last else _changed(offset)
+        yield plaintext
+        offset += len(chunk)
+
+
+def fill(source: Reader, size: int) -> bytes:
+    """Returns fewer bytes only at the end of the input. Pipes and sockets may give fewer at any time."""
+    data = bytearray()
+    while len(data) < size and (more := source.read(size - len(data))) != b"":
+        data += more
+    return bytes(data)
+
+
+def not_a_ciphertext(why: str) -> CiphertextError:
+    return CiphertextError(f"the input is not a ciphertext of Conclave: {why}", "NOT_A_CIPHERTEXT")
+
+
+def _chunks(source: Reader, size: int, already: bytes) -> Iterator[tuple[int, bytes, bool]]:
+    """The number of each chunk, its bytes, and whether it is the last."""
+    chunk = already + fill(source, size - len(already))
+    for number in range(STREAM_CHUNKS_MAX):
+        following = fill(source, size) if len(chunk) == size else b""
+        yield number, chunk, not following
+        if not following:
+            return
+        chunk = following
+    raise ConclaveError(f"a stream has at most {STREAM_CHUNKS_MAX} chunks: split the input", "CRYPTO_FAILED")
+
+
+def _nonce(number: int, last: bool) -> bytes:
+    return number.to_bytes(11, "big") + bytes([last])
+
+
+def _truncated(actual_bytes: int) -> CiphertextError:
+    text = f"the ciphertext is cut short, or its end was changed: it has {actual_bytes} bytes"
+    return CiphertextError(text, "CIPHERTEXT_TRUNCATED")
+
+
+def _changed(offset: int) -> CiphertextError:
+    return CiphertextError(f"the ciphertext was changed: it does not open from byte {offset} on", "CIPHERTEXT_INVALID")
