@@ -53,6 +53,7 @@ test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	cargo build --release --locked --workspace --bins --examples
 	cargo test --release --locked --workspace --doc --quiet
 	python3 -m unittest discover --quiet benches/versus
+	crates/client/python/tests/run
 	@CONCLAVE_PYTHON="$$(cluster/dev/prerequisites.sh python)"; export CONCLAVE_PYTHON; \
 	if cargo nextest --version >/dev/null 2>&1; then \
 		echo "cargo nextest run"; \

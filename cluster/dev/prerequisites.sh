@@ -4,6 +4,7 @@
 #   prerequisites.sh up                for `make up`; HSM=software does without SoftHSM
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
+#   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
 set -euo pipefail
 shopt -s nullglob
 
@@ -59,6 +60,21 @@ find_python() {
     return 1
 }
 
+# Debian's packages are too old for the Python client, so its tests have a virtual environment, beside cargo's output. Sets
+# `venv`. The name changes with the requirements, so checkouts with different requirements do not disturb each other.
+make_venv() {
+    local python requirements
+    requirements=$(dirname "$0")/../../crates/client/python/tests/requirements.txt
+    venv=${CARGO_TARGET_DIR:-$HOME/.cache/conclave/target}/python-$(cksum <"$requirements" | cut -d' ' -f1)
+    [[ -e $venv/complete && -x $venv/bin/python ]] && return
+    python=$(find_python ensurepip) || fail "no Python with the module 'ensurepip': run cluster/dev/prerequisites.sh test"
+    echo "conclave: pip will now install what the tests of the Python client need, into $venv" >&2
+    "$python" -m venv --clear "$venv" >&2
+    "$venv/bin/python" -m pip install --quiet --only-binary :all: --requirement "$requirements" >&2 </dev/null ||
+        fail "pip could not install $requirements, which needs Python 3.10 or newer"
+    touch "$venv/complete"
+}
+
 # Sets `packages` to the Debian packages that are missing.
 find_missing() {
     packages=()
@@ -78,12 +94,42 @@ find_missing() {
     if [[ $purpose == test ]]; then
         find_python cryptography >/dev/null || packages+=(python3 python3-cryptography)
         find_python grpc >/dev/null || packages+=(python3 python3-grpcio)
+        find_python ensurepip >/dev/null || packages+=(python3 python3-venv)
         has_ip || packages+=(iproute2)
         has ssh-keygen || packages+=(openssh-client)
         has git || packages+=(git)
         has_softokn || packages+=(libnss3)
         has faketime || packages+=(faketime)
     fi
+}
+
+install_packages() {
+    local as_root hint install wanted
+    if ! has apt-get; then
+        hint=''
+        [[ $purpose == up && " ${packages[*]} " == *' softhsm2 '* ]] &&
+            hint='. Without a PKCS#11 module, run: make up HSM=software'
+        fail "missing (by their Debian names): ${packages[*]}. There is no apt-get here: install them yourself$hint"
+    fi
+
+    as_root=()
+    if ((EUID != 0)); then
+        has sudo || fail "missing: ${packages[*]}. As root, run: apt-get install ${packages[*]}"
+        as_root=(sudo)
+    fi
+
+    echo "conclave: this machine lacks, and apt-get will now install: ${packages[*]}"
+    install=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install --yes
+        --no-install-recommends "${packages[@]}")
+    if ! "${install[@]}" </dev/null; then
+        echo "conclave: once more, with fresh package lists"
+        "${as_root[@]}" apt-get update </dev/null
+        "${install[@]}" </dev/null || fail "apt-get could not install ${packages[*]}"
+    fi
+
+    wanted=("${packages[@]}")
+    find_missing
+    ((${#packages[@]} == 0)) || fail "installed ${wanted[*]}, and yet cannot find: ${packages[*]}"
 }
 
 purpose=${1:-test}
@@ -94,36 +140,16 @@ python)
     find_python "$module" || fail "no Python with the module '$module': run cluster/dev/prerequisites.sh test"
     exit
     ;;
-*) fail "usage: $0 up|test|python [MODULE]" ;;
+venv)
+    make_venv
+    echo "$venv/bin/python"
+    exit
+    ;;
+*) fail "usage: $0 up|test|python [MODULE]|venv" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
 
 find_missing
-((${#packages[@]} > 0)) || exit 0
-
-if ! has apt-get; then
-    hint=''
-    [[ $purpose == up && " ${packages[*]} " == *' softhsm2 '* ]] &&
-        hint='. Without a PKCS#11 module, run: make up HSM=software'
-    fail "missing (by their Debian names): ${packages[*]}. There is no apt-get here: install them yourself$hint"
-fi
-
-as_root=()
-if ((EUID != 0)); then
-    has sudo || fail "missing: ${packages[*]}. As root, run: apt-get install ${packages[*]}"
-    as_root=(sudo)
-fi
-
-echo "conclave: this machine lacks, and apt-get will now install: ${packages[*]}"
-install=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install --yes
-    --no-install-recommends "${packages[@]}")
-if ! "${install[@]}" </dev/null; then
-    echo "conclave: once more, with fresh package lists"
-    "${as_root[@]}" apt-get update </dev/null
-    "${install[@]}" </dev/null || fail "apt-get could not install ${packages[*]}"
-fi
-
-wanted=("${packages[@]}")
-find_missing
-((${#packages[@]} == 0)) || fail "installed ${wanted[*]}, and yet cannot find: ${packages[*]}"
+((${#packages[@]} == 0)) || install_packages
+[[ $purpose != test ]] || make_venv
