@@ -52,6 +52,12 @@ class Certificates(ClusterCase):
         with self.assertRaisesRegex(errors.ConfigError, "the variable CONCLAVE_CERT_KEY is not set"):
             Client()
 
+    def test_a_key_in_place_of_its_file_is_not_repeated(self) -> None:
+        key = (self.pki / "app.key").read_text()
+        with self.refused(errors.ConfigError, "BAD_CREDENTIALS") as caught:
+            Client(cert_key=key)
+        self.assertNotIn(key.splitlines()[1][:20], str(caught.exception))
+
     def test_nodes_of_another_authority_are_not_called(self) -> None:
         with self.assertRaisesRegex(errors.Unavailable, "TLS with node") as caught:
             Client(ca=foreign(self.directory)[0]).whoami()

@@ -49,8 +49,12 @@ def identity(
 
 
 def _file(given: File | None, variable: str) -> Path:
+    path = Path(_variable(variable) if given is None else given)
+    # Errors repeat the names of files.
+    if "PRIVATE KEY-----" in str(path):
+        raise ConfigError(f"{variable} or its argument holds a key: give the name of a file", "BAD_CREDENTIALS")
     # The file is read again later, and the program may have changed its directory by then.
-    return Path(_variable(variable) if given is None else given).absolute()
+    return path.absolute()
 
 
 def _variable(name: str) -> str:
