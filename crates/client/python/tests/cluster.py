@@ -62,7 +62,8 @@ class ClusterCase(Case):
 @cache
 def variables() -> dict[str, str]:
     """Starts the cluster, which runs until the tests end."""
-    process = subprocess.Popen([PROGRAMS / "conclaved", "dev", "--port", "0"], stdout=subprocess.PIPE, text=True)
+    command = [str(PROGRAMS / "conclaved"), "dev", "--nodes", "3", "--port", "0"]
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     atexit.register(process.communicate)
     atexit.register(process.terminate)
     watchdog = threading.Timer(PATIENCE_S, process.kill)
