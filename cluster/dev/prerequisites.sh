@@ -3,10 +3,14 @@
 #
 #   prerequisites.sh up                for `make up`; HSM=software does without SoftHSM
 #   prerequisites.sh test              for `make test`
+#   prerequisites.sh packages          for making and testing Debian packages
+#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny or kubernetes-validate
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
 set -euo pipefail
 shopt -s nullglob
+
+readonly tools=$HOME/.cache/conclave/tools
 
 fail() {
     printf 'conclave: %s\n' "$*" >&2
@@ -75,15 +79,42 @@ make_venv() {
     touch "$venv/complete"
 }
 
+# cargo_tool NAME VERSION [OPTION…]: compiling takes some minutes, once on each machine.
+cargo_tool() {
+    if [[ $("$tools/bin/$1" --version 2>/dev/null || true) != "$1 $2" ]]; then
+        CARGO_TARGET_DIR=$tools/target cargo install --locked --root "$tools" --version "$2" "${@:3}" "$1" >&2
+        rm -rf "$tools/target"
+    fi
+    echo "$tools/bin/$1"
+}
+
+# python_tool NAME VERSION: into a virtual environment of its own.
+python_tool() {
+    local venv=$tools/$1-$2
+    if ! "$venv/bin/$1" --version >/dev/null 2>&1; then
+        echo "conclave: pip will now install $1 into $venv" >&2
+        python3 -m venv --clear "$venv" >&2
+        "$venv/bin/pip" install --quiet --disable-pip-version-check "$1==$2" >&2
+    fi
+    echo "$venv/bin/$1"
+}
+
 # Sets `packages` to the Debian packages that are missing.
 find_missing() {
     packages=()
+    if [[ $purpose == packages ]]; then
+        has dpkg-shlibdeps || packages+=(dpkg-dev)
+        has jq || packages+=(jq)
+        has pgrep || packages+=(procps)
+        has systemctl || packages+=(systemd)
+        has xz || packages+=(xz-utils)
+    fi
     has_compiler || packages+=(g++)
     has make || packages+=(make)
     has_libclang || packages+=(libclang-dev)
     has openssl || packages+=(openssl)
     has python3 || packages+=(python3)
-    if [[ $purpose == test || ${HSM:-pkcs11} != software ]]; then
+    if [[ $purpose != up || ${HSM:-pkcs11} != software ]]; then
         has_softhsm || packages+=(softhsm2)
     fi
     if [[ ${FIPS:-} == yes ]]; then
@@ -91,10 +122,10 @@ find_missing() {
         has go || packages+=(golang-go)
         has perl || packages+=(perl)
     fi
-    if [[ $purpose == test ]]; then
+    if [[ $purpose != up ]]; then
+        python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
         find_python cryptography >/dev/null || packages+=(python3 python3-cryptography)
         find_python grpc >/dev/null || packages+=(python3 python3-grpcio)
-        find_python ensurepip >/dev/null || packages+=(python3 python3-venv)
         has_ip || packages+=(iproute2)
         has ssh-keygen || packages+=(openssh-client)
         has git || packages+=(git)
@@ -134,7 +165,16 @@ install_packages() {
 
 purpose=${1:-test}
 case $purpose in
-up | test) ;;
+up | test | packages) ;;
+tool)
+    case ${2:-} in
+    cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
+    cargo-deny) cargo_tool cargo-deny 0.20.2 ;;
+    kubernetes-validate) python_tool kubernetes-validate 1.37.0 ;;
+    *) fail "usage: $0 tool cargo-deb|cargo-deny|kubernetes-validate" ;;
+    esac
+    exit
+    ;;
 python)
     module=${2:-cryptography}
     find_python "$module" || fail "no Python with the module '$module': run cluster/dev/prerequisites.sh test"
@@ -145,7 +185,7 @@ venv)
     echo "$venv/bin/python"
     exit
     ;;
-*) fail "usage: $0 up|test|python [MODULE]|venv" ;;
+*) fail "usage: $0 up|test|packages|tool NAME|python [MODULE]|venv" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
