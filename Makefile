@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help dev up down status clean build test prerequisites
+.PHONY: help dev up down status clean build test prerequisites release rolling-upgrade
 
 # Kept across runs and outside the checkout, since RocksDB takes long to compile.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
@@ -18,9 +18,9 @@ PROGRAMS := --release --locked --workspace --bin conclaved --bin conclave --bin 
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
-	@sed -nE 's/^([a-z]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 22
-	@echo "  HSM=software        with make up: no PKCS#11 module, keys in process memory"
-	@echo "  FIPS=yes            with make up or make build: on the FIPS module (docs/fips.md)"
+	@sed -nE 's/^([a-z-]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 24
+	@echo "  HSM=software          with make up: no PKCS#11 module, keys in process memory"
+	@echo "  FIPS=yes              with make up or make build: on the FIPS module (docs/fips.md)"
 
 dev: ## Installs what is missing, builds, and runs one node for development until Ctrl-C.
 	@HSM=software cluster/dev/prerequisites.sh up
@@ -49,11 +49,24 @@ build: ## Builds the programs.
 		echo "conclave: the first build compiles RocksDB: about 25 minutes on two cores"
 	cargo build $(PROGRAMS) $(if $(filter yes,$(FIPS)),--features fips)
 
+release: ## Builds the last commit from scratch, and signs its packages with KEY=FILE (docs/install.md).
+	@cluster/release/release.sh $(KEY)
+
+# The next level first, so that the target folder ends with the real programs.
+rolling-upgrade: prerequisites ## Upgrades three nodes under load to a test version with a higher level. Needs root.
+	next=$$(mktemp -d); trap 'rm -rf "$$next"' EXIT; \
+	cargo build $(PROGRAMS) --features next-level; \
+	cp $(CARGO_TARGET_DIR)/release/{conclaved,conclave} "$$next"; \
+	cargo build $(PROGRAMS) --bin load; \
+	cluster/debian/rolling-upgrade.sh $(CARGO_TARGET_DIR)/release "$$next"
+
 test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	cargo build --release --locked --workspace --bins --examples
 	cargo test --release --locked --workspace --doc --quiet
 	python3 -m unittest discover --quiet benches/versus
 	crates/client/python/tests/run
+	"$$(dirname "$$(cluster/dev/prerequisites.sh tool kubernetes-validate)")/python" cluster/kubernetes/test.py $(CARGO_TARGET_DIR)/release
+	cluster/debian/test.sh $(CARGO_TARGET_DIR)/release
 	@CONCLAVE_PYTHON="$$(cluster/dev/prerequisites.sh python)"; export CONCLAVE_PYTHON; \
 	if cargo nextest --version >/dev/null 2>&1; then \
 		echo "cargo nextest run"; \
