@@ -144,6 +144,8 @@ become_machine() {
     umount --lazy /mnt
     # From here on, no path leads to the host's files. Images for containers tell dpkg to leave out documentation: undo this.
     rm -f /etc/dpkg/dpkg.cfg.d/*
+    # Indexing the manual pages would take seconds at each installation.
+    rm -f /var/lib/man-db/auto-update
     # Of the host's services, only the journal starts.
     rm -rf {/etc,/lib,/usr/local/lib}/systemd/system/*.{wants,requires} /etc/fstab /etc/systemd/journald.conf*
     for target in sysinit basic; do
@@ -208,7 +210,6 @@ configure() {
     {
         echo "s/REPLACE/$cluster_id/; s/ops-admin/admin/; s|/usr/lib/vendor/libpkcs11.so|$module|"
         echo "s/node1/node$node/; s/conclave-kms1/conclave/; /^\[node\]/,/^$/s/^id = 1/id = $node/"
-        echo "s/[0-9.]*:7400/localhost:740$node/"
         for member in "${nodes[@]}"; do
             echo "s/kms$member.example.net:7101/localhost:710$member/; s/kms$member.example.net:7201/localhost:720$member/"
         done

@@ -11,6 +11,18 @@ source "$(dirname "$0")/machines.sh"
 readonly programs=${1:?usage: test.sh PROGRAMS}
 isolate "$@"
 
+# repack FROM TO: gives the packages another version, much faster than make_packages.
+repack() {
+    local package files
+    mkdir "$work/$2"
+    for package in "$work/$1"/*.deb; do
+        files=$(mktemp -d)
+        dpkg-deb --raw-extract "$package" "$files"
+        sed -i "s/^Version: .*/Version: $2/" "$files/DEBIAN/control"
+        dpkg-deb -Znone --build "$files" "$work/$2" >/dev/null
+    done
+}
+
 test_install() {
     local file
     expect 0 'run conclaved-setup' install_packages 1 1.0-1
@@ -29,8 +41,8 @@ test_install() {
 
 test_start() {
     local node log
-    expect 0 '' install_packages 2 1.0-1
-    expect 0 '' install_packages 3 1.0-1
+    expect 0 '' install_packages 2 1.0-2
+    expect 0 '' install_packages 3 1.0-2
     for node in "${nodes[@]}"; do
         set_up "$node"
     done
@@ -77,7 +89,7 @@ test_remove() {
 }
 
 make_packages "$programs" 1.0-1
-make_packages "$programs" 1.0-2
+repack 1.0-1 1.0-2
 make_network
 for node in "${nodes[@]}"; do
     boot "$node"
