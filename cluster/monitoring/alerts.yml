@@ -1,0 +1,155 @@
+# Alerts for Conclave. One job is one cluster: see prometheus.yml. `critical` should wake somebody, and `warning` can wait for the morning.
+
+groups:
+  - name: conclave-cluster
+    rules:
+      # A ready node has a leader, even if Prometheus cannot reach this leader.
+      - alert: ConclaveNoLeader
+        expr: |
+          group by (job) (up{job=~"conclave.*"}) unless on (job) (conclave_raft_leader == 1 or conclave_ready == 1)
+          or absent(up{job=~"conclave.*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ if $labels.job }}Cluster {{ $labels.job }} has no leader.{{ else }}Prometheus has no job for Conclave.{{ end }}'
+          runbook: docs/runbooks/no-leader.md
+
+      - alert: ConclaveNoNodeReady
+        expr: max by (job) (conclave_ready) == 0 and on (job) conclave_raft_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.job }} has a leader, but no node can use keys.
+          runbook: docs/runbooks/no-node-ready.md
+
+      # Only a leader has this series. The window bridges an election, and `max` ignores an old leader that is cut off.
+      - alert: ConclaveNoQuorumMargin
+        expr: max by (job) (max_over_time(conclave_raft_spare_voters[1m])) < 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.job }} stops if one more voter fails.
+          runbook: docs/runbooks/no-quorum-margin.md
+
+  - name: conclave-nodes
+    rules:
+      - alert: ConclaveNodeDown
+        expr: up{job=~"conclave.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus gets no metrics from {{ $labels.instance }}.
+          runbook: docs/runbooks/node-down.md
+
+      - alert: ConclaveNodeSealed
+        expr: conclave_seal{state="sealed"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node_id }} ({{ $labels.instance }}) is sealed.
+          runbook: docs/runbooks/node-sealed.md
+
+      # The leader's view also covers a node that does not answer. The node's own view also covers a quiet cluster.
+      - alert: ConclaveNodeLags
+        expr: |
+          group by (job, node_id) (
+            label_replace(last_over_time(conclave_raft_lag_entries[1m]) > 1000, "node_id", "$1", "follower", "(.*)")
+            or conclave_raft_index{kind="applied"} < on (job) group_left max by (job) (conclave_raft_index{kind="committed"} offset 1m)
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node_id }} is behind the other nodes.
+          runbook: docs/runbooks/node-lags.md
+
+      - alert: ConclaveNodeFault
+        expr: conclave_fault{kind=~"storage|state"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: &fault
+          summary: Node {{ $labels.node_id }} ({{ $labels.instance }}) reports a {{ $labels.kind }} fault.
+          runbook: docs/runbooks/node-fault.md
+
+      - alert: ConclaveNodeFault
+        expr: conclave_fault{kind!~"storage|state"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: *fault
+
+      # Snapshots come and go, so the forecast counts only for a disk that is mostly full.
+      - alert: ConclaveDiskFills
+        expr: |
+          conclave_disk_free_bytes / conclave_disk_bytes < 0.1
+          or conclave_disk_free_bytes / conclave_disk_bytes < 0.4 and predict_linear(conclave_disk_free_bytes[6h], 24 * 3600) < 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of node {{ $labels.node_id }} ({{ $labels.instance }}) has {{ $value | humanizePercentage }} left.
+          runbook: docs/runbooks/disk-fills.md
+
+      - alert: ConclaveCertificateEnds
+        expr: conclave_certificate_left_seconds{kind!="crl"} < 30 * 86400 or conclave_certificate_left_seconds{kind="crl"} < 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: &certificate
+          summary: >-
+            On node {{ $labels.node_id }} ({{ $labels.instance }}), renew the
+            {{ if eq $labels.kind "crl" }}revocation list{{ else }}{{ $labels.kind }}'s certificate{{ end }}.
+            Time left: {{ $value | humanizeDuration }}.
+          runbook: docs/runbooks/certificate-ends.md
+
+      # An authority that has ended may be an old one that nobody needs.
+      - alert: ConclaveCertificateEnds
+        expr: (conclave_certificate_left_seconds{kind="node"} or conclave_certificate_left_seconds{kind="authority"} > 0) < 3 * 86400
+        for: 5m
+        labels: {severity: critical}
+        annotations: *certificate
+
+  - name: conclave-uses
+    rules:
+      # A sealed node fails each use, but the client then calls another node. So only unsealed nodes count.
+      - record: job_outcome:conclave_uses:rate2m
+        expr: sum by (job, outcome) (rate(conclave_uses_total[2m]) unless on (job, instance) conclave_seal{state="unsealed"} == 0)
+
+      # Refusals do not count, so that a flood of them cannot hide failures.
+      - alert: ConclaveUsesFail
+        expr: |
+          sum by (job) (job_outcome:conclave_uses:rate2m{outcome="failed"})
+          / sum by (job) (job_outcome:conclave_uses:rate2m{outcome!="refused"}) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value | humanizePercentage }} of the uses in cluster {{ $labels.job }} fail.'
+          runbook: docs/runbooks/uses-fail.md
+
+      # With `unless`, the alert also fires if there were no refusals before.
+      - alert: ConclaveRefusalsRise
+        expr: |
+          job_outcome:conclave_uses:rate2m{outcome="refused"} > 0.2
+          unless job_outcome:conclave_uses:rate2m <= 5 * avg_over_time(job_outcome:conclave_uses:rate2m{outcome="refused"}[1d] offset 1h)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} refuses {{ $value | printf "%.1f" }} items a second, far more than usual.
+          runbook: docs/runbooks/refusals-rise.md
+
+      # A principal's series begins with its first decrypt, so `increase` alone misses a burst between two scrapes. The whole counter
+      # counts if the node has just started, or if the node answered five minutes ago without this series.
+      - record: job_principal:conclave_decrypted:increase5m
+        expr: |
+          sum by (job, principal) (
+            conclave_decrypted_total and on (job, instance) conclave_uptime_seconds < 5 * 60
+            or (conclave_decrypted_total unless conclave_decrypted_total offset 5m) and on (job, instance) up offset 5m == 1
+            or increase(conclave_decrypted_total[5m])
+          )
+
+      # For a principal with no history, 1,000 items are enough. The last line lets a new Prometheus learn for a day.
+      - alert: ConclaveDecryptsUnusual
+        expr: |
+          job_principal:conclave_decrypted:increase5m > 1000
+          unless job_principal:conclave_decrypted:increase5m <= 5 * max_over_time(job_principal:conclave_decrypted:increase5m[7d] offset 1h)
+          and on (job) max_over_time(up{job=~"conclave.*"}[7d] offset 1d) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.principal }} has decrypted {{ $value | printf "%.0f" }} items in five minutes, far more than usual.'
+          runbook: docs/runbooks/decrypts-unusual.md

@@ -1,0 +1,98 @@
+# For `promtool test rules`: the alerts about a whole cluster, with their real durations. One value is one minute.
+
+rule_files: [../alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: an election is no alert, but a lost quorum is
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="a"}', values: 1x20}
+      - {series: 'conclave_raft_leader{job="conclave", instance="a"}', values: 1 1 0 1x6 0x4 1x5}
+      - {series: 'conclave_ready{job="conclave", instance="a"}', values: 1 1 0 1x6 0x4 1x5}
+    promql_expr_test:
+      - expr: &NoLeader 'sum without (alertstate, job) (ALERTS{alertname="ConclaveNoLeader", alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: []
+      - expr: *NoLeader
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="ConclaveNoLeader", severity="critical"}', value: 1}
+      - expr: &NoNodeReady 'sum without (alertstate, job) (ALERTS{alertname="ConclaveNoNodeReady", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples: []
+      - {expr: *NoLeader, eval_time: 15m, exp_samples: []}
+
+  - name: all nodes are down, while another cluster works
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="a"}', values: 0x5}
+      - {series: 'up{job="conclave-other", instance="b"}', values: 1x5}
+      - {series: 'conclave_raft_leader{job="conclave-other", instance="b"}', values: 1x5}
+    promql_expr_test:
+      - expr: *NoLeader
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ConclaveNoLeader", severity="critical"}', value: 1}
+
+  - name: the job has a wrong name
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kms", instance="a"}', values: 0x5}
+    promql_expr_test:
+      - expr: *NoLeader
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ConclaveNoLeader", severity="critical"}', value: 1}
+      - expr: &NodeDown 'sum without (alertstate, job) (ALERTS{alertname="ConclaveNodeDown", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: []
+
+  - name: Prometheus cannot reach the leader, but a follower can
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="a"}', values: 0x5}
+      - {series: 'up{job="conclave", instance="b"}', values: 1x5}
+      - {series: 'conclave_raft_leader{job="conclave", instance="b"}', values: 0x5}
+      - {series: 'conclave_ready{job="conclave", instance="b"}', values: 1x5}
+    promql_expr_test:
+      - {expr: *NoLeader, eval_time: 5m, exp_samples: []}
+
+  - name: one ready node is enough
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="a"}', values: 1x15}
+      - {series: 'conclave_raft_leader{job="conclave", instance="a"}', values: 1x15}
+      - {series: 'conclave_ready{job="conclave", instance="a"}', values: 0x15}
+      - {series: 'conclave_ready{job="conclave", instance="b"}', values: 1x4 0x4 1x5}
+    promql_expr_test:
+      - {expr: *NoNodeReady, eval_time: 5m, exp_samples: []}
+      - expr: *NoNodeReady
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ConclaveNoNodeReady", severity="critical"}', value: 1}
+      - {expr: *NoLeader, eval_time: 6m, exp_samples: []}
+      - {expr: *NoNodeReady, eval_time: 10m, exp_samples: []}
+
+  - name: a change of leader does not restart the wait for the margin
+    interval: 1m
+    input_series:
+      - {series: 'conclave_raft_spare_voters{job="conclave", instance="a"}', values: 1x9 0x3 stale}
+      - {series: 'conclave_raft_spare_voters{job="conclave", instance="b"}', values: _x15 0x4 1x5}
+    promql_expr_test:
+      - expr: &NoQuorumMargin 'sum without (alertstate, job) (ALERTS{alertname="ConclaveNoQuorumMargin", alertstate="firing"})'
+        eval_time: 14m
+        exp_samples: []
+      - expr: *NoQuorumMargin
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="ConclaveNoQuorumMargin", severity="critical"}', value: 1}
+      - {expr: *NoQuorumMargin, eval_time: 20m, exp_samples: []}
+
+  - name: an old leader of five voters is cut off
+    interval: 1m
+    input_series:
+      - {series: 'conclave_raft_spare_voters{job="conclave", instance="a"}', values: -2x10}
+      - {series: 'conclave_raft_spare_voters{job="conclave", instance="b"}', values: 1x10}
+    promql_expr_test:
+      - {expr: *NoQuorumMargin, eval_time: 10m, exp_samples: []}
