@@ -67,6 +67,7 @@ test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	crates/client/python/tests/run
 	"$$(dirname "$$(cluster/dev/prerequisites.sh tool kubernetes-validate)")/python" cluster/kubernetes/test.py $(CARGO_TARGET_DIR)/release
 	cluster/debian/test.sh $(CARGO_TARGET_DIR)/release
+	python3 -m unittest discover --quiet cluster/monitoring/tests
 	@CONCLAVE_PYTHON="$$(cluster/dev/prerequisites.sh python)"; export CONCLAVE_PYTHON; \
 	if cargo nextest --version >/dev/null 2>&1; then \
 		echo "cargo nextest run"; \

@@ -128,6 +128,7 @@ find_missing() {
         find_python grpc >/dev/null || packages+=(python3 python3-grpcio)
         has_ip || packages+=(iproute2)
         has ssh-keygen || packages+=(openssh-client)
+        [[ $purpose != test ]] || has prometheus || packages+=(prometheus)
         has git || packages+=(git)
         has_softokn || packages+=(libnss3)
         has faketime || packages+=(faketime)
@@ -156,6 +157,11 @@ install_packages() {
         echo "conclave: once more, with fresh package lists"
         "${as_root[@]}" apt-get update </dev/null
         "${install[@]}" </dev/null || fail "apt-get could not install ${packages[*]}"
+    fi
+
+    # Debian starts the package's service, which listens on all addresses. The tests start their own Prometheus.
+    if [[ " ${packages[*]} " == *' prometheus '* && -d /run/systemd/system ]]; then
+        "${as_root[@]}" systemctl disable --now prometheus
     fi
 
     wanted=("${packages[@]}")
