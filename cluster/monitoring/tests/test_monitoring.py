@@ -19,11 +19,10 @@ def promtool(*arguments, stdin=""):
 
 
 def with_old_headers(scrape):
-    """Promtool cannot read OpenMetrics, in which headers leave out `_total` and `_info`. Prometheus itself can."""
-    for name, kind in re.findall(r"# TYPE (\w+) (counter|info)", scrape):
-        suffix, old_kind = ("_total", "counter") if kind == "counter" else ("_info", "gauge")
-        scrape = scrape.replace(f"# TYPE {name} {kind}", f"# TYPE {name}{suffix} {old_kind}")
-        scrape = scrape.replace(f"# HELP {name} ", f"# HELP {name}{suffix} ")
+    """Promtool cannot read OpenMetrics, in which headers leave out `_total`. Prometheus itself can."""
+    for name in re.findall(r"# TYPE (\w+) counter", scrape):
+        scrape = scrape.replace(f"# TYPE {name} ", f"# TYPE {name}_total ")
+        scrape = scrape.replace(f"# HELP {name} ", f"# HELP {name}_total ")
     return scrape
 
 

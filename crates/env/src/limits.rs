@@ -80,7 +80,7 @@ pub const SCRUB_BYTES: u64 = 64 << 20;
 /// The block cache of all databases together.
 pub const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
-/// Open connections of a port with plain HTTP. A new connection replaces the oldest one.
+/// Open connections of a port with plain HTTP. Then the address with the most connections loses its oldest one.
 pub const HTTP_CONNECTIONS_MAX: usize = 128;
 /// How long such a connection stays open.
 pub const HTTP_CONNECTION_LIFE: Duration = Duration::from_secs(10);

@@ -239,7 +239,7 @@ pub const RECORDS_EXAMINED_PER_PAGE: u64 = 5_000;
 pub const KEYRING_LABELS_MAX: usize = 100;
 pub const PRINCIPAL_LABELS_MAX: usize = 500;
 pub const METHOD_LABELS_MAX: usize = 200;
-/// The time between two answers with metrics, so that strangers cannot keep a node busy with them.
+/// For this time, scrapes get the same metrics, so that strangers cannot keep a node busy with them.
 pub const SCRAPE_PAUSE: Duration = Duration::from_millis(50);
 /// Warnings that a node remembers for `conclave debug bundle`.
 pub const RECENT_WARNINGS_MAX: usize = 200;

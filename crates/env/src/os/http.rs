@@ -1,5 +1,6 @@
 //! A small server of plain HTTP, for the port of metrics and for witnesses. It answers one request on each connection.
 
+use super::network_of;
 use crate::limits::{
     HTTP_ACCEPT_PAUSE, HTTP_CONNECTION_LIFE, HTTP_CONNECTIONS_MAX, HTTP_REQUEST_BYTES_MAX,
 };
@@ -11,8 +12,9 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::net::IpAddr;
 use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -45,18 +47,16 @@ pub async fn serve_http<F>(
 where
     F: Future<Output = HttpAnswer> + Send + 'static,
 {
-    let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
+    let (mut tasks, mut open) = (JoinSet::new(), Open::new());
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, from)) = listener.accept().await else {
             sleep(HTTP_ACCEPT_PAUSE).await;
             continue;
         };
         while tasks.try_join_next().is_some() {}
-        open.retain(|it| !it.is_finished());
-        if open.len() >= HTTP_CONNECTIONS_MAX
-            && let Some(oldest) = open.pop_front()
-        {
-            oldest.abort();
+        open.retain(|(_, it)| !it.is_finished());
+        if open.len() >= HTTP_CONNECTIONS_MAX {
+            make_room(&mut open);
         }
         let answer = answer.clone();
         let service = service_fn(move |request| respond(request, answer.clone()));
@@ -65,7 +65,26 @@ where
             .half_close(true)
             .max_buf_size(HTTP_REQUEST_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service);
-        open.push_back(tasks.spawn(timeout(HTTP_CONNECTION_LIFE, connection)));
+        let task = tasks.spawn(timeout(HTTP_CONNECTION_LIFE, connection));
+        open.push_back((network_of(from.ip()), task));
+    }
+}
+
+/// The connections with the networks of their callers, the oldest first.
+type Open = VecDeque<(IpAddr, AbortHandle)>;
+
+/// The network with the most connections loses its oldest one.
+fn make_room(open: &mut Open) {
+    let mut counts = BTreeMap::<IpAddr, usize>::new();
+    for (network, _) in &*open {
+        *counts.entry(*network).or_default() += 1;
+    }
+    let most = counts.values().max();
+    let place = open
+        .iter()
+        .position(|(network, _)| counts.get(network) == most);
+    if let Some((_, task)) = place.and_then(|it| open.remove(it)) {
+        task.abort();
     }
 }
 
@@ -97,8 +116,10 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let echo = |it: HttpRequest| async move { HttpAnswer::line(200, it.uri()) };
         let _server = tokio::spawn(serve_http(listener, echo));
-        let mut idle = Vec::new();
-        for _ in 0..HTTP_CONNECTIONS_MAX {
+        let other = tokio::net::TcpSocket::new_v4().unwrap();
+        other.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        let (slow, mut idle) = (other.connect(address).await.unwrap(), Vec::new());
+        for _ in 1..HTTP_CONNECTIONS_MAX {
             idle.push(TcpStream::connect(address).await.unwrap());
         }
         let ask = async |mut stream: TcpStream| {
@@ -113,6 +134,7 @@ mod tests {
                 .ends_with("/live\n")
         );
         assert_eq!(ask(idle.remove(0)).await, "");
+        assert!(ask(slow).await.ends_with("/live\n"));
         assert!(ask(idle.remove(0)).await.ends_with("/live\n"));
     }
 }

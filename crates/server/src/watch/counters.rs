@@ -79,7 +79,11 @@ impl Counters {
     }
 
     pub(crate) fn register(&self, registry: &mut Registry) {
-        registry.register("uses", "Items of uses of keys", self.uses.clone());
+        registry.register(
+            "uses",
+            "Uses of keys. Each item of a batch counts once",
+            self.uses.clone(),
+        );
         registry.register(
             "use_errors",
             "Items that were not done, by the reason in the error",

@@ -1,6 +1,7 @@
 //! A node with what watches it from outside: the port for metrics and probes, and the sender of traces.
 
 use anyhow::{Context as _, Result};
+use bytes::Bytes;
 use conclave_env::Env;
 use conclave_env::os::{HttpAnswer, HttpRequest, serve_http, share_tls_provider};
 use conclave_server::limits::{SCRAPE_PAUSE, TRACES_DEADLINE, TRACES_INTERVAL};
@@ -13,9 +14,11 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio::task::{JoinSet, block_in_place};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+type LastScrape = Mutex<Option<(Instant, Bytes)>>;
 
 pub(crate) struct Running {
     pub(crate) node: Node,
@@ -40,9 +43,8 @@ impl Running {
             .transpose()?;
         let (node, mut tasks) = (Node::start(env, config).await?, JoinSet::new());
         if let Some(listener) = listener {
-            let (context, next_scrape) =
-                (node.context().clone(), Arc::new(Mutex::new(Instant::now())));
-            let answer = move |request| answer(context.clone(), next_scrape.clone(), request);
+            let (context, last_scrape) = (node.context().clone(), Arc::<LastScrape>::default());
+            let answer = move |request| answer(context.clone(), last_scrape.clone(), request);
             tasks.spawn(async { match serve_http(listener, answer).await {} });
         }
         if let Some((client, url)) = collector {
@@ -73,7 +75,7 @@ pub(crate) fn told_to_stop() -> Result<impl Future<Output = ()>> {
 
 async fn answer(
     context: Arc<NodeContext>,
-    next_scrape: Arc<Mutex<Instant>>,
+    last_scrape: Arc<LastScrape>,
     request: HttpRequest,
 ) -> HttpAnswer {
     match (request.method().as_str(), request.uri().path()) {
@@ -83,10 +85,15 @@ async fn answer(
             Some(why) => HttpAnswer::line(503, why),
         },
         ("GET" | "HEAD", "/metrics") => {
-            let mut next = next_scrape.lock().await;
-            sleep_until(*next).await;
-            let body = block_in_place(|| context.metrics()).into();
-            *next = Instant::now() + SCRAPE_PAUSE;
+            let mut last = last_scrape.lock().await;
+            let (made, body) = last
+                .take()
+                .filter(|(made, _)| made.elapsed() < SCRAPE_PAUSE)
+                .unwrap_or_else(|| {
+                    let body = Bytes::from(block_in_place(|| context.metrics()));
+                    (Instant::now(), body)
+                });
+            *last = Some((made, body.clone()));
             HttpAnswer {
                 status: 200,
                 content_type: OPENMETRICS,
