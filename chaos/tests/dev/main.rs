@@ -10,10 +10,14 @@ use conclave_client::{Client, ClientConfig};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+const RUN_MAX: Duration = Duration::from_secs(120);
 
 /// A running `conclaved dev`, and a shell with what it has printed.
 struct Dev {
@@ -88,8 +92,13 @@ impl Dev {
         shell
     }
 
+    async fn output(&self, script: &str) -> Result<Output> {
+        let ran = timeout(RUN_MAX, self.shell(script).kill_on_drop(true).output()).await;
+        Ok(ran.with_context(|| format!("{script} does not end"))??)
+    }
+
     async fn run(&self, script: &str) -> Result<String> {
-        let ran = self.shell(script).output().await?;
+        let ran = self.output(script).await?;
         ensure!(
             ran.status.success(),
             "{script}: {}",
@@ -99,7 +108,7 @@ impl Dev {
     }
 
     async fn must_fail(&self, script: &str, hint: &str) -> Result<()> {
-        let ran = self.shell(script).output().await?;
+        let ran = self.output(script).await?;
         let said = String::from_utf8_lossy(&ran.stderr);
         ensure!(
             !ran.status.success() && said.contains(hint),

@@ -99,7 +99,7 @@ enum Task {
     CertificateRequest,
     /// Write the manual pages of this program into a directory.
     Manual {
-        /// The directory, which must exist.
+        /// Where to write them.
         dir: PathBuf,
     },
 }
@@ -222,11 +222,18 @@ fn start_log(level: &str, format: LogFormat) -> Result<(), ParseError> {
 fn write_manual(dir: &Path) -> anyhow::Result<()> {
     let mut program = Arguments::command().disable_help_subcommand(true);
     program.build();
+    let failed = || {
+        format!(
+            "cannot write into {}: check the path and its permissions",
+            dir.display()
+        )
+    };
+    std::fs::create_dir_all(dir).with_context(failed)?;
     for command in program.get_subcommands().chain([&program]) {
         let written = clap_mangen::Man::new(command.clone())
             .section("8")
             .generate_to(dir);
-        written.with_context(|| format!("cannot write into {}", dir.display()))?;
+        written.with_context(failed)?;
     }
     Ok(())
 }

@@ -23,8 +23,9 @@ use tempfile::TempDir;
 
 pub(super) const CUSTODIANS: [&str; 3] = ["alice", "bob", "carol"];
 const USERS: [&str; 2] = ["admin", "app"];
-/// Written after all other files of a new cluster.
 const PROFILES: &str = "profiles.toml";
+/// Exists while the files of a new cluster are written.
+const UNFINISHED: &str = "unfinished";
 /// Written after the first rules and the first key.
 const EXPORTS: &str = "env";
 const PORT_DEFAULT: u16 = 7101;
@@ -66,13 +67,13 @@ impl Files {
             _lock: lock,
             _temporary: temporary,
         };
-        if !files.path(PROFILES).exists() {
-            ensure!(
-                fs::read_dir(&dir)?.next().is_none(),
-                "{shown} has files, but no complete development cluster: name an empty or a new directory"
-            );
+        if files.path(UNFINISHED).exists() || fs::read_dir(&dir)?.next().is_none() {
             files.create(&free_addresses(args)?)?;
         }
+        ensure!(
+            files.path(PROFILES).exists(),
+            "{shown} has files, but no complete development cluster: name an empty or a new directory"
+        );
         let paths = (1..).map(|node| files.path(&format!("node{node}.toml")));
         let configs = paths
             .take_while(|it| it.exists())
@@ -136,7 +137,7 @@ impl Files {
         {
             writeln!(
                 lines,
-                "PATH={}:\"$PATH\"",
+                "export PATH={}:\"$PATH\"",
                 quoted(&dir.display().to_string())
             )?;
         }
@@ -164,6 +165,11 @@ impl Files {
     }
 
     fn create(&self, nodes: &[Addresses]) -> Result<()> {
+        self.write(UNFINISHED, "")?;
+        // An earlier attempt may have had more nodes.
+        drop(fs::remove_file(
+            self.path(&format!("node{}.toml", nodes.len() + 1)),
+        ));
         let mut cluster = ClusterId::default();
         OsEntropy::new().fill(&mut cluster.0);
         self.certify(cluster, nodes.len())?;
@@ -194,7 +200,8 @@ impl Files {
                 "\n[profiles.{name}]\n{common}cert = '{name}.pem'\ncert_key = '{name}.key'\n"
             )?;
         }
-        self.write(PROFILES, profiles)
+        self.write(PROFILES, profiles)?;
+        Ok(fs::remove_file(self.path(UNFINISHED))?)
     }
 
     fn certify(&self, cluster: ClusterId, nodes: usize) -> Result<()> {

@@ -22,7 +22,7 @@ Examples:
   conclaved dev --data ~/conclave   keeps the keys for the next start
   conclaved dev --nodes 3 --port 0  for tests: three nodes on free ports
 
-The output is shell. Its last line begins with \"# Ready\".";
+The output is a shell script. Its last line begins with \"# Ready\".";
 
 const FIRST_KEY: &str = "demo/first";
 
@@ -89,22 +89,22 @@ fn greeting(files: &Files, args: &DevArgs) -> Result<String> {
     .to_owned();
     let (exports, file) = files.write_exports()?;
     let fate = if args.data.is_some() {
-        "stay"
+        "The keys stay in their directory"
     } else {
-        "are deleted"
+        "This deletes all keys"
     };
     write!(
         text,
         "{exports}
 # or run:  . {file}
 #
-# Then try:
+# You are `admin`, and may do everything. With `--profile app` you may only use the keys of `demo`. Try:
 #
 #   conclave status
 #   echo hello | conclave encrypt {FIRST_KEY} | conclave decrypt
 #   conclave audit list --limit 3
 #
-# Ready. Stop with Ctrl-C. All keys {fate} then.
+# Ready. Stop with Ctrl-C. {fate}.
 "
     )?;
     Ok(text)

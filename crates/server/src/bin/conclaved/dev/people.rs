@@ -23,7 +23,7 @@ const THRESHOLD: u8 = 2;
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Does what is missing. A call that the cluster cannot answer yet starts everything again.
+/// Runs the steps that are not done yet. Starts again while the cluster is unavailable.
 pub(super) async fn set_up(files: &Files) -> Result<()> {
     let end = Instant::now() + PATIENCE;
     loop {
