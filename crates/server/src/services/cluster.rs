@@ -49,6 +49,7 @@ impl NodeContext {
             certificate_warnings: warnings(&credentials, self.env.clock.now()),
             disk_free_bytes: space.free,
             disk_bytes: space.total,
+            not_ready: self.why_not_ready().unwrap_or_default().to_owned(),
             role: wire::RaftRole::Stopped.into(),
             seal: self.seal_state(false).into(),
             ..wire::NodeStatus::default()

@@ -11,7 +11,6 @@ use prometheus_client::encoding::{EncodeCounterValue, EncodeGaugeValue};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use std::fmt::Debug;
 
@@ -63,9 +62,10 @@ struct Scrape(Registry);
 #[rustfmt::skip]
 impl Scrape {
     fn condition(&mut self, context: &NodeContext, status: &NodeStatus) {
-        self.0.register("build", "The version of the node", Info::new([("version", status.version.clone())]));
+        // A gauge, because many tools cannot read the type `info`.
+        self.gauges("build_info", "The version of the node", "version", [(&status.version, 1)]);
         self.gauge("uptime_seconds", "Time since the node started", status.uptime_ms / 1_000);
-        self.flag("ready", "1 if the node can use keys", context.why_not_ready().is_none());
+        self.flag("ready", "1 if the node can use keys", status.not_ready.is_empty());
         let all = [SealState::Uninitialized, SealState::Sealed, SealState::Unsealed, SealState::Keyless];
         let name = |it: SealState| it.as_str_name().trim_start_matches("SEAL_STATE_").to_lowercase();
         self.gauges("seal", "1 for the node's state", "state", all.map(|it| (name(it), (it == status.seal()).into())));

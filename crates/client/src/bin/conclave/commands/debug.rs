@@ -19,8 +19,8 @@ Example:
   conclave debug bundle --out bundle.json
 
 The file has each node's status, members, custody, configuration, metrics and last warnings. It has no keys, shares, PINs, tokens,
-plaintexts or audit records. It names hosts, files, keyrings and principals, so read it before you send it. You need `audit` on *.
-The cluster needs no quorum.")]
+plaintexts or audit records. It names hosts, files, keyrings and principals, so read it before you send it. The cluster needs no quorum.
+Without `audit` on *, the file has only the status of each node.")]
     Bundle {
         /// The new file
         #[arg(long, value_name = "FILE")]

@@ -84,15 +84,23 @@ fn committed(answers: &[Answer<v1::NodeStatus>]) -> u64 {
 
 fn text(answers: &[Answer<v1::NodeStatus>]) -> String {
     let committed = committed(answers);
+    // A node whose storage has failed knows no numbers. A 0 would look like lost data.
+    let number = |of: &v1::NodeStatus, it: u64| {
+        if of.storage_fault.is_empty() {
+            it.to_string()
+        } else {
+            "-".to_owned()
+        }
+    };
     let row = |(node, answer): &Answer<v1::NodeStatus>| match answer {
         Ok(status) => vec![
             node.name.clone(),
             status.node_id.to_string(),
             show::raft_role(status.role),
             show::seal(status.seal),
-            status.applied_index.to_string(),
-            committed.saturating_sub(status.applied_index).to_string(),
-            status.audit_size.to_string(),
+            number(status, status.applied_index),
+            number(status, committed.saturating_sub(status.applied_index)),
+            number(status, status.audit_size),
             show::short(&status.audit_root),
             show::day(status.certificate_ends_at.as_ref()),
             status.hsm.clone(),
@@ -168,6 +176,7 @@ pub(super) fn json(answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "level_fault": status.level_fault,
                 "recorded_ahead_ms": status.recorded_ahead_ms,
                 "led": status.led,
+                "not_ready": status.not_ready,
                 "disk_free_bytes": status.disk_free_bytes,
                 "disk_bytes": status.disk_bytes,
                 "uptime_ms": status.uptime_ms,

@@ -47,7 +47,13 @@ impl Verdict {
         }
         verdict.seals(&known, serving.is_empty());
         for (node, _) in answers.iter().filter(|(_, it)| it.is_err()) {
-            verdict.add(Urgency::Soon, format!("{} gives no status: see why in its row, and start the node or mend its network", node.name));
+            verdict.add(Urgency::Soon, format!("{} sent no status, and its row says why: start the node, or repair its network", node.name));
+        }
+        if answers.iter().any(|(node, it)| node.id == 0 && it.is_ok()) {
+            verdict.add(
+                Urgency::Soon,
+                "no node listed the members, so some may be missing below: try again".to_owned(),
+            );
         }
         let committed = known
             .iter()
@@ -152,6 +158,15 @@ impl Verdict {
                 ),
             );
         }
+        if status.led && status.seal() == SealState::Unsealed && !status.not_ready.is_empty() {
+            self.add(
+                Urgency::Now,
+                format!(
+                    "{name} serves nobody, because {}: look at its log",
+                    status.not_ready
+                ),
+            );
+        }
         if status.disk_free_bytes < status.disk_bytes / 100 * DISK_FREE_PERCENT_MIN {
             let free = indicatif::HumanBytes(status.disk_free_bytes);
             self.add(Urgency::Soon, format!("the disk of {name} has only {free} left: free some space, or make the disk larger"));
@@ -214,7 +229,10 @@ mod tests {
             change(id, &mut status);
             let status = Some(status).filter(|it| it.node_id > 0);
             (
-                fleet::Node::unknown(&format!("n{id}")),
+                fleet::Node {
+                    id,
+                    ..fleet::Node::unknown(&format!("n{id}"))
+                },
                 status.ok_or(ClientError::EndpointCount { actual: 0 }),
             )
         };
@@ -227,10 +245,15 @@ mod tests {
             line(|_, _| ()),
             "All right: n1 leads, and clients can use n1, n2, n3."
         );
-        let faults: [(Fault, &str, &str); 7] = [
+        let faults: [(Fault, &str, &str); 8] = [
+            (
+                |it| it.not_ready = "x".into(),
+                "Act now: n3 serves nobody",
+                "Act now: n1 serves nobody",
+            ),
             (
                 |it| it.node_id = 0,
-                "Act soon: n3 gives no status",
+                "Act soon: n3 sent no status",
                 "Act now: no node answered",
             ),
             (
