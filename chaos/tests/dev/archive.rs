@@ -3,9 +3,12 @@
 use crate::{Dev, start};
 use anyhow::{Context as _, Result, ensure};
 use conclave_chaos::real::{binary, free_address, requests, until};
+use conclave_env::os::{HttpAnswer, serve_http};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
+use std::future::ready;
 use std::path::Path;
+use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 
 impl Dev {
@@ -45,7 +48,7 @@ async fn witness(dir: &Path, name: &str, log: &str) -> Result<(Child, String, St
     let printed: Value = serde_json::from_str(&printed)?;
     Ok((
         process,
-        format!("--witness {}", printed["url"]),
+        format!("--witness {}@{}", printed["key"], printed["url"]),
         format!("--witness-key {}", printed["key"]),
     ))
 }
@@ -72,7 +75,7 @@ async fn witnesses_sign_only_one_of_two_histories() -> Result<()> {
     let (mut second, ask_b, trust_b) = witness(temporary.path(), "b", &key).await?;
     let archive =
         |place: &str| format!("conclave audit archive --to {dir}/{place} {ask_a} {ask_b}");
-    let verify = |place: &str, count| {
+    let verify = |place: &str, count: u8| {
         format!(
             "conclave audit verify {dir}/{place} --verifier-key {key} {trust_a} {trust_b} --witnesses {count}"
         )
@@ -100,6 +103,31 @@ async fn witnesses_sign_only_one_of_two_histories() -> Result<()> {
         .await?;
     dev.stop().await?;
 
+    show_the_fork(&dir.to_string(), &archive, &verify).await?;
+
+    let dev = Dev::start(&["--data", &format!("{dir}/true")]).await?;
+    dev.run(&format!(
+        "cp {dir}/archive/checkpoint old; {}",
+        archive("archive")
+    ))
+    .await?;
+    second.kill().await?;
+    dev.must_fail(&archive("archive"), "did not sign").await?;
+    dev.run(&(verify("archive", 2) + " --checkpoint old"))
+        .await?;
+    dev.encrypt(1).await?;
+    dev.must_fail(&archive("archive"), "did not sign").await?;
+    dev.run(&verify("archive", 1)).await?;
+    dev.must_fail(&verify("archive", 2), "1 of your witnesses")
+        .await
+}
+
+/// `archive` and `verify` make commands for a place, the second one with a number of witnesses.
+async fn show_the_fork(
+    dir: &str,
+    archive: &dyn Fn(&str) -> String,
+    verify: &dyn Fn(&str, u8) -> String,
+) -> Result<()> {
     let fork = Dev::start(&["--data", &format!("{dir}/false")]).await?;
     fork.must_fail(&archive("forged"), "it has seen").await?;
     fork.encrypt(400).await?;
@@ -116,14 +144,12 @@ async fn witnesses_sign_only_one_of_two_histories() -> Result<()> {
     fork.run(&verify("forged", 0)).await?;
     fork.must_fail(&verify("forged", 1), "0 of your witnesses")
         .await?;
-    fork.stop().await?;
-
-    let dev = Dev::start(&["--data", &format!("{dir}/true")]).await?;
-    second.kill().await?;
-    dev.must_fail(&archive("archive"), "did not sign").await?;
-    dev.run(&verify("archive", 1)).await?;
-    dev.must_fail(&verify("archive", 2), "1 of your witnesses")
-        .await
+    let both = format!(
+        "{} --checkpoint {dir}/archive/checkpoint",
+        verify("forged", 0)
+    );
+    fork.must_fail(&both, "has signed two histories").await?;
+    fork.stop().await.map(drop)
 }
 
 #[tokio::test]
@@ -152,6 +178,39 @@ async fn an_archive_grows_in_s3() -> Result<()> {
             == 3
     );
     // The address of the caller is personal data.
-    dev.must_fail("grep -r 127.0.0.1:[0-9]* bucket/kms/tile/entries/001", "")
-        .await
+    dev.run("grep -q demo/first bucket/kms/tile/entries/001; ! grep -q 127.0.0.1 bucket/kms/tile/entries/001").await.map(drop)
+}
+
+#[tokio::test]
+async fn a_hostile_witness_does_not_spoil_the_signatures_of_others() -> Result<()> {
+    let dev = Dev::start(&[]).await?;
+    let key = dev.verifier_key().await?;
+    let (_honest, ask, trust) = witness(dev.work.path(), "a", &key).await?;
+    let (_, _, hostile) = witness(dev.work.path(), "b", &key).await?;
+    let line = dev
+        .run(&format!(
+            "conclave audit archive --to it {ask} >&2; tail -n 1 it/checkpoint"
+        ))
+        .await?;
+    // The honest witness's signature of an earlier checkpoint.
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let hostile = format!(
+        "{}@http://{}",
+        hostile.replace("--witness-key", "--witness"),
+        listener.local_addr()?
+    );
+    let _server = tokio::spawn(serve_http(listener, move |_| {
+        ready(HttpAnswer::line(200, line.trim_end()))
+    }));
+    dev.encrypt(1).await?;
+    dev.must_fail(
+        &format!("conclave audit archive --to it {ask} {hostile}"),
+        "no valid signature",
+    )
+    .await?;
+    dev.run(&format!(
+        "conclave audit verify it --verifier-key {key} {trust}"
+    ))
+    .await
+    .map(drop)
 }

@@ -2,7 +2,8 @@
 
 use crate::Dev;
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::until;
+use conclave_chaos::real::{requests, until};
+use futures::future::join_all;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -103,4 +104,21 @@ async fn a_follower_that_is_killed_loses_no_record() -> Result<()> {
             .is_empty()
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn no_refusal_hides_behind_others_and_no_cursor_skips_records() -> Result<()> {
+    let dev = Dev::start(&[]).await?;
+    let client = dev.client()?;
+    let keys = ["other/k"; 60]
+        .into_iter()
+        .chain(["pay/k"])
+        .chain(["other/k"; 20]);
+    join_all(keys.map(|it| client.encrypt(requests::encrypt(it, b"x")))).await;
+    ensure!(!dev.run("conclave audit export --key pay").await?.is_empty());
+    dev.must_fail(
+        "conclave audit export --cursor c --until 2020-01-01T00:00:00Z",
+        "cannot be used with",
+    )
+    .await
 }

@@ -6,7 +6,8 @@ use crate::limits::{ARCHIVE_FILE_BYTES_MAX, ARCHIVE_FILES_AT_ONCE};
 use crate::repository::Repository;
 use crate::tiles::{TileFile, TileName, Tiler, WIDTH, leaves};
 use conclave_core::audit::{
-    Hash, Subtree, TILE_LEVEL, consistency_path, inclusion_path, root_by_path, root_over,
+    Hash, Subtree, TILE_LEVEL, consistency_path, inclusion_path, is_consistent, root_by_path,
+    root_over,
 };
 use conclave_crypto::CryptoError;
 use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
@@ -31,8 +32,13 @@ pub enum ArchiveError {
     TooLong(u64),
     #[error("the cluster's audit log does not begin with the {0} records of the archive")]
     TwoHistories(u64),
+    #[error("the archive has no checkpoint, and {0} has other records than the cluster")]
+    OtherLog(String),
+    #[error("another command has written to the archive meanwhile")]
+    TwoWriters,
 }
 
+#[derive(Clone)]
 pub struct Archive {
     files: Repository,
     verifier_key: String,
@@ -42,11 +48,13 @@ pub struct Archive {
     root: Hash,
 }
 
-/// An archive that gets more records. Readers see none of them before [`Archive::publish`].
+/// An archive that gets more records. Readers see none of them before [`Growing::publish`].
 pub struct Growing {
     archive: Archive,
     tiler: Tiler,
     unwritten: Vec<TileFile>,
+    /// Without a checkpoint, existing files may be all that is left of another history.
+    may_have_lost_checkpoint: bool,
 }
 
 impl Archive {
@@ -76,6 +84,7 @@ impl Archive {
             return Err(archive.damaged("one of the last tiles"));
         }
         Ok(Growing {
+            may_have_lost_checkpoint: archive.size == 0,
             archive,
             tiler,
             unwritten: Vec::new(),
@@ -176,15 +185,23 @@ impl Archive {
         consistency_path(old, self.size, |it| self.root_of(it))
     }
 
-    /// Stores the checkpoint with the lines of its witnesses. Then deletes partial tiles that have become full since `earlier_size`.
-    pub fn publish(&self, cosignatures: &str, earlier_size: u64) -> Result<(), ArchiveError> {
-        let checkpoint = [&self.checkpoint, cosignatures].concat();
-        self.files
-            .put_small(vec![(CHECKPOINT.to_owned(), checkpoint.into())])?;
-        for name in TileName::edge(earlier_size).filter(|it| it.is_full_at(self.size)) {
-            self.files.delete_folder(&format!("{}.p", name.full()))?;
+    /// Whether the archive begins with the log of another signed checkpoint.
+    pub fn begins_with(&self, checkpoint: &str, place: &str) -> Result<bool, ArchiveError> {
+        let old = verify_checkpoint(&self.verifier_key, checkpoint).map_err(|why| {
+            ArchiveError::Checkpoint {
+                place: place.to_owned(),
+                why,
+            }
+        })?;
+        let (record, size) = (old.0.saturating_sub(1), self.size);
+        if old.0 > size {
+            return Err(ArchiveError::NoRecord { record, size });
         }
-        Ok(())
+        Ok(is_consistent(
+            old,
+            (size, self.root),
+            &self.consistency(old.0)?,
+        ))
     }
 
     fn root_of(&self, subtree: Subtree) -> Result<Hash, ArchiveError> {
@@ -230,7 +247,7 @@ impl Archive {
         };
         is_right
             .then_some(())
-            .ok_or_else(|| self.damaged(format!("{name}, or a file below it,")))
+            .ok_or_else(|| self.damaged(format!("{name}, or one of the records that it covers,")))
     }
 
     /// A writer may have replaced a partial tile by the full one meanwhile.
@@ -273,24 +290,52 @@ impl Growing {
         Ok(())
     }
 
-    /// Stores the last tiles, if `checkpoint` signs exactly the log that the archive has now.
-    pub fn finish(mut self, checkpoint: &str) -> Result<Archive, ArchiveError> {
-        let (before, log) = (self.archive.size, (self.next(), self.tiler.log.root()));
-        self.archive = self.archive.under(checkpoint)?;
-        if (self.archive.size, self.archive.root) != log {
+    /// Stores the last tiles, if `checkpoint` signs exactly the log that the archive has now. Returns the archive as it will be.
+    pub fn finish(&mut self, checkpoint: &str) -> Result<Archive, ArchiveError> {
+        let (before, grown) = (self.archive.size, self.archive.clone().under(checkpoint)?);
+        if (grown.size, grown.root) != (self.next(), self.tiler.log.root()) {
             return Err(ArchiveError::TwoHistories(before));
         }
         let is_new = |(name, _): &TileFile| TileName::edge(before).all(|old| old != *name);
         self.unwritten.extend(self.tiler.partial().filter(is_new));
         self.write()?;
-        Ok(self.archive)
+        Ok(grown)
     }
 
-    fn write(&mut self) -> Result<(), BackupError> {
+    /// Stores the checkpoint of `grown` with the lines of its witnesses. Then deletes the partial tiles that have become full.
+    pub fn publish(self, grown: &Archive, cosignatures: &str) -> Result<(), ArchiveError> {
+        let Archive { files, size, .. } = &self.archive;
+        if Archive::read(files.clone(), &grown.verifier_key)?.size != *size {
+            return Err(ArchiveError::TwoWriters);
+        }
+        let checkpoint = [&grown.checkpoint, cosignatures].concat();
+        files.put_small(vec![(CHECKPOINT.to_owned(), checkpoint.into())])?;
+        for name in TileName::edge(*size).filter(|it| it.is_full_at(grown.size)) {
+            files.delete_folder(&format!("{}.p", name.full()))?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self) -> Result<(), ArchiveError> {
+        for (name, bytes) in &self.unwritten {
+            if !self.may_have_lost_checkpoint {
+                break;
+            }
+            match self.archive.get(*name)? {
+                Some(found) if found != *bytes => {
+                    return Err(ArchiveError::OtherLog(
+                        self.archive.files.place(&name.to_string()),
+                    ));
+                }
+                Some(_) => {}
+                // Files are written in order, so no later one exists.
+                None => self.may_have_lost_checkpoint = *name != name.full(),
+            }
+        }
         let files = self
             .unwritten
             .drain(..)
             .map(|(name, bytes)| (name.to_string(), bytes));
-        self.archive.files.put_small(files.collect())
+        Ok(self.archive.files.put_small(files.collect())?)
     }
 }

@@ -31,7 +31,7 @@ fn grow(dir: &Path, history: &str, size: u64) -> Result<Archive, ArchiveError> {
     (0..size).for_each(|it| drop(log.append(&leaf(history, it))));
     (before..size).try_for_each(|it| growing.push(&leaf(history, it)))?;
     let archive = growing.finish(&checkpoint(&seed(), "log", size, &log.root()).unwrap())?;
-    archive.publish("", before).map(|()| archive)
+    growing.publish(&archive, "").map(|()| archive)
 }
 
 fn verify(dir: &Path) -> Result<(), ArchiveError> {
@@ -127,4 +127,30 @@ fn another_history_is_refused_and_harms_nothing() {
     }
     grow(dir.path(), "a", 1_000).unwrap();
     verify(dir.path()).unwrap();
+}
+
+#[test]
+fn a_lost_checkpoint_comes_back_only_for_the_same_history() {
+    let dir = tempfile::tempdir().unwrap();
+    grow(dir.path(), "a", 300).unwrap();
+    fs::remove_file(dir.path().join("checkpoint")).unwrap();
+    assert!(matches!(
+        grow(dir.path(), "b", 300),
+        Err(ArchiveError::OtherLog(_))
+    ));
+    grow(dir.path(), "a", 400).unwrap();
+    verify(dir.path()).unwrap();
+}
+
+#[test]
+fn a_slow_writer_does_not_set_the_checkpoint_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = grow(dir.path(), "a", 3).unwrap();
+    let mut slow = Archive::grow(dir.path().to_str().unwrap(), &key()).unwrap();
+    let same = slow.finish(old.checkpoint()).unwrap();
+    grow(dir.path(), "a", 4).unwrap();
+    assert!(matches!(
+        slow.publish(&same, ""),
+        Err(ArchiveError::TwoWriters)
+    ));
 }

@@ -179,13 +179,7 @@ impl CliError {
             Self::Backup(_) => {
                 "do not rely on this backup until the command succeeds; see docs/backup.md"
             }
-            Self::Archive(ArchiveError::TwoHistories(_)) => {
-                "keep the archive as it is. If a restore has lost records, begin a new archive; otherwise call the security officer"
-            }
-            Self::Archive(ArchiveError::Damaged(_) | ArchiveError::Checkpoint { .. }) => {
-                "check that the verifier key belongs to this archive. If it does, do not trust the archive, and find out who changed it"
-            }
-            Self::Archive(_) => "check the place of the archive, and see docs/audit.md",
+            Self::Archive(error) => archive_remedy(error),
             Self::Interrupted => "run it again",
         }
     }
@@ -219,6 +213,24 @@ impl CliError {
             | Self::No
             | Self::Issuer(_)
             | Self::Interrupted => 1,
+        }
+    }
+}
+
+fn archive_remedy(error: &ArchiveError) -> &'static str {
+    match error {
+        ArchiveError::TwoHistories(_) | ArchiveError::OtherLog(_) => {
+            "delete nothing. If a restore has lost records, begin a new archive; otherwise call the security officer"
+        }
+        ArchiveError::Damaged(_) => "do not trust this archive, and find out who changed it",
+        ArchiveError::Checkpoint { .. } => {
+            "check that the verifier key belongs to this cluster and to this archive"
+        }
+        ArchiveError::NoRecord { .. } => "run `conclave audit archive` to add the newer records",
+        ArchiveError::TwoWriters => "let only one command write to an archive",
+        ArchiveError::TooLong(_) => "report this as a bug: no node should write such a record",
+        ArchiveError::Files(_) | ArchiveError::Missing(_) => {
+            "check the place of the archive, and see docs/audit.md"
         }
     }
 }

@@ -73,11 +73,12 @@ fn main() -> ExitCode {
 /// Runs the command. A signal drops the command, which also removes its temporary files.
 async fn run(cli: Cli, output: Output) -> Result<(), CliError> {
     let session = Session::new(cli.global, output);
+    let is_service = matches!(&cli.command, commands::Command::Audit(it) if it.is_service());
     let work = Box::pin(commands::run(cli.command, &session));
     tokio::select! {
         biased;
         ended = work => ended,
-        () = interrupted() => Err(CliError::Interrupted),
+        () = interrupted() => is_service.then_some(()).ok_or(CliError::Interrupted),
     }
 }
 

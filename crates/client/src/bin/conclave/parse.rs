@@ -6,6 +6,7 @@ use conclave_client::v1;
 use conclave_core::{
     Algorithm, ImportLife, KeyName, KeyringName, PrincipalName, RotationPeriod, WaitingPeriod,
 };
+use conclave_crypto::audit::{check_verifier_key, witness_identity};
 use std::time::Duration;
 
 /// `KEY=VALUE`, split at the first `=`.
@@ -74,9 +75,9 @@ pub(crate) fn interval(text: &str) -> Result<Duration, String> {
             .checked_mul(seconds)
     });
     let seconds = seconds.filter(|it| (1..=crate::limits::SCHEDULE_SECONDS_MAX).contains(it));
-    seconds
-        .map(Duration::from_secs)
-        .ok_or_else(|| "write a second to a year, as in 30s, 5m, 6h or 1d".to_owned())
+    seconds.map(Duration::from_secs).ok_or_else(|| {
+        "write a time between 1 second and 1 year, with its unit: 30s, 5m, 6h or 1d".to_owned()
+    })
 }
 
 pub(crate) fn recipient(text: &str) -> Result<String, String> {
@@ -143,6 +144,19 @@ pub(crate) fn identifier(text: &str) -> Result<Identifier, String> {
     let id = hex::decode(text).ok().filter(|id| id.len() == 16);
     let rule = "write 32 hexadecimal digits, as the list shows them";
     id.map(Identifier).ok_or_else(|| rule.to_owned())
+}
+
+pub(crate) fn verifier_key(text: &str) -> Result<String, String> {
+    let key = text.trim();
+    match check_verifier_key(key) {
+        Ok(()) => Ok(key.to_owned()),
+        Err(_) if witness_identity(key).is_some() => {
+            Err("this is the key of a witness, and not of a cluster".to_owned())
+        }
+        Err(why) => Err(format!(
+            "{why}: give the whole key, as `conclave audit root` prints it"
+        )),
+    }
 }
 
 /// A time in RFC 3339.

@@ -27,5 +27,7 @@ pub(crate) fn run(args: &CompletionsArgs) -> Result<(), CliError> {
 }
 
 pub(crate) fn manual(dir: &Path) -> Result<(), CliError> {
-    clap_mangen::generate_to(Cli::command(), dir).map_err(CliError::file("write into", dir))
+    let made = std::fs::create_dir_all(dir);
+    made.and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
+        .map_err(CliError::file("write into", dir))
 }

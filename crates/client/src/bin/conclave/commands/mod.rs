@@ -97,7 +97,7 @@ pub(crate) enum Command {
     /// Write the manual pages of this program into a directory
     #[command(after_help = "Example:\n  conclave manual ~/.local/share/man/man1")]
     Manual {
-        /// The directory, which must exist
+        /// Where to write them
         dir: std::path::PathBuf,
     },
     /// Print completions for a shell

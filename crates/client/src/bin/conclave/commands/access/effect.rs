@@ -124,7 +124,7 @@ fn effects(present: &Present, change: &RulesChange) -> Vec<String> {
             .any(|it| matches!(it.effect, Effect::Allow | Effect::Deny))
     {
         if present.keyring == "*" {
-            return vec!["nobody gains or loses an act on * itself; `conclave access who KEY` shows the effect on a key".to_owned()];
+            return vec!["rules on * reach the keyrings, too: `conclave access who KEY` shows the effect on a key".to_owned()];
         }
         return vec![format!(
             "nobody gains or loses an act on {}, because other rules decide",

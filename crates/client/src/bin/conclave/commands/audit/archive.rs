@@ -1,23 +1,24 @@
 //! `conclave audit archive`.
 
-use super::cosign::Witnesses;
-use crate::commands::backup::{ask_for_root, checkpoint, page};
+use super::cosign::{self, Witness, Witnesses};
+use crate::commands::backup::{checkpoint, page};
 use crate::error::CliError;
-use crate::parse::interval;
+use crate::parse::{interval, verifier_key};
 use crate::session::Session;
 use clap::Args;
 use conclave_backup::{Archive, ArchiveError, Trust};
 use conclave_client::Client;
+use conclave_crypto::audit::verify_checkpoint;
 use serde_json::json;
 use std::time::Duration;
 
 pub(super) const HELP: &str = "\
 Examples:
   conclave audit archive --to /srv/audit
-  conclave audit archive --to s3://audit/kms --every 1m --witness https://witness.example
+  conclave audit archive --to s3://audit/kms --every 1m --witness 'witness.example+5c1f20a3+BBpc…@http://witness.example:7380'
 
-The archive is a log in the format C2SP tlog-tiles, so other tools can verify it, too. It has no personal data. Only one command
-at a time may write to it. S3 is configured as for backups. See docs/audit.md.";
+The archive is a log in the format C2SP tlog-tiles, so other tools can verify it, too. It has no addresses and no contexts. Only one
+command at a time may write to it. The cluster needs an unsealed node. S3 is configured as for backups. See docs/audit.md.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ArchiveArgs {
@@ -26,81 +27,102 @@ pub(crate) struct ArchiveArgs {
     to: String,
     /// Go on until interrupted, and add the new records this often: 1m, 1h
     #[arg(long, value_name = "TIME", value_parser = interval)]
-    every: Option<Duration>,
+    pub(super) every: Option<Duration>,
     /// Ask this witness to sign each checkpoint; repeat the option for several
-    #[arg(long = "witness", value_name = "URL", value_parser = super::cosign::url)]
-    witnesses: Vec<String>,
+    #[arg(long = "witness", value_name = "KEY@URL", value_parser = cosign::witness)]
+    witnesses: Vec<Witness>,
     /// Accept only a log that this verifier key signs [default: the key that the node names]
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", value_parser = verifier_key)]
     verifier_key: Option<String>,
 }
 
+struct Archiver<'a> {
+    args: &'a ArchiveArgs,
+    session: &'a Session,
+    client: Client,
+    witnesses: Witnesses,
+    verifier_key: Option<String>,
+    /// The size that this command has published last.
+    published: u64,
+}
+
 pub(super) async fn run(args: &ArchiveArgs, session: &Session) -> Result<(), CliError> {
-    let (client, witnesses) = (session.client()?, Witnesses::new(&args.witnesses)?);
-    let key = match &args.verifier_key {
-        Some(key) => key.trim().to_owned(),
-        None => ask_for_root(&client).await?.0.verifier_key,
+    let mut archiver = Archiver {
+        args,
+        session,
+        client: session.client()?,
+        witnesses: Witnesses::new(&args.witnesses)?,
+        verifier_key: args.verifier_key.clone(),
+        published: 0,
     };
+    let Some(every) = args.every else {
+        return archiver.add().await;
+    };
+    // No failure ends a schedule. Otherwise one node with a wrong answer could stop the archive.
     loop {
-        let added = add(&client, &args.to, &key, &witnesses, session).await;
-        let Some(every) = args.every else {
-            return added;
-        };
-        match added {
-            Err(alarm @ CliError::Archive(ArchiveError::TwoHistories(_))) => return Err(alarm),
-            Err(error) => session.output.error(&error),
-            Ok(()) => {}
+        if let Err(error) = archiver.add().await {
+            session.output.error(&error);
         }
         tokio::time::sleep(every).await;
     }
 }
 
-async fn add(
-    client: &Client,
-    place: &str,
-    key: &str,
-    witnesses: &Witnesses,
-    session: &Session,
-) -> Result<(), CliError> {
-    let (trust, mut growing) = (Trust::new(key)?, Archive::grow(place, key)?);
-    let newest = checkpoint::prove(client, 0).await?.checkpoint;
-    let (before, (size, _)) = (growing.next(), checkpoint::signed(&trust, &newest)?);
-    // Finds another history before any of its records is stored.
-    if before > size
-        || (before > 0
-            && checkpoint::log_at(client, &trust, before).await?.root()
-                != growing.published().root())
-    {
-        return Err(ArchiveError::TwoHistories(before).into());
-    }
-    while growing.next() < size {
-        for entry in page(client, growing.next()..size).await? {
-            growing.push(&entry.leaf)?;
+impl Archiver<'_> {
+    async fn add(&mut self) -> Result<(), CliError> {
+        let (client, place, output) = (&self.client, &self.args.to, self.session.output);
+        let newest = checkpoint::prove(client, 0).await?;
+        let key = self.verifier_key.get_or_insert(newest.verifier_key);
+        let (size, _) =
+            verify_checkpoint(key, &newest.checkpoint).map_err(|why| ArchiveError::Checkpoint {
+                place: "the cluster's log".to_owned(),
+                why,
+            })?;
+        let (trust, mut growing) = (Trust::new(key)?, Archive::grow(place, key)?);
+        let before = growing.next();
+        if before < self.published {
+            return Err(ArchiveError::Damaged(format!(
+                "{place}: the checkpoint of {} records",
+                self.published
+            ))
+            .into());
         }
-    }
-    let archive = growing.finish(&newest)?;
-    let (mut lines, mut failures) = (String::new(), Vec::new());
-    for answer in witnesses.ask(&archive, before).await {
-        match answer {
-            Ok(signed) => lines += &signed,
-            Err(error) => failures.push(error),
+        // Finds another history before any of its records is stored.
+        if before > size
+            || (before > 0
+                && checkpoint::log_at(client, &trust, before).await?.root()
+                    != growing.published().root())
+        {
+            return Err(ArchiveError::TwoHistories(before).into());
         }
+        while growing.next() < size {
+            for entry in page(client, growing.next()..size).await? {
+                growing.push(&entry.leaf)?;
+            }
+        }
+        let grown = growing.finish(&newest.checkpoint)?;
+        // A witness that is down must not stop the archive.
+        let (lines, mut failures) = self.witnesses.ask(growing.published(), &grown).await;
+        let count = |checkpoint: &str| checkpoint.matches("\n\u{2014} ").count().saturating_sub(1);
+        let (added, signed, earlier) = (
+            size - before,
+            lines.lines().count(),
+            count(growing.published().checkpoint()),
+        );
+        growing.publish(&grown, &lines)?;
+        self.published = size;
+        output.print(
+            || format!("{place} has {size} records, {added} of them new; witnesses that signed: {signed}"),
+            || json!({ "archive": place, "size": size, "added": added, "witnesses": signed }),
+        )?;
+        if signed < earlier {
+            output.note(&format!(
+                "warning: the checkpoint before this one had {earlier} witnesses"
+            ));
+        }
+        let last = failures.pop();
+        for error in &failures {
+            output.error(error);
+        }
+        last.map_or(Ok(()), Err)
     }
-    // A witness that is down must not stop the archive.
-    archive.publish(&lines, before)?;
-    let signed = witnesses.count() - failures.len();
-    session.output.print(
-        || {
-            format!(
-                "{place} has {size} records, {} of them new; witnesses that signed: {signed}",
-                size - before
-            )
-        },
-        || json!({ "archive": place, "size": size, "added": size - before, "witnesses": signed }),
-    )?;
-    let last = failures.pop();
-    for error in &failures {
-        session.output.error(error);
-    }
-    last.map_or(Ok(()), Err)
 }

@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::https::causes;
 use crate::limits::{WITNESS_ANSWER_BYTES_MAX, WITNESS_DEADLINE, WITNESSES_MAX};
+use crate::output::Output;
 use crate::show;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,7 +21,13 @@ const RETRY: &str = "check the witness's URL, and ask its owner whether it runs 
 const ALARM: &str = "somebody has shown this witness another log of this cluster: keep the archive, and call the security officer. \
                      A restore that lost records looks the same (docs/audit.md)";
 
-pub(super) struct Witnesses(Vec<(Client, String)>);
+#[derive(Clone, Debug)]
+pub(super) struct Witness {
+    key: String,
+    url: String,
+}
+
+pub(super) struct Witnesses(Vec<(Client, Witness)>);
 
 /// The name of each witness that has signed, and when it signed.
 pub(super) type Witnessed<'a> = BTreeSet<(&'a str, String)>;
@@ -36,13 +43,26 @@ pub(crate) struct QuorumArgs {
     witnesses: Option<usize>,
 }
 
-pub(super) fn url(text: &str) -> Result<String, &'static str> {
-    let is_plain =
-        |it: Url| matches!(it.scheme(), "http" | "https") && !text.contains(['@', '?', '#']);
-    let url = Url::parse(text)
-        .is_ok_and(is_plain)
-        .then(|| text.trim_end_matches('/').to_owned());
-    url.ok_or("write a URL like https://witness.example")
+/// Reads `KEY@URL`.
+pub(super) fn witness(text: &str) -> Result<Witness, &'static str> {
+    let form = "write KEY@URL, with the key that the witness printed and a URL like http://witness.example:7380";
+    let (public, url) = text.rsplit_once('@').ok_or(form)?;
+    let is_plain = |it: Url| matches!(it.scheme(), "http" | "https") && !url.contains(['?', '#']);
+    Ok(Witness {
+        key: key(public)?,
+        url: Url::parse(url)
+            .is_ok_and(is_plain)
+            .then(|| url.trim_end_matches('/').to_owned())
+            .ok_or(form)?,
+    })
+}
+
+/// The one line of `lines` that is this witness's valid signature of `checkpoint`. Any other line could spoil the checkpoint.
+fn line_of(witness: &Witness, checkpoint: &str, lines: &str) -> Option<String> {
+    let mut lines = lines.split_inclusive('\n');
+    lines
+        .find(|it| cosigned_at(&witness.key, &format!("{checkpoint}{it}")).is_ok())
+        .map(str::to_owned)
 }
 
 fn key(text: &str) -> Result<String, &'static str> {
@@ -52,18 +72,19 @@ fn key(text: &str) -> Result<String, &'static str> {
 }
 
 impl Witnesses {
-    pub(super) fn new(urls: &[String]) -> Result<Self, CliError> {
-        if urls.len() > WITNESSES_MAX {
+    pub(super) fn new(all: &[Witness]) -> Result<Self, CliError> {
+        if all.len() > WITNESSES_MAX {
             return Err(CliError::Usage {
                 problem: format!(
                     "a checkpoint can have {WITNESSES_MAX} witnesses, and {} were given",
-                    urls.len()
+                    all.len()
                 ),
                 remedy: "leave some of them out",
             });
         }
         share_tls_provider();
-        let witness = |url: &String| {
+        let connect = |witness: &Witness| {
+            let url = &witness.url;
             let mut client = Client::builder()
                 .redirect(Policy::none())
                 .timeout(WITNESS_DEADLINE);
@@ -74,33 +95,37 @@ impl Witnesses {
                 client
                     .build()
                     .map_err(|it| failed(url, causes(it), RETRY))?,
-                url.clone(),
+                witness.clone(),
             ))
         };
-        urls.iter().map(witness).collect::<Result<_, _>>().map(Self)
+        all.iter().map(connect).collect::<Result<_, _>>().map(Self)
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    /// The signature lines of each witness. `known` is the size that they have probably seen last.
-    pub(super) async fn ask(&self, archive: &Archive, known: u64) -> Vec<Result<String, CliError>> {
-        join_all(
+    /// Returns the signature lines for the new checkpoint, and why some witnesses did not sign. If the log has not grown, such a witness
+    /// keeps its earlier signature.
+    pub(super) async fn ask(&self, old: &Archive, new: &Archive) -> (String, Vec<CliError>) {
+        let answers = join_all(
             self.0
                 .iter()
-                .map(|(client, url)| ask(client, url, archive, known)),
+                .map(|(client, it)| ask(client, it, new, old.size())),
         )
-        .await
+        .await;
+        let (mut lines, mut failures) = (BTreeSet::new(), Vec::new());
+        for ((_, witness), answer) in self.0.iter().zip(answers) {
+            let line = answer.map_err(|error| failures.push(error)).ok();
+            lines.extend(line.or_else(|| line_of(witness, new.checkpoint(), old.checkpoint())));
+        }
+        (lines.into_iter().collect(), failures)
     }
 }
 
 async fn ask(
     client: &Client,
-    url: &str,
+    witness: &Witness,
     archive: &Archive,
     known: u64,
 ) -> Result<String, CliError> {
+    let url = &witness.url;
     let mut answer = post(client, url, archive, known).await?;
     if let (409, size) = &answer
         && let Ok(size) = size.trim().parse::<u64>()
@@ -118,23 +143,9 @@ async fn ask(
         }
         answer = post(client, url, archive, size).await?;
     }
-    // The lines of one witness must not spoil the checkpoint.
-    let origin = archive.checkpoint().lines().next();
-    let is_signature = |line: &str| {
-        let parts = line
-            .strip_prefix("\u{2014} ")
-            .and_then(|it| it.split_once(' '));
-        parts.is_some_and(|(name, it)| {
-            let is_name =
-                !name.is_empty() && name.chars().all(|it| it.is_ascii_graphic() && it != '+');
-            is_name && Some(name) != origin && STANDARD.decode(it).is_ok_and(|it| it.len() > 4)
-        })
-    };
     match answer {
-        (200, lines) if lines.ends_with('\n') && lines.split_terminator('\n').all(is_signature) => {
-            Ok(lines)
-        }
-        (200, _) => Err(failed(url, "its answer is no signature", RETRY)),
+        (200, lines) => line_of(witness, archive.checkpoint(), &lines)
+            .ok_or_else(|| failed(url, "its answer has no valid signature by its key", RETRY)),
         (422, _) => Err(failed(
             url,
             "the log does not begin with the log that the witness has seen",
@@ -189,36 +200,52 @@ fn failed(url: &str, why: impl Display, remedy: &'static str) -> CliError {
 impl QuorumArgs {
     /// One key under two names counts once.
     pub(super) fn check(&self, checkpoint: &str) -> Result<Witnessed<'_>, CliError> {
-        let keys = || {
-            self.witness_keys
-                .iter()
-                .map(|it| (witness_identity(it), it))
-        };
-        let given = keys().collect::<BTreeMap<_, _>>().len();
-        let needed = self.witnesses.unwrap_or(given);
-        if needed > given {
+        let (keys, needed) = self.quorum();
+        if needed > keys.len() {
             return Err(CliError::Usage {
                 problem: format!(
-                    "--witnesses is {needed}, and only {given} different key(s) were given"
+                    "--witnesses is {needed}, and only {} different key(s) were given",
+                    keys.len()
                 ),
                 remedy: "add a --witness-key for each witness that you trust",
             });
         }
-        let signed = keys().filter_map(|(identity, key)| {
-            let at = show::time_ms(cosigned_at(key, checkpoint).ok()?.saturating_mul(1_000));
-            Some((identity, (key.split('+').next()?, at)))
-        });
-        let signed: Witnessed<'_> = signed.collect::<BTreeMap<_, _>>().into_values().collect();
+        let (mut signed, mut missing) = (Vec::new(), Vec::new());
+        for key in keys {
+            let name = key.split('+').next().unwrap_or_default();
+            match cosigned_at(key, checkpoint) {
+                Ok(at) => signed.push((name, show::time_ms(at.saturating_mul(1_000)))),
+                Err(_) => missing.push(name),
+            }
+        }
         if signed.len() < needed {
             return Err(CliError::Witness {
                 problem: format!(
-                    "{} of your witnesses signed this checkpoint, and you need {needed}",
-                    signed.len()
+                    "{} of your witnesses signed this checkpoint, and you need {needed}; missing: {}",
+                    signed.len(),
+                    missing.join(", ")
                 ),
-                remedy: "do not trust this log yet: others may see another one. Only an archive has signatures of witnesses, and so \
-                         do proofs from `conclave audit prove --archive`",
+                remedy: "do not trust this log yet, because others may see another one. Ask the operators for an archive with these \
+                         signatures, or for a proof from such an archive",
             });
         }
-        Ok(signed)
+        Ok(signed.into_iter().collect())
+    }
+
+    pub(super) fn warn_if_weak(&self, output: Output) {
+        let (keys, needed) = self.quorum();
+        if !keys.is_empty() && needed <= keys.len() / 2 {
+            output.note("warning: demand more than half of your witnesses, or two histories can each have their own witnesses");
+        }
+    }
+
+    fn quorum(&self) -> (Vec<&str>, usize) {
+        let keys = self
+            .witness_keys
+            .iter()
+            .map(|it| (witness_identity(it), it.as_str()));
+        let keys: Vec<_> = keys.collect::<BTreeMap<_, _>>().into_values().collect();
+        let needed = self.witnesses.unwrap_or(keys.len());
+        (keys, needed)
     }
 }

@@ -8,12 +8,12 @@ use crate::parse::{key_name, keyring, moment, principal};
 use crate::session::Session;
 use crate::{files, output, show};
 use clap::{Args, ValueEnum};
-use conclave_client::store::v1::AuditRecord;
+use conclave_client::store::v1::{AuditRecord, Outcome};
 use conclave_client::{Client, v1};
 use conclave_core::audit::leaf_hash;
 use prost_types::Timestamp;
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 pub(super) const HELP: &str = "\
@@ -21,8 +21,8 @@ Examples:
   conclave audit export --since 2030-01-01T00:00:00Z --until 2030-04-01T00:00:00Z --key payments --outcome denied
   conclave audit export --format ocsf --follow --cursor /var/lib/siem/cursor --out /var/log/conclave/audit.jsonl
 
-Each record is one line of JSON. With --cursor, the next run goes on after the last record that was written. After a crash, some
-records can come twice. The lines have personal data, and `conclave audit forget` cannot erase it there.";
+Each record is one line of JSON. With --cursor, the next run goes on where this one ends; use one cursor for each filter. After a
+crash, some records can come twice. The lines contain personal data. `conclave audit forget` cannot erase your copies.";
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
@@ -33,9 +33,9 @@ pub(crate) struct ExportArgs {
     filter: Filter,
     /// Go on until interrupted, and write each new record
     #[arg(long, conflicts_with = "until")]
-    follow: bool,
+    pub(super) follow: bool,
     /// Note in this file how far the export has come, and go on from there
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "until")]
     cursor: Option<PathBuf>,
     /// Append to this file, and sync it before the cursor moves [default: standard output]
     #[arg(long, value_name = "FILE")]
@@ -61,7 +61,7 @@ struct Filter {
     /// Only the records of this caller
     #[arg(long, value_name = "NAME", value_parser = principal)]
     principal: Option<String>,
-    /// Only the records about this key or alias, or about this keyring
+    /// Only the records about this key or alias, or about this keyring. Also each record that counts several refusals
     #[arg(long, value_name = "NAME", value_parser = |it: &str| if it.contains('/') { key_name(it) } else { keyring(it) })]
     key: Option<String>,
     /// Only records with this outcome; repeat the option for several
@@ -83,13 +83,15 @@ impl Filter {
                 .iter()
                 .any(|it| *it == key || it.split('/').next() == Some(key))
         };
+        // Such a record names only the key of the first refusal. Otherwise a caller could hide a refusal behind others.
+        let is_shared = record.count > 1 && record.outcome() != Outcome::Allowed;
         self.since.is_none_or(|it| record.time_ms >= ms(it))
             && self.until.is_none_or(|it| record.time_ms < ms(it))
             && self
                 .principal
                 .as_ref()
                 .is_none_or(|it| *it == record.principal)
-            && self.key.as_ref().is_none_or(is_about)
+            && (self.key.as_ref().is_none_or(is_about) || is_shared)
             && (self.outcomes.is_empty() || self.outcomes.contains(&show::outcome(record.outcome)))
     }
 }
@@ -100,6 +102,24 @@ fn ms(moment: Timestamp) -> u64 {
 }
 
 pub(super) async fn run(args: &ExportArgs, session: &Session) -> Result<(), CliError> {
+    let is_backwards = args
+        .filter
+        .since
+        .zip(args.filter.until)
+        .is_some_and(|(since, until)| ms(since) > ms(until));
+    for (is_wrong, problem, remedy) in [
+        (is_backwards, "--since is later than --until", "swap them"),
+        (
+            args.cursor.is_some() && args.cursor == args.out,
+            "--cursor and --out name the same file",
+            "name two files",
+        ),
+    ] {
+        if is_wrong {
+            let problem = problem.to_owned();
+            return Err(CliError::Usage { problem, remedy });
+        }
+    }
     let client = session.client()?;
     let mut last = args
         .cursor
@@ -114,6 +134,12 @@ pub(super) async fn run(args: &ExportArgs, session: &Session) -> Result<(), CliE
             Err(CliError::Client(error)) if args.follow && error.call().is_some_and(is_passing) => {
                 session.output.error(&error.into());
                 wait = wait.max(client.deadline());
+            }
+            // A service must not end as a success when its reader has died.
+            Err(CliError::BrokenPipe) if args.follow || args.cursor.is_some() => {
+                return Err(CliError::file("write", Path::new("standard output"))(
+                    ErrorKind::BrokenPipe.into(),
+                ));
             }
             ended => return ended,
         }

@@ -101,6 +101,15 @@ Examples:
     },
 }
 
+impl AuditCommand {
+    /// Whether a signal is the usual way to end the command.
+    pub(crate) fn is_service(&self) -> bool {
+        matches!(self, Self::Witness(_))
+            || matches!(self, Self::Export(it) if it.follow)
+            || matches!(self, Self::Archive(it) if it.every.is_some())
+    }
+}
+
 pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), CliError> {
     match command {
         AuditCommand::List {

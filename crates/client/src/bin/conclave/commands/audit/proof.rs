@@ -5,7 +5,7 @@ use crate::destination::Destination;
 use crate::error::CliError;
 use crate::files;
 use crate::limits::PROOF_BYTES_MAX;
-use crate::parse::key_name;
+use crate::parse::{key_name, verifier_key};
 use crate::session::Session;
 use crate::show;
 use clap::Args;
@@ -26,7 +26,7 @@ pub(crate) struct ProveArgs {
     #[arg(long, value_name = "PLACE", requires = "verifier_key")]
     archive: Option<String>,
     /// The cluster's verifier key
-    #[arg(long, value_name = "KEY", requires = "archive")]
+    #[arg(long, value_name = "KEY", requires = "archive", value_parser = verifier_key)]
     verifier_key: Option<String>,
     /// Where to write it [default: standard output]
     #[arg(long, value_name = "FILE")]
@@ -41,6 +41,9 @@ pub(crate) struct VerifyArgs {
     /// The cluster's verifier key
     #[arg(long, value_name = "KEY")]
     verifier_key: String,
+    /// Only for an archive: it must also begin with the log of this signed checkpoint
+    #[arg(long, value_name = "FILE")]
+    checkpoint: Option<PathBuf>,
     #[command(flatten)]
     quorum: QuorumArgs,
 }
@@ -129,8 +132,15 @@ async fn write(proofs: v1::RecordProofs, to: Option<&Path>) -> Result<(), CliErr
 
 pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
     let place = args.file.to_string_lossy();
+    args.quorum.warn_if_weak(session.output);
     if args.file.is_dir() || place.contains("://") {
         return verify_archive(&place, args, session);
+    }
+    if args.checkpoint.is_some() {
+        return Err(CliError::Usage {
+            problem: format!("--checkpoint needs an archive, and {place} is none"),
+            remedy: "name the directory of an archive, or leave out --checkpoint",
+        });
     }
     let (bytes, refused) = (files::read(&args.file, PROOF_BYTES_MAX)?, |why| {
         refused(&args.file, why)
@@ -157,9 +167,24 @@ pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliErro
 }
 
 fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
-    let archive = Archive::open(place, &args.verifier_key)?;
+    let key = verifier_key(&args.verifier_key).map_err(|problem| CliError::Usage {
+        problem,
+        remedy: "get the cluster's verifier key from somebody whom you trust",
+    })?;
+    let archive = Archive::open(place, &key)?;
     let witnessed = args.quorum.check(archive.checkpoint())?;
     archive.verify()?;
+    if let Some(path) = &args.checkpoint {
+        let (text, name) = (files::read(path, PROOF_BYTES_MAX)?, path.to_string_lossy());
+        if !archive.begins_with(&String::from_utf8_lossy(&text), &name)? {
+            return Err(CliError::Witness {
+                problem: format!(
+                    "the cluster has signed two histories: the archive does not begin with the log of {name}"
+                ),
+                remedy: "keep the archive and the checkpoint as evidence, and call the security officer",
+            });
+        }
+    }
     let (size, root) = (archive.size(), hex::encode(archive.root()));
     session.output.print(
         || {

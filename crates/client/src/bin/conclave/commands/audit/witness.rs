@@ -1,4 +1,4 @@
-//! `conclave audit witness`: signs a checkpoint only if its log begins with the log of the last one (C2SP tlog-witness).
+//! `conclave audit witness`: signs a checkpoint only if it extends the log that the witness signed last (C2SP tlog-witness).
 
 use crate::error::CliError;
 use crate::files;
@@ -11,7 +11,7 @@ use clap::Args;
 use conclave_core::audit::{Hash, is_consistent};
 use conclave_core::{AuditTree, sha256};
 use conclave_crypto::AuditSigningSeed;
-use conclave_crypto::audit::{check_verifier_key, cosign, verify_checkpoint, witness_key};
+use conclave_crypto::audit::{cosign, verify_checkpoint, witness_key};
 use conclave_env::os::{HttpAnswer, HttpRequest, OsClock, OsEntropy, serve_http};
 use conclave_env::{Clock as _, Entropy as _};
 use parking_lot::Mutex;
@@ -42,7 +42,7 @@ pub(crate) struct WitnessArgs {
     #[arg(long, value_name = "HOST:PORT")]
     listen: String,
     /// The verifier key of a cluster; repeat the option for several
-    #[arg(long = "log", value_name = "KEY", required = true, value_parser = log)]
+    #[arg(long = "log", value_name = "KEY", required = true, value_parser = crate::parse::verifier_key)]
     logs: Vec<String>,
 }
 
@@ -52,12 +52,6 @@ fn name(text: &str) -> Result<String, &'static str> {
     is_good
         .then(|| text.to_owned())
         .ok_or("write at most 200 ASCII characters, without spaces and without +")
-}
-
-fn log(text: &str) -> Result<String, String> {
-    check_verifier_key(text)
-        .map(|()| text.to_owned())
-        .map_err(|it| it.to_string())
 }
 
 struct Witness {
@@ -197,15 +191,16 @@ impl Witness {
                 ..HttpAnswer::line(409, last.0)
             });
         }
-        // Without what strangers may have added.
+        // Only the line that verifies: with other lines, a stranger could make the stored file too long.
         let (text, signatures) = checkpoint.rsplit_once("\n\n").unwrap_or_default();
-        let own = format!("\u{2014} {} ", origin(key));
-        let own = signatures
+        let mut notes = signatures
             .split_inclusive('\n')
-            .filter(|it| it.starts_with(&own));
-        let checkpoint = format!("{text}\n\n{}", own.collect::<String>());
+            .map(|it| format!("{text}\n\n{it}"));
+        let checkpoint = notes
+            .find(|it| verify_checkpoint(key, it).is_ok())
+            .expect("one line has verified");
         if !is_consistent(last, new, &proof) {
-            self.keep_refused(&path, &checkpoint, new.0)?;
+            self.keep_refused(&path, &checkpoint, last.0 == new.0 && last.1 != new.1)?;
             return Ok(HttpAnswer::line(
                 422,
                 "this log does not begin with the log that the witness has seen",
@@ -217,17 +212,28 @@ impl Witness {
         Ok(HttpAnswer::line(200, line.trim_end()))
     }
 
-    /// The signed checkpoint is evidence. Only the first one is kept, so that nobody can overwrite it or fill the disk.
-    fn keep_refused(&self, last: &Path, checkpoint: &str, size: u64) -> Result<(), CliError> {
-        let path = last.with_extension("refused");
+    /// The signed checkpoint is evidence. Only the first one of each kind is kept, so that nobody can overwrite it or fill the disk.
+    /// Anybody can send a wrong proof, but only the log can sign two roots for one size.
+    fn keep_refused(&self, last: &Path, checkpoint: &str, is_proved: bool) -> Result<(), CliError> {
+        let (extension, what) = if is_proved {
+            (
+                "two-histories",
+                "the log has signed two roots for the same size",
+            )
+        } else {
+            ("refused", "a checkpoint came without a valid proof")
+        };
+        let path = last.with_extension(extension);
         if !path.exists() {
+            let signed = read(last)?.unwrap_or_default();
+            files::replace(
+                &path.with_extension(format!("{extension}-signed")),
+                signed.as_bytes(),
+            )?;
             files::replace(&path, checkpoint.as_bytes())?;
             self.output.error(&CliError::Witness {
-                problem: format!(
-                    "a checkpoint of {size} records came without a valid proof; it is kept in {}",
-                    path.display()
-                ),
-                remedy: "the log may have two histories: tell its auditors",
+                problem: format!("{what}; the checkpoint is kept in {}", path.display()),
+                remedy: "tell the log's auditors, and see \"Two histories\" in docs/audit.md",
             });
         }
         Ok(())
@@ -301,13 +307,16 @@ mod tests {
         let key = witness_key(&first.seed, "w").unwrap();
         drop(first);
         let after = |leaf: u8| format!("\n{}", STANDARD.encode(leaf_hash(&[leaf])));
+        // With this line, and the witness's own, the checkpoint would be too long to be read again.
+        let padding = format!("\u{2014} log {}\n", "A".repeat(65_360));
         for (old, checkpoint, status) in [
             ("0".to_owned(), signed(1, "other", "ab"), 404),
             ("0".to_owned(), signed(2, "log", "ab"), 403),
             ("00".to_owned(), signed(1, "log", "ab"), 400),
             ("3".to_owned(), signed(1, "log", "ab"), 400),
-            ("0".to_owned(), signed(1, "log", "ab"), 200),
+            ("0".to_owned(), signed(1, "log", "ab") + &padding, 200),
             ("0".to_owned(), signed(1, "log", "xyz"), 409),
+            ("2".to_owned(), signed(1, "log", "abz"), 422),
             ("2".to_owned(), signed(1, "log", "ax"), 422),
             (format!("2{}", after(b'c')), signed(1, "log", "axc"), 422),
             ("2".to_owned(), signed(1, "log", "abc"), 422),
@@ -322,7 +331,9 @@ mod tests {
             let cosigned = checkpoint + std::str::from_utf8(&answer.body).unwrap();
             assert_eq!(cosigned_at(&key, &cosigned).is_ok(), status == 200);
         }
-        let refused = dir.path().join(file_name("log")).with_extension("refused");
-        assert_eq!(read(&refused).unwrap(), Some(signed(1, "log", "ax")));
+        for (kind, leaves) in [("refused", "abz"), ("two-histories", "ax")] {
+            let kept = dir.path().join(file_name("log")).with_extension(kind);
+            assert_eq!(read(&kept).unwrap(), Some(signed(1, "log", leaves)));
+        }
     }
 }

@@ -58,7 +58,7 @@ pub(crate) async fn log_at(
     Ok(log.ok_or(ClientError::BadAnswer { what })?)
 }
 
-pub(crate) fn signed(trust: &Trust, checkpoint: &str) -> Result<(u64, Hash), BackupError> {
+fn signed(trust: &Trust, checkpoint: &str) -> Result<(u64, Hash), BackupError> {
     let mut trust = trust.clone();
     trust.add_checkpoint(checkpoint)?;
     Ok(trust.newest().unwrap_or_default())

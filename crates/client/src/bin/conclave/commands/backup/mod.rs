@@ -133,7 +133,7 @@ fn text(shown: &Value) -> String {
 }
 
 /// The root of the audit log, and the verifier key that comes with it. TLS vouches for the node.
-pub(super) async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
+async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
     let root = client.audit_root(v1::AuditRootRequest::default()).await?;
     if root.verifier_key.is_empty() {
         return Err(CliError::NothingDone {
