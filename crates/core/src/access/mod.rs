@@ -61,7 +61,7 @@ impl Access {
             .about(call.principal)
             .chain(self.above.about(call.principal))
         {
-            is_closed |= rule.effect == Effect::Close;
+            is_closed |= matches!(rule.effect, Effect::Close);
             if !rule.covers(act, target) {
                 continue;
             }

@@ -99,10 +99,12 @@ impl<'a> Words<'a> {
             ..Rule::bare(effect, scope)
         };
         if self.skip("when") {
+            let mut conditions = BTreeSet::new();
             self.list("and", |words| {
-                rule.when.insert(words.condition()?);
+                conditions.insert(words.condition()?);
                 Ok(())
             })?;
+            rule.when = conditions.into_iter().collect();
         }
         Ok(rule)
     }

@@ -70,6 +70,7 @@ fn cancels(bar: &Rule, rule: &Rule, target: Target<'_>) -> bool {
         && (is_key || bar.scope == rule.scope || !matches!(bar.scope, Scope::Key(_)))
         && bar
             .when
-            .difference(&rule.when)
+            .iter()
+            .filter(|it| !rule.when.contains(it))
             .all(|it| is_key && matches!(it, Condition::Label { .. }))
 }

@@ -10,7 +10,7 @@ use crate::context::{EncryptionContext, Labels, Pairs};
 use crate::ids::TimeMs;
 use crate::key::Key;
 use crate::names::{KeyName, KeyringName, PrincipalName};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
@@ -26,8 +26,10 @@ pub struct Rule {
     pub principal: Option<PrincipalName>,
     pub acts: Acts,
     pub scope: Scope,
-    /// All conditions must hold.
-    pub when: BTreeSet<Condition>,
+    /// All conditions must hold. They are sorted, and none comes twice. A set would take ten times the memory, and decisions wait for
+    /// memory most of the time.
+    #[serde(deserialize_with = "sorted")]
+    pub when: Box<[Condition]>,
     pub later: Later<()>,
 }
 
@@ -109,7 +111,7 @@ impl Rule {
             principal: None,
             acts: Acts::default(),
             scope,
-            when: BTreeSet::new(),
+            when: Box::default(),
             later: Later::default(),
         }
     }
@@ -314,6 +316,10 @@ impl<'a> From<&'a Scope> for Target<'a> {
             Scope::Key(name) => Self::key(name, None),
         }
     }
+}
+
+fn sorted<'de, D: Deserializer<'de>>(stored: D) -> Result<Box<[Condition]>, D::Error> {
+    Ok(BTreeSet::deserialize(stored)?.into_iter().collect())
 }
 
 fn has(pairs: Option<&Pairs>, name: &str, value: &str) -> bool {
