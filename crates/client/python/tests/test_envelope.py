@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import subprocess
 from io import BytesIO
 from itertools import cycle, islice
@@ -9,6 +10,7 @@ from itertools import cycle, islice
 from cluster import PATIENCE_S, PROGRAMS, ROOT, Case, ClusterCase
 
 from conclave import StreamSummary, errors
+from conclave._envelope import _write
 from conclave._stream import MAGIC, Header, _nonce, encrypt_chunks, open_chunks
 
 CHUNK = 65_536
@@ -33,6 +35,12 @@ class Pipe:
 
 
 class Vectors(Case):
+    def test_a_full_pipe_is_an_error(self) -> None:
+        ends = os.pipe()
+        os.set_blocking(ends[1], False)
+        with open(ends[0], "rb"), open(ends[1], "wb", buffering=0) as target, self.assertRaises(BlockingIOError):
+            _write(target, bytes(1 << 22))
+
     def test_the_vectors_of_streams(self) -> None:
         vectors = json.loads((ROOT / "docs/format/vectors/stream-v1.json").read_text())["vectors"]
         self.assertTrue(vectors)

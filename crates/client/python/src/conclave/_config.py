@@ -51,7 +51,7 @@ def identity(
 def _file(given: File | None, variable: str) -> Path:
     path = Path(_variable(variable) if given is None else given)
     # Errors repeat the names of files.
-    if "PRIVATE KEY-----" in str(path):
+    if "PRIVATE KEY-----" in str(path) or "LS0tLS1CRUdJT" in str(path):  # the same in base64
         raise ConfigError(f"{variable} or its argument holds a key: give the name of a file", "BAD_CREDENTIALS")
     # The file is read again later, and the program may have changed its directory by then.
     return path.absolute()

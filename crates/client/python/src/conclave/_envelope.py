@@ -4,6 +4,7 @@ The cluster encrypts small input as one message. For large input, the cluster ma
 client encrypts the chunks itself.
 """
 
+import io
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -76,6 +77,8 @@ def _write(target: Writer, data: bytes) -> int:
     rest = data
     while rest:
         count = target.write(rest)
+        if count is None and isinstance(target, io.RawIOBase):
+            raise BlockingIOError("the target takes no bytes just now: give a file that blocks")
         if count == 0:
             raise OSError("the target takes no more bytes")
         rest = b"" if count is None else rest[count:]
