@@ -48,6 +48,7 @@ key=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 [[ -z $(git status --porcelain) ]] || fail 'there are changes that are not committed: commit or remove them'
 
+commit=$(git rev-parse HEAD)
 version=$(cluster/release/version.sh)
 readonly out=target/dist/$version
 [[ ! -e $out ]] || fail "$out exists already: delete it to make this release again"
@@ -75,6 +76,7 @@ $fixes"
 echo "$checks"
 
 cluster/release/build.sh "$work/build"
+[[ $(git rev-parse HEAD) == "$commit" && -z $(git status --porcelain) ]] || fail 'the checkout has changed during the release: begin again'
 cat >"$work/build/out/NOTES.md" <<END
 # Conclave $version
 $(changes "$section")
@@ -83,7 +85,7 @@ $checks
 
 ## Build
 
-- commit $(git rev-parse HEAD)
+- commit $commit
 - $(rustc --version)
 - $(cc --version | sed -n 1p)
 END
