@@ -54,9 +54,14 @@ class Store(BaseHTTPRequestHandler):
             item = "<Contents><Key>{}</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
             items = "".join(item.format(prefix + it.name) for it in (self.file() / prefix).glob("*"))
             return self.answer(200, f"<ListBucketResult>{items}</ListBucketResult>".encode())
+        if not self.file().is_file():
+            return self.answer(404)
         data = self.file().read_bytes()
+        if "Range" not in self.headers:
+            return self.answer(200, data)
         first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
         self.answer(206, data[first : last + 1], [("Content-Range", f"bytes {first}-{last}/{len(data)}")])
 
 
+ThreadingHTTPServer.request_queue_size = 128
 ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Store).serve_forever()

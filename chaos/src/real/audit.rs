@@ -14,6 +14,7 @@ pub async fn audit_log(client: &Client) -> Result<Vec<AuditEntry>> {
             start: u64::try_from(entries.len())?,
             page_size: 1_000,
             newest: false,
+            only_leaves: false,
             consistency: ReadConsistency::Linearizable.into(),
         };
         let page = client.list_audit(request).await?.entries;

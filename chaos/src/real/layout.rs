@@ -33,6 +33,8 @@ pub struct Options {
     pub hsm: HsmKind,
     /// Where each node listens, in the order of their ids.
     pub hosts: [Ipv4Addr; 3],
+    /// Whether the nodes read the folder `archive`. Personal data then expires at once.
+    pub has_archive: bool,
 }
 
 impl Default for Options {
@@ -42,6 +44,7 @@ impl Default for Options {
             snapshot: (20_000, 128 << 20),
             hsm: HsmKind::SoftHsm,
             hosts: [Ipv4Addr::LOCALHOST; 3],
+            has_archive: false,
         }
     }
 }
@@ -210,6 +213,9 @@ impl Layout {
             pki = pki.display(),
             web = self.web(id),
         )?;
+        if self.options.has_archive {
+            text += "[archive]\nplace = \"../archive\"\nkeep_personal_data_days = 0\n";
+        }
         self.write_hsm(&mut text, id)?;
         Ok(text)
     }

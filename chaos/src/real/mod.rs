@@ -9,6 +9,7 @@ mod clock;
 mod cluster;
 mod disk;
 pub mod every_call;
+mod fill;
 pub mod havoc;
 mod history;
 mod layout;

@@ -279,6 +279,7 @@ impl Recovery {
             ),
             records: Vec::new(),
             sources: Vec::new(),
+            archive: None,
             now: self.old.time(),
             trust: self.trust.clone(),
             cluster: Some(CLUSTER),

@@ -234,6 +234,7 @@ impl Machine {
             network: Arc::new(SimNetwork::new(identity, self.wires.clone())),
             storage: Arc::new(self.disk.clone()),
             hsm: self.hsm.clone(),
+            archive: None,
         };
         let level = match self.upgraded_at {
             None => Level::NEWEST,

@@ -138,7 +138,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Unknown { .. } => It::Storage {
             fault: "no space is left: free some space".to_owned(),
         },
-        It::Storage { .. } => It::Hsm(HsmError::Lost {
+        It::Storage { .. } => It::Archive { fault: why },
+        It::Archive { .. } => It::Hsm(HsmError::Lost {
             detail: "DeviceRemoved".to_owned(),
         }),
         It::Hsm(_) => It::Deadline { why },

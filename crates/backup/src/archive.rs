@@ -1,17 +1,21 @@
 //! [`Archive`]: the audit log outside the cluster, in a directory or in S3, as C2SP tlog-tiles. It has no personal data, because
 //! nobody could erase it there.
 
+use crate::Pieces;
 use crate::error::BackupError;
 use crate::limits::{ARCHIVE_FILE_BYTES_MAX, ARCHIVE_FILES_AT_ONCE};
+use crate::manifest::piece_of;
 use crate::repository::Repository;
 use crate::tiles::{TileFile, TileName, Tiler, WIDTH, leaves};
+use conclave_core::Table;
 use conclave_core::audit::{
     Hash, Subtree, TILE_LEVEL, consistency_path, inclusion_path, is_consistent, root_by_path,
     root_over,
 };
 use conclave_crypto::CryptoError;
 use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
-use conclave_proto::v1::{AuditEntry, RecordProof, RecordProofs};
+use conclave_proto::v1::{AuditEntry, BackupPiece, RecordProof, RecordProofs};
+use std::iter::once;
 use thiserror::Error;
 
 const CHECKPOINT: &str = "checkpoint";
@@ -91,7 +95,7 @@ impl Archive {
         })
     }
 
-    fn read(files: Repository, verifier_key: &str) -> Result<Self, ArchiveError> {
+    pub(crate) fn read(files: Repository, verifier_key: &str) -> Result<Self, ArchiveError> {
         check_verifier_key(verifier_key).map_err(BackupError::VerifierKey)?;
         let found = files.get_small(CHECKPOINT, ARCHIVE_FILE_BYTES_MAX)?;
         let empty = Self {
@@ -178,6 +182,27 @@ impl Archive {
             checkpoint: self.checkpoint.clone(),
             verifier_key: self.verifier_key.clone(),
         })
+    }
+
+    /// The checkpoint, and the leaves from about record `start` on, for a restore. The reader must check the leaves.
+    pub fn pieces(&self, start: u64) -> Pieces {
+        let (archive, checkpoint) = (self.clone(), self.checkpoint.clone());
+        let bundles = (start / WIDTH..self.size.div_ceil(WIDTH)).map(move |index| {
+            let name = TileName::of(None, index, archive.size);
+            let bundle = archive.tile(name)?;
+            let leaves = leaves(&bundle, name.width).ok_or_else(|| archive.damaged(name))?;
+            let rows = (index * WIDTH..)
+                .zip(leaves)
+                .map(|(at, leaf)| (at.to_be_bytes().to_vec(), leaf.to_vec()));
+            Ok::<_, ArchiveError>(piece_of(Table::Audit, rows.collect()))
+        });
+        let signed = BackupPiece {
+            checkpoint,
+            ..BackupPiece::default()
+        };
+        Box::new(
+            once(Ok(signed)).chain(bundles.map(|it| it.map_err(BackupError::at("the archive")))),
+        )
     }
 
     /// Proves that the archive begins with its first `old` records. `old` must be at most the size.

@@ -5,12 +5,13 @@ use crate::limits::{ROW_BYTES, WAITING_BYTES_MAX};
 use crate::manifest::{Manifest, Packer};
 use crate::source::read_text;
 use crate::{Pieces, Sink};
-use conclave_core::audit::{Hash, SEGMENT_LEVEL};
+use conclave_core::audit::{Archived, Hash, SEGMENT_LEVEL, Subtree};
 use conclave_core::backup::Backup;
 use conclave_core::{AuditTree, Level, LogIndex, RowChange, State, Table};
 use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
 use conclave_proto::v1::{BackupPiece, BackupRow};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 
 /// What the operator knows about the cluster from somewhere else than the backup.
@@ -73,7 +74,7 @@ impl Trust {
     }
 }
 
-/// A state whose audit log was read from its first record to its last.
+/// A state whose audit log was read from the end of its archive to its last record.
 pub struct Verified {
     pub state: State,
     pub index: LogIndex,
@@ -102,6 +103,8 @@ pub(crate) struct Check<'a> {
     rows: Vec<(Table, Vec<u8>, Vec<u8>)>,
     packer: Packer,
     waiting: Waiting,
+    /// The segments at the beginning of the log for which the backup may still have only a root, because they are in the archive.
+    archived: Range<u64>,
     pub(crate) log: AuditTree,
     pub(crate) manifest: String,
 }
@@ -113,6 +116,7 @@ impl<'a> Check<'a> {
             rows: Vec::new(),
             packer: Packer::default(),
             waiting: Waiting::default(),
+            archived: 0..0,
             log: AuditTree::default(),
             manifest: String::new(),
         }
@@ -135,8 +139,7 @@ impl<'a> Check<'a> {
             self.manifest = piece.checkpoint;
             return Ok(Vec::new());
         }
-        let is_named =
-            |it: &Table| it.name() == piece.table && ![Table::AuditTree, Table::Tiles].contains(it);
+        let is_named = |it: &Table| it.name() == piece.table && *it != Table::Tiles;
         let table = Table::ALL
             .into_iter()
             .find(is_named)
@@ -144,6 +147,23 @@ impl<'a> Check<'a> {
         self.packer.hash(table, &piece.rows);
         let mut logged = Vec::new();
         for row in piece.rows {
+            if table == Table::Meta && row.name == Archived::ROW {
+                self.archived.end =
+                    Archived::from_row(&row.value).map_or(0, |it| it.agreed().archived);
+            }
+            if table == Table::AuditTree {
+                if !self.is_at_archived() {
+                    return Err(Damaged("it lacks records that are not in the archive"));
+                }
+                self.archived.start += 1;
+                let (start, roots) = (self.log.size(), self.skip_segment(&row.value)?);
+                if let Some((size, _)) = self.trust.roots.range(start + 1..self.log.size()).next() {
+                    return Err(BackupError::CheckpointArchived(*size));
+                }
+                self.trust.signs(&self.log)?;
+                logged.extend(roots);
+                continue;
+            }
             if !Table::ON_DISK_ONLY.contains(&table) {
                 self.waiting.add(&row)?;
                 self.rows.push((table, row.name, row.value));
@@ -170,26 +190,33 @@ impl<'a> Check<'a> {
         if record_of(leaf)? != self.log.size() {
             return Err(Damaged("its audit log has a gap"));
         }
-        let roots = self.log.append(&leaf.value).into_iter();
+        let roots = self.log.append(&leaf.value);
         self.trust.signs(&self.log)?;
-        Ok(roots.map(|(it, root)| RowChange {
-            table: Table::AuditTree,
-            key: it.row(),
-            value: Some(root.to_vec()),
-        }))
+        Ok(roots.into_iter().map(row_of))
     }
 
-    /// Only for a segment that was verified when it was stored.
-    pub(crate) fn skip_segment(&mut self, root: &[u8]) -> Result<(), BackupError> {
+    /// Whether the next segment is in the archive, like all segments before it.
+    pub(crate) fn is_at_archived(&self) -> bool {
+        !self.archived.is_empty() && self.archived.start << SEGMENT_LEVEL == self.log.size()
+    }
+
+    /// Only for a segment that is in the archive, or that was verified when it was stored.
+    pub(crate) fn skip_segment(&mut self, root: &[u8]) -> Result<Vec<RowChange>, BackupError> {
         let root = root
             .try_into()
             .ok()
-            .filter(|_| self.log.size().is_multiple_of(1 << SEGMENT_LEVEL));
-        self.log.append_subtree(
-            SEGMENT_LEVEL,
-            root.ok_or(Damaged("its audit log has a gap"))?,
-        );
-        Ok(())
+            .filter(|_| self.log.size().is_multiple_of(1 << SEGMENT_LEVEL))
+            .ok_or(Damaged("its audit log has a gap"))?;
+        let segment = Subtree {
+            level: SEGMENT_LEVEL,
+            index: self.log.size() >> SEGMENT_LEVEL,
+        };
+        let above = self.log.append_subtree(SEGMENT_LEVEL, root);
+        Ok([(segment, root)]
+            .into_iter()
+            .chain(above)
+            .map(row_of)
+            .collect())
     }
 
     pub(crate) fn finish(mut self) -> Result<Verified, BackupError> {
@@ -228,6 +255,14 @@ impl<'a> Check<'a> {
             index,
             backup: None,
         })
+    }
+}
+
+fn row_of((subtree, root): (Subtree, Hash)) -> RowChange {
+    RowChange {
+        table: Table::AuditTree,
+        key: subtree.row(),
+        value: Some(root.to_vec()),
     }
 }
 

@@ -53,22 +53,23 @@ impl<'a> Deposit<'a> {
                  this file, and delete it or use another repository"
             )));
         }
-        let held = deposit.segments_held();
-        for turn in 0..held.min(SEGMENTS_READ_AGAIN) {
-            let prefix = repository.segment_prefix(
-                (deposit.serial() * SEGMENTS_READ_AGAIN + turn) % held,
-                trust,
-            );
-            for name in deposit
-                .present
-                .iter()
-                .filter(|it| it.starts_with(&prefix))
-                .cloned()
-                .collect::<Vec<_>>()
-            {
-                if repository.drop_if_damaged(&name)? {
-                    deposit.present.remove(&name);
-                }
+        // The numbers need not begin at 0, because a repository gets no segment that is already in the archive.
+        let prefix = repository.segments_prefix(trust);
+        let segments: Vec<_> = deposit
+            .present
+            .iter()
+            .filter(|it| it.starts_with(&prefix))
+            .cloned()
+            .collect();
+        let first =
+            (deposit.serial() * SEGMENTS_READ_AGAIN as u64).checked_rem(segments.len() as u64);
+        let in_turn = segments
+            .iter()
+            .cycle()
+            .skip(first.unwrap_or(0).try_into().unwrap_or(0));
+        for name in in_turn.take(segments.len().min(SEGMENTS_READ_AGAIN)) {
+            if repository.drop_if_damaged(name)? {
+                deposit.present.remove(name);
             }
         }
         Ok(deposit)
@@ -116,7 +117,7 @@ impl<'a> Deposit<'a> {
             index: self.check.log.size() >> SEGMENT_LEVEL,
         };
         if let (true, [root]) = (
-            piece.table == Table::AuditTree.name(),
+            piece.table == Table::AuditTree.name() && !self.check.is_at_archived(),
             piece.rows.as_slice(),
         ) {
             self.check.skip_segment(&root.value)?;

@@ -27,6 +27,11 @@ pub enum BackupError {
          checkpoint are from different incarnations of the cluster (see docs/backup.md)"
     )]
     Contradicts(u64),
+    #[error(
+        "the checkpoint of {0} records cannot be compared, because these records are only in the archive: use a newer \
+         checkpoint instead. Check the old one with `conclave audit verify ARCHIVE --verifier-key KEY --checkpoint FILE`"
+    )]
+    CheckpointArchived(u64),
     #[error("the repository lacks segment {0} of the audit log")]
     SegmentMissing(u64),
 }

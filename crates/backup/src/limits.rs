@@ -6,9 +6,11 @@ pub(crate) const PIECE_BYTES_MAX: usize = 32 << 20;
 pub(crate) const TEXT_BYTES_MAX: u64 = 1 << 20;
 /// S3 takes 10,000 parts, so one file can have 312 GiB.
 pub(crate) const S3_PART_BYTES: u64 = 32 << 20;
-pub(crate) const S3_RETRIES_MAX: usize = 5;
-/// How long the store may take for one part.
-pub(crate) const S3_PATIENCE: std::time::Duration = std::time::Duration::from_secs(240);
+/// How many seconds the store may take for one request, and how often a request is repeated.
+pub(crate) type Patience = (u64, usize);
+pub(crate) const S3_PATIENT: Patience = (240, 5);
+/// For nodes, which read small files while their callers wait.
+pub(crate) const S3_HASTY: Patience = (3, 1);
 /// A report names this many things of each kind, and counts the others.
 pub(crate) const NAMED_MAX: usize = 20;
 /// If the last record is this old, a restore counts as a loss. This is the shortest waiting period: in this time, the old cluster
@@ -22,7 +24,7 @@ pub(crate) const WAITING_BYTES_MAX: u64 = 3 << 30;
 /// The memory of such a row, besides its name and its value.
 pub(crate) const ROW_BYTES: u64 = 64;
 /// Each backup reads this many of the shared segments again, in turn.
-pub(crate) const SEGMENTS_READ_AGAIN: u64 = 16;
+pub(crate) const SEGMENTS_READ_AGAIN: usize = 16;
 /// The backups of a repository are numbered, with nine digits.
 pub(crate) const SERIAL_MAX: u64 = 999_999_999;
 /// The largest file of an archive is a bundle of 256 leaves, each with its length.

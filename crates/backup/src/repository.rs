@@ -5,15 +5,18 @@ use crate::Pieces;
 use crate::check::Trust;
 use crate::error::BackupError;
 use crate::file::{self, Writer};
+use crate::limits::{Patience, S3_HASTY, S3_PATIENT};
 use crate::s3::Bucket;
 use crate::source::Identity;
 use conclave_core::sha256;
+use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::thread;
 
 pub(crate) const BACKUP: &str = ".backup";
 pub(crate) const RECORDS: &str = ".records";
@@ -41,9 +44,24 @@ impl Repository {
     }
 
     pub(crate) fn open(location: &str, recipients: &[String]) -> Result<Self, BackupError> {
+        Self::open_with(location, recipients, S3_PATIENT)
+    }
+
+    /// For a reader whose callers wait.
+    pub(crate) fn open_hasty(location: &str) -> Result<Self, BackupError> {
+        Self::open_with(location, &[], S3_HASTY)
+    }
+
+    fn open_with(
+        location: &str,
+        recipients: &[String],
+        patience: Patience,
+    ) -> Result<Self, BackupError> {
         let bucket = match location.split_once("://") {
             None if !location.is_empty() => None,
-            Some(("s3", path)) => Some(Bucket::open(path).map_err(BackupError::at(location))?),
+            Some(("s3", path)) => {
+                Some(Bucket::open(path, patience).map_err(BackupError::at(location))?)
+            }
             _ => {
                 return Err(BackupError::at(format!("{location:?}"))(
                     "name a directory, or s3://BUCKET/PREFIX",
@@ -140,12 +158,16 @@ impl Repository {
     }
 
     /// Only backups for the same recipients can share a segment.
-    pub(crate) fn segment_prefix(&self, number: u64, trust: &Trust) -> String {
+    pub(crate) fn segments_prefix(&self, trust: &Trust) -> String {
         format!(
-            "{}-audit-{}-{number:010}-",
+            "{}-audit-{}-",
             tag(&trust.verifier_key),
             tag(&self.recipients.concat())
         )
+    }
+
+    pub(crate) fn segment_prefix(&self, number: u64, trust: &Trust) -> String {
+        format!("{}{number:010}-", self.segments_prefix(trust))
     }
 
     pub(crate) fn list(&self) -> Result<BTreeSet<String>, BackupError> {
@@ -198,17 +220,38 @@ impl Repository {
 
     /// A whole file of at most `max` bytes. `None` if there is no such file.
     pub(crate) fn get_small(&self, name: &str, max: u64) -> Result<Option<Vec<u8>>, BackupError> {
-        let read = || {
-            let mut bytes = Vec::new();
-            if self.get(name)?.take(max + 1).read_to_end(&mut bytes)? as u64 > max {
-                return Err(io::Error::other("the file is too large"));
+        Ok(self.get_all_small(&[name.to_owned()], max)?.pop().flatten())
+    }
+
+    /// From S3, the files come at the same time.
+    pub(crate) fn get_all_small(
+        &self,
+        names: &[String],
+        max: u64,
+    ) -> Result<Vec<Option<Vec<u8>>>, BackupError> {
+        let read = |name: &String| {
+            // Otherwise a named pipe would block for ever.
+            let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+            let file = File::from(rustix::fs::open(self.place(name), flags, Mode::empty())?);
+            if !file.metadata()?.is_file() {
+                return Err(io::Error::other("it is not a plain file"));
             }
-            Ok(bytes)
+            let mut bytes =
+                Vec::with_capacity(file.metadata()?.len().min(max).try_into().unwrap_or(0));
+            file.take(max + 1).read_to_end(&mut bytes).map(|_| bytes)
         };
-        match read() {
+        let all = match &self.bucket {
+            Some(bucket) => bucket.get_all(names, max + 1),
+            None => names.iter().map(read).collect(),
+        };
+        let found = names.iter().zip(all).map(|(name, file)| match file {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Ok(bytes) if bytes.len() as u64 > max => {
+                Err(BackupError::at(self.place(name))("the file is too large"))
+            }
             read => read.map(Some).map_err(BackupError::at(self.place(name))),
-        }
+        });
+        found.collect()
     }
 
     /// Stores files durably, each whole or not at all. Replaces files with the same names. The names may have folders.
@@ -218,18 +261,33 @@ impl Repository {
                 return bucket.put_all(files);
             }
             let (root, mut folders) = (PathBuf::from(self.place("")), BTreeSet::new());
-            for (name, bytes) in files {
-                let above = Path::new(&name).ancestors().skip(1).map(|it| root.join(it));
+            for (name, _) in &files {
+                let above = Path::new(name).ancestors().skip(1).map(|it| root.join(it));
                 fs::create_dir_all(above.clone().next().unwrap_or_default())?;
                 folders.extend(above);
+            }
+            let write = |(_, bytes): &(String, Vec<u8>)| {
                 // The folder of the whole repository decides who may read.
                 let mut draft = tempfile::Builder::new()
                     .prefix(".unfinished-")
                     .permissions(Permissions::from_mode(0o644))
                     .tempfile_in(&root)?;
-                draft.write_all(&bytes)?;
-                draft.as_file().sync_all()?;
-                draft.persist(root.join(name))?;
+                draft.write_all(bytes)?;
+                draft.as_file().sync_all().map(|()| draft)
+            };
+            // Syncs that wait at the same time share their work.
+            let drafts: Vec<_> = thread::scope(|scope| {
+                let threads: Vec<_> = files
+                    .iter()
+                    .map(|it| scope.spawn(move || write(it)))
+                    .collect();
+                threads
+                    .into_iter()
+                    .map(|it| it.join().expect("writing does not panic"))
+                    .collect()
+            });
+            for ((name, _), draft) in files.iter().zip(drafts) {
+                draft?.persist(root.join(name))?;
             }
             folders.iter().try_for_each(|it| File::open(it)?.sync_all())
         };

@@ -1,9 +1,10 @@
 //! A prefix in a store that speaks S3. The usual `AWS_…` variables name the endpoint and the credentials.
 
-use crate::limits::{S3_PART_BYTES, S3_PATIENCE, S3_RETRIES_MAX};
+use crate::limits::{Patience, S3_PART_BYTES};
 use bytes::{Buf as _, Bytes};
 use conclave_env::os::share_tls_provider;
-use futures::future::try_join_all;
+use futures::TryStreamExt as _;
+use futures::future::{join_all, try_join_all};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -24,7 +25,7 @@ pub(crate) struct Bucket(Arc<PrefixStore<AmazonS3>>);
 
 impl Bucket {
     /// `path` is `BUCKET/PREFIX`.
-    pub(crate) fn open(path: &str) -> io::Result<Self> {
+    pub(crate) fn open(path: &str, (seconds, max_retries): Patience) -> io::Result<Self> {
         share_tls_provider();
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         if bucket.is_empty()
@@ -37,12 +38,12 @@ impl Bucket {
         let store = AmazonS3Builder::from_env()
             .with_bucket_name(bucket)
             .with_retry(RetryConfig {
-                max_retries: S3_RETRIES_MAX,
+                max_retries,
                 ..RetryConfig::default()
             })
             .with_config(
                 AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
-                format!("{}s", S3_PATIENCE.as_secs()),
+                format!("{seconds}s"),
             );
         Ok(Self(Arc::new(PrefixStore::new(store.build()?, prefix))))
     }
@@ -65,6 +66,24 @@ impl Bucket {
             rest,
             part: Bytes::new(),
         })
+    }
+
+    /// Stops reading a file soon after `max` bytes.
+    pub(crate) fn get_all(&self, names: &[String], max: u64) -> Vec<io::Result<Vec<u8>>> {
+        let get = async |name: &String| {
+            let mut parts = self.0.get(&Path::from(name.as_str())).await?.into_stream();
+            let mut bytes = Vec::new();
+            while (bytes.len() as u64) < max
+                && let Some(part) = parts.try_next().await?
+            {
+                bytes.extend_from_slice(&part);
+            }
+            Ok(bytes)
+        };
+        let all = block_in_place(|| Handle::current().block_on(join_all(names.iter().map(get))));
+        all.into_iter()
+            .map(|it| it.map_err(|why| failed(&why)))
+            .collect()
     }
 
     pub(crate) fn put(&self, name: &str, file: &File) -> io::Result<()> {
@@ -127,13 +146,17 @@ impl Read for Download {
 }
 
 fn wait<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
-    block_in_place(|| Handle::current().block_on(call)).map_err(|why| {
-        let is_missing = matches!(why, object_store::Error::NotFound { .. });
-        let kind = if is_missing {
-            io::ErrorKind::NotFound
-        } else {
-            io::ErrorKind::Other
-        };
-        io::Error::new(kind, format!("{why}\n{SETTINGS}"))
-    })
+    block_in_place(|| Handle::current().block_on(call)).map_err(|why| failed(&why))
+}
+
+fn failed(why: &object_store::Error) -> io::Error {
+    let kind = if matches!(why, object_store::Error::NotFound { .. }) {
+        io::ErrorKind::NotFound
+    } else {
+        io::ErrorKind::Other
+    };
+    // The store's own text is XML, and can repeat a session token.
+    let text = why.to_string();
+    let text = text.split('<').next().unwrap_or_default();
+    io::Error::new(kind, format!("{text}\n{SETTINGS}"))
 }

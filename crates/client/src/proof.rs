@@ -196,6 +196,7 @@ impl RecordProof {
             record: Some(found),
             // A proof does not say why it has no personal data.
             forgotten_by: 0,
+            expired: false,
         };
         Ok((entry, size))
     }

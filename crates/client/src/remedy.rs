@@ -144,6 +144,7 @@ fn of_nodes(reason: &str) -> Option<&'static str> {
             "check in a minute whether the request was done, and repeat it if it was not done"
         }
         "MATERIAL_TAMPERED" => "keep the node's disk for examination, and use another node",
+        "ARCHIVE_FAILED" => "see \"The archive fails\" in docs/audit.md",
         "STORAGE_FAILED" => "look at the node's disk and log",
         "HSM_FAILED" => "look at the node's HSM and log",
         "CRYPTO_FAILED" => {

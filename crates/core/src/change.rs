@@ -8,6 +8,7 @@ use crate::access::{Act, RulesChange, Scope};
 use crate::algorithm::{Algorithm, Protection};
 use crate::alias::ExpectedAlias;
 use crate::approval::ApprovalStep;
+use crate::audit::Reach;
 use crate::backup::BackupStep;
 use crate::codec::{self, Later};
 use crate::context::Labels;
@@ -153,6 +154,8 @@ pub enum Change {
     Backup(BackupStep),
     Approval(ApprovalStep),
     Login(LoginStep),
+    /// A node has found segments of the audit log in the archive.
+    Archived(Reach),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -316,6 +319,8 @@ impl Change {
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),
             Self::ForgetPersonalData { .. } => of("ForgetPersonalData", May::ForgetPersonalData, cluster),
+            Self::Archived(reach) =>
+                of("ConfirmArchive", May::ForgetPersonalData, cluster).by(By::Node).detail(reach.to_string()),
             #[cfg(feature = "next-level")]
             Self::SetNote(it) => it.describe(),
         }

@@ -1,4 +1,4 @@
-//! The node's only access to the outside: wall clock, entropy, network, storage and HSM.
+//! The node's only access to the outside: wall clock, entropy, network, storage, HSM and the archive of the audit log.
 //!
 //! All other crates use the traits of [`Env`], so the simulated code is the code that ships (docs/adr/0004).
 //! `os` has the real adapters, `mem` the simulated ones, and `conclave-contract` the tests that both pass. Monotonic
@@ -8,6 +8,7 @@
 #[cfg(feature = "fips")]
 extern crate aws_lc_rs as ring;
 
+mod archive;
 mod checkpoint;
 pub mod clock;
 pub mod entropy;
@@ -19,6 +20,7 @@ pub mod os;
 pub mod store;
 mod turns;
 
+pub use archive::Archive;
 pub use clock::Clock;
 pub use entropy::Entropy;
 pub use hsm::{Hsm, HsmError, HsmKey, HsmKeyKind};
@@ -38,4 +40,5 @@ pub struct Env {
     pub network: Arc<dyn Network>,
     pub storage: Arc<dyn Storage>,
     pub hsm: Arc<dyn Hsm>,
+    pub archive: Option<Arc<dyn Archive>>,
 }

@@ -37,6 +37,9 @@ pub enum StoreError {
     /// There is no checkpoint with this name, or it has no such file.
     #[error("no checkpoint {name}")]
     NoCheckpoint { name: String },
+    /// Not a fault of this node's disk.
+    #[error("the archive of the audit log cannot be used: {detail}")]
+    Archive { detail: String },
     #[error("{path}: {detail}")]
     Io { path: String, detail: String },
 }
@@ -168,6 +171,10 @@ pub trait Store: Send + Sync + 'static {
     /// an error if an old file could not be removed. Checkpoints do not change. Reads and writes go on meanwhile.
     fn erase(&self, table: &'static str, done: Done);
 
+    /// Frees the space of a table's removed rows before the key `below`, then calls `done`. Unlike [`Store::erase`], this leaves the
+    /// rest of the table alone, and does not promise that the rows are gone from all files.
+    fn reclaim(&self, table: &'static str, below: Vec<u8>, done: Done);
+
     /// Takes a checkpoint with exactly the writes before this call, and calls `taken` when the checkpoint is complete and durable.
     /// Long work, such as checksums, may go on after this returns. Checkpoints are taken one after the other.
     ///
@@ -210,14 +217,20 @@ pub trait Store: Send + Sync + 'static {
     fn install(&self, name: &str) -> Result<(), StoreError>;
 
     /// Writes into a segment: a numbered file beside the tables. Checkpoints neither contain nor replace segments. Segments have
-    /// no checksums, so the caller must check what it reads. The three calls for segments wait for the disk.
+    /// no checksums, so the caller must check what it reads. All calls for segments wait for the disk.
     fn write_segment(&self, number: u64, offset: u64, data: &[u8]) -> Result<(), StoreError>;
 
-    /// Makes the earlier writes to an existing segment durable, also those from before a restart.
+    /// Makes the earlier writes to a segment durable, also those from before a restart. Does nothing if there is no such segment.
     fn sync_segment(&self, number: u64) -> Result<(), StoreError>;
 
     /// Returns fewer bytes if the segment ends earlier, or does not exist.
     fn read_segment(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, StoreError>;
+
+    /// The numbers of all segments, in any order.
+    fn segments(&self) -> Result<Vec<u64>, StoreError>;
+
+    /// The segment must exist. It may come back after a power failure.
+    fn remove_segment(&self, number: u64) -> Result<(), StoreError>;
 }
 
 pub trait Rows: Send {

@@ -1,4 +1,4 @@
-//! Reads the audit log and its indexes from this node's disk.
+//! Reads the audit log and its indexes from this node's disk. Old leaves may come from the archive, which can take seconds.
 
 use crate::error::RaftError;
 use crate::machine::Export;
@@ -40,6 +40,29 @@ impl Replica {
         size: u64,
     ) -> Result<Vec<audit::Hash>, RaftError> {
         Ok(self.core().machine.inclusion_path(record, size)?)
+    }
+
+    /// How many records a majority has found in the archive.
+    pub fn archived_records(&self) -> u64 {
+        self.with_state(|state| state.archived().agreed().archived_records())
+    }
+
+    /// Reads the next segment in the archive, and compares it with this node's log. Returns false if the archive does not have it yet.
+    pub fn check_archive(&self) -> Result<bool, RaftError> {
+        Ok(self.core().machine.check_archive()?)
+    }
+
+    /// The archive has this many segments, as far as [`Replica::check_archive`] has seen.
+    pub fn checked_segments(&self) -> u64 {
+        self.core().machine.checked_segments()
+    }
+
+    /// Deletes the segments that both a majority and this node have found in the archive, and personal data that has expired.
+    pub async fn drop_archived(&self) -> Result<(), RaftError> {
+        if self.core().machine.drop_archived().await? {
+            self.trigger_snapshot().await;
+        }
+        Ok(())
     }
 
     /// All audit records of a key from `start` on, except those of uses.

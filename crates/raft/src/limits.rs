@@ -126,5 +126,7 @@ pub const TILE_PIECE_BYTES: usize = 16 << 10;
 pub const SCRUB_EVERY: Duration = Duration::from_secs(60);
 /// The shortest pause between two such checks, also while segments are damaged.
 pub const SCRUB_PAUSE: Duration = Duration::from_millis(200);
+/// Files of the archive that a node reads at the same time, while it checks a segment.
+pub const ARCHIVE_TILES_AT_ONCE: usize = 16;
 /// A piece of a backup takes no more rows of the state once it has this many bytes.
 pub const EXPORT_PIECE_BYTES: usize = 128 << 10;

@@ -71,6 +71,7 @@ impl BareMachine {
             StoreSlot::open(storage, STATE, Fault::none())?,
             Level::NEWEST,
             no_signatures,
+            None,
         )?;
         let next = machine.applied().borrow().0 + 1;
         Ok(Self { machine, next })

@@ -161,7 +161,7 @@ impl Replica {
         let log = open_log(env, &config, &fault).await?;
         let log_store = LogStore::load(Arc::clone(&log), config.keep_log_bytes / KEPT_LOG_PARTS)?;
         let state = StoreSlot::open(&*env.storage, STATE, fault.clone())?;
-        let machine = StateMachine::load(state, config.level, config.verify)?;
+        let machine = StateMachine::load(state, config.level, config.verify, env.archive.clone())?;
         machine.check_reaches(log_store.purged())?;
         let on_disk = log_store.last();
         let dialer = Arc::new(Dialer::new(

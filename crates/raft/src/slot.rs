@@ -64,10 +64,15 @@ impl StoreSlot {
         }
     }
 
-    /// Stops the replica because of an error. Ignores missing checkpoints, and errors after the database was closed.
+    /// Stops the replica because of an error. Ignores missing checkpoints, faults of the archive, and errors after the database was closed.
     pub(crate) fn note(&self, error: &StoreError) {
         let is_open = self.store.read().is_some();
-        if is_open && !matches!(error, StoreError::NoCheckpoint { .. }) {
+        if is_open
+            && !matches!(
+                error,
+                StoreError::NoCheckpoint { .. } | StoreError::Archive { .. }
+            )
+        {
             self.fault.set_storage(error);
         }
     }
@@ -125,6 +130,16 @@ impl StoreSlot {
     pub(crate) async fn erase(&self, table: &'static str) -> Result<(), StoreError> {
         let erased = self.ask(|store, done| store.erase(table, done));
         erased.await.unwrap_or_else(|_| Err(self.closed()))
+    }
+
+    /// Frees the space of removed rows before the key `below`. An error does not stop the replica.
+    pub(crate) async fn reclaim(
+        &self,
+        table: &'static str,
+        below: Vec<u8>,
+    ) -> Result<(), StoreError> {
+        let reclaimed = self.ask(|store, done| store.reclaim(table, below, done));
+        reclaimed.await.unwrap_or_else(|_| Err(self.closed()))
     }
 
     /// Takes a checkpoint. The answer comes when the checkpoint is complete. An error does not stop the replica.

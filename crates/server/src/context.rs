@@ -59,6 +59,7 @@ pub struct NodeContext {
     /// Bytes for requests and unread answers.
     pub(crate) memory: Pool,
     pub(crate) backups: crate::callers::Turns,
+    pub(crate) log_readers: crate::callers::LogReaders,
     /// Calls of callers without a name, by their network. `true` for callers whose proof has ended: they must not hold up logins.
     pub(crate) strangers: Turns<(Option<IpAddr>, bool)>,
     /// The callers at the web port, by their addresses.

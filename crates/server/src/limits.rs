@@ -247,3 +247,15 @@ pub const RECENT_WARNING_BYTES_MAX: usize = 1_024;
 /// How often a node sends spans to its collector, and how long it waits for the answer.
 pub const TRACES_INTERVAL: Duration = Duration::from_secs(1);
 pub const TRACES_DEADLINE: Duration = Duration::from_secs(5);
+
+/// How often a node looks for new segments in the archive, and drops its own copies.
+pub const ARCHIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// A node checks at most this many segments before it reports them.
+pub const ARCHIVE_SEGMENTS_AT_ONCE: usize = 64;
+/// Each event in the history of a key can need two files of the archive.
+pub const ARCHIVED_EVENTS_PER_PAGE: usize = 32;
+/// Calls of one principal that read the audit log at the same time. Each call holds a thread. Calls that read the archive
+/// have a separate limit of the same size.
+pub const LOG_READERS_EACH: usize = 2;
+/// The same for all principals together.
+pub const LOG_READERS_MAX: usize = 16;

@@ -1,6 +1,6 @@
 //! A node from start to stop: its replica, its services on their ports, and its jobs.
 
-use crate::callers::Pool;
+use crate::callers::{LogReaders, Pool};
 use crate::config::Config;
 use crate::context::NodeContext;
 use crate::jobs;
@@ -205,6 +205,7 @@ impl NodeContext {
                 1,
                 Some(BACKUPS_MAX),
             ),
+            log_readers: LogReaders::new(),
             strangers: Turns::new(STRANGERS_EACH, Some(STRANGERS_MAX)),
             bearers: parking_lot::Mutex::default(),
             config,

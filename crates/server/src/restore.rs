@@ -1,7 +1,9 @@
 //! Makes the first node of a new incarnation from a backup, or from a node that has outlived its cluster (docs/backup.md).
 
 use crate::config::JoinFile;
-use conclave_backup::{BackupError, Packer, Pieces, Replay, Report, Sink, Source, Trust, Verified};
+use conclave_backup::{
+    Archive, BackupError, Packer, Pieces, Replay, Report, Sink, Source, Trust, Verified,
+};
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, TimeMs};
 use conclave_env::{Entropy, Storage};
@@ -14,6 +16,8 @@ pub struct Restore {
     pub records: Vec<Pieces>,
     /// Their repositories may have later records.
     pub sources: Vec<Source>,
+    /// Comes last, because it has no personal data.
+    pub archive: Option<Archive>,
     pub now: TimeMs,
     pub trust: Trust,
     /// From the configuration. `None` for a drill.
@@ -77,6 +81,12 @@ impl Restore {
             .chain(self.records)
         {
             replay.read(records, sink)?;
+            self.sources
+                .iter()
+                .try_for_each(|it| replay.read_stored(it, sink))?;
+        }
+        if let Some(archive) = &self.archive {
+            replay.read(archive.pieces(replay.size()), sink)?;
             self.sources
                 .iter()
                 .try_for_each(|it| replay.read_stored(it, sink))?;

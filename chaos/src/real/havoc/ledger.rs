@@ -28,6 +28,7 @@ impl Ledger {
                 start,
                 page_size: PAGE,
                 newest: false,
+                only_leaves: false,
                 consistency: ReadConsistency::Linearizable.into(),
             };
             let page = client.list_audit(request).await.context("the audit log")?;

@@ -1,10 +1,12 @@
 //! The audit log: records, and the Merkle tree over them.
 
+mod archived;
 mod personal;
 mod proof;
 mod record;
 mod tree;
 
+pub use archived::{Archived, Reach};
 pub use personal::forgotten_by;
 pub(crate) use personal::{forgotten_mark, personal_data};
 pub use proof::{

@@ -4,7 +4,7 @@ use super::State;
 use super::rows::{
     CUSTODY_ROW, MEMBERS_ROW, META_ROW, SUCCESSION_ROW, Table, batch_row, joined_row, version_row,
 };
-use crate::audit::Hash;
+use crate::audit::{Archived, Hash};
 use crate::codec::{self, Later};
 use crate::handover::Succession;
 use crate::key::{Key, Usage};
@@ -57,6 +57,9 @@ impl State {
         // Sorted by id, like their rows.
         let keys = self.names.values().filter_map(|name| self.keys.get(name));
         let keys: Vec<&Key> = keys.collect();
+        if self.archived != Archived::default() {
+            rows.add(Table::Meta, Archived::ROW, &self.archived);
+        }
         if self.level > Level::FIRST {
             (rows.0)(Table::Meta, Level::ROW, &self.level.to_row());
         }

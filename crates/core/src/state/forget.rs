@@ -1,9 +1,11 @@
-//! Personal data of audit records: kept beside the leaves, and forgotten on request (docs/adr/0025).
+//! Personal data of audit records: kept beside the leaves, and forgotten on request (docs/adr/0025). The data also expires,
+//! when its records are archived and old enough (docs/adr/0035).
 
 use super::journal::Note;
+use super::rows::Table;
 use super::writes::Answer;
 use super::{Place, State};
-use crate::audit::{forgotten_mark, personal_data};
+use crate::audit::{Archived, Reach, forgotten_mark, personal_data};
 use crate::codec::sha256;
 use crate::context::EncryptionContext;
 use crate::ids::{AuditSequence, Revision, TimeMs};
@@ -65,6 +67,25 @@ impl State {
         if self.is_forgetting_due(place.clock) {
             (self.destroyed, self.forgetting) = (place.revision, Some(place.clock));
         }
+    }
+
+    pub fn archived(&self) -> &Archived {
+        &self.archived
+    }
+
+    pub(super) fn note_archived(&mut self, place: Place, reach: Reach, note: &mut Note) -> Answer {
+        let (known, before) = (self.archived.known_of(place.node), self.archived.agreed());
+        if !reach.fits(self.audit.size()) || known.join(reach) == known {
+            return Err(Refusal::Conflict);
+        }
+        let seats = self.members.seats().iter();
+        let members = seats.map(|(node, seat)| (*node, seat.votes)).collect();
+        self.archived.report(place.node, reach, &members);
+        self.save(Table::Meta, Archived::ROW, &self.archived.clone());
+        if self.archived.agreed() != before {
+            note.detail = format!("{reach}; a majority agrees on {}", self.archived.agreed());
+        }
+        Ok(Written::Done)
     }
 
     /// The revision at which personal data was last forgotten. 0 if this never happened.

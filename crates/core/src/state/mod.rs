@@ -49,7 +49,7 @@ pub use rows::{RowChange, Table};
 
 use crate::access::{Access, Rule};
 use crate::approval::{Proposal, Verify, no_signatures};
-use crate::audit::AuditTree;
+use crate::audit::{Archived, AuditTree};
 use crate::command::{Actor, Body, Command};
 use crate::custody::Custody;
 use crate::handover::Succession;
@@ -108,6 +108,7 @@ pub struct State {
     requests: RequestMemory,
     batches: BTreeMap<NodeId, BatchMemory>,
     audit: AuditTree,
+    archived: Archived,
     /// Changed rows since the last call of `take_changes`.
     changes: Vec<RowChange>,
 }

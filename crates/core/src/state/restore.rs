@@ -21,7 +21,7 @@ use crate::outcome::{Refusal, Written};
 use crate::uses::Operation;
 
 /// These records are about the old nodes, or change nothing.
-const NEEDLESS: &str = "AddMember CancelUnseal ConfirmBackup ConfirmShare DemoteMembers JoinCluster Login MemberDemoted \
+const NEEDLESS: &str = "AddMember CancelUnseal ConfirmArchive ConfirmBackup ConfirmShare DemoteMembers JoinCluster Login MemberDemoted \
     MemberPromoted MemberRemoved PromoteMembers RemoveMembers RenewNode RestoreCluster ResumeUnsealed RewrapVersions Seal \
     QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal";
 

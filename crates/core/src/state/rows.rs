@@ -42,7 +42,7 @@ macro_rules! tables {
 }
 
 tables! {
-    /// One row for the level, one for the members, and one with everything that has no table of its own.
+    /// One row each for the level, the members and the archive, and one with everything that has no table of its own.
     Meta = "meta",
     /// Keys without their versions, by id.
     Keys = "keys",

@@ -327,6 +327,7 @@ impl State {
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => self.forget_records(place, records, note),
+            Change::Archived(reach) => self.note_archived(place, *reach, note),
             #[cfg(feature = "next-level")]
             Change::SetNote(it) => self.set_note(place, it),
         }

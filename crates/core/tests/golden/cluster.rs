@@ -1,6 +1,7 @@
 //! Commands that change the members and the custody.
 
 use crate::values::{CUSTODIANS, PROOF, by, custody, principal, wrapped, write};
+use conclave_core::audit::Reach;
 use conclave_core::backup::{Backup, BackupStep};
 use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
 use conclave_core::members::{Goal, Member, MemberChange, MemberRefusal};
@@ -13,10 +14,15 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let members = members()
         .into_iter()
         .map(|(name, actor, it)| (name, actor, Change::Members(it)));
+    let archived = Change::Archived(Reach {
+        archived: 300,
+        expired: 2,
+    });
     let all = members.chain(handovers()).chain(backups()).zip(110..);
     all.map(|((name, actor, change), request)| (name, write(request, actor, change)))
         .chain(crate::rules::commands())
         .chain(crate::rules::logins())
+        .chain([("confirm-archive", write(250, Actor::Node, archived))])
         .collect()
 }
 

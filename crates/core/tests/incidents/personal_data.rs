@@ -1,6 +1,7 @@
 //! Personal data that was forgotten must not come back, and must not be guessed from what remains.
 
 use crate::cluster::{Cluster, batch, grant, ring, use_record};
+use conclave_core::audit::Reach;
 use conclave_core::{
     Act, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,
     Revision, Scope, Table, TimeMs, UseRecord, Written, limits, sha256,
@@ -115,6 +116,8 @@ fn forgetting_more_than_was_asked_for() {
         let denied = Refusal::PermissionDenied(Act::ForgetPersonalData.into());
         assert_eq!(cluster.write(name, forget([first])), Err(denied));
     }
+    let only_for_nodes = cluster.write("root", Change::Archived(Reach::default()));
+    assert!(matches!(only_for_nodes, Err(Refusal::PermissionDenied(_))));
     let size = cluster.state.audit().size();
     let missing = Refusal::RecordNotFound {
         record: AuditSequence(size),

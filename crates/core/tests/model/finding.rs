@@ -147,6 +147,7 @@ impl Model {
             | Change::Backup(_)
             | Change::Approval(_)
             | Change::Login(_)
+            | Change::Archived(_)
             | Change::Custody(_) => return Ok(()),
         };
         if self.aliases.contains_key(name.as_str()) {

@@ -134,6 +134,7 @@ impl Model {
             | Change::Backup(_)
             | Change::Approval(_)
             | Change::Login(_)
+            | Change::Archived(_)
             | Change::Custody(CustodyEvent::Resumed) => (&["admin"], None),
             Change::JoinCustody { .. } => return true,
             Change::Custody(_) | Change::ConfirmShare { .. } => {
@@ -224,7 +225,9 @@ impl Model {
                 self.data_keys.remove(&id.0).ok_or("DATA_KEY_NOT_FOUND")?;
                 Ok("done".to_owned())
             }
-            Change::CreateImportJob(_) | Change::Import { .. } => unreachable!("not drawn"),
+            Change::CreateImportJob(_) | Change::Import { .. } | Change::Archived(_) => {
+                unreachable!("not drawn")
+            }
             Change::Rules(it) => {
                 let grant = &Grant::of(it.rules().next().expect("each step has one rule"));
                 if it.add.is_empty() {
@@ -371,6 +374,7 @@ fn asked(change: &Change) -> String {
         | Change::Backup(_)
         | Change::Approval(_)
         | Change::Login(_)
+        | Change::Archived(_)
         | Change::Custody(_) => {
             format!("{change:?}")
         }

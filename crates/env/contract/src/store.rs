@@ -76,6 +76,12 @@ async fn segments_outlive_checkpoints(storage: &dyn Storage) -> Result<(), Store
     assert_eq!(store.read_segment(7, 6, 9)?, b"er");
     assert_eq!(store.read_segment(7, 9, 9)?, b"");
     assert_eq!(store.read_segment(8, 0, 9)?, b"");
+
+    store.write_segment(9, 0, b"stays")?;
+    store.remove_segment(7)?;
+    store.sync_segment(7)?;
+    assert_eq!(store.segments()?, [9]);
+    assert_eq!(store.read_segment(7, 0, 9)?, b"");
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Simulated versions of everything outside, for simulation and tests. The same seed gives exactly the same
 //! run. Nothing here starts a thread, or uses the system's clock or randomness.
 
+mod archive;
 mod beneath;
 mod clock;
 mod disk;
@@ -14,6 +15,7 @@ mod storage;
 mod store;
 mod syncs;
 
+pub use archive::MemArchive;
 pub use beneath::{Beneath, Loss, Tail};
 pub use clock::MemClock;
 pub use entropy::MemEntropy;

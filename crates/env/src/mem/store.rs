@@ -165,8 +165,9 @@ impl Store for MemStore {
     fn sync_segment(&self, number: u64) -> Result<(), StoreError> {
         self.handle.reach(Cut::Change(1));
         self.change(|disk| {
-            let segment = disk.segments.entry(number).or_default();
-            segment.durable.clone_from(&segment.visible);
+            if let Some(segment) = disk.segments.get_mut(&number) {
+                segment.durable.clone_from(&segment.visible);
+            }
             Ok(())
         })
     }
@@ -179,6 +180,21 @@ impl Store for MemStore {
                 .and_then(|it| it.visible.get(usize::try_from(offset).ok()?..));
             Ok(rest.unwrap_or_default().iter().take(len).copied().collect())
         })
+    }
+
+    fn segments(&self) -> Result<Vec<u64>, StoreError> {
+        self.handle
+            .disk(|disk| Ok(disk.segments.keys().copied().collect()))
+    }
+
+    fn remove_segment(&self, number: u64) -> Result<(), StoreError> {
+        self.change(|disk| Ok(disk.segments.remove(&number)))?;
+        self.handle.reach(Cut::Change(1));
+        Ok(())
+    }
+
+    fn reclaim(&self, _: &'static str, _: Vec<u8>, done: Done) {
+        self.answer_later(self.change(|_| Ok(())), done);
     }
 
     fn syncs(&self) -> u64 {

@@ -5,7 +5,6 @@
 
 use super::rows::{self, Place};
 use super::runs::{self, Run};
-use super::segments::Tile;
 use super::sending::Sending;
 use super::snapshot::{Held, Loaded, SnapshotBuilder, SnapshotData};
 use crate::agreement::Standing;
@@ -16,12 +15,12 @@ use crate::limits::{APPLY_ENTRIES_MAX, DIGESTS_KEPT};
 use crate::slot::StoreSlot;
 use crate::types::{Answer, LogId, Opaque, Payload, SnapshotMeta, StoredMembership, Types};
 use conclave_core::approval::Verify;
-use conclave_core::audit::Hash;
+use conclave_core::audit::{Hash, Subtree};
 use conclave_core::members::Members;
 use conclave_core::{
     AuditSequence, Body, Command, Level, LogIndex, NodeId, Outcome, Revision, State, Table,
 };
-use conclave_env::StoreError;
+use conclave_env::{Archive, StoreError};
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
@@ -71,9 +70,18 @@ pub(super) struct Machine {
     /// restart.
     pub(super) received: Mutex<Option<LogIndex>>,
     /// Pages and proofs read the same tile many times.
-    pub(super) last_tile: Mutex<Option<(Tile, Arc<Run>)>>,
+    pub(super) last_tile: Last<(Subtree, Hash), Run>,
+    /// The roots of an archived segment's tiles, by the root of the segment.
+    pub(super) last_roots: Last<Hash, Vec<Hash>>,
+    pub(super) archive: Option<Arc<dyn Archive>>,
+    /// The segment after the last one that this node has found in the archive since it started.
+    pub(super) checked: AtomicU64,
+    /// How many segments were archived when this node last dropped its copies. 0 after a start.
+    pub(super) followed: AtomicU64,
     pub(super) damaged_segment: watch::Sender<u64>,
 }
+
+type Last<K, V> = Mutex<Option<(K, Arc<V>)>>;
 
 fn index_of(log_id: Option<&LogId>) -> LogIndex {
     LogIndex(log_id.map_or(0, |id| id.index))
@@ -85,6 +93,7 @@ impl StateMachine {
         slot: Arc<StoreSlot>,
         newest: Level,
         verify: Verify,
+        archive: Option<Arc<dyn Archive>>,
     ) -> Result<Self, RaftError> {
         let state = rows::load_state(&*slot, newest)?;
         let place = rows::load_place(&*slot)?;
@@ -109,6 +118,10 @@ impl StateMachine {
             arriving: tokio::sync::Mutex::default(),
             received: Mutex::default(),
             last_tile: Mutex::default(),
+            last_roots: Mutex::default(),
+            archive,
+            checked: AtomicU64::default(),
+            followed: AtomicU64::default(),
             damaged_segment: watch::Sender::default(),
         };
         Ok(Self(Arc::new(machine)))

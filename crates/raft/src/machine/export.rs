@@ -24,7 +24,10 @@ pub struct Export {
     state: VecDeque<Piece>,
     /// Records in the audit log on the disk.
     size: u64,
+    /// The reader or the archive has these segments.
     segments_held: u64,
+    /// The personal data of so many records has expired.
+    expired: u64,
     next: Next,
     /// Comes last.
     pub(super) unwritten: VecDeque<Piece>,
@@ -47,26 +50,28 @@ impl StateMachine {
     ) -> (Export, R) {
         let state = self.0.state.read();
         let (index, size) = (*self.0.applied.borrow(), state.audit().size());
-        let segments_held = segments_held.min(size >> SEGMENT_LEVEL);
         (
-            Export {
-                segments_held,
-                ..Export::new(self.clone(), &state, index, size)
-            },
+            Export::new(self.clone(), &state, (index, size), segments_held),
             look(&state),
         )
     }
 }
 
 impl Export {
-    pub(super) fn new(machine: StateMachine, state: &State, index: LogIndex, size: u64) -> Self {
-        let next = Next::HistoryAfter(Vec::new());
+    pub(super) fn new(
+        machine: StateMachine,
+        state: &State,
+        (index, size): (LogIndex, u64),
+        segments_held: u64,
+    ) -> Self {
+        let (next, reach) = (Next::HistoryAfter(Vec::new()), state.archived().agreed());
         Self {
             index,
             machine,
             state: pieces_of(state),
             size,
-            segments_held: 0,
+            segments_held: segments_held.max(reach.archived).min(size >> SEGMENT_LEVEL),
+            expired: reach.expired_records(),
             next,
             unwritten: VecDeque::new(),
             unsure: Vec::new(),
@@ -88,9 +93,11 @@ impl Export {
                     Unbounded,
                     SCAN_ROWS,
                 )?;
-                let next = found.last().map_or(Next::PersonalData(0), |(name, _)| {
-                    Next::HistoryAfter(name.clone())
-                });
+                let next = found
+                    .last()
+                    .map_or(Next::PersonalData(self.expired), |(name, _)| {
+                        Next::HistoryAfter(name.clone())
+                    });
                 // The names of these rows end with their record.
                 found.retain(|(name, _)| {
                     name.last_chunk()

@@ -1,6 +1,7 @@
 //! The replicated state and its snapshots, kept in a [`Store`](conclave_env::Store).
 
 mod apply;
+mod archive;
 mod export;
 mod history;
 mod proof;

@@ -1,9 +1,10 @@
 //! Proofs that a record is in the audit log, from the rows of the Merkle tree.
 
 use super::apply::{Machine, StateMachine};
+use super::archive::reach;
 use super::rows::corrupt;
-
-use conclave_core::audit::{Hash, Subtree, inclusion_path, leaf_hash, root_over};
+use super::segments::SEGMENT_TILES;
+use conclave_core::audit::{Hash, Subtree, TILE_LEVEL, inclusion_path, leaf_hash, root_over};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::{Rows, StoreError};
 use std::ops::{Bound, Range};
@@ -28,11 +29,19 @@ pub(super) fn root_of(
 ) -> Result<Hash, StoreError> {
     let (level, range) = subtree.made_of();
     let (start, end) = (range.start, range.end);
-    let hashes = match level {
-        0 => leaf_hashes(machine, rows, range)?,
-        _ => kept_roots(rows, level, range)?,
+    let mut hashes = match level {
+        0 => leaf_hashes(machine, rows, range.clone())?,
+        _ => kept_roots(rows, level, range.clone())?,
     };
-    let wanted = end.saturating_sub(start);
+    let (wanted, segment) = (end.saturating_sub(start), start / SEGMENT_TILES);
+    if level == TILE_LEVEL && (hashes.len() as u64) < wanted && segment < reach(rows)?.archived {
+        let all = machine.archived_roots(rows, segment)?;
+        let numbered = (segment * SEGMENT_TILES..).zip(all.iter());
+        hashes = numbered
+            .filter(|(at, _)| range.contains(at))
+            .map(|(_, it)| *it)
+            .collect();
+    }
     if u64::try_from(hashes.len()).ok() != Some(wanted) {
         let what = format!("the audit log's tree: {wanted} at {start} of level {level}");
         return Err(corrupt(&what));

@@ -3,7 +3,7 @@
 use super::apply::StateMachine;
 use super::export::{Export, pieces_of};
 use super::rows::{self, Place, STATE};
-use super::segments::move_tiles;
+use super::segments::{begin_at, move_tiles};
 use crate::error::RaftError;
 use crate::fault::Fault;
 use crate::identity::{self, Identity};
@@ -78,8 +78,8 @@ pub fn export_survivor(
     let mut export = Export::new(
         machine,
         &state,
-        LogIndex(applied.map_or(0, |it| it.index)),
-        size,
+        (LogIndex(applied.map_or(0, |it| it.index)), size),
+        0,
     );
     (export.unwritten, export.unsure) = (unwritten, unsure);
     Ok(export)
@@ -93,14 +93,14 @@ fn recover(
     verify: Verify,
 ) -> Result<StateMachine, RaftError> {
     let slot = StoreSlot::open(storage, STATE, Fault::none())?;
-    let machine = StateMachine::load(Arc::clone(&slot), newest, verify)?;
+    let machine = StateMachine::load(Arc::clone(&slot), newest, verify, None)?;
     machine.check_reaches(purged)?;
     let is_behind = machine.0.place.lock().applied < purged;
     let Some(held) = machine.0.held.lock().clone().filter(|_| is_behind) else {
         return Ok(machine);
     };
     slot.with(|store| store.install(&held.data(&slot).checkpoint.name))?;
-    StateMachine::load(slot, newest, verify)
+    StateMachine::load(slot, newest, verify, None)
 }
 
 /// An empty data directory that is being filled. No node starts on it before [`Restoring::finish`].
@@ -129,7 +129,17 @@ impl<'a> Restoring<'a> {
     /// Writes only the audit log and its indexes. The other rows may have material that a later record destroys.
     pub fn write(&mut self, mut changes: Vec<RowChange>) -> Result<(), RaftError> {
         changes.retain(|it| Table::ON_DISK_ONLY.contains(&it.table));
-        self.records += changes.iter().filter(|it| it.table == Table::Audit).count() as u64;
+        let leaves = || changes.iter().filter(|it| it.table == Table::Audit);
+        if let Some(first) = leaves().next().filter(|_| self.records == 0) {
+            // The records before the first leaf are in the archive.
+            self.records = first
+                .key
+                .as_slice()
+                .try_into()
+                .map_or(0, u64::from_be_bytes);
+            begin_at(&self.slot, self.records)?;
+        }
+        self.records += leaves().count() as u64;
         self.put(changes, &Place::default())?;
         Ok(move_tiles(
             &self.slot,

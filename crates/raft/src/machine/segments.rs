@@ -4,6 +4,8 @@
 //! where each tile ends, and has its root.
 
 use super::apply::{Machine, StateMachine};
+use super::archive::reach;
+use super::proof;
 use super::rows::corrupt;
 use super::runs::{self, Run, decode_run, encode_run};
 use crate::beside::beside;
@@ -16,8 +18,8 @@ use std::ops::Bound::Included;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-const TILE_LEAVES: usize = 1 << TILE_LEVEL;
-const SEGMENT_TILES: u64 = 1 << (SEGMENT_LEVEL - TILE_LEVEL);
+pub(super) const TILE_LEAVES: usize = 1 << TILE_LEVEL;
+pub(super) const SEGMENT_TILES: u64 = 1 << (SEGMENT_LEVEL - TILE_LEVEL);
 /// The row of [`Table::Tiles`] with the number of tiles. The other rows are named by tile.
 const COUNT_ROW: &[u8] = b"count";
 
@@ -75,6 +77,17 @@ impl Tile {
     }
 }
 
+/// For a new database whose leaves begin with this record, the first of a segment.
+pub(super) fn begin_at(slot: &StoreSlot, record: u64) -> Result<(), StoreError> {
+    let mut batch = Batch::new();
+    batch.put(
+        Table::Tiles.name(),
+        COUNT_ROW,
+        (record >> TILE_LEVEL).to_be_bytes(),
+    );
+    slot.with(|store| store.write(batch))
+}
+
 /// Moves the complete tiles among the first `size` records out of the database.
 pub(super) fn move_tiles(slot: &StoreSlot, size: u64) -> Result<(), StoreError> {
     let due: Vec<u64> = (count(slot)?..size >> TILE_LEVEL).collect();
@@ -118,7 +131,7 @@ pub(super) fn move_tiles(slot: &StoreSlot, size: u64) -> Result<(), StoreError> 
 }
 
 impl Machine {
-    /// Before a snapshot. The caller holds `taking`.
+    /// The caller holds `taking`.
     pub(super) async fn move_leaves(&self) -> Result<(), StoreError> {
         // The tiles of an arriving snapshot are written to the same places.
         if self.arriving.try_lock().is_err() {
@@ -145,7 +158,7 @@ impl Machine {
             let (next, left) = (start.0 + found.len() as u64, limit - found.len());
             let is_moved = || Ok::<_, StoreError>(next >> TILE_LEVEL < count(rows)?);
             if is_moved()? {
-                let tile = self.tile(Tile::find(rows, next >> TILE_LEVEL)?)?;
+                let tile = self.tile(rows, next >> TILE_LEVEL)?;
                 found.extend(
                     tile.iter()
                         .filter(|(record, _)| record.0 >= next)
@@ -164,25 +177,33 @@ impl Machine {
         Ok(found)
     }
 
-    fn tile(&self, tile: Tile) -> Result<Arc<Run>, StoreError> {
+    fn tile(&self, rows: &dyn Rows, index: u64) -> Result<Arc<Run>, StoreError> {
+        let (level, segment) = (TILE_LEVEL, index / SEGMENT_TILES);
+        let tile = Subtree { level, index };
+        let root = proof::root_of(self, rows, tile)?;
         if let Some((_, leaves)) = self
             .last_tile
             .lock()
-            .as_ref()
-            .filter(|(last, _)| *last == tile)
+            .clone()
+            .filter(|it| it.0 == (tile, root))
         {
-            return Ok(Arc::clone(leaves));
+            return Ok(leaves);
         }
-        let Some(leaves) = tile.read(&self.slot).map(Arc::new) else {
-            self.damaged_segment.send_replace(tile.segment());
-            return Err(StoreError::Io {
-                path: format!("segment {} of the audit log", tile.segment()),
-                detail:
-                    "it is damaged, and the node is fetching it from the other nodes: try again"
-                        .to_owned(),
-            });
-        };
-        *self.last_tile.lock() = Some((tile, Arc::clone(&leaves)));
+        let leaves = Arc::new(
+            match Tile::find(rows, index).map(|it| it.read(&self.slot)) {
+                Ok(Some(leaves)) => leaves,
+                _ if segment < reach(rows)?.archived => self.archived_leaves(index, root)?,
+                Err(error) => return Err(error),
+                Ok(None) => {
+                    self.damaged_segment.send_replace(segment);
+                    return Err(StoreError::Io {
+                    path: format!("segment {segment} of the audit log"),
+                    detail: "it is damaged, and the node is fetching it from the other nodes: try again".to_owned(),
+                });
+                }
+            },
+        );
+        *self.last_tile.lock() = Some(((tile, root), Arc::clone(&leaves)));
         Ok(leaves)
     }
 }
@@ -198,19 +219,19 @@ impl StateMachine {
         Ok((leaves.len() == TILE_LEAVES).then(|| encode_run(&leaves)))
     }
 
-    /// The tiles of a segment. After the last segment, the numbers begin again with the first one.
+    /// The tiles of a segment that is not archived. Any other `number` wraps around to such a segment.
     pub(crate) fn tiles_of_segment(&self, number: u64) -> Result<Vec<Tile>, StoreError> {
-        let count = count(&*self.0.slot)?;
-        let first = number
-            .checked_rem(count.div_ceil(SEGMENT_TILES))
-            .unwrap_or(0)
+        let (archived, count) = (reach(&*self.0.slot)?.archived, count(&*self.0.slot)?);
+        let kept = count.div_ceil(SEGMENT_TILES).saturating_sub(archived);
+        let first = (archived + number.wrapping_sub(archived).checked_rem(kept).unwrap_or(0))
             * SEGMENT_TILES;
         (first..count.min(first + SEGMENT_TILES))
             .map(|index| Tile::find(&*self.0.slot, index))
             .collect()
     }
 
-    /// The tiles that a received checkpoint expects in the segments, after those that this node has moved there.
+    /// The tiles that a received checkpoint expects in the segments, after those that this node has moved there, and
+    /// after those in the archive.
     pub(crate) fn tiles_of_checkpoint(&self, name: &str) -> Result<Vec<Tile>, StoreError> {
         let (ours, theirs) = (
             &*self.0.slot,
@@ -218,7 +239,8 @@ impl StateMachine {
                 .slot
                 .with_foreign(|store| store.open_checkpoint(name))?,
         );
-        let new = count(ours)?..count(&*theirs)?;
+        let archived = reach(&*theirs)?.archived.saturating_mul(SEGMENT_TILES);
+        let new = count(ours)?.max(archived)..count(&*theirs)?;
         if !new.is_empty() && start_of(ours, new.start)? != start_of(&*theirs, new.start)? {
             return Err(corrupt(&format!(
                 "the audit log of checkpoint {name} does not begin with that of this node"
@@ -238,7 +260,7 @@ impl StateMachine {
     }
 }
 
-fn count(rows: &dyn Rows) -> Result<u64, StoreError> {
+pub(super) fn count(rows: &dyn Rows) -> Result<u64, StoreError> {
     Ok(row(rows, Table::Tiles, COUNT_ROW)?.map_or(0, u64::from_be_bytes))
 }
 

@@ -339,6 +339,7 @@ impl Machine {
         }
         let (ours, theirs) = (self.state.read().audit().clone(), loaded.state.audit());
         if ours.is_extended_by(theirs, |subtree| root_of(self, &*rows, subtree))? {
+            self.check_replaced(&*rows, &loaded.state)?;
             return Ok(loaded);
         }
         Err(corrupt(&format!(

@@ -15,7 +15,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// A node, and the address of its peer port.
 pub(super) type Source = (NodeId, String);
@@ -70,17 +70,24 @@ impl Core {
         let mut rest = missing.as_slice();
         while let Some(first) = rest.first() {
             let (before, mut why) = (rest.len(), "there is no other node".to_owned());
+            let mut code = Code::NotFound;
             for source in sources {
                 match self.fetch(source, &mut rest, arrived).await {
                     Ok(()) => break,
-                    Err(status) => why = format!("node {}: {}", source.0, quote(status.message())),
+                    Err(status) => {
+                        why = format!("node {}: {}", source.0, quote(status.message()));
+                        // The tile may be archived by now. This code makes the leader offer its newest snapshot.
+                        if status.code() == Code::Aborted {
+                            code = Code::Aborted;
+                        }
+                    }
                 }
             }
             if rest.len() == before {
-                return Err(Status::not_found(format!(
-                    "no node sent tile {} of the audit log ({why})",
-                    first.index
-                )));
+                return Err(Status::new(
+                    code,
+                    format!("no node sent tile {} of the audit log ({why})", first.index),
+                ));
             }
         }
         if let Some(number) = tiles.first().map(Tile::segment) {
@@ -140,7 +147,15 @@ impl Core {
             .machine
             .tiles_of_segment(segment)
             .map_err(|error| failed(&error))?;
-        self.complete(&tiles, &self.roster.others(), &|_| ()).await
+        let mended = self.complete(&tiles, &self.roster.others(), &|_| ()).await;
+        // The node may have dropped the segment meanwhile.
+        let archived = self
+            .machine
+            .with_state(|state| state.archived().agreed().archived);
+        if tiles.first().is_some_and(|it| it.segment() < archived) {
+            return Ok(false);
+        }
+        mended
     }
 }
 

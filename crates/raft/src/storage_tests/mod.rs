@@ -24,7 +24,7 @@ fn open(storage: &dyn Storage) -> (LogStore, StateMachine) {
     let state = StoreSlot::open(storage, STATE, fault).unwrap();
     (
         LogStore::load(log, 500).unwrap(),
-        StateMachine::load(state, Level::NEWEST, no_signatures).unwrap(),
+        StateMachine::load(state, Level::NEWEST, no_signatures, None).unwrap(),
     )
 }
 

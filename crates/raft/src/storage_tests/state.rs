@@ -72,7 +72,7 @@ async fn state_after_power_failures_is_that_of_its_applied_index() {
         for life in 0..3 {
             let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
             let mut machine =
-                StateMachine::load(slot.clone(), Level::NEWEST, no_signatures).unwrap();
+                StateMachine::load(slot.clone(), Level::NEWEST, no_signatures, None).unwrap();
             let (applied, _) = machine.applied_state().await.unwrap();
             let is_equal = machine.with_state(|s| *s == replayed(applied.map(|id| id.index)));
             assert!(
@@ -326,7 +326,7 @@ async fn a_snapshot_that_is_sent_is_kept_beside_newer_ones() {
 async fn a_raise_above_the_own_level_is_not_applied() {
     let storage = MemStorage::new();
     let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
-    let mut machine = StateMachine::load(slot, Level::FIRST, no_signatures).unwrap();
+    let mut machine = StateMachine::load(slot, Level::FIRST, no_signatures, None).unwrap();
     let admin = PrincipalName::new("admin").unwrap();
     let form = Body::Form {
         cluster: ClusterId([7; 16]),
@@ -361,6 +361,6 @@ async fn a_raise_above_the_own_level_is_not_applied() {
     assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(1, 0)));
     drop(machine);
     let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
-    let newer = StateMachine::load(slot, Level::FIRST.next(), no_signatures).unwrap();
+    let newer = StateMachine::load(slot, Level::FIRST.next(), no_signatures, None).unwrap();
     assert_eq!(newer.with_state(State::level), Level::FIRST);
 }

@@ -9,7 +9,7 @@ use conclave_proto::peer::v1::ReadIndexRequest;
 use tonic::Code;
 
 /// Returns the id of the new node, after the old one was removed.
-async fn replace(cluster: &mut Cluster, old: u64) -> u64 {
+pub(crate) async fn replace(cluster: &mut Cluster, old: u64) -> u64 {
     let via = *cluster.nodes.keys().next_back().unwrap();
     let member = Member {
         name: format!("after{old}"),

@@ -3,11 +3,13 @@
 mod caller;
 pub(crate) mod parallel;
 mod pool;
+mod readers;
 mod traceparent;
 mod turns;
 
 pub use caller::Caller;
 pub(crate) use caller::{Party, Place, Terms};
 pub(crate) use pool::{Pool, Portion};
+pub(crate) use readers::LogReaders;
 use traceparent::TraceParent;
 pub(crate) use turns::{Asker, Turn, Turns, give_way};

@@ -1,6 +1,6 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Hsm, JoinFile, Keys, Log, Port, Raft, Tls, TlsKey, Traces};
+use super::{Archive, Hsm, JoinFile, Keys, Log, Port, Raft, Tls, TlsKey, Traces};
 use conclave_core::limits::VOTERS_MAX;
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
@@ -24,6 +24,7 @@ pub(super) struct File {
     pub(super) web: Option<Port>,
     pub(super) metrics: Option<Port>,
     pub(super) traces: Option<Traces>,
+    pub(super) archive: Option<Archive>,
 }
 
 impl File {
@@ -44,6 +45,18 @@ impl File {
             let rule =
                 "write a URL like http://collector:4318, without a password and without a query";
             return Err(("traces.endpoint", rule.to_owned()));
+        }
+        let is_no_place =
+            |it: &str| it.is_empty() || (it.contains(":/") && !it.starts_with("s3://"));
+        if self
+            .archive
+            .as_ref()
+            .is_some_and(|it| is_no_place(&it.place))
+        {
+            return Err((
+                "archive.place",
+                "name a directory, or s3://BUCKET/PREFIX".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -251,5 +264,24 @@ pub(super) fn locate(hsm: Hsm, base: &Path) -> Hsm {
             }
         }
         Hsm::Software | Hsm::None => hsm,
+    }
+}
+
+pub(super) fn locate_archive(mut archive: Archive, base: &Path) -> Archive {
+    if !archive.place.contains("://") {
+        archive.place = base.join(&archive.place).to_string_lossy().into_owned();
+    }
+    archive
+}
+
+pub(super) fn locate_tls(tls: Tls, base: &Path) -> Tls {
+    Tls {
+        ca: base.join(tls.ca),
+        cert: base.join(tls.cert),
+        key: match tls.key {
+            TlsKey::File(path) => TlsKey::File(base.join(path)),
+            in_hsm @ TlsKey::Hsm(_) => in_hsm,
+        },
+        crl: tls.crl.iter().map(|list| base.join(list)).collect(),
     }
 }

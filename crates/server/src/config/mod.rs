@@ -70,6 +70,17 @@ pub struct Config {
     pub web: Option<Port>,
     pub metrics: Option<Port>,
     pub traces: Option<Traces>,
+    /// `None`: the node keeps its whole audit log.
+    pub archive: Option<Archive>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Archive {
+    /// A directory, or `s3://BUCKET/PREFIX`.
+    pub place: String,
+    /// No default: a long time fills the disk, and a short time deletes evidence that the archive lacks.
+    pub keep_personal_data_days: u16,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -347,21 +358,14 @@ impl Config {
             reflection: file.node.reflection,
             connections_max: file.node.connections_max.max(1),
             log: file.log,
-            tls: Tls {
-                ca: base.join(file.tls.ca),
-                cert: base.join(file.tls.cert),
-                key: match file.tls.key {
-                    TlsKey::File(path) => TlsKey::File(base.join(path)),
-                    in_hsm @ TlsKey::Hsm(_) => in_hsm,
-                },
-                crl: file.tls.crl.iter().map(|list| base.join(list)).collect(),
-            },
+            tls: file::locate_tls(file.tls, base),
             hsm: file::locate(file.hsm, base),
             raft: file.raft,
             keys: file.keys,
             web: file.web,
             metrics: file.metrics,
             traces: file.traces,
+            archive: file.archive.map(|it| file::locate_archive(it, base)),
         })
     }
 

@@ -73,6 +73,11 @@ fn each_rule_is_enforced_and_named() {
             "[traces]\nendpoint = 'https://a:secret@b'\n[hsm]",
             "traces.endpoint",
         ),
+        (
+            "[hsm]",
+            "[archive]\nplace = 's3:/a'\nkeep_personal_data_days = 1\n[hsm]",
+            "archive.place",
+        ),
         ("id = 3", "id = 2", "cluster.members"),
         ("data_dir", "data_dirr", "data_dirr"),
         ("kind = \"software\"", "kind = \"paper\"", "paper"),

@@ -66,6 +66,7 @@ impl ServiceError {
             Self::NoQuorum { .. }          => (Unavailable,        "NO_QUORUM",               None),
             Self::Unknown { .. }           => (Unavailable,        "OUTCOME_UNKNOWN",         None),
             Self::Storage { .. }           => (Unavailable,        "STORAGE_FAILED",          None),
+            Self::Archive { .. }           => (Unavailable,        "ARCHIVE_FAILED",          None),
             Self::Hsm(_)                   => (Unavailable,        "HSM_FAILED",              None),
             Self::Deadline { .. }          => (DeadlineExceeded,   "DEADLINE_EXCEEDED",       None),
             Self::Overloaded { .. }        => (ResourceExhausted,  "OVERLOADED",              None),

@@ -134,6 +134,13 @@ pub enum ServiceError {
     /// The command may have been done, or may still be done.
     #[error("the answer of the cluster was lost ({why}), and the request may have been done")]
     Unknown { why: String },
+    #[error(
+        "this node cannot read old records from the archive of the audit log: the node's log says why"
+    )]
+    Archive {
+        /// Only for the node's log, because it says where the archive is.
+        fault: String,
+    },
     #[error("this node's storage failed: {fault}")]
     Storage {
         /// What failed, and what to do.
@@ -256,8 +263,11 @@ impl From<StoreError> for ServiceError {
 
 impl From<RaftError> for ServiceError {
     fn from(error: RaftError) -> Self {
-        Self::Storage {
-            fault: error.to_string(),
+        let fault = error.to_string();
+        if matches!(error, RaftError::Storage(StoreError::Archive { .. })) {
+            Self::Archive { fault }
+        } else {
+            Self::Storage { fault }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The background jobs of a node: form the cluster, tick, rotate keys, re-wrap data keys, erase destroyed keys, watch the HSM,
-//! raise the level, leave the cluster, and recover the storage.
+//! follow the archive, raise the level, leave the cluster, and recover the storage.
 
+mod archive;
 mod credentials;
 mod leave;
 mod level;
@@ -45,6 +46,7 @@ pub(crate) fn spawn(
     }
     tasks.spawn(rewrap_data_keys(context.clone(), stopping.clone()));
     tasks.spawn(erase_destroyed(context.clone(), stopping.clone()));
+    tasks.spawn(archive::follow_archive(context.clone(), stopping.clone()));
     tasks.spawn(level::raise_level(context.clone(), stopping.clone()));
     tasks.spawn(leave::leave(context.clone(), stopping.clone()));
     tasks.spawn(renewal::renew(context.clone(), stopping.clone()));

@@ -2,11 +2,11 @@
 
 use super::page::Page;
 use super::{convert, entries, proofs};
-use crate::callers::{Caller, parallel};
+use crate::callers::{Asker, Caller};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::intake::Certified;
-use crate::limits::{RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
+use crate::limits::{DEADLINE_DEFAULT, RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
 use conclave_core::limits::FORGOTTEN_RECORDS_MAX;
 use conclave_core::outcome::Malformation;
 use conclave_core::{Act, AuditSequence, Change, Refusal, Target};
@@ -14,6 +14,7 @@ use conclave_proto::v1::{self as wire, audit_service_server::AuditService};
 use conclave_raft::Replica;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
@@ -39,16 +40,24 @@ fn check(replica: &Replica, caller: &Caller) -> Result<(), ServiceError> {
     replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))
 }
 
+type Reader = fn(&Replica, AuditSequence, usize) -> Result<Vec<wire::AuditEntry>, ServiceError>;
+
 /// Some records from `start` on, but before `end`.
-fn read(replica: &Replica, start: u64, end: u64) -> Result<Vec<wire::AuditEntry>, ServiceError> {
+fn read(
+    replica: &Replica,
+    reader: Reader,
+    start: u64,
+    end: u64,
+) -> Result<Vec<wire::AuditEntry>, ServiceError> {
     let count = end.saturating_sub(start).min(RECORDS_AT_ONCE);
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    entries::read(replica, AuditSequence(start), count)
+    reader(replica, AuditSequence(start), count)
 }
 
 /// Records from `start` on, and the start of the next page.
 fn oldest(
     replica: &Replica,
+    reader: Reader,
     keyring: &str,
     start: u64,
     size: usize,
@@ -57,6 +66,7 @@ fn oldest(
     while !page.is_full() {
         let found = read(
             replica,
+            reader,
             next,
             start.saturating_add(RECORDS_EXAMINED_PER_PAGE),
         )?;
@@ -101,13 +111,14 @@ fn part_of(keyring: &str, mut entry: wire::AuditEntry) -> Option<wire::AuditEntr
 /// The last records before `end`.
 fn newest(
     replica: &Replica,
+    reader: Reader,
     end: u64,
     size: usize,
 ) -> Result<Page<wire::AuditEntry>, ServiceError> {
     let (mut page, mut end) = (Page::of(size), end);
     while !page.is_full() && end > 0 {
         let start = end.saturating_sub(RECORDS_AT_ONCE);
-        for entry in read(replica, start, end)?.into_iter().rev() {
+        for entry in read(replica, reader, start, end)?.into_iter().rev() {
             if !page.is_full() {
                 page.push(entry);
             }
@@ -127,12 +138,25 @@ async fn tail(
     entries: mpsc::Sender<Result<wire::AuditEntry, Status>>,
 ) {
     loop {
-        let found = context.replica.get().and_then(|replica| {
+        let found = async {
+            let replica = context.replica.get()?;
             certified.check()?;
             check(&replica, &caller)?;
-            read(&replica, next, u64::MAX)
-        });
-        let found = match found {
+            if replica.with_state(|state| state.audit().size()) <= next {
+                return Ok(Vec::new());
+            }
+            let asker = Asker {
+                deadline: Instant::now() + DEADLINE_DEFAULT,
+                ..caller.asker()
+            };
+            context
+                .log_readers
+                .run(&asker, (&replica, next), || {
+                    read(&replica, entries::read, next, u64::MAX)
+                })
+                .await
+        };
+        let found = match found.await {
             Ok(found) => found,
             Err(error) => {
                 drop(entries.send(Err(error.into())).await);
@@ -166,13 +190,16 @@ impl AuditService for AuditApi {
         let asked = request.into_inner();
         let limit = convert::page_size(asked.page_size)?;
         let keyring = convert::optional_keyring(&asked.keyring)?.unwrap_or("*");
-        if asked.newest && keyring != "*" {
-            return Err(ServiceError::invalid(
-                "newest",
-                "cannot be used with `keyring`: give `start`",
-            )
-            .into());
+        for (field, is_set) in [("newest", asked.newest), ("only_leaves", asked.only_leaves)] {
+            if is_set && keyring != "*" {
+                return Err(ServiceError::invalid(field, "cannot be used with `keyring`").into());
+            }
         }
+        let reader = if asked.only_leaves {
+            entries::read_leaves
+        } else {
+            entries::read
+        };
         let replica = self
             .0
             .read(&caller, convert::consistency(asked.consistency)?)
@@ -183,12 +210,21 @@ impl AuditService for AuditApi {
         let size = replica.with_state(|state| state.audit().size());
         let page = || {
             if asked.newest {
-                newest(&replica, size, limit).map(|page| (page, size))
+                newest(&replica, reader, size, limit).map(|page| (page, size))
             } else {
-                oldest(&replica, keyring, asked.start, limit)
+                oldest(&replica, reader, keyring, asked.start, limit)
             }
         };
-        let (page, next) = parallel::long(&caller.asker(), page).await??;
+        let first = if asked.newest {
+            size.saturating_sub(limit as u64 + RECORDS_AT_ONCE)
+        } else {
+            asked.start
+        };
+        let (page, next) = self
+            .0
+            .log_readers
+            .run(&caller.asker(), (&replica, first), page)
+            .await?;
         Ok(Response::new(wire::ListAuditResponse {
             entries: page.entries,
             size,
@@ -227,8 +263,13 @@ impl AuditService for AuditApi {
             .await?;
         let signer = self.0.signer(&replica, caller.deadline).await?;
         let proofs = || proofs::prove(&signer, &replica, &records);
-        let proofs = parallel::long(&caller.asker(), proofs).await?;
-        Ok(Response::new(proofs?))
+        let first = records.iter().min().map_or(0, |it| it.0);
+        let proofs = self
+            .0
+            .log_readers
+            .run(&caller.asker(), (&replica, first), proofs)
+            .await?;
+        Ok(Response::new(proofs))
     }
 
     async fn forget_personal_data(

@@ -1,4 +1,4 @@
-//! Reads audit records, with their personal data as long as nobody has had it forgotten.
+//! Reads audit records, with their personal data until it is forgotten or expires.
 
 use crate::error::ServiceError;
 use conclave_core::audit::forgotten_by;
@@ -18,8 +18,14 @@ pub(super) fn read(
     let records = replica.audit_records(start, count)?;
     let personal = replica.personal_data(start, count)?;
     let mut personal: BTreeMap<_, _> = personal.into_iter().collect();
+    // After the read, so that data that has just expired does not look missing.
+    let expired = replica.with_state(|state| state.archived().agreed().expired_records());
     let entries = records.into_iter().map(|(sequence, leaf)| {
-        let personal = personal.remove(&sequence).unwrap_or_default();
+        let has_expired = sequence.0 < expired;
+        let personal = personal
+            .remove(&sequence)
+            .filter(|_| !has_expired)
+            .unwrap_or_default();
         let (personal, forgotten_by) = match forgotten_by(&personal) {
             None => (personal, 0),
             Some(request) if asks_to_forget(replica, request, sequence)? => (Vec::new(), request.0),
@@ -28,10 +34,29 @@ pub(super) fn read(
         let entry = entry(sequence, leaf, personal).ok_or_else(|| damaged(sequence))?;
         Ok(wire::AuditEntry {
             forgotten_by,
+            expired: has_expired,
             ..entry
         })
     });
     entries.collect()
+}
+
+/// Like [`read`], but each entry has only its number and its leaf.
+pub(super) fn read_leaves(
+    replica: &Replica,
+    start: AuditSequence,
+    count: usize,
+) -> Result<Vec<wire::AuditEntry>, ServiceError> {
+    let entry = |(AuditSequence(sequence), leaf)| wire::AuditEntry {
+        sequence,
+        leaf,
+        ..wire::AuditEntry::default()
+    };
+    Ok(replica
+        .audit_records(start, count)?
+        .into_iter()
+        .map(entry)
+        .collect())
 }
 
 /// No hash covers the mark of forgotten data. So the mark counts only if the log says the same.
@@ -63,7 +88,7 @@ fn entry(sequence: AuditSequence, leaf: Vec<u8>, personal: Vec<u8>) -> Option<wi
         record,
         personal,
         personal_data,
-        forgotten_by: 0,
+        ..wire::AuditEntry::default()
     })
 }
 

@@ -4,9 +4,9 @@ use super::convert;
 use super::key::KeyApi;
 use super::page::Page;
 use super::page_token;
-use crate::callers::{Caller, parallel};
+use crate::callers::Caller;
 use crate::error::{PageTokenError, ServiceError};
-use crate::limits::ERASURES_EXAMINED_MAX;
+use crate::limits::{ARCHIVED_EVENTS_PER_PAGE, ERASURES_EXAMINED_MAX};
 use crate::time::timestamp;
 use conclave_core::history::erasures_of;
 use conclave_core::{
@@ -87,8 +87,23 @@ impl KeyApi {
         let list = State::history_digest(told.key);
         let from = page_token::read(list, &asked.page_token)?;
         let from = from.as_deref().map(place).transpose()?.unwrap_or_default();
+        let first = replica.key_history(told.key, from, 1)?.pop();
+        let is_archived = first.is_some_and(|it| it.0 < replica.archived_records());
+        let size = if is_archived {
+            size.min(ARCHIVED_EVENTS_PER_PAGE)
+        } else {
+            size
+        };
         let page = || told.page(&replica, from, size);
-        let (page, next) = parallel::long(&caller.asker(), page).await??;
+        let (page, next) = self
+            .0
+            .log_readers
+            .run(
+                &caller.asker(),
+                (&replica, first.map_or(from.0, |it| it.0)),
+                page,
+            )
+            .await?;
         let next = next.map(|record| page_token::write(list, &record.0.to_be_bytes()));
         Ok(wire::GetKeyHistoryResponse {
             name: told.name.to_string(),

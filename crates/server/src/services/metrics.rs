@@ -126,6 +126,8 @@ impl Scrape {
         self.counter("log_sync_waits", "Writes that waited for such a sync", waits);
         self.counter("log_sync_wait_seconds", "Time that these writes waited", waited.as_secs_f64());
         self.gauge("audit_records", "Records in the audit log", status.audit_size);
+        let archived = replica.archived_records();
+        self.gauge("audit_archived_records", "Records that a majority of the voters has found in the archive", archived);
     }
 
     fn limits(&mut self, context: &NodeContext, replica: &Replica) {

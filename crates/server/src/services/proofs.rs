@@ -4,7 +4,7 @@ use super::convert;
 use super::custody_status::old_set;
 use super::entries::{self, damaged};
 use super::key::KeyApi;
-use crate::callers::{Caller, parallel};
+use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{ERASURES_EXAMINED_MAX, PROOFS_MAX};
 use crate::material::Unsealed;
@@ -96,7 +96,11 @@ impl KeyApi {
         })?;
         let signer = self.0.signer(&replica, caller.deadline).await?;
         let proofs = || prove(&signer, &replica, &records_of(&replica, done)?);
-        let proofs = parallel::long(&caller.asker(), proofs).await??;
+        let proofs = self
+            .0
+            .log_readers
+            .run(&caller.asker(), (&replica, done.record.0), proofs)
+            .await?;
         Ok(wire::DestructionCertificate {
             proofs: Some(proofs),
             ..shown

@@ -146,6 +146,7 @@ impl World {
     pub(crate) async fn run(&mut self) {
         self.starts += 1;
         let env = Env {
+            archive: None,
             clock: self.clock.clone(),
             entropy: Arc::new(MemEntropy::new(self.id << 32 | self.starts)),
             network: Arc::new(self.network.clone()),

@@ -26,6 +26,8 @@ pub(crate) const DATA_KEYS_PER_PAGE: u32 = 1_000;
 pub(crate) const REWRAP_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Audit records that are asked for at once.
 pub(crate) const RECORDS_PER_PAGE: u32 = 1_000;
+/// `audit archive` reads this many pages while it writes earlier ones.
+pub(crate) const PAGES_AHEAD: usize = 16;
 /// Bytes of a file with proofs: enough for a hundred proofs.
 pub(crate) const PROOF_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of a file with a key, in whatever encoding.

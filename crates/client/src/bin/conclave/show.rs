@@ -182,6 +182,7 @@ pub(crate) fn audit_text(entry: &v1::AuditEntry) -> String {
         parts.push(format!("x {}", record.count));
     }
     match personal_data(entry) {
+        None if entry.expired => parts.push("personal data (expired)".to_owned()),
         None if entry.forgotten_by == 0 => parts.push("personal data (missing)".to_owned()),
         None => parts.push(format!(
             "personal data (forgotten by record {})",
@@ -318,6 +319,7 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
         "exported_to": hex::encode(&record.exported_to),
         "personal_data_hash": hex::encode(&record.personal_data_hash),
         "forgotten_by": (entry.forgotten_by != 0).then_some(entry.forgotten_by),
+        "expired": entry.expired,
         "forgotten_records": record.forgotten_records,
         "keyring": record.keyring,
         "added_rules": record.added_rules,
@@ -384,6 +386,7 @@ mod tests {
             record: Some(record),
             personal: vec![2],
             forgotten_by: 0,
+            expired: false,
             personal_data: Some(personal_data),
         };
         assert_eq!(

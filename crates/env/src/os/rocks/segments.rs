@@ -3,6 +3,7 @@
 use super::error::io_error;
 use super::files::sync_dir;
 use crate::store::StoreError;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::FileExt as _;
@@ -37,7 +38,10 @@ impl<'a> Segment<'a> {
 
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.run(|| {
-            File::open(&self.path)?.sync_all()?;
+            match File::open(&self.path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+                opened => opened?.sync_all()?,
+            }
             sync_dir(&self.database.join(DIR))?;
             sync_dir(self.database)
         })
@@ -54,6 +58,21 @@ impl<'a> Segment<'a> {
             file.take(len as u64).read_to_end(&mut data)?;
             Ok(data)
         })
+    }
+
+    pub(super) fn remove(&self) -> Result<(), StoreError> {
+        self.run(|| fs::remove_file(&self.path))
+    }
+
+    pub(super) fn numbers(database: &Path) -> Result<Vec<u64>, StoreError> {
+        let dir = database.join(DIR);
+        let names = match fs::read_dir(&dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            opened => opened.and_then(|all| all.map(|it| Ok(it?.file_name())).collect()),
+        };
+        let names: Vec<_> = names.map_err(|error| io_error(&dir, &error))?;
+        let number = |name: &OsString| name.to_str().filter(|it| it.len() == 10)?.parse().ok();
+        Ok(names.iter().filter_map(number).collect())
     }
 
     fn run<T>(&self, work: impl FnOnce() -> io::Result<T>) -> Result<T, StoreError> {

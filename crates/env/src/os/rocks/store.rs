@@ -2,13 +2,13 @@
 
 mod erasure;
 mod images;
+mod opening;
 
 use super::Work;
 use super::checkpoints::{Checkpoints, files_dir};
 use super::error::{corrupt, io_error, rocks_error};
 use super::finisher::Finisher;
 use super::generation;
-use super::manifest::{self, Manifest};
 use super::receiver::RocksReceiver;
 use super::rows::{self, ReadOnly};
 use super::segments::Segment;
@@ -18,6 +18,7 @@ use crate::checkpoint::{is_checkpoint_name, objection};
 use crate::store::{
     Batch, Checkpoint, Database, Done, Receiver, Row, Rows, Store, StoreError, Taken, Write,
 };
+use opening::{create, open_existing};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{Cache, ColumnFamily, DB, IteratorMode, WriteBatch};
 
@@ -141,60 +142,6 @@ fn must_be_new(dir: &Path) -> Result<(), StoreError> {
     }
 }
 
-fn create(
-    dir: &Path,
-    database: Database,
-    cache: &Cache,
-    work: Work,
-) -> Result<(Live, Watermark), StoreError> {
-    let live = Live {
-        db: generation::open(dir, 1, database, cache, work)?,
-        generation: 1,
-    };
-    let mut watermark = Watermark::create(&dir.join("watermark"), live.mark())?;
-    let manifest = Manifest::open(&generation::generation_dir(dir, live.generation))?;
-    watermark.follow(live.mark(), manifest)?;
-    generation::write_current(dir, live.generation)?;
-    if let Some(data_dir) = dir.parent() {
-        super::files::sync_dir(data_dir).map_err(|error| io_error(data_dir, &error))?;
-    }
-    Ok((live, watermark))
-}
-
-fn open_existing(
-    dir: &Path,
-    generation: u64,
-    database: Database,
-    cache: &Cache,
-    work: Work,
-) -> Result<(Live, Watermark), StoreError> {
-    let db_dir = generation::generation_dir(dir, generation);
-    let exists = db_dir.join("CURRENT").try_exists();
-    if !exists.map_err(|error| io_error(&db_dir, &error))? {
-        return Err(corrupt(dir, format!("db-{generation} is missing")));
-    }
-    let mut watermark = Watermark::open(&dir.join("watermark"))?;
-    if watermark.mark().generation == generation {
-        manifest::verify(&db_dir, watermark.manifest())?;
-    }
-    let live = Live {
-        db: generation::open(dir, generation, database, cache, work)?,
-        generation,
-    };
-    let (found, durable) = (live.mark(), watermark.mark());
-    // A generation older than the watermark's is outdated; a newer one has just been installed.
-    if found < durable {
-        let detail = format!(
-            "it ends at {} of generation {}, and {} of generation {} was durable",
-            found.sequence, found.generation, durable.sequence, durable.generation
-        );
-        return Err(corrupt(dir, detail));
-    }
-    // The recovery has written everything to table files.
-    watermark.follow(found, Manifest::open(&db_dir)?)?;
-    Ok((live, watermark))
-}
-
 impl Inner {
     fn error(&self, error: rocksdb::Error) -> StoreError {
         rocks_error(&self.dir, error)
@@ -274,13 +221,24 @@ impl RocksStore {
         }
     }
 
-    fn remove_later(&self, hidden: Option<PathBuf>) {
+    fn write_later<T>(
+        &self,
+        write: impl FnOnce(&Inner) -> Result<T, StoreError> + Send + 'static,
+        done: impl FnOnce(Result<T, StoreError>) + Send + 'static,
+    ) {
         let inner = Arc::clone(&self.inner);
+        self.later(move || {
+            let written = inner.writing(|| write(&inner));
+            // Dropped before the answer, because the caller may then close the database.
+            drop(inner);
+            done(written);
+        });
+    }
+
+    fn remove_later(&self, hidden: Option<PathBuf>) {
         if let Some(hidden) = hidden {
-            self.later(move || {
-                // A failure is remembered, and the next write reports it.
-                let _ = inner.writing(|| inner.checkpoints.remove(&hidden));
-            });
+            // A failure is remembered, and the next write reports it.
+            self.write_later(move |inner| inner.checkpoints.remove(&hidden), drop);
         }
     }
 }
@@ -337,22 +295,15 @@ impl Store for RocksStore {
     }
 
     fn settle(&self, done: Done) {
-        let inner = Arc::clone(&self.inner);
-        self.later(move || {
-            let settled = inner.writing(|| inner.settle());
-            // Dropped before the answer, because the caller may then close the database.
-            drop(inner);
-            done(settled);
-        });
+        self.write_later(Inner::settle, done);
     }
 
     fn erase(&self, table: &'static str, done: Done) {
-        let inner = Arc::clone(&self.inner);
-        self.later(move || {
-            let erased = inner.writing(|| inner.erase(table));
-            drop(inner);
-            done(erased);
-        });
+        self.write_later(move |inner| inner.erase(table), done);
+    }
+
+    fn reclaim(&self, table: &'static str, below: Vec<u8>, done: Done) {
+        self.write_later(move |inner| inner.reclaim(table, &below), done);
     }
 
     fn checkpoint(&self, name: &str, meta: &[u8], taken: Taken) {
@@ -364,13 +315,8 @@ impl Store for RocksStore {
             Ok(built) => built,
             Err(error) => return taken(Err(error)),
         };
-        let inner = Arc::clone(&self.inner);
         let (name, meta) = (name.to_owned(), meta.to_vec());
-        self.later(move || {
-            let finished = inner.writing(|| inner.finish_checkpoint(&built, &name, &meta));
-            drop(inner);
-            taken(finished);
-        });
+        self.write_later(move |it| it.finish_checkpoint(&built, &name, &meta), taken);
     }
 
     fn checkpoints(&self) -> Result<Vec<Checkpoint>, StoreError> {
@@ -440,5 +386,13 @@ impl Store for RocksStore {
 
     fn read_segment(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, StoreError> {
         Segment::of(&self.inner.dir, number).read(offset, len)
+    }
+
+    fn segments(&self) -> Result<Vec<u64>, StoreError> {
+        Segment::numbers(&self.inner.dir)
+    }
+
+    fn remove_segment(&self, number: u64) -> Result<(), StoreError> {
+        Segment::of(&self.inner.dir, number).remove()
     }
 }

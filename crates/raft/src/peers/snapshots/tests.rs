@@ -81,6 +81,7 @@ async fn follower() -> PeerApi {
 async fn follower_on(storage: Arc<dyn Storage>) -> (Replica, PeerApi) {
     crate::format(&*storage, CLUSTER, NodeId(2)).await.unwrap();
     let env = Env {
+        archive: None,
         clock: Arc::new(MemClock::default()),
         entropy: Arc::new(MemEntropy::new(1)),
         network: Arc::new(Nobody),
@@ -130,7 +131,7 @@ async fn sent_of(entries: Vec<Entry>) -> (Offer, Vec<SnapshotChunk>) {
     let storage = MemStorage::new();
     let fault = crate::fault::Fault::none();
     let slot = StoreSlot::open(&storage, crate::machine::STATE, fault).unwrap();
-    let mut machine = StateMachine::load(slot, Level::NEWEST, no_signatures).unwrap();
+    let mut machine = StateMachine::load(slot, Level::NEWEST, no_signatures, None).unwrap();
     let applied = entries.into_iter().map(|entry| Ok((entry, None)));
     machine
         .apply(stream::iter(applied.collect::<Vec<_>>()))

@@ -8,7 +8,7 @@ use conclave_core::{
     Actor, Authentication, Body, Change, ClusterId, Command, Later, Level, NodeId, Outcome,
     RequestId, TimeMs, Write,
 };
-use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
+use conclave_env::mem::{MemArchive, MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::{Audience, Env, Storage};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
 use conclave_raft::{ProposeError, Replica, ReplicaConfig, Role as RaftRole};
@@ -52,6 +52,7 @@ pub(crate) struct Cluster {
     pub(crate) levels: BTreeMap<u64, Level>,
     /// Members that came later.
     pub(crate) added: BTreeMap<u64, Member>,
+    pub(crate) archives: BTreeMap<u64, MemArchive>,
     starts: u64,
     founders: u64,
 }
@@ -80,6 +81,7 @@ impl Cluster {
             mistake: None,
             levels: BTreeMap::new(),
             added: BTreeMap::new(),
+            archives: BTreeMap::new(),
             starts: 0,
             founders: size,
         }
@@ -133,6 +135,7 @@ impl Cluster {
             network: Arc::new(self.wires.of(NodeId(id))),
             storage: self.storage(id),
             hsm: Arc::new(MemHsm::seeded(id)),
+            archive: self.archives.get(&id).map(|it| Arc::new(it.clone()) as _),
         }
     }
 

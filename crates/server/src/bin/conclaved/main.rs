@@ -364,6 +364,11 @@ async fn env_with(hsm: Arc<dyn Hsm>, config: &Config) -> anyhow::Result<Env> {
     })?;
     check_identity(&network, config)?;
     Ok(Env {
+        archive: config
+            .archive
+            .as_ref()
+            .map(running::open_archive)
+            .transpose()?,
         clock: Arc::new(OsClock),
         entropy: Arc::new(OsEntropy::new()),
         network: Arc::new(network.with_connections_max(config.connections_max)),

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use conclave_backup::{Identity, Source, Trust};
+use conclave_backup::{Archive, Identity, Source, Trust};
 use conclave_core::members::{Member, is_address};
 use conclave_env::mem::{MemHsm, MemNetwork};
 use conclave_env::os::{OsClock, OsEntropy, RocksStorage};
@@ -47,6 +47,9 @@ pub(crate) struct OriginArgs {
     /// Later audit records: the output of `conclave audit tail --output json`, or a newer backup. Can be repeated, the oldest first.
     #[arg(long, value_name = "PLACE")]
     records: Vec<String>,
+    /// The archive of the audit log. The command takes only the records that are newer than the backup and `--records`.
+    #[arg(long, value_name = "PLACE")]
+    archive: Option<String>,
 }
 
 #[derive(Args)]
@@ -108,11 +111,15 @@ impl OriginArgs {
             records.push(source.pieces());
             sources.push(source);
         }
+        let archive = self.archive.as_ref();
         Ok(Restore {
             origin,
             records,
             trust,
             sources,
+            archive: archive
+                .map(|it| Archive::open(it, self.verifier_key.trim()))
+                .transpose()?,
             now: OsClock.now(),
             cluster: None,
             first,
@@ -254,6 +261,7 @@ pub(crate) async fn drill(args: &OriginArgs) -> Result<()> {
         entropy,
         network,
         storage,
+        archive: None,
     };
     let node = Node::start(env, Config::parse_with(&text, dir.path(), Some(place))?).await?;
     // For this, the node must lead, and commit an entry.

@@ -2,10 +2,11 @@
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use conclave_env::Env;
+use conclave_backup::ArchiveReader;
 use conclave_env::os::{HttpAnswer, HttpRequest, serve_http, share_tls_provider};
+use conclave_env::{Archive, Env};
 use conclave_server::limits::{SCRAPE_PAUSE, TRACES_DEADLINE, TRACES_INTERVAL};
-use conclave_server::{Config, Node, NodeContext};
+use conclave_server::{Config, Node, NodeContext, config};
 use http::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
@@ -57,6 +58,20 @@ impl Running {
         self.node.shutdown().await;
         self.tasks.shutdown().await;
     }
+}
+
+/// A node must start while its archive is unreachable, so a wrong directory gives only a warning.
+pub(crate) fn open_archive(
+    config::Archive { place, .. }: &config::Archive,
+) -> Result<Arc<dyn Archive>> {
+    if !place.starts_with("s3://")
+        && let Err(error) = std::fs::read_dir(place)
+    {
+        tracing::warn!(place, %error, "this node cannot read archive.place, so it drops no audit records");
+    }
+    Ok(Arc::new(
+        ArchiveReader::open(place).context("archive.place cannot be used")?,
+    ))
 }
 
 /// Catches SIGTERM and SIGINT from now on. The future ends with the first of them.

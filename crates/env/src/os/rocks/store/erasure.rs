@@ -38,6 +38,17 @@ impl Inner {
         self.watermark.lock().look()
     }
 
+    pub(super) fn reclaim(&self, table: &'static str, below: &[u8]) -> Result<(), StoreError> {
+        let live = self.live.read();
+        let mut options = CompactOptions::default();
+        // Skips the files that this call has just written.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        live.db
+            .compact_range_cf_opt(live.table(table), None::<&[u8]>, Some(below), &options);
+        drop(live);
+        self.watermark.lock().look()
+    }
+
     fn files_of(
         &self,
         live: &Live,

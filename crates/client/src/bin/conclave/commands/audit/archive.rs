@@ -1,15 +1,18 @@
 //! `conclave audit archive`.
 
 use super::cosign::{self, Witness, Witnesses};
-use crate::commands::backup::{checkpoint, page};
+use crate::commands::backup::{checkpoint, leaves};
 use crate::error::CliError;
+use crate::limits::{PAGES_AHEAD, RECORDS_PER_PAGE};
 use crate::parse::{interval, verifier_key};
 use crate::session::Session;
 use clap::Args;
 use conclave_backup::{Archive, ArchiveError, Trust};
-use conclave_client::Client;
+use conclave_client::{Client, ClientError, v1};
 use conclave_crypto::audit::verify_checkpoint;
+use futures::{Stream, StreamExt as _, stream};
 use serde_json::json;
+use std::ops::Range;
 use std::time::Duration;
 
 pub(super) const HELP: &str = "\
@@ -70,7 +73,7 @@ pub(super) async fn run(args: &ArchiveArgs, session: &Session) -> Result<(), Cli
 impl Archiver<'_> {
     async fn add(&mut self) -> Result<(), CliError> {
         let (client, place, output) = (&self.client, &self.args.to, self.session.output);
-        let newest = checkpoint::prove(client, 0).await?;
+        let newest = checkpoint::newest(client).await?;
         let key = self.verifier_key.get_or_insert(newest.verifier_key);
         let (size, _) =
             verify_checkpoint(key, &newest.checkpoint).map_err(|why| ArchiveError::Checkpoint {
@@ -94,10 +97,9 @@ impl Archiver<'_> {
         {
             return Err(ArchiveError::TwoHistories(before).into());
         }
-        while growing.next() < size {
-            for entry in page(client, growing.next()..size).await? {
-                growing.push(&entry.leaf)?;
-            }
+        let mut parts = read_ahead(client, before..size);
+        while let Some(part) = parts.next().await {
+            part?.iter().try_for_each(|it| growing.push(&it.leaf))?;
         }
         let grown = growing.finish(&newest.checkpoint)?;
         // A witness that is down must not stop the archive.
@@ -125,4 +127,29 @@ impl Archiver<'_> {
         }
         last.map_or(Ok(()), Err)
     }
+}
+
+/// The records in order. Other tasks read the next ones while the caller waits for its files.
+fn read_ahead(
+    client: &Client,
+    records: Range<u64>,
+) -> impl Stream<Item = Result<Vec<v1::AuditEntry>, ClientError>> + Unpin {
+    let (client, end) = (client.clone(), records.end);
+    let tasks = records
+        .step_by(RECORDS_PER_PAGE as usize)
+        .map(move |mut next| {
+            let (client, end) = (client.clone(), end.min(next + u64::from(RECORDS_PER_PAGE)));
+            tokio::spawn(async move {
+                let mut part = Vec::new();
+                while next < end {
+                    let page = leaves(&client, next..end).await?;
+                    next += page.len() as u64;
+                    part.extend(page);
+                }
+                Ok(part)
+            })
+        });
+    stream::iter(tasks)
+        .buffered(PAGES_AHEAD)
+        .map(|it| it.expect("reading does not panic"))
 }

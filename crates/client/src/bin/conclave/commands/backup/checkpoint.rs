@@ -8,8 +8,17 @@ use conclave_core::audit::{AuditTree, Hash, log_up_to, root_by_path};
 use std::fs;
 use std::path::Path;
 
-/// Unlike `audit_root`, this call tries another node if a node cannot sign.
-pub(crate) async fn prove(client: &Client, record: u64) -> Result<v1::RecordProofs, ClientError> {
+/// The newest signed checkpoint. Unlike `audit_root`, a proof tries another node if a node cannot sign. The last record is never in
+/// the archive, so this works while the archive is unreachable.
+pub(crate) async fn newest(client: &Client) -> Result<v1::RecordProofs, ClientError> {
+    let size = client
+        .audit_root(v1::AuditRootRequest::default())
+        .await?
+        .size;
+    prove(client, size.saturating_sub(1)).await
+}
+
+async fn prove(client: &Client, record: u64) -> Result<v1::RecordProofs, ClientError> {
     client
         .prove_records(v1::ProveRecordsRequest {
             sequences: vec![record],

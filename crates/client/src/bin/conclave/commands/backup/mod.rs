@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Verify a backup: its signature, its whole audit log, and that every row loads
+    /// Verify a backup: its signature, its audit log, and that every row loads
     #[command(after_help = "\
 Get the verifier key from somebody whom you trust, and not from where the backup is. `conclave audit root` prints it.
 
@@ -104,6 +104,7 @@ fn describe(place: &str, Verified { state, index, .. }: &Verified) -> Value {
         "index": index.0,
         "keys": state.keys("", None).count(),
         "records": state.audit().size(),
+        "archived": state.archived().agreed().archived_records(),
         "shares": shares,
     })
 }
@@ -116,6 +117,7 @@ fn text(shown: &Value) -> String {
         "keys",
         "records",
         "later_records",
+        "archived",
         "shares",
         "bytes_written",
     ];
@@ -150,7 +152,24 @@ pub(super) async fn page(
     client: &Client,
     records: Range<u64>,
 ) -> Result<Vec<v1::AuditEntry>, ClientError> {
+    list(client, records, false).await
+}
+
+/// Like [`page`], but each entry has only its leaf.
+pub(super) async fn leaves(
+    client: &Client,
+    records: Range<u64>,
+) -> Result<Vec<v1::AuditEntry>, ClientError> {
+    list(client, records, true).await
+}
+
+async fn list(
+    client: &Client,
+    records: Range<u64>,
+    only_leaves: bool,
+) -> Result<Vec<v1::AuditEntry>, ClientError> {
     let request = v1::ListAuditRequest {
+        only_leaves,
         start: records.start,
         page_size: u32::try_from(records.end - records.start)
             .map_or(RECORDS_PER_PAGE, |it| it.min(RECORDS_PER_PAGE)),

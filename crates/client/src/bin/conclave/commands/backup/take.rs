@@ -24,13 +24,13 @@ Examples:
   conclave cluster backup --out monday.backup
   conclave cluster backup --to s3://backups/kms --every 1h --keep 48 --recipient age1… --checkpoint-out /mnt/other/checkpoint
 
-A backup has all keys, wrapped, and the whole audit log. To restore it, you need the shares of the present custodians, the \
-verifier key that `conclave audit root` prints, and a recent checkpoint. S3 is configured with AWS_ACCESS_KEY_ID, \
+A backup has all keys, wrapped, and the audit log without its archived part. To restore it, you need the shares of the present \
+custodians, the verifier key that `conclave audit root` prints, and a recent checkpoint. S3 is configured with AWS_ACCESS_KEY_ID, \
 AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT. See docs/backup.md.";
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TakeArgs {
-    /// Write one new file that has everything
+    /// Write the backup into one new file, without a repository
     #[arg(long, value_name = "FILE", required_unless_present = "to", conflicts_with_all = ["to", "every", "keep", "records_every"])]
     out: Option<String>,
     /// Write into a repository, in which backups share the older audit log: a directory, or `s3://BUCKET/PREFIX`
@@ -141,7 +141,7 @@ impl Keeper {
         let mut last = self.last.lock().await;
         let v1::RecordProofs {
             size, checkpoint, ..
-        } = checkpoint::prove(&self.client, 0).await?;
+        } = checkpoint::newest(&self.client).await?;
         // This comes first, so that a restore knows if the records never reached the repository.
         let kept = self.keep_checkpoint(&checkpoint).await;
         if last.is_none() && kept.is_ok() {

@@ -1,0 +1,203 @@
+//! Real nodes drop the audit records that the archive has, and go on without them (P5, P8).
+
+use anyhow::{Context as _, Result, ensure};
+use conclave_chaos::real::{Cluster, NODES, Options, refusal, requests, until};
+use conclave_client::v1;
+use std::fs;
+
+const SEGMENT: u64 = 1 << 16;
+const KEY: &str = "demo/old";
+
+async fn run(cluster: &Cluster, line: &str) -> Result<String> {
+    let ran = cluster.run("admin", line).await?.must_succeed()?;
+    Ok(String::from_utf8(ran.stdout)?)
+}
+
+fn has_segment(cluster: &Cluster, id: u64, number: u64) -> bool {
+    let name = format!("state/segments/{number:010}");
+    cluster.layout().data_dir(id).join(name).exists()
+}
+
+async fn has_dropped(cluster: &Cluster, number: u64) -> Result<()> {
+    let request = v1::ListAuditRequest {
+        start: number * SEGMENT,
+        ..Default::default()
+    };
+    for id in NODES {
+        let client = cluster.client_at("admin", id)?;
+        until("the drop", async || {
+            let first = client
+                .list_audit(request.clone())
+                .await
+                .ok()?
+                .entries
+                .pop()?;
+            (first.expired && !has_segment(cluster, id, number)).then_some(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Makes all nodes take a snapshot and purge their logs. So the leaves are in segments, and a new node needs the snapshot.
+async fn purge(cluster: &Cluster) -> Result<()> {
+    run(cluster, "audit forget 1").await?;
+    until("the erasure", async || {
+        let said = run(cluster, "audit list --limit 9").await.ok()?;
+        (said.matches("EraseKeyMaterial").count() == 3).then_some(())
+    })
+    .await
+}
+
+async fn reads_through(cluster: &Cluster, dir: &str, key: &str) -> Result<()> {
+    let said = run(cluster, "audit list --start 65530 --limit 10").await?;
+    ensure!(
+        said.matches("personal data (expired)").count() == 10,
+        "{said}"
+    );
+    ensure!(
+        run(cluster, &format!("key history {KEY} --output json"))
+            .await?
+            .contains("CreateKey")
+    );
+    drop(fs::remove_file(format!("{dir}/proof")));
+    run(
+        cluster,
+        &format!("audit prove 0 70000 131100 --out {dir}/proof"),
+    )
+    .await?;
+    run(cluster, &format!("audit verify {dir}/proof {key}"))
+        .await
+        .map(drop)
+}
+
+/// The archive begins with two changed files in segment 1. Returns the last entry of the Raft log before they are mended.
+async fn drops_only_good_segments(cluster: &Cluster, dir: &str) -> Result<u64> {
+    run(cluster, &format!("audit archive --to {dir}/draft")).await?;
+    let flip = |path: String| {
+        let mut bytes = fs::read(&path)?;
+        *bytes.last_mut().context("a byte")? ^= 1;
+        anyhow::Ok(fs::write(path, bytes)?)
+    };
+    let files = [("entries/304", 304 << 8), ("0/400", 400 << 8)];
+    files
+        .iter()
+        .try_for_each(|(name, _)| flip(format!("{dir}/draft/tile/{name}")))?;
+    fs::rename(format!("{dir}/draft"), format!("{dir}/archive"))?;
+    has_dropped(cluster, 0).await?;
+    let before = cluster.catches_up(1).await?.applied_index;
+    for (name, record) in files {
+        let has_warned = async || {
+            cluster
+                .nodes()
+                .all(|it| it.log().contains(&format!("at record {record}")))
+                .then_some(())
+        };
+        until("the warnings", has_warned).await?;
+        ensure!(NODES.into_iter().all(|id| has_segment(cluster, id, 1)));
+        flip(format!("{dir}/archive/tile/{name}"))?;
+    }
+    has_dropped(cluster, 1).await.map(|()| before)
+}
+
+/// Without its archive, a cluster serves, takes backups, and takes new members.
+async fn goes_on_without_archive(cluster: &mut Cluster, dir: &str) -> Result<()> {
+    fs::rename(format!("{dir}/archive"), format!("{dir}/away"))?;
+    let request = v1::ListAuditRequest {
+        start: 1_000,
+        ..Default::default()
+    };
+    let refused = refusal(cluster.client_at("admin", 1)?.list_audit(request).await)?;
+    ensure!(
+        refused.reason == "ARCHIVE_FAILED" && !refused.message.contains(dir),
+        "{}",
+        refused.message
+    );
+    let said = run(cluster, &format!("cluster backup --to {dir}/backups")).await?;
+    let names = fs::read_dir(format!("{dir}/backups"))?.count();
+    ensure!(
+        said.contains("archived:      131072") && names == 1,
+        "{said}"
+    );
+    let new = cluster.add("add --learner --name late").await?;
+    cluster.unseal(new).await?;
+    cluster
+        .client_at("app", new)?
+        .encrypt(requests::encrypt(KEY, b"x"))
+        .await?;
+    Ok(fs::rename(format!("{dir}/away"), format!("{dir}/archive"))?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Result<()> {
+    let options = Options {
+        has_archive: true,
+        ..Options::default()
+    };
+    let mut cluster = Cluster::start(options).await?;
+    let (dir, admin) = (
+        cluster.layout().dir().display().to_string(),
+        cluster.client("admin")?,
+    );
+    let root = admin.audit_root(v1::AuditRootRequest::default()).await?;
+    let key = format!("--verifier-key {}", root.verifier_key);
+    admin.create_key(requests::create_key(KEY)).await?;
+    fs::write(format!("{dir}/early"), run(&cluster, "audit root").await?)?;
+    cluster.fill(KEY, 2 * SEGMENT + 300).await?;
+    purge(&cluster).await?;
+    ensure!(NODES.into_iter().all(|id| has_segment(&cluster, id, 0)));
+
+    let (archive, before) = (
+        format!("audit archive --to {dir}/archive"),
+        drops_only_good_segments(&cluster, &dir).await?,
+    );
+    reads_through(&cluster, &dir, &key).await?;
+
+    for id in NODES {
+        let has_taken = async || {
+            cluster
+                .status(id)
+                .await
+                .ok()
+                .filter(|it| it.snapshot_index > before)
+        };
+        until("a snapshot without the segments", has_taken).await?;
+    }
+    goes_on_without_archive(&mut cluster, &dir).await?;
+
+    // Only the archive has the record of this suspension.
+    run(&cluster, &format!("key suspend {KEY}")).await?;
+    run(&cluster, &archive).await?;
+    for id in cluster.members() {
+        cluster.node(id).kill()?;
+    }
+    let line = format!("--file {dir}/backups {key} --checkpoint {dir}/archive/checkpoint");
+    let refused = cluster
+        .restore(&line)
+        .await
+        .err()
+        .context("a refusal")?
+        .to_string();
+    ensure!(refused.contains("are missing"), "{refused}");
+    let old = format!("{line} --checkpoint {dir}/early --accept-loss");
+    let refused = cluster
+        .restore(&old)
+        .await
+        .err()
+        .context("a refusal")?
+        .to_string();
+    ensure!(refused.contains("cannot be compared"), "{refused}");
+    let id = cluster
+        .restore(&format!("{line} --archive {dir}/archive"))
+        .await?;
+    cluster.unseal(id).await?;
+    ensure!(
+        run(&cluster, &format!("key get {KEY}"))
+            .await?
+            .contains("SUSPENDED")
+    );
+    reads_through(&cluster, &dir, &key).await?;
+    run(&cluster, &archive).await?;
+    run(&cluster, &format!("audit verify {dir}/archive {key}")).await?;
+    cluster.finish()
+}
