@@ -102,7 +102,10 @@ async fn metrics_count_items_and_take_no_names_from_callers() -> Result<()> {
 }
 
 /// A node that sends its traces to a collector, and the requests that the collector gets.
-async fn traced_node(dir: &Path) -> Result<(Dev, mpsc::UnboundedReceiver<HttpRequest>)> {
+async fn traced_node(
+    dir: &Path,
+    settings: &str,
+) -> Result<(Dev, mpsc::UnboundedReceiver<HttpRequest>)> {
     let (listener, (sender, bodies)) = (
         TcpListener::bind("127.0.0.1:0").await?,
         mpsc::unbounded_channel(),
@@ -117,7 +120,8 @@ async fn traced_node(dir: &Path) -> Result<(Dev, mpsc::UnboundedReceiver<HttpReq
     Dev::start(&["--data", &data]).await?.stop().await?;
     fs::write(
         &config,
-        fs::read_to_string(&config)? + &format!("[traces]\nendpoint = 'http://{address}'\n"),
+        fs::read_to_string(&config)?
+            + &format!("[traces]\nendpoint = 'http://{address}'\n{settings}"),
     )?;
     Ok((Dev::start(&["--data", &data]).await?, bodies))
 }
@@ -125,7 +129,7 @@ async fn traced_node(dir: &Path) -> Result<(Dev, mpsc::UnboundedReceiver<HttpReq
 #[tokio::test]
 async fn a_trace_goes_from_the_client_to_the_commit_without_names() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let (dev, mut bodies) = traced_node(dir.path()).await?;
+    let (dev, mut bodies) = traced_node(dir.path(), "").await?;
 
     let (client, trace, parent) = (dev.client()?, "ab".repeat(16), "cd".repeat(8));
     let traced = |flags| client.with_traceparent(&format!("00-{trace}-{parent}-{flags}"));
@@ -190,6 +194,31 @@ async fn a_trace_goes_from_the_client_to_the_commit_without_names() -> Result<()
     let text = Value::from(spans).to_string();
     ensure!(!text.contains("demo") && !text.contains("admin"), "{text}");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_node_draws_traces_within_its_budget_and_names_keys_if_it_may() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (dev, mut bodies) =
+        traced_node(dir.path(), "one_in = 10\nper_second_max = 3\nnames = true").await?;
+    let mut traced = 0;
+    let mut count = |request: HttpRequest| {
+        let body = String::from_utf8_lossy(request.body()).into_owned();
+        let uses = body.matches("demo/first").count();
+        // A trace can end in the second after its beginning.
+        assert!(uses <= 6 && body.contains("conclave.principal"), "{body}");
+        traced += uses as u64;
+        traced
+    };
+    dev.encrypt(1_000).await?;
+    let skipped = sum(
+        &dev.get("/metrics").await?,
+        &["conclave_traces_skipped_total"],
+    );
+    until("one trace for ten uses", async || {
+        (count(bodies.try_recv().ok()?) + skipped == 100).then_some(())
+    })
+    .await
 }
 
 #[tokio::test]
