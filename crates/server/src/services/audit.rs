@@ -192,7 +192,8 @@ impl AuditService for AuditApi {
         let keyring = convert::optional_keyring(&asked.keyring)?.unwrap_or("*");
         for (field, is_set) in [("newest", asked.newest), ("only_leaves", asked.only_leaves)] {
             if is_set && keyring != "*" {
-                return Err(ServiceError::invalid(field, "cannot be used with `keyring`").into());
+                let rule = "cannot be used with `keyring`: leave it out, and give `start`";
+                return Err(ServiceError::invalid(field, rule).into());
             }
         }
         let reader = if asked.only_leaves {
