@@ -1,21 +1,29 @@
 #!/usr/bin/env bash
-# Builds the last commit twice, in two folders, and compares the programs and the packages. Run it by hand (docs/install.md).
+# Builds the last commit again, in another folder, and compares the result with a release (docs/install.md).
+#
+#   reproduce.sh RELEASE
+#
+# RELEASE is the folder that `make release` wrote, or a download of it.
 set -euo pipefail
+
+fail() {
+    printf 'conclave: %s\n' "$*" >&2
+    exit 1
+}
+
+[[ -f ${1:-}/NOTES.md ]] || fail 'name the folder of a release: reproduce.sh target/dist/VERSION'
+release=$(realpath "$1")
 cd "$(dirname "$0")/../.."
+grep -qx -- "- commit $(git rev-parse HEAD)" "$release/NOTES.md" || fail 'the release is of another commit: check out the one in its NOTES.md'
 
 cluster/dev/prerequisites.sh packages
 work=$(mktemp -d)
-readonly folders=("$work/first" "$work/second-with-a-longer-name")
-for folder in "${folders[@]}"; do
-    cluster/release/build.sh "$folder"
-    mv "$folder"/target/release/{conclaved,conclave} "$folder/out/"
-    rm -rf "$folder/target"
-done
+readonly again=$work/a-folder-with-another-name
+cluster/release/build.sh "$again"
+rm -rf "$again/target"
 
-if ! diff --recursive --brief "${folders[@]/%//out}"; then
-    echo "conclave: the builds differ. They are in $work: compare them with diffoscope" >&2
-    exit 1
-fi
-(cd "${folders[0]}/out" && sha256sum -- *)
+diff --recursive --brief --exclude NOTES.md --exclude 'SHA256SUMS*' "$release" "$again/out" ||
+    fail "the builds differ. Check the compilers in NOTES.md, then compare the release with $again/out, for example with diffoscope"
+(cd "$again/out" && sha256sum -- *)
 rm -rf "$work"
-echo 'conclave: both builds are equal'
+echo 'conclave: the new build is equal to the release'
