@@ -103,21 +103,23 @@ impl Machine {
             && segment < self.archive()?.size(&key)? >> SEGMENT_LEVEL;
         if is_there {
             self.check_segment(&*self.slot, &log, segment)?;
+            self.checked.fetch_max(segment + 1, Relaxed);
         }
         Ok(is_there)
     }
 
     /// A snapshot replaces this node's rows, and brings no archived leaves. So the archive must have those that this node would lose.
     pub(super) fn check_replaced(&self, rows: &dyn Rows, theirs: &State) -> Result<(), StoreError> {
-        let ours = self
-            .state
-            .read()
-            .audit()
-            .size()
-            .div_ceil(1 << SEGMENT_LEVEL);
-        let end = ours.min(theirs.archived().agreed().archived);
+        let size = self.state.read().audit().size();
+        let (whole, begun) = (size >> SEGMENT_LEVEL, size.div_ceil(1 << SEGMENT_LEVEL));
+        let end = begun.min(theirs.archived().agreed().archived);
         while let Some(segment) = Some(self.unchecked_segment()?).filter(|it| *it < end) {
             self.check_segment(rows, theirs.audit(), segment)?;
+            // If the snapshot is not installed, this node may end its last segment with other records.
+            if segment == whole {
+                break;
+            }
+            self.checked.fetch_max(segment + 1, Relaxed);
         }
         Ok(())
     }
@@ -166,7 +168,6 @@ impl Machine {
                 return Err(changed(first));
             }
         }
-        self.checked.fetch_max(segment + 1, Relaxed);
         Ok(())
     }
 
@@ -214,6 +215,8 @@ impl Machine {
         for (table, kept) in shortened {
             slot.reclaim(table, kept).await?;
         }
+        // The batches of these records have left removed rows, too. RocksDB would keep them until this small table grows.
+        slot.reclaim(Table::Batches.name(), vec![u8::MAX]).await?;
         Ok(true)
     }
 }

@@ -50,10 +50,21 @@ impl StateMachine {
     ) -> (Export, R) {
         let state = self.0.state.read();
         let (index, size) = (*self.0.applied.borrow(), state.audit().size());
+        let segments_held = segments_held.max(state.archived().agreed().archived);
         (
             Export::new(self.clone(), &state, (index, size), segments_held),
             look(&state),
         )
+    }
+
+    /// From this segment up to `end`, this node can read all leaves.
+    pub(super) fn first_kept_segment(&self, end: u64) -> u64 {
+        let whole = 1 << SEGMENT_LEVEL;
+        let is_kept = |segment: &u64| {
+            let found = self.leaves(AuditSequence(segment << SEGMENT_LEVEL), whole);
+            found.is_ok_and(|it| it.len() == whole)
+        };
+        (0..end).rev().take_while(is_kept).last().unwrap_or(end)
     }
 }
 
@@ -70,7 +81,7 @@ impl Export {
             machine,
             state: pieces_of(state),
             size,
-            segments_held: segments_held.max(reach.archived).min(size >> SEGMENT_LEVEL),
+            segments_held: segments_held.min(size >> SEGMENT_LEVEL),
             expired: reach.expired_records(),
             next,
             unwritten: VecDeque::new(),

@@ -75,11 +75,18 @@ pub fn export_survivor(
             .filter(|it| [Table::Audit, Table::PersonalData, Table::History].contains(&it.table));
         unwritten.extend(logged.filter_map(|it| Some((it.table, vec![(it.key, it.value?)]))));
     }
+    // If the archive is lost, too, then this node may have the only copy of some archived segments.
+    let archived = state
+        .archived()
+        .agreed()
+        .archived
+        .min(size >> SEGMENT_LEVEL);
+    let dropped = machine.first_kept_segment(archived);
     let mut export = Export::new(
         machine,
         &state,
         (LogIndex(applied.map_or(0, |it| it.index)), size),
-        0,
+        dropped,
     );
     (export.unwritten, export.unsure) = (unwritten, unsure);
     Ok(export)

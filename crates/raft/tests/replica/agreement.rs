@@ -10,7 +10,7 @@ const RULES: &str = "rules";
 
 impl Cluster {
     /// The node must be stopped.
-    fn change(
+    pub(crate) fn change(
         &self,
         node: u64,
         (database, table): (&'static str, &'static str),

@@ -2,12 +2,15 @@
 
 use crate::members::replace;
 use crate::support::{Cluster, form, grant, is_done, soon};
-use conclave_core::audit::{Reach, root_by_path};
+use conclave_core::approval::no_signatures;
+use conclave_core::audit::{Reach, SEGMENT_LEVEL, Subtree, leaf_hash, root_by_path, root_over};
 use conclave_core::{
     Actor, AuditSequence, Authentication, BatchId, Body, Change, Command, EncryptionContext, Later,
-    NodeId, Operation, PrincipalName, RequestId, Revision, Table, UseBatch, UseRecord, UseRefusal,
+    Level, NodeId, Operation, PrincipalName, RequestId, Revision, Table, UseBatch, UseRecord,
+    UseRefusal,
 };
 use conclave_env::mem::{Cut, MemArchive};
+use conclave_raft::export_survivor;
 use conclave_raft::inspect::STATE_DATABASE;
 use tokio::time::Instant;
 
@@ -113,7 +116,7 @@ fn assert_whole(cluster: &Cluster, id: u64, all: &[Vec<u8>]) {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_drops_only_what_a_majority_and_the_node_itself_have_found() {
-    let cluster = start().await;
+    let mut cluster = start().await;
     fill(&cluster, 0..133).await;
     purge(&cluster, &[1, 2, 3]).await;
     let all = archive(&cluster);
@@ -141,6 +144,16 @@ async fn a_node_drops_only_what_a_majority_and_the_node_itself_have_found() {
     cluster.archives[&2].change(|it| it[7][5] ^= 1);
     assert!(leaves(&cluster, 2, 10).is_none());
     assert_eq!([1, 2].map(|id| cluster.replica(id).fault()), [None, None]);
+
+    // A restore from a survivor takes all that this node has kept.
+    for (id, first) in [(1, 2 << 16), (2, 1 << 16), (3, 0)] {
+        cluster.stop(id).await;
+        let export = export_survivor(&cluster.disks[&id], Level::NEWEST, no_signatures, false);
+        let pieces = export.unwrap().map(Result::unwrap);
+        let rows = pieces.filter(|it| it.0 == Table::Audit).flat_map(|it| it.1);
+        let found: Vec<_> = rows.map(|(_, leaf)| leaf).collect();
+        assert!(found.starts_with(&all[first..]), "node {id}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,6 +181,8 @@ async fn a_new_node_needs_no_archive_and_a_lagging_node_waits_for_it() {
     );
     cluster.archives[&3].damage(u64::MAX);
     cluster.converge().await;
+    // The check was against a snapshot that might never have been installed.
+    assert_eq!(cluster.replica(3).checked_segments(), 0);
     assert_eq!(follow(&cluster, 3).await, [false, false]);
     assert_whole(&cluster, 3, &all);
 
@@ -181,6 +196,48 @@ async fn a_new_node_needs_no_archive_and_a_lagging_node_waits_for_it() {
         .unwrap();
     assert_eq!(kept[0].1, all[2 << 16]);
     assert_eq!(leaves(&cluster, new, 1), None);
+}
+
+/// The attacker has the archive and the other nodes. The lagging node has the only true copy of segment 0.
+#[tokio::test(start_paused = true)]
+async fn a_forged_root_in_a_snapshot_does_not_make_a_node_give_up_its_copy() {
+    let mut cluster = start().await;
+    fill(&cluster, 0..66).await;
+    cluster.stop(3).await;
+    fill(&cluster, 66..67).await;
+    let all = archive(&cluster);
+    for id in [1, 2] {
+        assert!(report(&cluster, id, 1, 1).await);
+    }
+    for id in [1, 2] {
+        assert!(!follow(&cluster, id).await[0]);
+    }
+
+    let root = cluster.archives[&3].change(|it| {
+        it[7][5] ^= 1;
+        root_over(it[..1 << 16].iter().map(|it| leaf_hash(it)).collect())
+    });
+    let row = Subtree {
+        level: SEGMENT_LEVEL,
+        index: 0,
+    }
+    .row();
+    for id in [1, 2] {
+        cluster.stop(id).await;
+        let table = Table::AuditTree.name();
+        cluster.change(id, (STATE_DATABASE, table), |batch| {
+            batch.put(table, row.clone(), root);
+        });
+        cluster.run(id).await;
+    }
+    fill(&cluster, 67..68).await;
+    purge(&cluster, &[1, 2]).await;
+
+    cluster.run(3).await;
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    assert!(cluster.disks[&3].received_bytes() > 0);
+    assert_eq!(cluster.disks[&3].installs(), 0);
+    assert_whole(&cluster, 3, &all[..66_000]);
 }
 
 #[tokio::test(start_paused = true)]
