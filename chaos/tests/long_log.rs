@@ -1,9 +1,10 @@
 //! Real nodes drop the audit records that the archive has, and go on without them (P5, P8).
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{Cluster, NODES, Options, refusal, requests, until};
+use conclave_chaos::real::{Cluster, NODES, Options, binary, refusal, requests, until};
 use conclave_client::v1;
 use std::fs;
+use std::process::Command;
 
 const SEGMENT: u64 = 1 << 16;
 const KEY: &str = "demo/old";
@@ -128,6 +129,22 @@ async fn goes_on_without_archive(cluster: &mut Cluster, dir: &str) -> Result<()>
     Ok(fs::rename(format!("{dir}/away"), format!("{dir}/archive"))?)
 }
 
+/// The newer backup lacks the archived segments, and the archive lacks the last records of this backup.
+fn the_archive_joins_two_backups(dir: &str, key: &str) -> Result<()> {
+    let line = format!(
+        "drill {key} --file {dir}/early-backups --records {dir}/backups --archive {dir}/archive"
+    );
+    let ran = Command::new(binary("conclaved")?)
+        .args(line.split(' '))
+        .output()?;
+    let said = String::from_utf8([ran.stdout, ran.stderr].concat())?;
+    ensure!(
+        ran.status.success() && !said.contains("are missing"),
+        "{said}"
+    );
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Result<()> {
     let options = Options {
@@ -143,6 +160,11 @@ async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Res
     let key = format!("--verifier-key {}", root.verifier_key);
     admin.create_key(requests::create_key(KEY)).await?;
     fs::write(format!("{dir}/early"), run(&cluster, "audit root").await?)?;
+    run(
+        &cluster,
+        &format!("cluster backup --to {dir}/early-backups"),
+    )
+    .await?;
     cluster.fill(KEY, 2 * SEGMENT + 300).await?;
     purge(&cluster).await?;
     ensure!(NODES.into_iter().all(|id| has_segment(&cluster, id, 0)));
@@ -164,6 +186,7 @@ async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Res
         until("a snapshot without the segments", has_taken).await?;
     }
     goes_on_without_archive(&mut cluster, &dir).await?;
+    the_archive_joins_two_backups(&dir, &key)?;
 
     // Only the archive has the record of this suspension.
     run(&cluster, &format!("key suspend {KEY}")).await?;

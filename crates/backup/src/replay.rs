@@ -1,5 +1,6 @@
 //! [`Replay`]: brings a verified backup up to date with the audit records that came after it.
 
+use crate::archive::Archive;
 use crate::check::{Trust, Verified, Waiting, record_of};
 use crate::error::BackupError;
 use crate::limits::INDEX_GAP;
@@ -7,6 +8,7 @@ use crate::manifest::piece_of;
 use crate::report::Report;
 use crate::source::Source;
 use crate::{Pieces, Sink};
+use conclave_core::audit::SEGMENT_LEVEL;
 use conclave_core::backup::{Backup, Replayed};
 use conclave_core::members::Member;
 use conclave_core::{AuditRecord, LogIndex, NodeId, State, Table, TimeMs, sha256};
@@ -24,6 +26,8 @@ pub struct Replay {
     highest: u64,
     /// Personal data comes before its record.
     personal: BTreeMap<u64, Vec<u8>>,
+    /// Has the segments that a newer backup leaves out.
+    pub archive: Option<Archive>,
 }
 
 impl Replay {
@@ -54,6 +58,7 @@ impl Replay {
             report,
             highest,
             personal: BTreeMap::new(),
+            archive: None,
             backup,
             waiting: Waiting::default(),
         }
@@ -62,10 +67,34 @@ impl Replay {
     /// Takes the records that continue the log, and skips all other rows. So a newer backup will do, too.
     pub fn read(&mut self, pieces: Pieces, sink: Sink<'_>) -> Result<(), BackupError> {
         for piece in pieces {
-            self.push(piece?)?;
+            let piece = piece?;
+            if let Some(first) = piece
+                .rows
+                .first()
+                .filter(|_| piece.table == Table::Audit.name())
+            {
+                self.read_archived(record_of(first)?, sink)?;
+            }
+            self.push(piece)?;
             sink(self.state.take_changes())?;
         }
         self.personal.clear();
+        Ok(())
+    }
+
+    /// Closes the gap before a backup's first leaf. The backup has already given the personal data of these records.
+    fn read_archived(&mut self, end: u64, sink: Sink<'_>) -> Result<(), BackupError> {
+        let is_gap = self.size() < end && end.is_multiple_of(1 << SEGMENT_LEVEL);
+        let Some(archive) = self.archive.as_ref().filter(|_| is_gap) else {
+            return Ok(());
+        };
+        let mut pieces = archive.pieces(self.size());
+        while self.size() < end
+            && let Some(piece) = pieces.next()
+        {
+            self.push(piece?)?;
+            sink(self.state.take_changes())?;
+        }
         Ok(())
     }
 

@@ -9,9 +9,10 @@ use crate::limits::{Patience, S3_HASTY, S3_PATIENT};
 use crate::s3::Bucket;
 use crate::source::Identity;
 use conclave_core::sha256;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
+use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -58,7 +59,8 @@ impl Repository {
         patience: Patience,
     ) -> Result<Self, BackupError> {
         let bucket = match location.split_once("://") {
-            None if !location.is_empty() => None,
+            // `s3:/BUCKET` is a slip, not a directory.
+            None if !location.is_empty() && !location.to_lowercase().starts_with("s3:") => None,
             Some(("s3", path)) => {
                 Some(Bucket::open(path, patience).map_err(BackupError::at(location))?)
             }
@@ -260,11 +262,12 @@ impl Repository {
             if let Some(bucket) = &self.bucket {
                 return bucket.put_all(files);
             }
-            let (root, mut folders) = (PathBuf::from(self.place("")), BTreeSet::new());
-            for (name, _) in &files {
-                let above = Path::new(name).ancestors().skip(1).map(|it| root.join(it));
-                fs::create_dir_all(above.clone().next().unwrap_or_default())?;
-                folders.extend(above);
+            let (root, mut folders) = (PathBuf::from(self.place("")), BTreeMap::new());
+            let above = files
+                .iter()
+                .flat_map(|(name, _)| Path::new(name).ancestors().skip(1));
+            for path in above.collect::<BTreeSet<_>>() {
+                folders.insert(path, self.folder(path, true)?);
             }
             let write = |(_, bytes): &(String, Vec<u8>)| {
                 // The folder of the whole repository decides who may read.
@@ -287,18 +290,58 @@ impl Repository {
                     .collect()
             });
             for ((name, _), draft) in files.iter().zip(drafts) {
-                draft?.persist(root.join(name))?;
+                let (above, name) = split(name);
+                renameat(CWD, draft?.path(), &folders[above], name)?;
             }
-            folders.iter().try_for_each(|it| File::open(it)?.sync_all())
+            folders.values().try_for_each(File::sync_all)
         };
         put().map_err(BackupError::at(&self.location))
     }
 
+    /// Follows no link below the repository. Otherwise whoever can write there could make us change files in other places.
+    fn folder(&self, path: &Path, may_create: bool) -> io::Result<File> {
+        let mut folder = File::open(self.place(""))?;
+        for name in path {
+            if may_create {
+                match mkdirat(&folder, name, Mode::from_raw_mode(0o777)) {
+                    Ok(()) | Err(Errno::EXIST) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            folder = match openat(&folder, name, flags, Mode::empty()) {
+                Err(Errno::LOOP | Errno::NOTDIR) => {
+                    let path = path.display();
+                    return Err(io::Error::other(format!(
+                        "{path} is a link or a file: replace it with a folder"
+                    )));
+                }
+                opened => opened?.into(),
+            };
+        }
+        Ok(folder)
+    }
+
+    /// The folder must have no folders in it.
     pub(crate) fn delete_folder(&self, name: &str) -> Result<(), BackupError> {
-        let deleted = self.bucket.as_ref().map_or_else(
-            || fs::remove_dir_all(self.place(name)),
-            |it| it.delete_folder(name),
-        );
+        let local = || {
+            let folder = self.folder(Path::new(name), false)?;
+            for entry in Dir::read_from(&folder)?.collect::<Result<Vec<_>, _>>()? {
+                if ![c".", c".."].contains(&entry.file_name()) {
+                    unlinkat(&folder, entry.file_name(), AtFlags::empty())?;
+                }
+            }
+            let (above, name) = split(name);
+            Ok(unlinkat(
+                self.folder(above, false)?,
+                name,
+                AtFlags::REMOVEDIR,
+            )?)
+        };
+        let deleted = self
+            .bucket
+            .as_ref()
+            .map_or_else(local, |it| it.delete_folder(name));
         match deleted {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             deleted => deleted.map_err(BackupError::at(self.place(name))),
@@ -311,6 +354,12 @@ impl Repository {
             None => Box::new(File::open(self.place(name))?),
         })
     }
+}
+
+/// The folder of a name, and its last part.
+fn split(name: &str) -> (&Path, &str) {
+    let (above, name) = name.rsplit_once('/').unwrap_or(("", name));
+    (Path::new(above), name)
 }
 
 /// The names of a cluster's files begin with the tag of its verifier key. So clusters can share a repository.

@@ -160,3 +160,19 @@ fn failed(why: &object_store::Error) -> io::Error {
     let text = text.split('<').next().unwrap_or_default();
     io::Error::new(kind, format!("{text}\n{SETTINGS}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_leaves_out_the_answer_of_the_store() {
+        let source = "400 Bad Request: <Error><Token-0>secret</Token-0></Error>".into();
+        let text = failed(&object_store::Error::Generic {
+            store: "S3",
+            source,
+        })
+        .to_string();
+        assert!(text.contains("400") && !text.contains("secret"), "{text}");
+    }
+}

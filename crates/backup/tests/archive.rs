@@ -9,6 +9,7 @@ use conclave_crypto::AuditSigningSeed;
 use conclave_crypto::audit::{checkpoint, verifier_key};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 fn seed() -> AuditSigningSeed {
     AuditSigningSeed::from_fn(|it| it.fill(1))
@@ -112,6 +113,39 @@ fn each_changed_cut_or_missing_file_is_found() {
         fs::write(&file, whole).unwrap();
     }
     verify(dir.path()).unwrap();
+}
+
+#[test]
+fn a_named_pipe_does_not_block_a_reader() {
+    let dir = tempfile::tempdir().unwrap();
+    grow(dir.path(), "a", 300).unwrap();
+    let file = dir.path().join("tile/entries/000");
+    fs::remove_file(&file).unwrap();
+    assert!(Command::new("mkfifo").arg(file).status().unwrap().success());
+    let refused = verify(dir.path()).unwrap_err().to_string();
+    assert!(refused.contains("not a plain file"), "{refused}");
+}
+
+#[test]
+fn a_link_does_not_lead_the_writer_out_of_the_archive() {
+    let (dir, victim) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    grow(dir.path(), "a", 100).unwrap();
+    let (link, moved) = (dir.path().join("tile/0"), victim.path().join("0"));
+    fs::rename(&link, &moved).unwrap();
+    std::os::unix::fs::symlink(&moved, link).unwrap();
+    let before = files(&moved);
+    let refused = grow(dir.path(), "a", 300).err().unwrap().to_string();
+    assert!(refused.contains("tile/0 is a link"), "{refused}");
+    assert_eq!(files(&moved), before);
+}
+
+#[test]
+fn a_wrong_address_of_s3_is_no_directory() {
+    let refused = Archive::open("s3:/audit/kms", &key())
+        .err()
+        .unwrap()
+        .to_string();
+    assert!(refused.contains("s3://BUCKET/PREFIX"), "{refused}");
 }
 
 #[test]

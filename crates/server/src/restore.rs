@@ -74,6 +74,7 @@ impl Restore {
             return Err(RestoreError::Foreign(cluster));
         }
         let mut replay = Replay::new(verified, self.trust, self.now);
+        replay.archive.clone_from(&self.archive);
         replay.doubt(&unsure);
         // The stored records come first, because they are signed. And again later, because each file may close a gap.
         for records in [Box::new(std::iter::empty()) as Pieces]
