@@ -84,6 +84,8 @@ async fn witnesses_sign_only_one_of_two_histories() -> Result<()> {
         dev.encrypt(count).await?;
         dev.run(&archive("archive")).await?;
     }
+    dev.run(&format!("conclave audit archive --to {dir}/archive"))
+        .await?;
     let said = dev.run(&verify("archive", 2)).await?;
     ensure!(
         said.contains("witness:   a, ") && said.contains("witness:   b, "),

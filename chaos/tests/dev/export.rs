@@ -122,3 +122,25 @@ async fn no_refusal_hides_behind_others_and_no_cursor_skips_records() -> Result<
     )
     .await
 }
+
+#[tokio::test]
+async fn a_wrong_cursor_is_refused_before_any_line_is_written() -> Result<()> {
+    let dev = Dev::start(&[]).await?;
+    dev.run("conclave audit export --cursor cursor --outcome denied --outcome failed")
+        .await?;
+    dev.run("conclave audit export --cursor cursor --outcome failed --outcome denied")
+        .await?;
+    dev.encrypt(1).await?;
+    for (cursor, error) in [
+        ("cursor", "another filter"),
+        ("missing/cursor", "cannot write missing/cursor"),
+    ] {
+        dev.must_fail(
+            &format!("conclave audit export --cursor {cursor} --out out"),
+            error,
+        )
+        .await?;
+    }
+    ensure!(!dev.work.path().join("out").exists());
+    Ok(())
+}

@@ -72,4 +72,6 @@ pub(crate) const WITNESS_ANSWER_BYTES_MAX: usize = 4 * 1024;
 /// The signatures of this many witnesses fit into a checkpoint.
 pub(crate) const WITNESSES_MAX: usize = 15;
 pub(crate) const WITNESS_PROOF_HASHES_MAX: usize = 63;
+/// A witness remembers this many refused checkpoints, so that it reports each of them only once.
+pub(crate) const WITNESS_REPORTS_MAX: usize = 10_000;
 pub(crate) const WITNESS_STATE_BYTES_MAX: usize = 128 * 1024;

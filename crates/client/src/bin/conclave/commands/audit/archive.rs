@@ -110,7 +110,13 @@ impl Archiver<'_> {
             lines.lines().count(),
             count(growing.published().checkpoint()),
         );
-        growing.publish(&grown, &lines)?;
+        // The same checkpoint with fewer signatures would be only a loss.
+        let signed = if added == 0 && signed < earlier {
+            earlier
+        } else {
+            growing.publish(&grown, &lines)?;
+            signed
+        };
         self.published = size;
         output.print(
             || format!("{place} has {size} records, {added} of them new; witnesses that signed: {signed}"),
@@ -118,7 +124,7 @@ impl Archiver<'_> {
         )?;
         if signed < earlier {
             output.note(&format!(
-                "warning: the checkpoint before this one had {earlier} witnesses"
+                "warning: fewer witnesses signed this checkpoint than the one before it ({earlier}): give each of them with --witness"
             ));
         }
         let last = failures.pop();

@@ -11,7 +11,10 @@ use clap::{Args, ValueEnum};
 use conclave_client::store::v1::{AuditRecord, Outcome};
 use conclave_client::{Client, v1};
 use conclave_core::audit::leaf_hash;
+use conclave_core::sha256;
 use prost_types::Timestamp;
+use rustix::fs::{Access, access};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -70,6 +73,20 @@ struct Filter {
 }
 
 impl Filter {
+    /// A cursor notes this, because it also passes the records that its filter drops. The time does not count.
+    fn tag(&self) -> String {
+        let outcomes = BTreeSet::from_iter(&self.outcomes)
+            .into_iter()
+            .cloned()
+            .collect::<String>();
+        let parts = [
+            self.principal.clone().unwrap_or_default(),
+            self.key.clone().unwrap_or_default(),
+            outcomes,
+        ];
+        hex::encode(&sha256(parts.join(" ").as_bytes())[..8])
+    }
+
     fn takes(&self, record: &AuditRecord) -> bool {
         let names = [
             &record.key,
@@ -124,7 +141,7 @@ pub(super) async fn run(args: &ExportArgs, session: &Session) -> Result<(), CliE
     let mut last = args
         .cursor
         .as_deref()
-        .map(Mark::read)
+        .map(|it| Mark::read(it, &args.filter))
         .transpose()?
         .flatten();
     let mut wait = EXPORT_POLL_PAUSE;
@@ -185,7 +202,10 @@ async fn catch_up(
         next += entries.len() as u64;
         *last = entries.last().map(Mark::of);
         if let (Some(path), Some(Mark { record, hash })) = (&args.cursor, &last) {
-            files::replace(path, format!("{record} {hash}\n").as_bytes())?;
+            files::replace(
+                path,
+                format!("{record} {hash} {}\n", args.filter.tag()).as_bytes(),
+            )?;
         }
     }
     Ok(())
@@ -219,7 +239,8 @@ fn append(out: Option<&Path>, lines: &str) -> Result<(), CliError> {
 async fn first_since(client: &Client, size: u64, since_ms: u64) -> Result<u64, CliError> {
     let (mut low, mut high) = (0, size);
     while low < high {
-        let middle = low.midpoint(high);
+        // Goes back from the end in doubling steps, so that a recent moment needs no archived record.
+        let middle = low.midpoint(high).max(high.saturating_sub(size - high + 1));
         let record = page(client, middle..middle + 1)
             .await?
             .pop()
@@ -248,22 +269,34 @@ impl Mark {
         }
     }
 
-    fn read(path: &Path) -> Result<Option<Self>, CliError> {
+    fn read(path: &Path, filter: &Filter) -> Result<Option<Self>, CliError> {
+        // Otherwise each run would write the same lines again before it fails.
+        access(path.with_file_name("."), Access::WRITE_OK)
+            .map_err(|why| CliError::file("write", path)(why.into()))?;
         if !path.try_exists().map_err(CliError::file("read", path))? {
             return Ok(None);
         }
         let text = String::from_utf8_lossy(&files::read(path, 128)?).into_owned();
-        let parts = text.trim().split_once(' ');
-        let mark = parts.and_then(|(record, hash)| {
-            Some(Self {
-                record: record.parse().ok()?,
-                hash: hash.to_owned(),
-            })
-        });
-        mark.map(Some).ok_or_else(|| CliError::NoKey {
-            path: path.to_owned(),
-            expected: "a cursor that `conclave audit export` wrote",
-        })
+        let parts: Vec<_> = text.split_whitespace().collect();
+        let (&[_, hash, tag], Some(Ok(record))) = (&parts[..], parts.first().map(|it| it.parse()))
+        else {
+            let (path, expected) = (
+                path.to_owned(),
+                "a cursor that `conclave audit export` wrote",
+            );
+            return Err(CliError::NoKey { path, expected });
+        };
+        if tag != filter.tag() {
+            return Err(CliError::Usage {
+                problem: format!(
+                    "{} is the cursor of an export with another filter",
+                    path.display()
+                ),
+                remedy: "give the same --principal, --key and --outcome as before, or name a new cursor",
+            });
+        }
+        let hash = hash.to_owned();
+        Ok(Some(Self { record, hash }))
     }
 
     /// Returns the next record.

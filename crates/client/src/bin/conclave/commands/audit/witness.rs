@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use crate::files;
-use crate::limits::{WITNESS_PROOF_HASHES_MAX, WITNESS_STATE_BYTES_MAX};
+use crate::limits::{WITNESS_PROOF_HASHES_MAX, WITNESS_REPORTS_MAX, WITNESS_STATE_BYTES_MAX};
 use crate::output::Output;
 use crate::session::Session;
 use base64::Engine as _;
@@ -17,6 +17,7 @@ use conclave_env::{Clock as _, Entropy as _};
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::future::ready;
 use std::path::{Path, PathBuf};
@@ -60,6 +61,8 @@ struct Witness {
     logs: Vec<String>,
     seed: AuditSigningSeed,
     output: Output,
+    /// The refused checkpoints that were reported already.
+    reported: BTreeSet<(u64, Hash)>,
     _lock: File,
 }
 
@@ -117,11 +120,12 @@ impl Witness {
             dir,
             logs,
             output,
+            reported: BTreeSet::new(),
             _lock: lock,
         })
     }
 
-    fn answer(&self, request: &HttpRequest) -> HttpAnswer {
+    fn answer(&mut self, request: &HttpRequest) -> HttpAnswer {
         let asked = std::str::from_utf8(request.body()).ok().and_then(parse);
         let answer = match (request.method().as_str(), request.uri().path(), asked) {
             ("POST", "/add-checkpoint", Some(asked)) => self.add(asked),
@@ -155,7 +159,7 @@ impl Witness {
         ))
     }
 
-    fn add(&self, (old, proof, checkpoint): Asked<'_>) -> Result<HttpAnswer, CliError> {
+    fn add(&mut self, (old, proof, checkpoint): Asked<'_>) -> Result<HttpAnswer, CliError> {
         let Some(key) = self
             .logs
             .iter()
@@ -200,7 +204,13 @@ impl Witness {
             .find(|it| verify_checkpoint(key, it).is_ok())
             .expect("one line has verified");
         if !is_consistent(last, new, &proof) {
-            self.keep_refused(&path, &checkpoint, last.0 == new.0 && last.1 != new.1)?;
+            if new != last && !self.reported.contains(&new) {
+                self.report(&path, &checkpoint, last.0 == new.0)?;
+                if self.reported.len() == WITNESS_REPORTS_MAX {
+                    self.reported.clear();
+                }
+                self.reported.insert(new);
+            }
             return Ok(HttpAnswer::line(
                 422,
                 "this log does not begin with the log that the witness has seen",
@@ -212,9 +222,9 @@ impl Witness {
         Ok(HttpAnswer::line(200, line.trim_end()))
     }
 
-    /// The signed checkpoint is evidence. Only the first one of each kind is kept, so that nobody can overwrite it or fill the disk.
-    /// Anybody can send a wrong proof, but only the log can sign two roots for one size.
-    fn keep_refused(&self, last: &Path, checkpoint: &str, is_proved: bool) -> Result<(), CliError> {
+    /// The signed checkpoint is evidence. Only the first one of each kind gets a file, so that nobody can overwrite it or fill the
+    /// disk. Anybody can take this place with a wrong proof, so the report has the checkpoint, too.
+    fn report(&self, last: &Path, checkpoint: &str, is_proved: bool) -> Result<(), CliError> {
         let (extension, what) = if is_proved {
             (
                 "two-histories",
@@ -231,11 +241,14 @@ impl Witness {
                 signed.as_bytes(),
             )?;
             files::replace(&path, checkpoint.as_bytes())?;
-            self.output.error(&CliError::Witness {
-                problem: format!("{what}; the checkpoint is kept in {}", path.display()),
-                remedy: "tell the log's auditors, and see \"Two histories\" in docs/audit.md",
-            });
         }
+        self.output.error(&CliError::Witness {
+            problem: format!(
+                "{what}: {checkpoint:?}. The first such checkpoint is in {}",
+                path.display()
+            ),
+            remedy: "tell the log's auditors, and see \"Two histories\" in docs/audit.md",
+        });
         Ok(())
     }
 }
@@ -316,6 +329,7 @@ mod tests {
             ("3".to_owned(), signed(1, "log", "ab"), 400),
             ("0".to_owned(), signed(1, "log", "ab") + &padding, 200),
             ("0".to_owned(), signed(1, "log", "xyz"), 409),
+            (format!("2{}", after(b'c')), signed(1, "log", "ab"), 422),
             ("2".to_owned(), signed(1, "log", "abz"), 422),
             ("2".to_owned(), signed(1, "log", "ax"), 422),
             (format!("2{}", after(b'c')), signed(1, "log", "axc"), 422),
