@@ -81,6 +81,8 @@ class Envelope(ClusterCase):
                 self.assertTrue(conclave("decrypt", data=ours.data.getvalue()) == plaintext)
                 self.assertEqual(len(ours.data.getvalue()), len(theirs))
                 self.assertEqual({wrote, read}, {StreamSummary("demo/first", 1, length)})
+        with self.assertRaisesRegex(ValueError, "decrypt_stream"):
+            self.admin.decrypt(theirs)
 
     def test_a_damaged_stream_is_refused_and_gives_only_authentic_bytes(self) -> None:
         plaintext, sealed = pattern(3 * CHUNK), BytesIO()

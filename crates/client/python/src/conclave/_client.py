@@ -15,7 +15,7 @@ from conclave._envelope import Pairs, StreamSummary, Writer
 from conclave._limits import DEADLINE_DEFAULT_S
 from conclave._pool import Pool
 from conclave._retry import Failure
-from conclave._stream import Reader
+from conclave._stream import MAGIC, Reader
 from conclave.errors import CallError
 
 
@@ -153,6 +153,8 @@ class Client:
 
     def decrypt(self, ciphertext: bytes, *, key: str = "", context: Pairs = None, aad: bytes = b"") -> bytes:
         """Decrypts a message or a data key. The ciphertext names its key. Give `key` to accept only this key."""
+        if ciphertext[: len(MAGIC)] == MAGIC:
+            raise ValueError("this ciphertext is a stream: open it with decrypt_stream")
         request = v1.DecryptRequest(key=key, ciphertext=ciphertext, context=context, aad=aad)
         return self.crypto_service.decrypt(request).plaintext
 

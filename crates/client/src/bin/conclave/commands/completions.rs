@@ -11,7 +11,9 @@ pub(crate) const HELP: &str = "\
 Examples:
   conclave completions bash > ~/.local/share/bash-completion/completions/conclave
   conclave completions zsh > ~/.zfunc/_conclave
-  conclave completions fish > ~/.config/fish/completions/conclave.fish";
+  conclave completions fish > ~/.config/fish/completions/conclave.fish
+
+If the folder does not exist, create it first.";
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
