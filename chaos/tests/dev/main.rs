@@ -163,6 +163,11 @@ async fn three_nodes_keep_their_keys_and_rules_also_after_a_kill() -> Result<()>
     )
     .await?;
     dev.must_fail(
+        "mkdir -m 777 open; conclaved dev --data open",
+        "other users can change",
+    )
+    .await?;
+    dev.must_fail(
         "touch file; conclaved dev --data .",
         "has files, but no complete",
     )

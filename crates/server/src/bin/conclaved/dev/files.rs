@@ -12,11 +12,14 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
 };
 use rustix::fs::{FlockOperation, flock};
+use rustix::process::geteuid;
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::Write as _;
 use std::net::TcpListener;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
 use std::path::PathBuf;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -57,6 +60,11 @@ impl Files {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
         let lock = made.and_then(|()| File::open(&dir));
         let lock = lock.with_context(|| format!("cannot use the directory {shown}"))?;
+        let found = lock.metadata()?;
+        ensure!(
+            found.uid() == geteuid().as_raw() && found.mode() & 0o002 == 0,
+            "other users can change the files in {shown}: name a new directory"
+        );
         ensure!(
             flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok(),
             "another `conclaved dev` uses {shown}: stop it, or name another directory"

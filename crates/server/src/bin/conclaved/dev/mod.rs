@@ -98,7 +98,8 @@ fn greeting(files: &Files, args: &DevArgs) -> Result<String> {
         "{exports}
 # or run:  . {file}
 #
-# You are `admin`, and may do everything. With `--profile app` you may only use the keys of `demo`. Try:
+# You are `admin`, and may do everything with keys. With `--profile app` you may only use the keys of `demo`.
+# To unseal, you need a custodian: `--profile alice`, `bob` or `carol`. Try:
 #
 #   conclave status
 #   echo hello | conclave encrypt {FIRST_KEY} | conclave decrypt
