@@ -39,6 +39,22 @@ test_install() {
     say 'the packages install, and start nothing'
 }
 
+# A stand-in for conclaved reports what it gets. The loader warns once for each program that gets LD_PRELOAD.
+test_setup_keeps_root_apart() {
+    local said
+    on 1 sh -c 'cat >/tmp/spy && chmod 755 /tmp/spy' <<'END'
+#!/bin/sh
+for number in 0 1 2; do [ ! -t $number ] || echo "a terminal"; done
+echo "$USER has $LD_PRELOAD"
+END
+    said=$(on 1 sh -c 'mv /usr/bin/conclaved /usr/bin/real && cp /tmp/spy /usr/bin/conclaved &&
+        echo LD_PRELOAD=missing.so >/etc/conclave/node.env && script -qec "conclaved-setup check" /dev/null
+        mv /usr/bin/real /usr/bin/conclaved && rm /etc/conclave/node.env' </dev/null)
+    [[ $said == *'conclave has missing.so'* && $said != *'a terminal'* && $(grep -c 'cannot be preloaded' <<<"$said") == 1 ]] ||
+        fail "conclaved-setup gives away too much: $said"
+    say "conclaved-setup gives the program no terminal, and root's programs no variables"
+}
+
 test_start() {
     local node log
     expect 0 '' install_packages 2 1.0-2
@@ -46,6 +62,7 @@ test_start() {
     for node in "${nodes[@]}"; do
         set_up "$node"
     done
+    expect 2 'the standard input is not a join file' on 3 sh -c 'echo wrong | conclaved-setup join --file -'
     form_cluster
     wait_until decrypts 3
     expect 0 conclave on 1 stat --format %U "/proc/$(main_pid 1)"
@@ -95,6 +112,7 @@ for node in "${nodes[@]}"; do
     boot "$node"
 done
 test_install
+test_setup_keeps_root_apart
 test_start
 test_upgrade
 test_remove

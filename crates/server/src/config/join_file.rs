@@ -33,8 +33,18 @@ impl JoinFile {
         data_dir.join("member.toml")
     }
 
+    /// `-` is the standard input. `/dev/stdin` cannot be opened if another user owns the pipe.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        Self::parse(&super::read(path)?, path)
+        if path != Path::new("-") {
+            return Self::parse(&super::read(path)?, path);
+        }
+        let path = Path::new("the standard input");
+        let text =
+            std::io::read_to_string(std::io::stdin()).map_err(|source| ConfigError::Read {
+                path: path.to_owned(),
+                source,
+            })?;
+        Self::parse(&text, path)
     }
 
     /// `path` is for errors.

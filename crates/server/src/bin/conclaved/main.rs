@@ -72,7 +72,7 @@ enum Task {
     /// The configuration must have neither node.id nor cluster.members. If tls.key is "hsm:LABEL", the command also makes the
     /// node's key in the HSM, and prints a certificate request for your authority.
     Join {
-        /// The join file that `conclave cluster add` or `conclave cluster replace` wrote.
+        /// The join file that `conclave cluster add` or `conclave cluster replace` wrote, or - for the standard input.
         #[arg(long, value_name = "FILE")]
         file: PathBuf,
     },
