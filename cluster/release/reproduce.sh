@@ -22,8 +22,13 @@ readonly again=$work/a-folder-with-another-name
 cluster/release/build.sh "$again"
 rm -rf "$again/target"
 
-diff --recursive --brief --exclude NOTES.md --exclude 'SHA256SUMS*' "$release" "$again/out" ||
+cp "$release/NOTES.md" "$again/out"
+sums=$(cd "$again/out" && sha256sum -- * | sort)
+# The list, too, because the signature covers only the list.
+if ! diff --recursive --brief --exclude SHA256SUMS --exclude SHA256SUMS.sig "$release" "$again/out" ||
+    ! diff <(sort "$release/SHA256SUMS") - <<<"$sums"; then
     fail "the builds differ. Check the compilers in NOTES.md, then compare the release with $again/out, for example with diffoscope"
-(cd "$again/out" && sha256sum -- *)
+fi
+echo "$sums"
 rm -rf "$work"
 echo 'conclave: the new build is equal to the release'
