@@ -31,6 +31,15 @@ groups:
           summary: Cluster {{ $labels.job }} stops if one more voter fails.
           runbook: docs/runbooks/no-quorum-margin.md
 
+      # Nodes confirm whole segments of 65,536 records, so a quiet cluster can always have fewer that wait.
+      - alert: ConclaveArchiveLags
+        expr: max by (job) (conclave_audit_records offset 6h) - max by (job) (conclave_audit_archived_records) >= 65536
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: In cluster {{ $labels.job }}, {{ $value | printf "%.0f" }} audit records have waited six hours for the archive.
+          runbook: docs/runbooks/archive-lags.md
+
   - name: conclave-nodes
     rules:
       - alert: ConclaveNodeDown

@@ -96,3 +96,23 @@ tests:
       - {series: 'conclave_raft_spare_voters{job="conclave", instance="b"}', values: 1x10}
     promql_expr_test:
       - {expr: *NoQuorumMargin, eval_time: 10m, exp_samples: []}
+
+  - name: the archive stops, while other clusters are quiet, archive in time, or have no archive
+    interval: 1m
+    input_series:
+      - {series: 'conclave_audit_records{job="conclave", instance="a"}', values: 0+1024x500}
+      - {series: 'conclave_audit_archived_records{job="conclave", instance="a"}', values: 0x480 458752x20}
+      - {series: 'conclave_audit_records{job="conclave-quiet", instance="b"}', values: 65535x500}
+      - {series: 'conclave_audit_archived_records{job="conclave-quiet", instance="b"}', values: 0x500}
+      - {series: 'conclave_audit_records{job="conclave-busy", instance="c"}', values: 6553600+65536x500}
+      - {series: 'conclave_audit_archived_records{job="conclave-busy", instance="c"}', values: 0+65536x500}
+      - {series: 'conclave_audit_records{job="conclave-without", instance="d"}', values: 0+65536x500}
+    promql_expr_test:
+      - expr: &ArchiveLags 'sum without (alertstate, job) (ALERTS{alertname="ConclaveArchiveLags", alertstate="firing"})'
+        eval_time: 430m
+        exp_samples: []
+      - expr: *ArchiveLags
+        eval_time: 440m
+        exp_samples:
+          - {labels: '{alertname="ConclaveArchiveLags", severity="warning"}', value: 1}
+      - {expr: *ArchiveLags, eval_time: 485m, exp_samples: []}

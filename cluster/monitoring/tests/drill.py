@@ -178,9 +178,22 @@ def burst(drill):
     drill.expect("ConclaveDecryptsUnusual")
 
 
+def archive(drill):
+    """Gives the nodes an archive and a segment of records, but runs no `conclave audit archive`."""
+    place = drill.directory / "archive"
+    for node in NODES:
+        with (drill.directory / f"node{node}.toml").open("a") as config:
+            config.write(f"[archive]\nplace = '{place}'\nkeep_personal_data_days = 1\n")
+        stop(drill.nodes[node])
+        drill.start(node)
+    subprocess.run([*LOAD, "--requests", "65536"], env=drill.cluster.env, capture_output=True, check=True)
+    drill.expect("ConclaveArchiveLags")
+    drill.cluster.run("audit", "archive", "--to", place)
+
+
 def main():
     """Fails if an alert does not fire, or does not end after the repair."""
-    scenes = {it.__name__: it for it in (killed, sealed, frozen, disk, certificate, refused, burst)}
+    scenes = {it.__name__: it for it in (killed, sealed, frozen, disk, certificate, refused, burst, archive)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--pause", action="store_true", help="wait at each alert, so that you can try its runbook")
     parser.add_argument("scenes", nargs="*", metavar="SCENE", help=f"{', '.join(scenes)} [default: all]")

@@ -85,8 +85,8 @@ class HealthyCluster(unittest.TestCase):
 
     def test_the_nodes_have_each_series_that_the_rules_read(self):
         selectors = set(re.findall(r"(?<!:)\bconclave_\w+(?:\{.*?\})?", RULES))
-        # The development cluster has no revocation list.
-        selectors.remove('conclave_certificate_left_seconds{kind="crl"}')
+        # The development cluster has no revocation list and no archive.
+        selectors -= {'conclave_certificate_left_seconds{kind="crl"}', "conclave_audit_archived_records"}
         until(lambda: self.without_data(selectors))
 
     def test_no_alert_is_pending_or_firing(self):

@@ -49,6 +49,7 @@ impl NodeContext {
         scrape.machine(self, &status);
         if let Some(replica) = &replica {
             scrape.raft(replica, &status);
+            scrape.audit(self, replica, &status);
             scrape.limits(self, replica);
         }
         let mut text = String::new();
@@ -125,9 +126,13 @@ impl Scrape {
         self.counter("log_syncs", "Syncs of the disk for the Raft log", status.log_syncs_total);
         self.counter("log_sync_waits", "Writes that waited for such a sync", waits);
         self.counter("log_sync_wait_seconds", "Time that these writes waited", waited.as_secs_f64());
+    }
+
+    fn audit(&mut self, context: &NodeContext, replica: &Replica, status: &NodeStatus) {
         self.gauge("audit_records", "Records in the audit log", status.audit_size);
-        let archived = replica.archived_records();
-        self.gauge("audit_archived_records", "Records that a majority of the voters has found in the archive", archived);
+        if context.config.archive.is_some() {
+            self.gauge("audit_archived_records", "Records that a majority of the voters has found in the archive", replica.archived_records());
+        }
     }
 
     fn limits(&mut self, context: &NodeContext, replica: &Replica) {
