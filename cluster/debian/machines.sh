@@ -234,6 +234,7 @@ set_up() {
     on "$node" sh -c 'chown conclave /etc/conclave/pin && chmod 0400 /etc/conclave/pin'
     expect 1 'conclaved-setup certificate-request' on "$node" conclaved-setup
     mkdir -p "$work/pki"
+    expect 1 'No space left' on "$node" sh -c 'conclaved-setup certificate-request >/dev/full'
     on "$node" conclaved-setup certificate-request >"$work/pki/node$node.csr" 2>"$work/log" || fail "$(<"$work/log")"
     "$repository/cluster/dev/pki.sh" "$work/pki" "$cluster_id"
     on "$node" cp "$work/pki/node$node.pem" /etc/conclave/

@@ -31,7 +31,7 @@ groups:
           summary: Cluster {{ $labels.job }} stops if one more voter fails.
           runbook: docs/runbooks/no-quorum-margin.md
 
-      # Nodes confirm whole segments of 65,536 records, so a quiet cluster can always have fewer that wait.
+      # Nodes confirm whole segments of 65,536 records, so fewer records can wait for a long time in a healthy cluster.
       - alert: ConclaveArchiveLags
         expr: max by (job) (conclave_audit_records offset 6h) - max by (job) (conclave_audit_archived_records) >= 65536
         for: 10m

@@ -59,7 +59,7 @@ impl Repository {
         patience: Patience,
     ) -> Result<Self, BackupError> {
         let bucket = match location.split_once("://") {
-            // `s3:/BUCKET` is a slip, not a directory.
+            // `s3:/BUCKET` is a typing mistake, not a directory.
             None if !location.is_empty() && !location.to_lowercase().starts_with("s3:") => None,
             Some(("s3", path)) => {
                 Some(Bucket::open(path, patience).map_err(BackupError::at(location))?)

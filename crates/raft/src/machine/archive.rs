@@ -115,7 +115,7 @@ impl Machine {
         let end = begun.min(theirs.archived().agreed().archived);
         while let Some(segment) = Some(self.unchecked_segment()?).filter(|it| *it < end) {
             self.check_segment(rows, theirs.audit(), segment)?;
-            // If the snapshot is not installed, this node may end its last segment with other records.
+            // An incomplete segment stays unchecked: if the snapshot is never installed, this node may fill it with other records.
             if segment == whole {
                 break;
             }

@@ -57,7 +57,7 @@ impl StateMachine {
         )
     }
 
-    /// From this segment up to `end`, this node can read all leaves.
+    /// The lowest segment from which this node can read all leaves up to `end`. That may be `end` itself.
     pub(super) fn first_kept_segment(&self, end: u64) -> u64 {
         let whole = 1 << SEGMENT_LEVEL;
         let is_kept = |segment: &u64| {

@@ -126,13 +126,13 @@ impl Verdict {
                     .to_owned(),
             );
         } else if none_serves {
-            self.add(Urgency::Now, "no node is unsealed, so nobody can use a key: `conclave custody status` says why. To unseal, custodians run `conclave custody unseal`".to_owned());
+            self.add(Urgency::Now, "no node is unsealed, so nobody can use a key. Read the reason in `conclave custody status`, and then have custodians run `conclave custody unseal`".to_owned());
         } else {
             let verb = if waiting.len() == 1 { "is" } else { "are" };
             self.add(
                 Urgency::Soon,
                 format!(
-                    "{} {verb} sealed: `conclave custody status` says why. To unseal, custodians run `conclave custody unseal`",
+                    "{} {verb} sealed. Read the reason in `conclave custody status`, and then have custodians run `conclave custody unseal`",
                     waiting.join(", ")
                 ),
             );

@@ -110,7 +110,7 @@ impl Archiver<'_> {
             lines.lines().count(),
             count(growing.published().checkpoint()),
         );
-        // The same checkpoint with fewer signatures would be only a loss.
+        // If the log has not grown, the old checkpoint stays when it has more signatures.
         let signed = if added == 0 && signed < earlier {
             earlier
         } else {
@@ -124,7 +124,7 @@ impl Archiver<'_> {
         )?;
         if signed < earlier {
             output.note(&format!(
-                "warning: fewer witnesses signed this checkpoint than the one before it ({earlier}): give each of them with --witness"
+                "warning: the number of witnesses that signed fell from {earlier} to {signed}: name each witness with --witness, and check that it answers"
             ));
         }
         let last = failures.pop();

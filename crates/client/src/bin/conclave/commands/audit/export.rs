@@ -73,7 +73,7 @@ struct Filter {
 }
 
 impl Filter {
-    /// A cursor notes this, because it also passes the records that its filter drops. The time does not count.
+    /// Identifies the filter in a cursor, because a cursor moves past the records that its filter drops. `--since` is not part of it.
     fn tag(&self) -> String {
         let outcomes = BTreeSet::from_iter(&self.outcomes)
             .into_iter()

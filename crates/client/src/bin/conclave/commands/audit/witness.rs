@@ -61,8 +61,8 @@ struct Witness {
     logs: Vec<String>,
     seed: AuditSigningSeed,
     output: Output,
-    /// The refused checkpoints that were reported already.
-    reported: BTreeSet<(u64, Hash)>,
+    /// The refused checkpoints that were reported already, and whether they proved two histories then.
+    reported: BTreeSet<((u64, Hash), bool)>,
     _lock: File,
 }
 
@@ -204,12 +204,13 @@ impl Witness {
             .find(|it| verify_checkpoint(key, it).is_ok())
             .expect("one line has verified");
         if !is_consistent(last, new, &proof) {
-            if new != last && !self.reported.contains(&new) {
-                self.report(&path, &checkpoint, last.0 == new.0)?;
+            let is_proved = last.0 == new.0;
+            if new != last && !self.reported.contains(&(new, is_proved)) {
+                self.report(&path, &checkpoint, is_proved)?;
                 if self.reported.len() == WITNESS_REPORTS_MAX {
                     self.reported.clear();
                 }
-                self.reported.insert(new);
+                self.reported.insert((new, is_proved));
             }
             return Ok(HttpAnswer::line(
                 422,
@@ -223,7 +224,7 @@ impl Witness {
     }
 
     /// The signed checkpoint is evidence. Only the first one of each kind gets a file, so that nobody can overwrite it or fill the
-    /// disk. Anybody can take this place with a wrong proof, so the report has the checkpoint, too.
+    /// disk. An attacker can fill the file first, with a wrong proof. So the message has the checkpoint, too.
     fn report(&self, last: &Path, checkpoint: &str, is_proved: bool) -> Result<(), CliError> {
         let (extension, what) = if is_proved {
             (
@@ -299,22 +300,42 @@ mod tests {
         checkpoint(&seed(signer), origin, log.size(), &log.root()).unwrap()
     }
 
+    fn open(dir: &Path) -> Result<Witness, CliError> {
+        let args = WitnessArgs {
+            name: "w".to_owned(),
+            dir: dir.to_owned(),
+            listen: String::new(),
+            logs: vec![verifier_key(&seed(1), "log").unwrap()],
+        };
+        Witness::open(args, Output::new(Format::Json))
+    }
+
+    #[test]
+    fn an_early_report_does_not_hide_a_later_proof() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut witness = open(dir.path()).unwrap();
+        let proof = format!("1\n{}", STANDARD.encode(leaf_hash(b"b")));
+        for (old, leaves, status) in [
+            ("0", "a", 200),
+            ("1", "ax", 422),
+            (&proof, "ab", 200),
+            ("2", "ax", 422),
+        ] {
+            let body = format!("old {old}\n\n{}", signed(1, "log", leaves));
+            let request = http::Request::post("/add-checkpoint").body(body.into());
+            assert_eq!(witness.answer(&request.unwrap()).status, status);
+        }
+        let kept = dir
+            .path()
+            .join(file_name("log"))
+            .with_extension("two-histories");
+        assert_eq!(read(&kept).unwrap(), Some(signed(1, "log", "ax")));
+    }
+
     #[test]
     fn a_witness_signs_one_history_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || {
-            let (name, logs) = ("w".to_owned(), vec![verifier_key(&seed(1), "log").unwrap()]);
-            let (dir, listen) = (dir.path().to_owned(), String::new());
-            Witness::open(
-                WitnessArgs {
-                    name,
-                    dir,
-                    listen,
-                    logs,
-                },
-                Output::new(Format::Json),
-            )
-        };
+        let open = || open(dir.path());
         let first = open().unwrap();
         assert!(open().is_err());
         let key = witness_key(&first.seed, "w").unwrap();
