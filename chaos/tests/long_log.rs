@@ -195,21 +195,11 @@ async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Res
         cluster.node(id).kill()?;
     }
     let line = format!("--file {dir}/backups {key} --checkpoint {dir}/archive/checkpoint");
-    let refused = cluster
-        .restore(&line)
-        .await
-        .err()
-        .context("a refusal")?
-        .to_string();
-    ensure!(refused.contains("are missing"), "{refused}");
     let old = format!("{line} --checkpoint {dir}/early --accept-loss");
-    let refused = cluster
-        .restore(&old)
-        .await
-        .err()
-        .context("a refusal")?
-        .to_string();
-    ensure!(refused.contains("cannot be compared"), "{refused}");
+    for (line, why) in [(&line, "are missing"), (&old, "cannot be compared")] {
+        let refused = cluster.restore(line).await.err().context("a refusal")?;
+        ensure!(refused.to_string().contains(why), "{refused}");
+    }
     let id = cluster
         .restore(&format!("{line} --archive {dir}/archive"))
         .await?;
