@@ -298,7 +298,7 @@ impl Repository {
         put().map_err(BackupError::at(&self.location))
     }
 
-    /// Follows no link below the repository. Otherwise whoever can write there could make us change files in other places.
+    /// Opens a folder in the repository, and refuses symbolic links. With a link, an attacker could redirect our writes to other folders.
     fn folder(&self, path: &Path, may_create: bool) -> io::Result<File> {
         let mut folder = File::open(self.place(""))?;
         for name in path {
