@@ -61,8 +61,8 @@ struct Witness {
     logs: Vec<String>,
     seed: AuditSigningSeed,
     output: Output,
-    /// The refused checkpoints that were reported already, and whether they proved two histories then.
-    reported: BTreeSet<((u64, Hash), bool)>,
+    /// For each refused checkpoint that was reported: the hash of its text, which names the log, and whether it proved two histories.
+    reported: BTreeSet<(Hash, bool)>,
     _lock: File,
 }
 
@@ -205,12 +205,13 @@ impl Witness {
             .expect("one line has verified");
         if !is_consistent(last, new, &proof) {
             let is_proved = last.0 == new.0;
-            if new != last && !self.reported.contains(&(new, is_proved)) {
+            let refusal = (sha256(text.as_bytes()), is_proved);
+            if new != last && !self.reported.contains(&refusal) {
                 self.report(&path, &checkpoint, is_proved)?;
                 if self.reported.len() == WITNESS_REPORTS_MAX {
                     self.reported.clear();
                 }
-                self.reported.insert((new, is_proved));
+                self.reported.insert(refusal);
             }
             return Ok(HttpAnswer::line(
                 422,
@@ -224,7 +225,7 @@ impl Witness {
     }
 
     /// The signed checkpoint is evidence. Only the first one of each kind gets a file, so that nobody can overwrite it or fill the
-    /// disk. An attacker can fill the file first, with a wrong proof. So the message has the checkpoint, too.
+    /// disk. An attacker can fill the file first, with a wrong proof. So the message has both checkpoints.
     fn report(&self, last: &Path, checkpoint: &str, is_proved: bool) -> Result<(), CliError> {
         let (extension, what) = if is_proved {
             (
@@ -235,8 +236,8 @@ impl Witness {
             ("refused", "a checkpoint came without a valid proof")
         };
         let path = last.with_extension(extension);
+        let signed = read(last)?.unwrap_or_default();
         if !path.exists() {
-            let signed = read(last)?.unwrap_or_default();
             files::replace(
                 &path.with_extension(format!("{extension}-signed")),
                 signed.as_bytes(),
@@ -245,7 +246,7 @@ impl Witness {
         }
         self.output.error(&CliError::Witness {
             problem: format!(
-                "{what}: {checkpoint:?}. The first such checkpoint is in {}",
+                "{what}: {checkpoint:?}. The witness has signed {signed:?}. The first such checkpoint is in {}",
                 path.display()
             ),
             remedy: "tell the log's auditors, and see \"Two histories\" in docs/audit.md",
@@ -308,6 +309,22 @@ mod tests {
             logs: vec![verifier_key(&seed(1), "log").unwrap()],
         };
         Witness::open(args, Output::new(Format::Json))
+    }
+
+    #[test]
+    fn one_log_cannot_hide_the_fork_of_another() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut witness = open(dir.path()).unwrap();
+        witness.logs.push(verifier_key(&seed(2), "other").unwrap());
+        for (signer, log) in [(2, "other"), (1, "log")] {
+            for (old, leaves) in [(0, "a"), (1, "x")] {
+                let body = format!("old {old}\n\n{}", signed(signer, log, leaves));
+                let request = http::Request::post("/add-checkpoint").body(body.into());
+                witness.answer(&request.unwrap());
+            }
+            let kept = dir.path().join(file_name(log));
+            assert!(kept.with_extension("two-histories").exists(), "{log}");
+        }
     }
 
     #[test]
