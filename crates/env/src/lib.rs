@@ -27,7 +27,7 @@ pub use hsm::{Hsm, HsmError, HsmKey, HsmKeyKind};
 pub use network::{
     Audience, Credential, CredentialKind, Expect, Incoming, Io, Network, Remote, RemoteIdentity,
 };
-pub use store::{Batch, Database, Rows, Storage, Store, StoreError};
+pub use store::{Batch, Database, Rows, Storage, Store, StoreError, Tables};
 pub use turns::{Turn, Turns};
 
 use std::sync::Arc;

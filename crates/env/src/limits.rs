@@ -58,13 +58,15 @@ pub const RANDOM_BYTES_MAX: usize = 64 << 10;
 /// Calls that a thread of the module makes before it hands over their answers. Only for calls that take microseconds.
 pub const CALLS_TOGETHER_MAX: usize = 8;
 
-/// Callers that may wait for [`Store::sync`](crate::Store::sync). Further callers get an error.
+/// Callers that may wait for [`Tables::sync`](crate::Tables::sync). Further callers get an error.
 pub const SYNCS_WAITING_MAX: usize = 65_536;
 /// The watermark file is fsynced at most once in this time.
 pub const WATERMARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// While a file is written, each piece of this size is sent to the disk. Otherwise the whole file is sent at its end, and every
 /// sync waits behind it.
 pub const BYTES_TO_WRITE_BACK: u64 = 512 << 10;
+/// One file of a journal.
+pub const JOURNAL_FILE_BYTES: u64 = 4 << 20;
 /// The write buffer of one table.
 pub const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// The write buffers of all tables of a database together.

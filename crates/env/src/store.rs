@@ -103,6 +103,18 @@ impl Batch {
     }
 }
 
+/// `BTreeMap::range` panics on these bounds, but a scan must find nothing.
+pub(crate) fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
+    match (from, to) {
+        (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
+        (Bound::Included(from), Bound::Included(to)) => from > to,
+        (
+            Bound::Included(from) | Bound::Excluded(from),
+            Bound::Included(to) | Bound::Excluded(to),
+        ) => from >= to,
+    }
+}
+
 /// The key and the value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
@@ -131,12 +143,10 @@ pub struct Checkpoint {
     pub files: Vec<CheckpointFile>,
 }
 
-/// One open database.
+/// The tables of an open database.
 ///
-/// Every call is fast enough for an async task, with four exceptions. `install` and `check_checkpoint` read a whole checkpoint,
-/// `open_checkpoint` reads a log, and `receive` reads incomplete files. Errors other than [`StoreError::NoCheckpoint`] are final
-/// for this handle: drop it and open the database again.
-pub trait Store: Send + Sync + 'static {
+/// Every call is fast enough for an async task. Errors are final for this handle: drop it and open the database again.
+pub trait Tables: Send + Sync + 'static {
     fn read(&self, table: &'static str, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// Returns at most `limit` rows between two bounds, in the order of their keys.
@@ -151,7 +161,7 @@ pub trait Store: Send + Sync + 'static {
     /// The row with the greatest key.
     fn last(&self, table: &'static str) -> Result<Option<Row>, StoreError>;
 
-    /// Applies a batch. The batch is visible to readers when this returns, and durable after the next [`Store::sync`]. After a
+    /// Applies a batch. The batch is visible to readers when this returns, and durable after the next [`Tables::sync`]. After a
     /// power failure, the batches that survive are a prefix of those written, each whole. If this fails, nothing of the batch is
     /// visible.
     fn write(&self, batch: Batch) -> Result<(), StoreError>;
@@ -163,15 +173,21 @@ pub trait Store: Send + Sync + 'static {
     /// How often the disk was synced since the database was opened.
     fn syncs(&self) -> u64;
 
+    /// Rewrites a table, so that no file of the database contains its overwritten or removed rows any more. Then calls `done`, with
+    /// an error if an old file could not be removed. Checkpoints do not change. Reads and writes go on meanwhile.
+    fn erase(&self, table: &'static str, done: Done);
+}
+
+/// An open database with checkpoints and segments.
+///
+/// Four calls are too slow for an async task. `install` and `check_checkpoint` read a whole checkpoint, `open_checkpoint` reads a
+/// log, and `receive` reads incomplete files. Errors other than [`StoreError::NoCheckpoint`] are final for this handle.
+pub trait Store: Tables {
     /// Moves earlier writes into table files, then calls `done`. Reads and writes go on meanwhile. After this,
     /// [`Store::checkpoint`] has less to copy, and blocks writes for a shorter time.
     fn settle(&self, done: Done);
 
-    /// Rewrites a table, so that no file of the database contains its overwritten or removed rows any more. Then calls `done`, with
-    /// an error if an old file could not be removed. Checkpoints do not change. Reads and writes go on meanwhile.
-    fn erase(&self, table: &'static str, done: Done);
-
-    /// Frees the space of a table's removed rows before the key `below`, then calls `done`. Unlike [`Store::erase`], this leaves the
+    /// Frees the space of a table's removed rows before the key `below`, then calls `done`. Unlike [`Tables::erase`], this leaves the
     /// rest of the table alone, and does not promise that the rows are gone from all files.
     fn reclaim(&self, table: &'static str, below: Vec<u8>, done: Done);
 
@@ -234,7 +250,7 @@ pub trait Store: Send + Sync + 'static {
 }
 
 pub trait Rows: Send {
-    /// Like [`Store::scan`], but a missing table has no rows.
+    /// Like [`Tables::scan`], but a missing table has no rows.
     fn scan(
         &self,
         table: &'static str,
@@ -260,10 +276,14 @@ pub trait Receiver: Send {
 /// The place where a node keeps its databases.
 pub trait Storage: Send + Sync + 'static {
     /// Opens a database, or creates it. Recovers it after a crash. Writes from before a restart that were not synced may be
-    /// visible, but are durable only after the next [`Store::sync`].
+    /// visible, but are durable only after the next [`Tables::sync`].
     ///
     /// Gives [`StoreError::Corrupt`] if durable data is missing, or after [`Storage::condemn`].
     fn open(&self, database: Database) -> Result<std::sync::Arc<dyn Store>, StoreError>;
+
+    /// Like [`Storage::open`], for a journal: a database that adds rows at the end of a table, removes them at its beginning, and
+    /// syncs all the time. Its keys are kept in memory.
+    fn open_journal(&self, database: Database) -> Result<std::sync::Arc<dyn Tables>, StoreError>;
 
     /// Durably notes that data is damaged. From then on no database can be opened, not even after a restart.
     fn condemn(&self, damage: &str) -> Result<(), StoreError>;

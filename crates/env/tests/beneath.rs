@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 #![cfg(feature = "rocksdb")]
 
-use conclave_contract::{checkpoint, checkpoint_contract, settle, store_contract, sync};
+use conclave_contract::{checkpoint, checkpoint_contract, erase, settle, store_contract, sync};
 use conclave_env::mem::{Beneath as _, Cut, Loss, MemStorage};
 use conclave_env::os::RocksStorage;
-use conclave_env::{Batch, Database, Storage, Store};
+use conclave_env::{Batch, Database, Storage, Store, Tables};
 use proptest::prelude::*;
 use std::cell::Cell;
 use std::fs;
@@ -111,40 +111,60 @@ fn batch(step: &Step) -> Option<Batch> {
 }
 
 /// Reads everything, which also compares the two disks.
-fn look(store: &dyn Store) {
+fn look(store: &dyn Tables) {
     for table in DATABASE.tables {
         let all = store.scan(table, Bound::Unbounded, Bound::Unbounded, usize::MAX);
         assert_eq!(store.last(table).unwrap(), all.unwrap().pop());
     }
 }
 
-async fn run(storage: &MemStorage, steps: Vec<Step>) {
-    let mut store = storage.open(DATABASE).unwrap();
+/// The store, unless the database is a journal, and its tables.
+fn open(storage: &MemStorage, is_journal: bool) -> (Option<Arc<dyn Store>>, Arc<dyn Tables>) {
+    if is_journal {
+        return (None, storage.open_journal(DATABASE).unwrap());
+    }
+    let store = storage.open(DATABASE).unwrap();
+    (Some(store.clone()), store)
+}
+
+async fn run(storage: &MemStorage, is_journal: bool, steps: Vec<Step>) {
+    let (mut store, mut tables) = open(storage, is_journal);
     for (seed, step) in (0..).zip(steps) {
         if let Some(batch) = batch(&step) {
             // If the power fails here, this is noticed below.
-            let _ = store.write(batch);
+            let _ = tables.write(batch);
         }
-        match &step {
-            Step::Sync => drop(sync(&*store).await),
-            Step::Settle => drop(settle(&*store).await),
-            Step::Checkpoint => drop(checkpoint(&*store, "one", b"meta").await),
-            Step::Install => drop(store.install("one")),
-            Step::CutAt(cut) => storage.cut_at(*cut),
-            Step::Kill => storage.kill(),
-            Step::PowerFails(seed) => drop(storage.crash(*seed)),
-            Step::Put(..) | Step::Delete(_) | Step::DeleteRange(..) | Step::Reopen => {}
+        match (&step, &store) {
+            (Step::Sync, _) => drop(sync(&*tables).await),
+            (Step::Settle, Some(store)) => drop(settle(&**store).await),
+            (Step::Settle, None) => drop(erase(&*tables, "rows").await),
+            (Step::Checkpoint, Some(store)) => drop(checkpoint(&**store, "one", b"meta").await),
+            (Step::Install, Some(store)) => drop(store.install("one")),
+            (Step::CutAt(cut), _) => storage.cut_at(*cut),
+            (Step::Kill, _) => storage.kill(),
+            (Step::PowerFails(seed), _) => drop(storage.crash(*seed)),
+            _ => {}
         }
         let has_cut = storage.has_cut();
         if has_cut {
             storage.crash(seed);
         }
         if has_cut || matches!(step, Step::Reopen | Step::Kill | Step::PowerFails(_)) {
-            drop(store);
-            store = storage.open(DATABASE).unwrap();
+            drop((store, tables));
+            (store, tables) = open(storage, is_journal);
         }
-        look(&*store);
+        look(&*tables);
     }
+}
+
+/// The first difference between the real disk and the model.
+fn difference(is_journal: bool, steps: Vec<Step>) -> Option<String> {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = over(dir.path());
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().build().unwrap();
+    runtime.block_on(run(&storage, is_journal, steps));
+    storage.difference()
 }
 
 proptest! {
@@ -152,11 +172,12 @@ proptest! {
 
     #[test]
     fn rocksdb_keeps_what_the_model_keeps(steps in prop::collection::vec(step(), 1..80)) {
-        let dir = tempfile::tempdir().unwrap();
-        let storage = over(dir.path());
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        runtime.block_on(run(&storage, steps));
-        prop_assert_eq!(storage.difference(), None);
+        prop_assert_eq!(difference(false, steps), None);
+    }
+
+    #[test]
+    fn a_journal_keeps_what_the_model_keeps(steps in prop::collection::vec(step(), 1..600)) {
+        prop_assert_eq!(difference(true, steps), None);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::codec;
 use crate::error::RaftError;
 use crate::log::LOG;
 use conclave_core::{ClusterId, NodeId};
-use conclave_env::{Batch, Storage, Store, StoreError};
+use conclave_env::{Batch, Storage, StoreError, Tables};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound::Unbounded;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub async fn format(
     cluster: ClusterId,
     node: NodeId,
 ) -> Result<(), RaftError> {
-    let store = storage.open(LOG)?;
+    let store = storage.open_journal(LOG)?;
     if let Some(Identity { cluster, node }) = read(&*store)? {
         let location = storage.location();
         return Err(RaftError::AlreadyFormatted {
@@ -56,7 +56,7 @@ pub async fn format(
 
 /// Returns `None` if the data directory is not formatted. Opens the log's database, which must not be open already.
 pub fn identity(storage: &dyn Storage) -> Result<Option<Identity>, RaftError> {
-    let store = storage.open(LOG)?;
+    let store = storage.open_journal(LOG)?;
     Ok(read(&*store)?)
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn check(
     }
 }
 
-pub(crate) fn read(store: &dyn Store) -> Result<Option<Identity>, StoreError> {
+pub(crate) fn read(store: &dyn Tables) -> Result<Option<Identity>, StoreError> {
     let row = store.read(crate::log::META, IDENTITY_ROW)?;
     row.map(|bytes| codec::decode(&bytes).map_err(|e| corrupt(&format!("identity: {e}"))))
         .transpose()
@@ -92,7 +92,7 @@ fn corrupt(detail: &str) -> StoreError {
     }
 }
 
-async fn sync(store: &Arc<dyn Store>) -> Result<(), StoreError> {
+async fn sync(store: &Arc<dyn Tables>) -> Result<(), StoreError> {
     let (done, synced) = oneshot::channel();
     store.sync(Box::new(move |result| drop(done.send(result))));
     synced

@@ -4,7 +4,7 @@ use crate::error::RaftError;
 use crate::fault::Fault;
 use crate::log::{LOG, LogStore};
 use crate::machine::{STATE, StateMachine};
-use crate::slot::StoreSlot;
+use crate::slot::{JournalSlot, StoreSlot};
 use crate::types::{Entry, LogId, Opaque, Payload, Proposal, Types};
 use conclave_core::Level;
 use conclave_core::approval::no_signatures;
@@ -36,7 +36,7 @@ pub struct BareLog {
 impl BareLog {
     /// Opens an empty log, or one that an earlier run has written.
     pub async fn open(storage: &dyn Storage) -> Result<Self, RaftError> {
-        let slot = StoreSlot::open(storage, LOG, Fault::none())?;
+        let slot = JournalSlot::open(storage, LOG, Fault::none())?;
         let mut log = LogStore::load(slot, u64::MAX)?;
         let state = log.get_log_state().await.map_err(|error| StoreError::Io {
             path: LOG.name.to_owned(),

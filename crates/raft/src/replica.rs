@@ -12,7 +12,7 @@ use crate::members::steward::{Steward, closest};
 use crate::members::{Roster, claim};
 use crate::peers::{Dialer, Doubts, Links, PeerApi, Peers, scrub};
 use crate::purge::Purger;
-use crate::slot::StoreSlot;
+use crate::slot::{JournalSlot, StoreSlot};
 use crate::status::{self, ReplicaStatus, Role};
 use crate::time::AgreedTime;
 use crate::types::{LogId, Raft, Runtime};
@@ -38,7 +38,7 @@ pub(crate) struct Core {
     pub(crate) config: ReplicaConfig,
     pub(crate) raft: Raft,
     pub(crate) machine: StateMachine,
-    log: Arc<StoreSlot>,
+    log: Arc<JournalSlot>,
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) links: Links,
     pub(crate) fault: Fault,
@@ -65,7 +65,7 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    pub(crate) fn log(&self) -> &StoreSlot {
+    pub(crate) fn log(&self) -> &JournalSlot {
         &self.log
     }
 
@@ -123,9 +123,9 @@ async fn open_log(
     env: &Env,
     config: &ReplicaConfig,
     fault: &Fault,
-) -> Result<Arc<StoreSlot>, RaftError> {
+) -> Result<Arc<JournalSlot>, RaftError> {
     let storage = &*env.storage;
-    let log = StoreSlot::open(storage, LOG, fault.clone())?;
+    let log = JournalSlot::open(storage, LOG, fault.clone())?;
     let wanted = Identity {
         cluster: config.cluster,
         node: config.node,

@@ -3,7 +3,7 @@
 use crate::fault::Fault;
 use crate::level::TooOld;
 use conclave_env::store::{Checkpoint, Done, Row};
-use conclave_env::{Database, Rows, Storage, Store, StoreError};
+use conclave_env::{Database, Rows, Storage, Store, StoreError, Tables};
 use parking_lot::{Mutex, RwLock};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,14 +16,27 @@ type Answer<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
 /// The later answer of a [`Store`]. It is an error if the database was closed meanwhile.
 pub(crate) type Awaited<T> = oneshot::Receiver<Result<T, StoreError>>;
 
-/// An open database. This slot has the only handle, so [`StoreSlot::close`] closes the database even if others
+/// An open database. This slot has the only handle, so [`Slot::close`] closes the database even if others
 /// still have the slot. The node can then open the database again in the same process.
-pub(crate) struct StoreSlot {
+pub(crate) struct Slot<S: ?Sized> {
     database: Database,
-    store: RwLock<Option<Arc<dyn Store>>>,
+    store: RwLock<Option<Arc<S>>>,
     fault: Fault,
     /// How often somebody has waited for a sync, and how long in all.
     waits: Arc<Mutex<(u64, Duration)>>,
+}
+
+pub(crate) type StoreSlot = Slot<dyn Store>;
+pub(crate) type JournalSlot = Slot<dyn Tables>;
+
+impl JournalSlot {
+    pub(crate) fn open(
+        storage: &dyn Storage,
+        database: Database,
+        fault: Fault,
+    ) -> Result<Arc<Self>, StoreError> {
+        Ok(Self::new(storage.open_journal(database)?, database, fault))
+    }
 }
 
 impl StoreSlot {
@@ -32,19 +45,45 @@ impl StoreSlot {
         database: Database,
         fault: Fault,
     ) -> Result<Arc<Self>, StoreError> {
-        let store = RwLock::new(Some(storage.open(database)?));
-        Ok(Arc::new(Self {
+        Ok(Self::new(storage.open(database)?, database, fault))
+    }
+
+    /// Moves earlier writes into table files. An error stops the replica only if the caller passes it to [`Self::note`].
+    pub(crate) async fn settle(&self) -> Result<(), StoreError> {
+        let settled = self.ask(Store::settle);
+        settled.await.unwrap_or_else(|_| Err(self.closed()))
+    }
+
+    /// Frees the space of removed rows before the key `below`. An error does not stop the replica.
+    pub(crate) async fn reclaim(
+        &self,
+        table: &'static str,
+        below: Vec<u8>,
+    ) -> Result<(), StoreError> {
+        let reclaimed = self.ask(|store, done| store.reclaim(table, below, done));
+        reclaimed.await.unwrap_or_else(|_| Err(self.closed()))
+    }
+
+    /// Takes a checkpoint. The answer comes when the checkpoint is complete. An error does not stop the replica.
+    pub(crate) fn checkpoint(&self, name: &str, meta: &[u8]) -> Awaited<Checkpoint> {
+        self.ask(|store, taken| store.checkpoint(name, meta, taken))
+    }
+}
+
+impl<S: Tables + ?Sized> Slot<S> {
+    fn new(store: Arc<S>, database: Database, fault: Fault) -> Arc<Self> {
+        Arc::new(Self {
             database,
-            store,
+            store: RwLock::new(Some(store)),
             fault,
             waits: Arc::default(),
-        }))
+        })
     }
 
     /// Uses the database. An error stops the replica, because the handle no longer works.
     pub(crate) fn with<T>(
         &self,
-        work: impl FnOnce(&dyn Store) -> Result<T, StoreError>,
+        work: impl FnOnce(&S) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let result = self.with_foreign(work);
         if let Err(error) = &result {
@@ -56,7 +95,7 @@ impl StoreSlot {
     /// Uses the database with another node's data. Bad data must not stop this replica.
     pub(crate) fn with_foreign<T>(
         &self,
-        work: impl FnOnce(&dyn Store) -> Result<T, StoreError>,
+        work: impl FnOnce(&S) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         match &*self.store.read() {
             Some(store) => work(&**store),
@@ -120,34 +159,13 @@ impl StoreSlot {
         *self.waits.lock()
     }
 
-    /// Moves earlier writes into table files. An error stops the replica only if the caller passes it to [`Self::note`].
-    pub(crate) async fn settle(&self) -> Result<(), StoreError> {
-        let settled = self.ask(Store::settle);
-        settled.await.unwrap_or_else(|_| Err(self.closed()))
-    }
-
     /// Erases overwritten and removed rows of a table from the disk. An error does not stop the replica.
     pub(crate) async fn erase(&self, table: &'static str) -> Result<(), StoreError> {
         let erased = self.ask(|store, done| store.erase(table, done));
         erased.await.unwrap_or_else(|_| Err(self.closed()))
     }
 
-    /// Frees the space of removed rows before the key `below`. An error does not stop the replica.
-    pub(crate) async fn reclaim(
-        &self,
-        table: &'static str,
-        below: Vec<u8>,
-    ) -> Result<(), StoreError> {
-        let reclaimed = self.ask(|store, done| store.reclaim(table, below, done));
-        reclaimed.await.unwrap_or_else(|_| Err(self.closed()))
-    }
-
-    /// Takes a checkpoint. The answer comes when the checkpoint is complete. An error does not stop the replica.
-    pub(crate) fn checkpoint(&self, name: &str, meta: &[u8]) -> Awaited<Checkpoint> {
-        self.ask(|store, taken| store.checkpoint(name, meta, taken))
-    }
-
-    fn ask<T: Send + 'static>(&self, question: impl FnOnce(&dyn Store, Answer<T>)) -> Awaited<T> {
+    fn ask<T: Send + 'static>(&self, question: impl FnOnce(&S, Answer<T>)) -> Awaited<T> {
         let (answer, awaited) = oneshot::channel();
         let answer: Answer<T> = Box::new(move |result| drop(answer.send(result)));
         match &*self.store.read() {

@@ -1,7 +1,7 @@
-//! The test suite for [`Store::erase`]. It searches the disk for erased rows.
+//! The test suite for [`Tables::erase`]. It searches the disk for erased rows.
 
 use super::store::{DATABASE, checkpoint, erase, open, put, rows, settle, sync};
-use conclave_env::store::{Batch, Storage, Store};
+use conclave_env::store::{Batch, Storage, Store, Tables};
 use std::sync::Arc;
 
 /// The bytes to search for. They are as long as wrapped material, and no compression would hide them.
@@ -21,6 +21,7 @@ pub async fn erasure_contract(make: &dyn Fn() -> Arc<dyn Storage>, find: Find<'_
         what_was_overwritten_is_gone(make(), find, before).await;
         what_was_removed_is_gone(make(), find, before).await;
     }
+    a_journal_erases_what_it_has_removed(&*make(), find).await;
     a_checkpoint_keeps_what_it_had(make(), find).await;
     what_a_checkpoint_replaced_is_gone(make(), find).await;
     what_is_there_stays(make()).await;
@@ -48,7 +49,7 @@ impl Before {
 }
 
 /// Adds rows before and after the erased ones, so that files contain more than one row.
-fn fill(store: &dyn Store) {
+fn fill(store: &dyn Tables) {
     for number in 0..20_u8 {
         put(store, "one", &[number, 1], &[number; 500]);
         put(store, "two", &[number], b"another table");
@@ -93,6 +94,30 @@ async fn what_was_removed_is_gone(storage: Arc<dyn Storage>, find: Find<'_>, bef
     assert_eq!(find(&*storage, &NEEDLE), None, "{before:?}");
     erase(&*store, "one").await.unwrap();
     assert_eq!(rows(&*store, "one").len(), 12);
+}
+
+/// The first erasure finds the rows in the last file. The second one finds them after a restart, among rows that stay.
+async fn a_journal_erases_what_it_has_removed(storage: &dyn Storage, find: Find<'_>) {
+    let mut journal = storage.open_journal(DATABASE).unwrap();
+    for restarts in [false, true] {
+        put(&*journal, "one", &[7], &NEEDLE);
+        fill(&*journal);
+        sync(&*journal).await.unwrap();
+        assert!(find(storage, &NEEDLE).is_some(), "it can be found");
+        let mut batch = Batch::new();
+        batch.delete_range("one", [7], [7, 0]);
+        journal.write(batch).unwrap();
+        if restarts {
+            drop(journal);
+            journal = storage.open_journal(DATABASE).unwrap();
+        }
+        erase(&*journal, "one").await.unwrap();
+        assert_eq!(find(storage, &NEEDLE), None, "restarts: {restarts}");
+    }
+    drop(journal);
+    let journal = storage.open_journal(DATABASE).unwrap();
+    assert_eq!(rows(&*journal, "one").len(), 20);
+    assert_eq!(rows(&*journal, "two").len(), 20);
 }
 
 async fn a_checkpoint_keeps_what_it_had(storage: Arc<dyn Storage>, find: Find<'_>) {

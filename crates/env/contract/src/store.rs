@@ -1,7 +1,7 @@
 //! The test suite for the rows of every [`Store`], and functions that wait for a store's answers. Other tests use these functions
 //! too.
 
-use conclave_env::store::{Batch, Checkpoint, Database, Row, Storage, Store, StoreError};
+use conclave_env::store::{Batch, Checkpoint, Database, Row, Storage, Store, StoreError, Tables};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ const WIDER: Database = Database {
     tables: &["one", "three", "two"],
 };
 
-pub async fn sync(store: &dyn Store) -> Result<(), StoreError> {
+pub async fn sync(store: &dyn Tables) -> Result<(), StoreError> {
     let (done, wait) = tokio::sync::oneshot::channel();
     store.sync(Box::new(move |result| {
         let _ = done.send(result);
@@ -28,7 +28,7 @@ pub async fn settle(store: &dyn Store) -> Result<(), StoreError> {
     wait.await.expect("a store answers every call to settle")
 }
 
-pub async fn erase(store: &dyn Store, table: &'static str) -> Result<(), StoreError> {
+pub async fn erase(store: &dyn Tables, table: &'static str) -> Result<(), StoreError> {
     let (done, wait) = tokio::sync::oneshot::channel();
     store.erase(table, Box::new(move |result| drop(done.send(result))));
     wait.await.expect("a store answers every call to erase")
@@ -46,20 +46,36 @@ pub async fn checkpoint(
 
 /// `make` must give a new and empty storage each time.
 pub async fn store_contract(make: &dyn Fn() -> Arc<dyn Storage>) {
-    writes_are_visible_at_once_and_in_order(&*open(make()).1);
-    scans_keep_to_their_bounds(&*open(make()).1);
-    ranges_are_deleted(&*open(make()).1);
-    a_batch_is_applied_in_its_order(&*open(make()).1);
-    synced_rows_survive_a_reopen(make()).await;
-    syncs_are_answered_in_order(&*open(make()).1).await;
-    a_database_is_opened_once(&*make());
-    tables_can_be_added(&*make());
+    for open in OPENINGS {
+        tables_contract(make, open).await;
+    }
     databases_are_apart(&*make());
     probing_leaves_nothing_behind(&*make());
-    what_is_condemned_stays_closed(&*make());
     segments_outlive_checkpoints(&*make())
         .await
         .expect("the disk works");
+}
+
+/// Opens a database of one kind.
+pub type Opening = fn(&dyn Storage, Database) -> Result<Arc<dyn Tables>, StoreError>;
+
+/// A store, and a journal.
+pub const OPENINGS: [Opening; 2] = [
+    |storage, database| Ok(storage.open(database)?),
+    |storage, database| storage.open_journal(database),
+];
+
+async fn tables_contract(make: &dyn Fn() -> Arc<dyn Storage>, open: Opening) {
+    let fresh = || open(&*make(), DATABASE).unwrap();
+    writes_are_visible_at_once_and_in_order(&*fresh());
+    scans_keep_to_their_bounds(&*fresh());
+    ranges_are_deleted(&*fresh());
+    a_batch_is_applied_in_its_order(&*fresh());
+    synced_rows_survive_a_reopen(&*make(), open).await;
+    syncs_are_answered_in_order(&*fresh()).await;
+    a_database_is_opened_once(&*make(), open);
+    tables_can_be_added(&*make(), open);
+    what_is_condemned_stays_closed(&*make(), open);
 }
 
 async fn segments_outlive_checkpoints(storage: &dyn Storage) -> Result<(), StoreError> {
@@ -90,13 +106,13 @@ pub(super) fn open(storage: Arc<dyn Storage>) -> (Arc<dyn Storage>, Arc<dyn Stor
     (storage, store)
 }
 
-pub(super) fn put(store: &dyn Store, table: &'static str, key: &[u8], value: &[u8]) {
+pub(super) fn put(store: &dyn Tables, table: &'static str, key: &[u8], value: &[u8]) {
     let mut batch = Batch::new();
     batch.put(table, key, value);
     store.write(batch).unwrap();
 }
 
-pub(super) fn rows(store: &dyn Store, table: &'static str) -> Vec<Row> {
+pub(super) fn rows(store: &dyn Tables, table: &'static str) -> Vec<Row> {
     store
         .scan(table, Bound::Unbounded, Bound::Unbounded, usize::MAX)
         .unwrap()
@@ -106,7 +122,7 @@ fn keys(rows: Vec<Row>) -> Vec<Vec<u8>> {
     rows.into_iter().map(|(key, _)| key).collect()
 }
 
-fn writes_are_visible_at_once_and_in_order(store: &dyn Store) {
+fn writes_are_visible_at_once_and_in_order(store: &dyn Tables) {
     assert_eq!(store.read("one", b"a").unwrap(), None);
     assert_eq!(store.last("one").unwrap(), None);
     let mut batch = Batch::new();
@@ -136,7 +152,7 @@ fn writes_are_visible_at_once_and_in_order(store: &dyn Store) {
     store.write(Batch::new()).unwrap();
 }
 
-fn scans_keep_to_their_bounds(store: &dyn Store) {
+fn scans_keep_to_their_bounds(store: &dyn Tables) {
     for byte in [1_u8, 3, 5, 7, 0xFF] {
         put(store, "one", &[byte], &[byte]);
     }
@@ -195,7 +211,7 @@ fn scans_keep_to_their_bounds(store: &dyn Store) {
     assert_eq!(store.last("one").unwrap().unwrap().1, b"last");
 }
 
-fn ranges_are_deleted(store: &dyn Store) {
+fn ranges_are_deleted(store: &dyn Tables) {
     for table in ["one", "two"] {
         for byte in 0..10_u8 {
             put(store, table, &[byte], b"x");
@@ -227,7 +243,7 @@ fn ranges_are_deleted(store: &dyn Store) {
     );
 }
 
-fn a_batch_is_applied_in_its_order(store: &dyn Store) {
+fn a_batch_is_applied_in_its_order(store: &dyn Tables) {
     let mut batch = Batch::new();
     batch.put("one", *b"a", *b"1");
     batch.delete("one", *b"a");
@@ -245,10 +261,10 @@ fn a_batch_is_applied_in_its_order(store: &dyn Store) {
     );
 }
 
-async fn synced_rows_survive_a_reopen(storage: Arc<dyn Storage>) {
+async fn synced_rows_survive_a_reopen(storage: &dyn Storage, open: Opening) {
     let mut expected = Vec::new();
     for round in 0..3_u8 {
-        let store = storage.open(DATABASE).unwrap();
+        let store = open(storage, DATABASE).unwrap();
         assert_eq!(rows(&*store, "one"), expected, "round {round}");
         put(&*store, "one", &[round], &vec![round; 100_000]);
         sync(&*store).await.unwrap();
@@ -257,7 +273,7 @@ async fn synced_rows_survive_a_reopen(storage: Arc<dyn Storage>) {
     }
 }
 
-async fn syncs_are_answered_in_order(store: &dyn Store) {
+async fn syncs_are_answered_in_order(store: &dyn Tables) {
     let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
     for number in 0..100_u8 {
         put(store, "one", &[number], b"x");
@@ -274,19 +290,19 @@ async fn syncs_are_answered_in_order(store: &dyn Store) {
     assert_eq!(receiver.recv().await, None, "each is answered once");
 }
 
-fn a_database_is_opened_once(storage: &dyn Storage) {
-    let store = storage.open(DATABASE).unwrap();
-    let second = storage.open(DATABASE).err().unwrap();
+fn a_database_is_opened_once(storage: &dyn Storage, open: Opening) {
+    let store = open(storage, DATABASE).unwrap();
+    let second = open(storage, DATABASE).err().unwrap();
     assert!(matches!(second, StoreError::InUse { .. }), "{second}");
     drop(store);
-    storage.open(DATABASE).unwrap();
+    open(storage, DATABASE).unwrap();
 }
 
-fn tables_can_be_added(storage: &dyn Storage) {
-    let store = storage.open(DATABASE).unwrap();
+fn tables_can_be_added(storage: &dyn Storage, open: Opening) {
+    let store = open(storage, DATABASE).unwrap();
     put(&*store, "two", b"a", b"1");
     drop(store);
-    let store = storage.open(WIDER).unwrap();
+    let store = open(storage, WIDER).unwrap();
     put(&*store, "three", b"b", b"2");
     assert_eq!(rows(&*store, "two").len() + rows(&*store, "three").len(), 2);
 }
@@ -311,10 +327,10 @@ fn probing_leaves_nothing_behind(storage: &dyn Storage) {
     assert_eq!(rows(&*store, "one"), []);
 }
 
-fn what_is_condemned_stays_closed(storage: &dyn Storage) {
-    drop(storage.open(DATABASE).unwrap());
+fn what_is_condemned_stays_closed(storage: &dyn Storage, open: Opening) {
+    drop(open(storage, DATABASE).unwrap());
     storage.condemn("a row is gone").unwrap();
-    let error = storage.open(DATABASE).err().unwrap();
+    let error = open(storage, DATABASE).err().unwrap();
     assert!(matches!(error, StoreError::Corrupt { .. }), "{error}");
     assert!(error.to_string().contains("a row is gone"), "{error}");
 }

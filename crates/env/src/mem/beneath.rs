@@ -1,6 +1,6 @@
 //! A real disk under a simulated one. Every operation runs on both, and the results are compared.
 
-use crate::store::{Database, Row, Storage, Store, StoreError};
+use crate::store::{Database, Row, Storage, Store, StoreError, Tables};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -38,6 +38,25 @@ pub trait Beneath: Storage {
 
     /// The name of a file that contains these bytes.
     fn find(&self, needle: &[u8]) -> Result<Option<String>, StoreError>;
+}
+
+/// An open database on the real disk.
+#[derive(Clone)]
+pub(super) enum Real {
+    Store(Arc<dyn Store>),
+    Journal(Arc<dyn Tables>),
+}
+
+/// Opens a database on the real disk.
+pub(super) type Opening = fn(&dyn Storage, Database) -> Result<Real, StoreError>;
+
+impl Real {
+    pub(super) fn tables(&self) -> &dyn Tables {
+        match self {
+            Self::Store(store) => &**store,
+            Self::Journal(journal) => &**journal,
+        }
+    }
 }
 
 /// What the simulated disk knows about the real disk under it.
@@ -97,13 +116,13 @@ impl Underside {
     }
 
     /// Opens a database as the last power failure left it.
-    pub(super) fn open(&self, database: Database) -> Result<Arc<dyn Store>, StoreError> {
+    pub(super) fn open(&self, database: Database, opening: Opening) -> Result<Real, StoreError> {
         let mut databases = self.databases.lock();
         let reach = databases.entry(database.name).or_default();
         if let Some(loss) = reach.lost.take() {
             self.passes(self.disk.cut(&loss))?;
         }
-        let store = self.passes(self.disk.open(database))?;
+        let store = self.passes(opening(&*self.disk, database))?;
         reach.batches.clear();
         reach.durable = self.passes(self.disk.tail(database.name))?;
         Ok(store)
@@ -181,7 +200,7 @@ pub(super) fn now<T: Send + 'static>(call: impl FnOnce(Answering<T>)) -> Result<
 type Answering<T> = Box<dyn FnOnce(Result<T, StoreError>) + Send>;
 
 pub(super) fn all_rows(
-    store: &dyn Store,
+    store: &dyn Tables,
     database: Database,
 ) -> Result<Vec<(&'static str, Vec<Row>)>, StoreError> {
     let rows = |table: &&'static str| {

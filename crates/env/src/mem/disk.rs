@@ -2,7 +2,9 @@
 
 use super::receiver::Received;
 use crate::checkpoint::sha256;
-use crate::store::{Batch, Checkpoint, CheckpointFile, Database, Row, Rows, StoreError, Write};
+use crate::store::{
+    Batch, Checkpoint, CheckpointFile, Database, Row, Rows, StoreError, Write, is_empty_range,
+};
 use memchr::memmem;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -13,7 +15,7 @@ const ROWS_FORMAT: u8 = 1;
 pub(super) type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone, Default)]
-pub(super) struct Tables(BTreeMap<String, Table>);
+pub(super) struct Contents(BTreeMap<String, Table>);
 
 #[derive(Clone)]
 pub(super) struct Image {
@@ -30,8 +32,8 @@ pub(super) struct Segment {
 /// A database. `durable` always survives a power failure; `visible` is what readers see.
 #[derive(Default)]
 pub(super) struct Disk {
-    durable: Tables,
-    pub(super) visible: Tables,
+    durable: Contents,
+    pub(super) visible: Contents,
     unsynced: VecDeque<(u64, Batch)>,
     /// Number of the last batch written.
     pub(super) written: u64,
@@ -43,7 +45,7 @@ pub(super) struct Disk {
     damaged: BTreeSet<(String, Vec<u8>)>,
 }
 
-impl Rows for Tables {
+impl Rows for Contents {
     fn scan(
         &self,
         table: &'static str,
@@ -61,19 +63,7 @@ impl Rows for Tables {
     }
 }
 
-/// `BTreeMap::range` panics on these bounds, but a scan must find nothing.
-pub(super) fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
-    match (from, to) {
-        (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
-        (Bound::Included(from), Bound::Included(to)) => from > to,
-        (
-            Bound::Included(from) | Bound::Excluded(from),
-            Bound::Included(to) | Bound::Excluded(to),
-        ) => from >= to,
-    }
-}
-
-impl Tables {
+impl Contents {
     pub(super) fn make(&mut self, database: Database) {
         for table in database.tables {
             self.0.entry((*table).to_owned()).or_default();
@@ -216,7 +206,7 @@ impl Disk {
 
     /// Durably replaces all tables by those of the image. False if the image does not contain rows.
     pub(super) fn install(&mut self, image: &Image, database: Database) -> bool {
-        let Some(mut tables) = Tables::decode(&image.contents) else {
+        let Some(mut tables) = Contents::decode(&image.contents) else {
             return false;
         };
         tables.make(database);
@@ -229,7 +219,7 @@ impl Disk {
 
     /// Replaces all tables by these rows, durably.
     pub(super) fn replace(&mut self, rows: Vec<(&'static str, Vec<Row>)>) {
-        let mut tables = Tables::default();
+        let mut tables = Contents::default();
         for (table, rows) in rows {
             tables
                 .0
@@ -290,7 +280,7 @@ impl Disk {
     pub(super) fn find(&self, needle: &[u8]) -> Option<String> {
         let finder = memmem::Finder::new(needle);
         let holds = |bytes: &[u8]| finder.find(bytes).is_some();
-        let in_tables = |tables: &Tables| {
+        let in_tables = |tables: &Contents| {
             tables.0.iter().find_map(|(table, rows)| {
                 let found = rows.iter().any(|(key, value)| holds(key) || holds(value));
                 found.then(|| table.clone())

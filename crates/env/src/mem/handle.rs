@@ -1,9 +1,9 @@
 //! A handle to a database of a simulated machine.
 
-use super::beneath::Underside;
+use super::beneath::{Real, Underside};
 use super::disk::Disk;
 use super::storage::{Cut, Machine};
-use crate::store::{Database, Store, StoreError};
+use crate::store::{Database, Store, StoreError, Tables};
 use std::sync::Arc;
 
 pub(super) fn path_of(database: Database) -> String {
@@ -17,7 +17,7 @@ pub(super) struct Handle {
     pub(super) life: u64,
     pub(super) database: Database,
     /// The database on the real disk, if there is one.
-    beneath: Option<Arc<dyn Store>>,
+    beneath: Option<Real>,
 }
 
 impl Handle {
@@ -25,7 +25,7 @@ impl Handle {
         machine: Arc<Machine>,
         life: u64,
         database: Database,
-        beneath: Option<Arc<dyn Store>>,
+        beneath: Option<Real>,
     ) -> Self {
         Self {
             machine,
@@ -45,7 +45,15 @@ impl Handle {
     }
 
     pub(super) fn beneath(&self) -> Option<(&dyn Store, &Underside)> {
-        self.beneath.as_deref().zip(self.machine.underside.as_ref())
+        let Some(Real::Store(store)) = &self.beneath else {
+            return None;
+        };
+        Some((&**store, self.machine.underside.as_ref()?))
+    }
+
+    pub(super) fn tables_beneath(&self) -> Option<(&dyn Tables, &Underside)> {
+        let tables = self.beneath.as_ref().map(Real::tables);
+        tables.zip(self.machine.underside.as_ref())
     }
 
     /// Compares the answer to a read with that of the real disk, if there is one.
@@ -53,9 +61,9 @@ impl Handle {
         &self,
         what: &str,
         here: T,
-        read: impl FnOnce(&dyn Store) -> Result<T, StoreError>,
+        read: impl FnOnce(&dyn Tables) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let Some((store, underside)) = self.beneath() else {
+        let Some((store, underside)) = self.tables_beneath() else {
             return Ok(here);
         };
         let there = underside.passes(read(store))?;

@@ -34,7 +34,7 @@ pub(super) fn erase(
     table: &'static str,
 ) -> Result<(), StoreError> {
     fail_if_broken(handle, syncs)?;
-    let Some((store, underside)) = handle.beneath() else {
+    let Some((store, underside)) = handle.tables_beneath() else {
         // Rows in table files are durable.
         return handle.disk(|disk| {
             disk.sync_through(disk.written);

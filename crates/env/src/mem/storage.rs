@@ -1,12 +1,12 @@
 //! The disk of a simulated machine, with power failures, damage and errors.
 
-use super::beneath::{Beneath, Underside, all_rows};
+use super::beneath::{Beneath, Opening, Real, Underside, all_rows};
 use super::disk::Disk;
 use super::entropy::MemEntropy;
 use super::handle::{Handle, path_of};
 use super::store::MemStore;
 use crate::Entropy;
-use crate::store::{Batch, Database, Storage, Store, StoreError};
+use crate::store::{Batch, Database, Storage, Store, StoreError, Tables};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -289,11 +289,12 @@ impl MemStorage {
         underside: &Underside,
         disk: &mut Disk,
         database: Database,
-    ) -> Result<Arc<dyn Store>, StoreError> {
-        let store = underside.open(database)?;
+        opening: Opening,
+    ) -> Result<Real, StoreError> {
+        let store = underside.open(database, opening)?;
         // On the real disk, opening a database makes all its rows durable.
         disk.sync_through(disk.written);
-        let rows = underside.passes(all_rows(&*store, database))?;
+        let rows = underside.passes(all_rows(store.tables(), database))?;
         for (table, rows) in rows {
             if rows != disk.rows(table) {
                 return Err(underside.differs(&format!(
@@ -306,10 +307,8 @@ impl MemStorage {
         }
         Ok(store)
     }
-}
 
-impl Storage for MemStorage {
-    fn open(&self, database: Database) -> Result<Arc<dyn Store>, StoreError> {
+    fn open_as(&self, database: Database, opening: Opening) -> Result<Arc<MemStore>, StoreError> {
         let mut state = self.machine.state.lock();
         if let Some(error) = &state.failing {
             return Err(error.clone());
@@ -329,12 +328,24 @@ impl Storage for MemStorage {
         }
         disk.make_tables(database);
         let beneath = match &self.machine.underside {
-            Some(underside) => Some(Self::open_beneath(underside, disk, database)?),
+            Some(underside) => Some(Self::open_beneath(underside, disk, database, opening)?),
             None => None,
         };
         disk.is_open = true;
         let handle = Handle::new(Arc::clone(&self.machine), life, database, beneath);
         Ok(Arc::new(MemStore::new(handle)))
+    }
+}
+
+impl Storage for MemStorage {
+    fn open(&self, database: Database) -> Result<Arc<dyn Store>, StoreError> {
+        Ok(self.open_as(database, |real, it| real.open(it).map(Real::Store))?)
+    }
+
+    fn open_journal(&self, database: Database) -> Result<Arc<dyn Tables>, StoreError> {
+        Ok(self.open_as(database, |real, it| {
+            real.open_journal(it).map(Real::Journal)
+        })?)
     }
 
     fn condemn(&self, damage: &str) -> Result<(), StoreError> {

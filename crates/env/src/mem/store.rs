@@ -1,14 +1,16 @@
 //! One database on the disk of a simulated machine.
 
 use super::beneath::all_rows;
-use super::disk::{Disk, Tables, is_empty_range};
+use super::disk::{Contents, Disk};
 use super::handle::Handle;
 use super::images::{Begun, erase, settle, settled_later};
 use super::receiver::{MemReceiver, ReceiverBeneath};
 use super::storage::Cut;
 use super::syncs::{Syncs, fail_if_broken, flush, sync_groups};
 use crate::checkpoint::objection;
-use crate::store::{Batch, Checkpoint, Done, Receiver, Row, Rows, Store, StoreError, Taken};
+use crate::store::{
+    Batch, Checkpoint, Done, Receiver, Row, Rows, Store, StoreError, Tables, Taken, is_empty_range,
+};
 use parking_lot::Mutex;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -71,7 +73,7 @@ impl MemStore {
     }
 }
 
-impl Store for MemStore {
+impl Tables for MemStore {
     fn read(&self, table: &'static str, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let here = self.handle.disk(|disk| {
             self.handle.check(disk, table, key)?;
@@ -120,7 +122,7 @@ impl Store for MemStore {
         fail_if_broken(&self.handle, &self.syncs)?;
         self.handle.reach(Cut::Change(1));
         let database = self.handle.database;
-        if let Some((store, underside)) = self.handle.beneath() {
+        if let Some((store, underside)) = self.handle.tables_beneath() {
             self.handle.disk(|_| Ok(()))?;
             underside.passes(store.write(batch.clone()))?;
             underside.written(database)?;
@@ -152,6 +154,16 @@ impl Store for MemStore {
         }
     }
 
+    fn syncs(&self) -> u64 {
+        self.syncs.lock().done
+    }
+
+    fn erase(&self, table: &'static str, done: Done) {
+        self.answer_later(erase(&self.handle, &self.syncs, table), done);
+    }
+}
+
+impl Store for MemStore {
     fn write_segment(&self, number: u64, offset: u64, data: &[u8]) -> Result<(), StoreError> {
         let start = usize::try_from(offset).expect("a segment fits into memory");
         self.change(|disk| {
@@ -197,16 +209,8 @@ impl Store for MemStore {
         self.answer_later(self.change(|_| Ok(())), done);
     }
 
-    fn syncs(&self) -> u64 {
-        self.syncs.lock().done
-    }
-
     fn settle(&self, done: Done) {
         self.answer_later(settle(&self.handle, &self.syncs), done);
-    }
-
-    fn erase(&self, table: &'static str, done: Done) {
-        self.answer_later(erase(&self.handle, &self.syncs, table), done);
     }
 
     fn checkpoint(&self, name: &str, meta: &[u8], taken: Taken) {
@@ -302,7 +306,7 @@ impl Store for MemStore {
                 name: name.to_owned(),
             })
         })?;
-        match Tables::decode(&image.contents) {
+        match Contents::decode(&image.contents) {
             Some(tables) => Ok(Box::new(tables)),
             None => Err(self
                 .handle

@@ -37,7 +37,7 @@ pub(super) fn flush(handle: &Handle, syncs: &Mutex<Syncs>, number: u64) -> Resul
         Ok(())
     })?;
     syncs.lock().done += 1;
-    let Some((store, underside)) = handle.beneath() else {
+    let Some((store, underside)) = handle.tables_beneath() else {
         return Ok(());
     };
     underside.passes(now(|done| store.sync(done)))?;

@@ -4,6 +4,7 @@
 #![cfg(feature = "rocksdb")]
 
 mod checkpoints;
+mod journal;
 
 use conclave_contract::{checkpoint_contract, erasure_contract, settle, store_contract, sync};
 use conclave_env::os::RocksStorage;

@@ -1,4 +1,4 @@
-//! The Raft log and vote, kept in a [`Store`](conclave_env::Store) for openraft.
+//! The Raft log and vote, kept in a [journal](conclave_env::Storage::open_journal) for openraft.
 
 mod marks;
 mod recent;

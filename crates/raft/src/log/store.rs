@@ -1,4 +1,4 @@
-//! [`LogStore`]: implements openraft's log storage on a [`Store`](conclave_env::Store).
+//! [`LogStore`]: implements openraft's log storage on a journal.
 //!
 //! Votes, truncations and purges are durable when their call returns. An append is readable when its call returns, but acknowledged
 //! only after the next sync. The store keeps the order of all writes, so a crash always leaves a prefix of them.
@@ -8,7 +8,7 @@ use super::recent::Recent;
 use super::{ENTRIES, META};
 use crate::codec;
 use crate::limits::APPEND_BYTES;
-use crate::slot::StoreSlot;
+use crate::slot::JournalSlot;
 use crate::types::{Entry, LogId, Types, Vote};
 use conclave_core::LogIndex;
 use conclave_env::{Batch, StoreError};
@@ -34,7 +34,7 @@ const END_OF_ENTRIES: [u8; 9] = [0xff; 9];
 pub(crate) struct LogStore(Arc<Log>);
 
 struct Log {
-    slot: Arc<StoreSlot>,
+    slot: Arc<JournalSlot>,
     memory: Mutex<Memory>,
 }
 
@@ -53,7 +53,7 @@ fn mark_row(index: u64) -> Vec<u8> {
     [MARK_ROW, &index.to_be_bytes()].concat()
 }
 
-fn read_marks(slot: &StoreSlot) -> Result<Vec<Mark>, StoreError> {
+fn read_marks(slot: &JournalSlot) -> Result<Vec<Mark>, StoreError> {
     let (from, to) = (mark_row(0), mark_row(u64::MAX));
     let (from, to) = (Bound::Included(&*from), Bound::Included(&*to));
     let rows = slot.with(|store| store.scan(META, from, to, usize::MAX))?;
@@ -74,7 +74,7 @@ fn row(index: u64) -> Vec<u8> {
 }
 
 pub(crate) fn read_meta<T: DeserializeOwned>(
-    slot: &StoreSlot,
+    slot: &JournalSlot,
     row: &[u8],
 ) -> Result<Option<T>, StoreError> {
     let Some(bytes) = slot.with(|store| store.read(META, row))? else {
@@ -87,7 +87,7 @@ pub(crate) fn read_meta<T: DeserializeOwned>(
 }
 
 /// Bytes of the entries after the one at `index`, or of all entries. These are few, because marks are not far apart.
-fn bytes_behind(slot: &StoreSlot, index: Option<u64>) -> Result<u64, StoreError> {
+fn bytes_behind(slot: &JournalSlot, index: Option<u64>) -> Result<u64, StoreError> {
     let mut from = row(index.map_or(0, |index| index + 1));
     let mut bytes = 0;
     loop {
@@ -110,7 +110,7 @@ fn meta<T: Serialize>(row: &[u8], value: &T) -> Batch {
 
 impl LogStore {
     /// Reads the end of the log. Later, the length of the log is known with a precision of `mark_bytes`.
-    pub(crate) fn load(slot: Arc<StoreSlot>, mark_bytes: u64) -> Result<Self, StoreError> {
+    pub(crate) fn load(slot: Arc<JournalSlot>, mark_bytes: u64) -> Result<Self, StoreError> {
         let vote = read_meta(&slot, VOTE_ROW)?;
         let purged: Option<LogId> = read_meta(&slot, PURGED_ROW)?;
         let last = slot.with(|store| store.last(ENTRIES))?;
@@ -212,7 +212,7 @@ impl LogStore {
 /// Rows read from the disk at a time.
 const READ_ROWS: usize = 64;
 
-fn decode_entry(slot: &StoreSlot, bytes: &[u8]) -> Result<Entry, StoreError> {
+fn decode_entry(slot: &JournalSlot, bytes: &[u8]) -> Result<Entry, StoreError> {
     codec::decode(bytes).map_err(|e| slot.corrupt(&format!("an entry: {e}")))
 }
 

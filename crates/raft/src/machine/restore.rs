@@ -10,7 +10,7 @@ use crate::identity::{self, Identity};
 use crate::inspect::{LogContent, log_entry};
 use crate::log::{COMMITTED_ROW, ENTRIES, LOG, META, PURGED_ROW, VOTE_ROW, read_meta};
 use crate::members::claim::SEATED;
-use crate::slot::StoreSlot;
+use crate::slot::{JournalSlot, StoreSlot};
 use crate::types::{LogId, RaftMembership, StoredMembership, Vote};
 use crate::{codec, notes};
 use conclave_core::approval::Verify;
@@ -28,7 +28,7 @@ pub fn export_survivor(
     verify: Verify,
     only_committed: bool,
 ) -> Result<Export, RaftError> {
-    let log = StoreSlot::open(storage, LOG, Fault::none())?;
+    let log = JournalSlot::open(storage, LOG, Fault::none())?;
     log.with(identity::read)?
         .ok_or_else(|| RaftError::NotFormatted {
             location: storage.location(),
@@ -192,7 +192,10 @@ impl<'a> Restoring<'a> {
         batch.put(META, VOTE_ROW, codec::encode(&vote));
         batch.put(META, PURGED_ROW, codec::encode(&last));
         batch.put(META, notes::row(SEATED), codec::encode(&""));
-        self.storage.open(LOG)?.write(batch)?;
+        let log = JournalSlot::open(self.storage, LOG, Fault::none())?;
+        log.with(|store| store.write(batch))?;
+        log.sync().await?;
+        log.close();
         identity::format(self.storage, incarnation, node).await
     }
 

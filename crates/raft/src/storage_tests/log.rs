@@ -3,7 +3,7 @@
 use super::{Draw, entry};
 use crate::fault::Fault;
 use crate::log::{LOG, LogStore};
-use crate::slot::StoreSlot;
+use crate::slot::JournalSlot;
 use crate::types::{Entry, LogId, Types, Vote};
 use conclave_env::StoreError;
 use conclave_env::mem::MemStorage;
@@ -158,7 +158,7 @@ async fn lives(seed: u64) {
     let mut at_least = 0;
     let mut term = 1;
     for life in 0..4 {
-        let log = StoreSlot::open(&storage, LOG, Fault::none()).unwrap();
+        let log = JournalSlot::open(&storage, LOG, Fault::none()).unwrap();
         let mut log = LogStore::load(log, 500).unwrap();
         let found = Model::read(&mut log).await;
         assert!(
@@ -205,7 +205,7 @@ async fn acknowledged_log_writes_survive_power_failures() {
 async fn a_failed_sync_is_reported_and_ends_the_replica() {
     let storage = MemStorage::new();
     let fault = Fault::none();
-    let slot = StoreSlot::open(&storage, LOG, fault.clone()).unwrap();
+    let slot = JournalSlot::open(&storage, LOG, fault.clone()).unwrap();
     let mut log = LogStore::load(slot, 500).unwrap();
     storage.fail_writes(Some(StoreError::NoSpace { path: "log".into() }));
     assert!(log.save_vote(&Vote::new(1, 1)).await.is_err());
@@ -218,14 +218,14 @@ async fn a_failed_sync_is_reported_and_ends_the_replica() {
 async fn the_length_of_the_log_is_known_after_many_short_lives() {
     let storage = MemStorage::new();
     for index in 0..50 {
-        let slot = StoreSlot::open(&storage, LOG, Fault::none()).unwrap();
+        let slot = JournalSlot::open(&storage, LOG, Fault::none()).unwrap();
         let mut log = LogStore::load(slot, 500).unwrap();
         let (done, flushed) = Types::oneshot();
         let new = [entry(1, index, vec![7; 100])];
         log.append(new, IOFlushed::signal(done)).await.unwrap();
         flushed.await.unwrap().unwrap();
     }
-    let slot = StoreSlot::open(&storage, LOG, Fault::none()).unwrap();
+    let slot = JournalSlot::open(&storage, LOG, Fault::none()).unwrap();
     let log = LogStore::load(slot, 500).unwrap();
     let far = log.before(49, 1_000);
     assert!(far.is_some(), "5000 bytes count as fewer than 1000");

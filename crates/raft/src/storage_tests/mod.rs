@@ -6,7 +6,7 @@ mod state;
 use crate::fault::Fault;
 use crate::log::{LOG, LogStore};
 use crate::machine::{STATE, StateMachine};
-use crate::slot::StoreSlot;
+use crate::slot::{JournalSlot, StoreSlot};
 use crate::types::{Entry, LogId, Opaque, Payload, Proposal, Runtime, Types};
 use conclave_core::Level;
 use conclave_core::approval::no_signatures;
@@ -20,7 +20,7 @@ type Leader = openraft::type_config::alias::LeaderIdOf<Types>;
 
 fn open(storage: &dyn Storage) -> (LogStore, StateMachine) {
     let fault = Fault::none();
-    let log = StoreSlot::open(storage, LOG, fault.clone()).unwrap();
+    let log = JournalSlot::open(storage, LOG, fault.clone()).unwrap();
     let state = StoreSlot::open(storage, STATE, fault).unwrap();
     (
         LogStore::load(log, 500).unwrap(),

@@ -73,7 +73,12 @@ impl Place {
         let kinds: Vec<_> = kinds.into_iter().collect();
         let (kind, files) = kinds.choose_weighted(&mut draws.0, |(kind, _)| weigh(kind))?;
         let (kind, files) = (kind.clone(), files.clone());
-        let (file, bytes) = draws.one(files);
+        let (file, mut bytes) = draws.one(files);
+        if kind.ends_with("records") {
+            // Otherwise most damage would hit the zeros behind the records.
+            let content = fs::read(data_dir.join(&file))?;
+            bytes = content.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1;
+        }
         let harm = match draws.one(0..10) {
             0..5 => Harm::Flip {
                 offset: draws.one(0..bytes),
@@ -118,7 +123,7 @@ impl Place {
 }
 
 fn is_of_no_use(kind: &str) -> bool {
-    ["LOCK", "LOG", "OPTIONS", "IDENTITY"]
+    ["LOCK", "LOG", "OPTIONS", "IDENTITY", "spare"]
         .iter()
         .any(|of_no_use| kind.ends_with(of_no_use))
 }
@@ -144,6 +149,8 @@ fn kind_of(file: &Path) -> String {
         known
     } else if extension == Some("log") {
         "write-ahead log"
+    } else if extension == Some("records") {
+        "records"
     } else if extension == Some("sst") {
         "table"
     } else {
@@ -182,7 +189,8 @@ mod tests {
     fn files_are_told_apart() {
         for (file, kind) in [
             ("log/CURRENT_DB", "log: CURRENT_DB"),
-            ("log/db-1/CURRENT", "log: CURRENT"),
+            ("log/journal/00000000000000000000.records", "log: records"),
+            ("state/db-1/CURRENT", "state: CURRENT"),
             ("state/db-2/MANIFEST-000012", "state: MANIFEST"),
             ("state/db-2/000011.log", "state: write-ahead log"),
             ("state/db-2/LOG.old.17", "state: LOG"),
@@ -194,7 +202,7 @@ mod tests {
                 "state/checkpoints/s-1/db/000007.sst",
                 "state: checkpoint table",
             ),
-            ("log/watermark", "log: watermark"),
+            ("log/journal/watermark", "log: watermark"),
         ] {
             assert_eq!(kind_of(Path::new(file)), kind);
         }

@@ -36,7 +36,7 @@ impl Finisher {
 fn start() -> std::io::Result<Running> {
     let (jobs, waiting) = mpsc::channel::<Job>();
     let thread = std::thread::Builder::new()
-        .name("checkpoint".to_owned())
+        .name("finisher".to_owned())
         .spawn(move || waiting.into_iter().for_each(|job| job()))?;
     Ok(Running { jobs, thread })
 }

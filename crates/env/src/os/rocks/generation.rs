@@ -22,7 +22,7 @@ pub(super) fn generation_dir(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("db-{generation}"))
 }
 
-fn pointer(dir: &Path) -> PathBuf {
+pub(super) fn pointer(dir: &Path) -> PathBuf {
     dir.join("CURRENT_DB")
 }
 

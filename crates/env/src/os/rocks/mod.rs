@@ -1,4 +1,4 @@
-//! Databases on a real disk, with RocksDB.
+//! Databases on a real disk. A journal has files of its own (see `journal`), and all others are in RocksDB.
 //!
 //! ```text
 //! <data>/DAMAGED                   says what is damaged; there is none on a disk that is whole
@@ -16,6 +16,7 @@ mod error;
 mod files;
 mod finisher;
 mod generation;
+mod journal;
 mod logs;
 mod manifest;
 mod options;
@@ -28,7 +29,7 @@ mod syncer;
 mod watermark;
 
 use crate::limits::PROBE_BYTES;
-use crate::store::{Database, Space, Storage, Store, StoreError};
+use crate::store::{Database, Space, Storage, Store, StoreError, Tables};
 use error::{corrupt, io_error};
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -75,6 +76,15 @@ impl RocksStorage {
         self.data_dir.join("DAMAGED")
     }
 
+    /// Fails if the data directory is condemned.
+    fn dir_of(&self, database: Database) -> Result<PathBuf, StoreError> {
+        let note = self.damage_note();
+        match files::read_if_there(&note).map_err(|error| io_error(&note, &error))? {
+            Some(damage) => Err(corrupt(&self.data_dir, String::from_utf8_lossy(&damage))),
+            None => Ok(self.data_dir.join(database.name)),
+        }
+    }
+
     fn write_probe(&self) -> io::Result<()> {
         std::fs::create_dir_all(&self.data_dir)?;
         let path = self.data_dir.join(".probe");
@@ -93,19 +103,15 @@ impl RocksStorage {
 
 impl Storage for RocksStorage {
     fn open(&self, database: Database) -> Result<Arc<dyn Store>, StoreError> {
-        let note = self.damage_note();
-        if let Some(damage) =
-            files::read_if_there(&note).map_err(|error| io_error(&note, &error))?
-        {
-            return Err(corrupt(&self.data_dir, String::from_utf8_lossy(&damage)));
-        }
-        let dir = self.data_dir.join(database.name);
-        Ok(Arc::new(store::RocksStore::open(
-            &dir,
-            database,
-            &self.cache,
-            self.work,
-        )?))
+        let dir = self.dir_of(database)?;
+        let store = store::RocksStore::open(&dir, database, &self.cache, self.work)?;
+        Ok(Arc::new(store))
+    }
+
+    fn open_journal(&self, database: Database) -> Result<Arc<dyn Tables>, StoreError> {
+        let dir = self.dir_of(database)?;
+        let journal = journal::Journal::open(&dir, database, &self.cache, self.work)?;
+        Ok(Arc::new(journal))
     }
 
     fn condemn(&self, damage: &str) -> Result<(), StoreError> {

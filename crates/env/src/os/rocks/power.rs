@@ -4,7 +4,7 @@
 use super::RocksStorage;
 use super::error::io_error;
 use super::logs::BLOCK_BYTES;
-use super::{files, generation};
+use super::{files, generation, journal};
 use crate::mem::{Beneath, Loss, Tail};
 use crate::store::StoreError;
 use memchr::memmem;
@@ -66,6 +66,9 @@ impl Beneath for RocksStorage {
     fn tail(&self, database: &'static str) -> Result<Tail, StoreError> {
         let dir = self.data_dir.join(database);
         let failed = |error: io::Error| io_error(&dir, &error);
+        if let Some(tail) = journal::power::tail(&dir).map_err(failed)? {
+            return Ok(tail);
+        }
         let Some(live) = generation::read_current(&dir)? else {
             return Ok(Tail::default());
         };
@@ -80,6 +83,9 @@ impl Beneath for RocksStorage {
     fn cut(&self, loss: &Loss) -> Result<(), StoreError> {
         let Tail { log, bytes } = &loss.tail;
         let cut = || -> io::Result<()> {
+            if journal::power::cut(loss)? {
+                return Ok(());
+            }
             let Some(db_dir) = log.parent() else {
                 return Ok(());
             };

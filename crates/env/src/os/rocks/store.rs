@@ -16,7 +16,7 @@ use super::syncer::Syncer;
 use super::watermark::{Mark, Watermark};
 use crate::checkpoint::{is_checkpoint_name, objection};
 use crate::store::{
-    Batch, Checkpoint, Database, Done, Receiver, Row, Rows, Store, StoreError, Taken, Write,
+    Batch, Checkpoint, Database, Done, Receiver, Row, Rows, Store, StoreError, Tables, Taken, Write,
 };
 use opening::{create, open_existing};
 use parking_lot::{Mutex, RwLock};
@@ -90,7 +90,7 @@ impl RocksStore {
         let lock = super::files::lock(dir)?;
         let current = generation::read_current(dir)?;
         if current.is_none() {
-            must_be_new(dir)?;
+            must_be_new(dir, &dir.join("watermark"))?;
         }
         generation::remove_others(dir, current).map_err(failed)?;
         let checkpoints = Checkpoints::open(dir.join("checkpoints"))?;
@@ -131,8 +131,8 @@ impl RocksStore {
 
 /// Refuses a directory that had a database but does not name the live one. Otherwise the data in it
 /// would be removed.
-fn must_be_new(dir: &Path) -> Result<(), StoreError> {
-    match Watermark::open(&dir.join("watermark")) {
+pub(super) fn must_be_new(dir: &Path, watermark: &Path) -> Result<(), StoreError> {
+    match Watermark::open(watermark) {
         Ok(watermark) if watermark.mark().sequence > 0 => {
             Err(corrupt(&dir.join("CURRENT_DB"), "it is missing"))
         }
@@ -243,7 +243,7 @@ impl RocksStore {
     }
 }
 
-impl Store for RocksStore {
+impl Tables for RocksStore {
     fn read(&self, table: &'static str, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let live = self.inner.live.read();
         live.db
@@ -278,15 +278,9 @@ impl Store for RocksStore {
     }
 
     fn sync(&self, done: Done) {
-        let Some(syncer) = &self.syncer else {
-            return done(self.inner.flush());
-        };
-        if let Err(done) = syncer.push(done) {
-            let path = self.inner.dir.display().to_string();
-            done(Err(StoreError::Io {
-                path,
-                detail: "too many calls wait for the disk".to_owned(),
-            }));
+        match &self.syncer {
+            Some(syncer) => syncer.wait(&self.inner.dir, done),
+            None => done(self.inner.flush()),
         }
     }
 
@@ -294,12 +288,14 @@ impl Store for RocksStore {
         self.inner.syncs.load(Ordering::Relaxed)
     }
 
-    fn settle(&self, done: Done) {
-        self.write_later(Inner::settle, done);
-    }
-
     fn erase(&self, table: &'static str, done: Done) {
         self.write_later(move |inner| inner.erase(table), done);
+    }
+}
+
+impl Store for RocksStore {
+    fn settle(&self, done: Done) {
+        self.write_later(Inner::settle, done);
     }
 
     fn reclaim(&self, table: &'static str, below: Vec<u8>, done: Done) {

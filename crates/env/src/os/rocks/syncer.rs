@@ -3,6 +3,7 @@
 use crate::limits::SYNCS_WAITING_MAX;
 use crate::store::{Done, StoreError};
 use parking_lot::{Condvar, Mutex};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -48,15 +49,19 @@ impl Syncer {
         })
     }
 
-    /// Adds a caller to the queue. Gives `done` back if too many callers wait.
-    pub(super) fn push(&self, done: Done) -> Result<(), Done> {
+    /// Calls `done` after the next flush. `dir` is for the error if too many callers wait.
+    pub(super) fn wait(&self, dir: &Path, done: Done) {
         let mut state = self.queue.state.lock();
         if state.waiting.len() >= SYNCS_WAITING_MAX {
-            return Err(done);
+            drop(state);
+            return done(Err(StoreError::Io {
+                path: dir.display().to_string(),
+                detail: "too many calls wait for the disk".to_owned(),
+            }));
         }
         state.waiting.push(done);
+        drop(state);
         self.queue.changed.notify_one();
-        Ok(())
     }
 }
 
@@ -107,7 +112,7 @@ mod tests {
         let push = |number: u32| {
             let answer = answer.clone();
             let done: Done = Box::new(move |result| answer.send((number, result)).unwrap());
-            assert!(syncer.push(done).is_ok());
+            syncer.wait(Path::new("test"), done);
         };
         push(0);
         begins.recv().unwrap();

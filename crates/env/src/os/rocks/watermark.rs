@@ -218,6 +218,15 @@ impl Watermark {
         Ok(())
     }
 
+    /// Durably writes the mark into both slots. After this, no earlier mark can come back.
+    pub(super) fn pin(&mut self) -> Result<(), StoreError> {
+        for _ in 0..2 {
+            self.write(self.record)?;
+            self.sync()?;
+        }
+        Ok(())
+    }
+
     pub(super) fn sync(&mut self) -> Result<(), StoreError> {
         if self.is_dirty {
             self.file
