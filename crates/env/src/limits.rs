@@ -67,6 +67,10 @@ pub const WATERMARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 pub const BYTES_TO_WRITE_BACK: u64 = 512 << 10;
 /// One file of a journal.
 pub const JOURNAL_FILE_BYTES: u64 = 4 << 20;
+/// How long batches wait for others before RocksDB gets them.
+pub const BATCHES_WAIT: Duration = Duration::from_millis(10);
+/// When the waiting batches have this many bytes, the next writer hands them to RocksDB itself.
+pub const BATCHES_WAITING_BYTES_MAX: usize = 2 << 20;
 /// The write buffer of one table.
 pub const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// The write buffers of all tables of a database together.

@@ -237,7 +237,7 @@ async fn a_newest_log_without_a_record_is_as_good_as_none() {
 async fn nothing_behind_a_gap_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let (live, failed) = (dir.path().join("live"), dir.path().join("failed"));
-    let store = RocksStorage::new(&live).open(STATE).unwrap();
+    let store = RocksStorage::inline(&live).open(STATE).unwrap();
     let older = wal(&live.join("state"));
     let mut ends = vec![0];
     for number in 0..3 {

@@ -3,6 +3,7 @@
 mod erasure;
 mod images;
 mod opening;
+mod waiting;
 
 use super::Work;
 use super::checkpoints::{Checkpoints, files_dir};
@@ -16,21 +17,22 @@ use super::syncer::Syncer;
 use super::watermark::{Mark, Watermark};
 use crate::checkpoint::{is_checkpoint_name, objection};
 use crate::store::{
-    Batch, Checkpoint, Database, Done, Receiver, Row, Rows, Store, StoreError, Tables, Taken, Write,
+    Batch, Checkpoint, Database, Done, Receiver, Row, Rows, Store, StoreError, Tables, Taken,
 };
 use opening::{create, open_existing};
 use parking_lot::{Mutex, RwLock};
-use rocksdb::{Cache, ColumnFamily, DB, IteratorMode, WriteBatch};
-
+use rocksdb::{Cache, ColumnFamily, DB, IteratorMode};
 use std::fs::File;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use waiting::Waiting;
 
 pub(super) struct RocksStore {
     // Dropped first: these threads answer waiting callers, then release the database. `None`: the caller
     // does the work itself.
+    writer: Option<Syncer>,
     syncer: Option<Syncer>,
     finisher: Option<Finisher>,
     inner: Arc<Inner>,
@@ -45,6 +47,7 @@ struct Inner {
     live: RwLock<Live>,
     /// Writers lock this shared, so that a checkpoint is taken between two batches.
     gate: RwLock<()>,
+    waiting: Waiting,
     watermark: Mutex<Watermark>,
     checkpoints: Arc<Checkpoints>,
     /// Number of syncs of the log. Callers who wait together share one.
@@ -105,6 +108,7 @@ impl RocksStore {
             work,
             live: RwLock::new(live),
             gate: RwLock::new(()),
+            waiting: Waiting::default(),
             watermark: Mutex::new(watermark),
             checkpoints: Arc::new(checkpoints),
             syncs: AtomicU64::new(0),
@@ -113,17 +117,14 @@ impl RocksStore {
             failed: Mutex::new(None),
             _lock: lock,
         });
-        let of_thread = Arc::clone(&inner);
-        let (syncer, finisher) = match work {
-            Work::Threads => {
-                let started = Syncer::start(database.name, move || of_thread.flush());
-                (Some(started.map_err(failed)?), Some(Finisher::default()))
-            }
-            Work::Inline => (None, None),
-        };
+        let (of_syncer, of_writer) = (Arc::clone(&inner), Arc::clone(&inner));
+        let has_threads = work == Work::Threads;
+        let syncer = has_threads.then(|| Syncer::start(database.name, move || of_syncer.flush()));
+        let writer = has_threads.then(|| Syncer::start("rows", move || of_writer.write_soon()));
         Ok(Self {
-            syncer,
-            finisher,
+            writer: writer.transpose().map_err(failed)?,
+            syncer: syncer.transpose().map_err(failed)?,
+            finisher: has_threads.then(Finisher::default),
             inner,
         })
     }
@@ -147,8 +148,17 @@ impl Inner {
         rocks_error(&self.dir, error)
     }
 
-    /// Runs a write, unless an earlier write has failed. Remembers a failure.
+    /// Runs a write after the batches that wait, unless an earlier write has failed.
     fn writing<T>(&self, write: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        self.write_waiting()?;
+        self.unless_failed(write)
+    }
+
+    /// Remembers a failure.
+    fn unless_failed<T>(
+        &self,
+        write: impl FnOnce() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
         if let Some(error) = &*self.failed.lock() {
             return Err(error.clone());
         }
@@ -171,30 +181,6 @@ impl Inner {
             self.syncs.fetch_add(1, Ordering::Relaxed);
             self.watermark.lock().advance(mark)
         })
-    }
-
-    fn write(&self, batch: Batch) -> Result<(), StoreError> {
-        let _gate = self.gate.read();
-        let live = self.live.read();
-        let mut writes = WriteBatch::default();
-        for write in batch.writes {
-            match write {
-                Write::Put { table, key, value } => writes.put_cf(live.table(table), key, value),
-                Write::Delete { table, key } => writes.delete_cf(live.table(table), key),
-                // RocksDB gives an error for an empty range.
-                Write::DeleteRange { from, to, .. } if from >= to => {}
-                Write::DeleteRange { table, from, to } => {
-                    writes.delete_range_cf(live.table(table), from, to);
-                }
-            }
-        }
-        live.db.write(writes).map_err(|error| self.error(error))?;
-        // RocksDB may have written table files meanwhile, so the MANIFEST may have grown. If another
-        // thread has the watermark, that thread checks this itself.
-        match self.watermark.try_lock() {
-            Some(mut watermark) => watermark.look(),
-            None => Ok(()),
-        }
     }
 }
 
@@ -245,7 +231,7 @@ impl RocksStore {
 
 impl Tables for RocksStore {
     fn read(&self, table: &'static str, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let live = self.inner.live.read();
+        let live = self.inner.to_read()?;
         live.db
             .get_cf(live.table(table), key)
             .map_err(|error| self.inner.error(error))
@@ -258,13 +244,13 @@ impl Tables for RocksStore {
         to: Bound<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Row>, StoreError> {
-        let live = self.inner.live.read();
+        let live = self.inner.to_read()?;
         rows::scan(&live.db, live.table(table), (from, to), limit)
             .map_err(|error| self.inner.error(error))
     }
 
     fn last(&self, table: &'static str) -> Result<Option<Row>, StoreError> {
-        let live = self.inner.live.read();
+        let live = self.inner.to_read()?;
         let mut rows = live.db.iterator_cf(live.table(table), IteratorMode::End);
         let row = rows
             .next()
@@ -274,7 +260,14 @@ impl Tables for RocksStore {
     }
 
     fn write(&self, batch: Batch) -> Result<(), StoreError> {
-        self.inner.writing(|| self.inner.write(batch))
+        let is_first = self.inner.add_waiting(batch)?;
+        match &self.writer {
+            // A failure is remembered, and the next call reports it.
+            Some(writer) if is_first => writer.wait(&self.inner.dir, Box::new(drop)),
+            Some(_) => {}
+            None => self.inner.write_waiting()?,
+        }
+        Ok(())
     }
 
     fn sync(&self, done: Done) {

@@ -1,4 +1,4 @@
-//! One thread for each database that makes writes durable. Callers who wait together share one fsync.
+//! A thread that flushes a database. Callers who wait together share one flush.
 
 use crate::limits::SYNCS_WAITING_MAX;
 use crate::store::{Done, StoreError};
@@ -26,7 +26,7 @@ struct State {
 }
 
 impl Syncer {
-    /// `flush` makes all earlier writes durable. It is called once for each group of callers.
+    /// `flush` is called once for each group of callers.
     pub(super) fn start(
         name: &str,
         mut flush: impl FnMut() -> Result<(), StoreError> + Send + 'static,
