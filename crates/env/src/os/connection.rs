@@ -7,8 +7,9 @@ use super::tls::{Proof, Side, Tls};
 use crate::limits::{CERTIFICATE_GRACE, CERTIFICATE_LOOK_INTERVAL};
 use crate::{Clock as _, Io, Remote, RemoteIdentity};
 use conclave_core::Authentication;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use rustls::AlertDescription;
 use rustls_pki_types::CertificateDer;
 use std::io;
@@ -103,28 +104,22 @@ impl Io {
 /// A stream that can be ended early.
 pub(super) struct Connection<S> {
     stream: S,
-    /// `None` after this has ended the connection.
-    end: Option<BoxFuture<'static, io::Error>>,
+    /// Empty after this has ended the connection. In this set, the future is polled only after it was woken, not at each read.
+    end: FuturesUnordered<BoxFuture<'static, io::Error>>,
 }
 
 impl<S> Connection<S> {
     pub(super) fn new(stream: S, end: impl Future<Output = io::Error> + Send + 'static) -> Self {
         Self {
             stream,
-            end: Some(end.boxed()),
+            end: FuturesUnordered::from_iter([end.boxed()]),
         }
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let Some(end) = &mut self.end else {
-            return Err(io::ErrorKind::ConnectionAborted.into());
-        };
-        match end.poll_unpin(cx) {
+        match self.end.poll_next_unpin(cx) {
             Poll::Pending => Ok(()),
-            Poll::Ready(why) => {
-                self.end = None;
-                Err(why)
-            }
+            Poll::Ready(why) => Err(why.unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())),
         }
     }
 }
