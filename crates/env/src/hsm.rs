@@ -238,6 +238,21 @@ pub trait Hsm: Send + Sync + 'static {
         out: &mut [u8],
     ) -> Result<(), HsmError>;
 
+    /// Like [`Hsm::hmac`], for several messages. Writes their codes into `out`, one after the other.
+    async fn hmac_each(
+        &self,
+        key: HsmKey,
+        hash: Hash,
+        messages: &[&[u8]],
+        out: &mut [u8],
+    ) -> Result<(), HsmError> {
+        check_length("compute an HMAC", out.len(), messages.len() * hash.bytes())?;
+        for (message, out) in messages.iter().zip(out.chunks_mut(hash.bytes())) {
+            self.hmac(key, hash, message, out).await?;
+        }
+        Ok(())
+    }
+
     /// `key` must be an [`HsmKeyKind::Mac`] key.
     async fn hmac_sha256(
         &self,

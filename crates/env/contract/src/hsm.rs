@@ -93,6 +93,13 @@ async fn hmac_is_the_rfcs(hsm: &dyn Hsm) {
     let wrapped = wrap_key(HsmKeyKind::Mac, &secret);
     let key = hsm.unwrap(kek, &wrapped, HsmKeyKind::Mac).await.unwrap();
     assert_eq!(hmac(hsm, key, b"Hi There").await.unwrap(), RFC_4231_CASE_1);
+    let messages: [&[u8]; 5] = [b"a", b"b", b"Hi There", b"c", b"d"];
+    let mut codes = [0; 5 * 32];
+    let each = hsm.hmac_each(key, conclave_env::hsm::Hash::Sha256, &messages, &mut codes);
+    each.await.unwrap();
+    for (message, code) in messages.iter().zip(codes.chunks(32)) {
+        assert_eq!(hmac(hsm, key, message).await.unwrap(), code);
+    }
 }
 
 async fn modules_of_one_kek_understand_each_other(one: &dyn Hsm, two: &dyn Hsm) {

@@ -69,17 +69,6 @@ impl Ready<'_> {
         }
     }
 
-    pub(super) async fn hmac_inside(
-        &self,
-        key: HsmKey,
-        message: &[u8],
-    ) -> Result<Secret<32>, ServiceError> {
-        let mut out = Secret::zeroed();
-        self.hmac(key, Hash::Sha256, message, out.expose_mut())
-            .await?;
-        Ok(out)
-    }
-
     pub(super) async fn mac_inside(
         &self,
         key: HsmKey,
@@ -87,23 +76,24 @@ impl Ready<'_> {
         message: &[u8],
     ) -> Result<Vec<u8>, ServiceError> {
         let mut out = vec![0; hash.bytes()];
-        self.hmac(key, hash, message, &mut out).await?;
+        self.hmac(key, hash, &[message], &mut out).await?;
         Ok(out)
     }
 
-    async fn hmac(
+    /// Writes the codes into `out`, one after the other.
+    pub(super) async fn hmac(
         &self,
         key: HsmKey,
         hash: Hash,
-        message: &[u8],
+        messages: &[&[u8]],
         out: &mut [u8],
     ) -> Result<(), ServiceError> {
-        let _turn = self.turn(1).await?;
+        let _turn = self.turn(messages.len()).await?;
         let hsm = &*self.unsealed.hsm;
-        match hsm.hmac(key, hash, message, out).await {
+        match hsm.hmac_each(key, hash, messages, out).await {
             Err(HsmError::KeyGone) => {
                 let key = self.reload(key).await?;
-                Ok(hsm.hmac(key, hash, message, out).await?)
+                Ok(hsm.hmac_each(key, hash, messages, out).await?)
             }
             answer => Ok(answer?),
         }

@@ -1,13 +1,14 @@
 //! A key version whose material is loaded, and what can be done with it.
 
 use super::loaded::Loaded;
-use super::many::ahead;
 use super::{Unsealed, VersionRef};
 use crate::error::ServiceError;
+use crate::limits::HSM_CALLS_AHEAD;
 use conclave_core::Protection;
 use conclave_core::algorithm::Mechanism;
 use conclave_crypto::{CryptoError, Hash, KeyMaterial, MessagePrk, Suite, message};
 use std::sync::Arc;
+use zeroize::Zeroizing;
 
 pub struct Ready<'a> {
     pub(super) unsealed: &'a Unsealed,
@@ -39,18 +40,29 @@ impl Ready<'_> {
         &self,
         salts: Vec<[u8; 32]>,
     ) -> Vec<Result<MessagePrk, ServiceError>> {
-        let prks = salts
-            .into_iter()
-            .map(|salt| async move { self.message_prk(&salt).await });
-        ahead(prks.collect()).await
+        let mut prks = Vec::with_capacity(salts.len());
+        for salts in salts.chunks(HSM_CALLS_AHEAD) {
+            match self.some_prks(salts).await {
+                Ok(some) => prks.extend(some.into_iter().map(Ok)),
+                Err(error) => prks.extend(salts.iter().map(|_| Err(error.clone()))),
+            }
+        }
+        prks
     }
 
-    async fn message_prk(&self, salt: &[u8; 32]) -> Result<MessagePrk, ServiceError> {
+    async fn some_prks(&self, salts: &[[u8; 32]]) -> Result<Vec<MessagePrk>, ServiceError> {
         match &*self.loaded {
-            Loaded::Software(material) => Ok(message::prk_software(material, salt)),
+            Loaded::Software(material) => {
+                let prk = |salt| message::prk_software(material, salt);
+                Ok(salts.iter().map(prk).collect())
+            }
             Loaded::Hsm(key, _) => {
-                let label = message::prk_hsm_message(salt);
-                Ok(MessagePrk::new(self.hmac_inside(*key, &label).await?))
+                let labels: Vec<_> = salts.iter().map(message::prk_hsm_message).collect();
+                let labels: Vec<&[u8]> = labels.iter().map(|it| &it[..]).collect();
+                let mut out = Zeroizing::new(vec![0; 32 * salts.len()]);
+                self.hmac(*key, Hash::Sha256, &labels, &mut out).await?;
+                let prk = |it: &[u8]| MessagePrk::from_fn(|prk| prk.copy_from_slice(it));
+                Ok(out.chunks(32).map(prk).collect())
             }
             Loaded::Signing(_) | Loaded::Receiving(_) => Err(ServiceError::Outdated),
         }

@@ -22,7 +22,7 @@ mod queue;
 mod spki;
 
 use super::priority::stand_back;
-use crate::hsm::{Hash, HsmUsage, Imported, RsaSize, SignatureScheme, WrappedPair, check_length};
+use crate::hsm::{Hash, HsmUsage, Imported, RsaSize, SignatureScheme, WrappedPair};
 use crate::limits::{
     CALLS_TOGETHER_MAX, CERTIFICATE_SIGNATURES_MAX, HMAC_MESSAGE_BYTES_MAX, IMPORTED_BYTES_MAX,
     KEK_BYTES, KEY_BYTES, RANDOM_BYTES_MAX, WRAPPED_BYTES_MAX,
@@ -311,19 +311,19 @@ impl Hsm for Pkcs11Hsm {
         message: &[u8],
         out: &mut [u8],
     ) -> Result<(), HsmError> {
-        let operation = "compute an HMAC";
+        self.hmac_each(key, hash, &[message], out).await
+    }
+
+    /// Each session gets one share of the messages. So all sessions work, and each thread is woken once.
+    async fn hmac_each(
+        &self,
+        key: HsmKey,
+        hash: Hash,
+        messages: &[&[u8]],
+        out: &mut [u8],
+    ) -> Result<(), HsmError> {
         self.offers.check(&[HsmKeyKind::of_mac(hash)])?;
-        check_bound(message.len(), HMAC_MESSAGE_BYTES_MAX, operation)?;
-        check_length(operation, out.len(), hash.bytes())?;
-        let message = message.to_vec();
-        let tag = self
-            .quick
-            .call(operation, [key], move |session, [key]| {
-                objects::hmac(session, key.key(operation)?, hash, &message)
-            })
-            .await?;
-        out.copy_from_slice(&tag);
-        Ok(())
+        self.quick.hmac_each(key, hash, messages, out).await
     }
 
     async fn sign(

@@ -3,8 +3,12 @@
 use super::error::Fault;
 use super::link::{Entry, Link};
 use super::queue::Threads;
+use super::{check_bound, objects};
+use crate::hsm::{Hash, check_length};
+use crate::limits::HMAC_MESSAGE_BYTES_MAX;
 use crate::{HsmError, HsmKey};
 use cryptoki::session::Session;
+use futures::future::try_join_all;
 use std::sync::Arc;
 
 /// Threads, each with its own session.
@@ -26,5 +30,33 @@ impl Pool {
         let (link, seat) = (Arc::clone(&self.link), self.seat);
         let run = move |thread| link.call(seat + thread, operation, keys, call);
         self.threads.run_for_answer(run).await
+    }
+
+    pub(super) async fn hmac_each(
+        &self,
+        key: HsmKey,
+        hash: Hash,
+        messages: &[&[u8]],
+        out: &mut [u8],
+    ) -> Result<(), HsmError> {
+        let operation = "compute an HMAC";
+        check_length(operation, out.len(), messages.len() * hash.bytes())?;
+        for message in messages {
+            check_bound(message.len(), HMAC_MESSAGE_BYTES_MAX, operation)?;
+        }
+        let shares = messages.chunks(messages.len().div_ceil(self.threads.count()).max(1));
+        let calls = shares.map(|share| {
+            let share: Vec<_> = share.iter().map(|it| it.to_vec()).collect();
+            self.call(operation, [key], move |session, [key]| {
+                let key = key.key(operation)?;
+                let code = |it: &Vec<u8>| objects::hmac(session, key, hash, it);
+                share.iter().map(code).collect::<Result<Vec<_>, _>>()
+            })
+        });
+        let codes = try_join_all(calls).await?;
+        for (code, out) in codes.iter().flatten().zip(out.chunks_mut(hash.bytes())) {
+            out.copy_from_slice(code);
+        }
+        Ok(())
     }
 }

@@ -85,6 +85,10 @@ impl Threads {
         Ok(threads)
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.handles.len()
+    }
+
     pub(super) fn add_usage(&self, sum: HsmUsage) -> HsmUsage {
         let own = *self.usage.lock();
         HsmUsage {
