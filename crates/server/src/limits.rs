@@ -20,7 +20,7 @@ pub const FIELDS_MAX: usize = 2 * BATCH_ITEMS_MAX;
 /// A decoded field takes about this much memory, even if it is empty.
 pub const FIELD_BYTES: usize = 128;
 /// A request with at most this many bytes, raw or decoded, is read without a turn.
-pub const BYTES_IN_PASSING: usize = 4 * 1024;
+pub const BYTES_IN_PASSING: usize = 8 * 1024;
 /// After this many bytes of large requests, all other tasks that are ready have a turn.
 pub const READ_AT_ONCE_BYTES: usize = 256 * 1024;
 /// Bytes of all requests under way and of all unread answers. For a moment, a request can take three times its length: raw,
@@ -109,6 +109,10 @@ pub const BATCH_ITEMS_EACH: usize = 2 * BATCH_ITEMS_MAX;
 pub const LONG_BATCHES_EACH: usize = 2;
 /// A batch with at most this many items needs no turn at the cores.
 pub const TURNLESS_ITEMS_MAX: usize = 32;
+/// Nor does a batch with at most this many short messages: handing them to other threads would cost more than the work.
+pub const TURNLESS_MESSAGES_MAX: usize = 128;
+/// The bytes of all these messages.
+pub const TURNLESS_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Items that a core does in one turn, if an item takes microseconds.
 pub const TURN_ITEMS: usize = 256;
 /// Items that a core does in one turn, if an item takes milliseconds.

@@ -3,7 +3,10 @@
 
 use super::{Asker, Turn, Turns};
 use crate::error::ServiceError;
-use crate::limits::{PRIMES_AT_ONCE, TURN_ITEMS, TURN_LONG_ITEMS, TURNLESS_ITEMS_MAX};
+use crate::limits::{
+    PRIMES_AT_ONCE, TURN_ITEMS, TURN_LONG_ITEMS, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGE_BYTES_MAX,
+    TURNLESS_MESSAGES_MAX,
+};
 use conclave_env::os::stand_back;
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
@@ -43,6 +46,19 @@ pub(crate) async fn each<T: Sync, R: Send>(
         return Ok(items.iter().map(work).collect());
     }
     in_turns(asker, items, TURN_ITEMS, work).await
+}
+
+/// Like [`each`], for messages that are encrypted or decrypted. `bytes` is their length together.
+pub(crate) async fn each_message<T: Sync, R: Send>(
+    asker: &Asker,
+    items: &[T],
+    bytes: usize,
+    work: impl Fn(&T) -> R + Sync + Send,
+) -> Result<Vec<R>, ServiceError> {
+    if items.len() <= TURNLESS_MESSAGES_MAX && bytes <= TURNLESS_MESSAGE_BYTES_MAX {
+        return Ok(items.iter().map(work).collect());
+    }
+    each(asker, items, work).await
 }
 
 /// Like [`each`], for work that takes milliseconds an item.

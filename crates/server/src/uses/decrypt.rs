@@ -104,7 +104,8 @@ pub(super) async fn open_all(
     let version = &unsealed.ready(chosen.version_ref()).await?;
     if let Some(material) = version.material() {
         let open = |item: &Message<'_>| open_software(version, material, context, *item);
-        return parallel::each(&chosen.asker, items, open).await;
+        let bytes = items.iter().map(|it| it.blob.len() + it.aad.len()).sum();
+        return parallel::each_message(&chosen.asker, items, bytes, open).await;
     }
     let headers: Vec<_> = items.iter().map(|item| header_of(version, *item)).collect();
     let salts = headers.iter().flatten().map(|header| *header.salt());

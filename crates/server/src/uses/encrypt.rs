@@ -82,7 +82,8 @@ pub(super) async fn encrypt_all(
         let encrypt = |(item, salt): &(&Plaintext<'_>, &[u8; 32])| {
             encrypt(&message::prk_software(material, salt), item, salt)
         };
-        return parallel::each(&chosen.asker, &salted, encrypt).await;
+        let bytes = items.iter().map(|it| it.bytes.len() + it.aad.len()).sum();
+        return parallel::each_message(&chosen.asker, &salted, bytes, encrypt).await;
     }
     let prks = version.message_prks(salted.iter().map(|(_, salt)| **salt).collect());
     let prks = prks.await.into_iter().zip(salted);
