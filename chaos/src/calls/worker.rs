@@ -75,8 +75,29 @@ impl Worker {
                 self.callers[principal.as_str()].repeat(call).await;
             }
         } else if let Some(asked) = self.ask(kind) {
-            self.callers[principal].call(asked).await;
+            let burst = self.burst(asked);
+            let caller = &self.callers[principal];
+            futures::future::join_all(burst.into_iter().map(|it| caller.call(it))).await;
         }
+    }
+
+    /// Sometimes a client encrypts or decrypts several times at once, so that a node joins these uses.
+    fn burst(&mut self, first: Asked) -> Vec<Asked> {
+        let mut burst = Vec::new();
+        let is_burst = self.rng.random_ratio(1, 4);
+        for _ in 0..self.rng.random_range(1..=3) * u32::from(is_burst) {
+            if let Asked::Encrypt { key, version, .. } = &first {
+                burst.push(Asked::Encrypt {
+                    key: key.clone(),
+                    version: *version,
+                    plaintexts: vec![canary(self.plaintexts.fetch_add(1, Ordering::Relaxed))],
+                });
+            } else if matches!(first, Asked::Decrypt { .. }) {
+                burst.push(first.clone());
+            }
+        }
+        burst.push(first);
+        burst
     }
 
     fn kind(&mut self) -> Kind {

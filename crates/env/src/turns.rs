@@ -55,6 +55,17 @@ impl<A: Ord> Turns<A> {
         }
     }
 
+    /// Like [`Turns::take`], but `None` instead of waiting.
+    pub fn try_take(&self, asker: A, places: usize) -> Option<Turn> {
+        let places = u32::try_from(places.min(self.each)).unwrap_or(u32::MAX);
+        let own = self.own(asker).try_acquire_many_owned(places).ok()?;
+        let all = (self.all.clone()).map(|all| all.try_acquire_many_owned(places));
+        Some(Turn {
+            _own: own,
+            _all: all.transpose().ok()?,
+        })
+    }
+
     fn own(&self, asker: A) -> Arc<Semaphore> {
         let mut own = self.own.lock();
         if let Some(places) = own.get(&asker) {

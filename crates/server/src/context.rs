@@ -4,7 +4,7 @@ use crate::callers::{Asker, Caller, Party, Place, Pool, Portion, Terms};
 use crate::commit::commit;
 use crate::config::Config;
 use crate::error::ServiceError;
-use crate::limits::{DEADLINE_DEFAULT, DECISIONS_MAX, WRITE_BYTES_MIN};
+use crate::limits::{DEADLINE_DEFAULT, DECISIONS_MAX};
 use crate::material::{Seal, Unsealed};
 use crate::pipeline::{Judged, Refusals, Refused, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
@@ -407,7 +407,7 @@ impl NodeContext {
             deadline,
         };
         let bytes = command.encoded_bytes();
-        let turn = self.pipeline.turn(&asker, bytes, WRITE_BYTES_MIN).await?;
+        let turn = self.pipeline.turn_to_write(&asker, bytes).await?;
         // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
         let replica = self.replica.clone();
         let committing = tokio::spawn(async move {

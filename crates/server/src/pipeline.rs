@@ -8,38 +8,69 @@
 mod filling;
 mod refusals;
 
-use crate::callers::{Asker, Place, Turn, Turns};
+use crate::callers::{Asker, Caller, Place, Turn, Turns};
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::{
     BATCH_PATIENCE, BATCH_STAGGER, BATCHES_IN_FLIGHT_MAX, LARGE_BYTES, LARGE_WEIGHT,
-    LOG_BYTES_EACH, RECORDS_WAITING_MAX,
+    LOG_BYTES_EACH, RECORDS_WAITING_MAX, WRITE_BYTES_MIN,
 };
 use crate::replica::ReplicaSlot;
-use conclave_core::{BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, Verdict};
+use conclave_core::{
+    BatchId, Body, Command, NodeId, Outcome, RequestId, UseBatch, UseRecord, Verdict,
+};
 use filling::{Answered, Company, Filling};
 use parking_lot::Mutex;
 pub(crate) use refusals::{Judged, Refusals, Refused};
+use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// A record and the caller who waits for its verdict.
+/// One record for each request, and who waits for their verdicts.
 struct Pending {
+    /// What the records have in common.
     record: Box<UseRecord>,
-    /// The length of the encoded record.
+    /// The length of the encoded records.
     bytes: usize,
     deadline: Instant,
-    verdict: oneshot::Sender<Result<Verdict, ServiceError>>,
-    held: Held,
+    waiter: Waiter,
 }
 
-/// Held until the record is committed, even if its caller no longer waits. Otherwise a caller could fill the queue.
-type Held = (Option<Place>, Turn);
+/// The places and the turn are held until the records are committed, even if nobody waits any more. Otherwise a caller could fill
+/// the queue.
+struct Waiter {
+    requests: Vec<Request>,
+    verdicts: oneshot::Sender<Result<Vec<Verdict>, ServiceError>>,
+    _turn: Turn,
+}
 
-type Waiter = (oneshot::Sender<Result<Verdict, ServiceError>>, Held);
+/// A request that needs a record.
+pub(crate) struct Request {
+    id: RequestId,
+    attempt: u32,
+    _place: Option<Place>,
+}
+
+impl Request {
+    pub(crate) fn of(caller: &Caller) -> Self {
+        Self {
+            id: caller.request,
+            attempt: caller.attempt,
+            _place: caller.place(),
+        }
+    }
+
+    fn in_record(record: &UseRecord, place: Option<Place>) -> Self {
+        Self {
+            id: record.request,
+            attempt: record.attempt,
+            _place: place,
+        }
+    }
+}
 
 struct Committer {
     replica: ReplicaSlot,
@@ -96,22 +127,19 @@ impl UsePipeline {
         *self.batches.lock()
     }
 
-    /// Records that wait for a batch.
+    /// Records that wait for a batch. Those of joined uses count as one.
     pub(crate) fn waiting(&self) -> usize {
         RECORDS_WAITING_MAX - self.waiting.capacity()
     }
 
     /// Waits until the principal has less on its way into the log. Uses and writes enter the log in the order in which
-    /// they come, so one principal who sends many would hold up all others. A use or write counts for at least
-    /// `bytes_min`.
-    pub(crate) async fn turn(
+    /// they come, so one principal who sends many would hold up all others.
+    pub(crate) async fn turn_to_write(
         &self,
         asker: &Asker,
         bytes: usize,
-        bytes_min: usize,
     ) -> Result<Turn, ServiceError> {
-        let weight = if bytes > LARGE_BYTES { LARGE_WEIGHT } else { 1 };
-        let places = bytes.saturating_mul(weight).max(bytes_min);
+        let places = weighed(bytes).max(WRITE_BYTES_MIN);
         self.log.take(asker, places).await
     }
 
@@ -126,21 +154,36 @@ impl UsePipeline {
         place: Option<Place>,
         deadline: Instant,
     ) -> Result<Verdict, ServiceError> {
+        let requests = vec![Request::in_record(&record, place)];
+        Ok(self.record_each(record, requests, deadline).await?[0])
+    }
+
+    /// Like [`Self::record`], for one copy of the record for each request. All copies are in one batch.
+    pub(crate) async fn record_each(
+        &self,
+        record: Box<UseRecord>,
+        requests: Vec<Request>,
+        deadline: Instant,
+    ) -> Result<Vec<Verdict>, ServiceError> {
         let asker = Asker {
             principal: Some(record.principal.clone()),
             deadline,
         };
         // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
         let (bytes, credential) = (record.encoded_bytes(), record.authentication.id().len());
-        let turn = self.turn(&asker, bytes - credential, 0).await?;
-        let (verdict, answer) = oneshot::channel();
+        let places = weighed(bytes - credential) * requests.len();
+        let turn = self.log.take(&asker, places).await?;
+        let (verdicts, answer) = oneshot::channel();
         self.waiting
             .try_send(Pending {
                 record,
-                bytes,
+                bytes: bytes * requests.len(),
                 deadline,
-                verdict,
-                held: (place, turn),
+                waiter: Waiter {
+                    requests,
+                    verdicts,
+                    _turn: turn,
+                },
             })
             .map_err(|e| match e {
                 mpsc::error::TrySendError::Full(_) => ServiceError::Overloaded {
@@ -149,13 +192,10 @@ impl UsePipeline {
                 mpsc::error::TrySendError::Closed(_) => ServiceError::Stopping,
             })?;
         match timeout_at(deadline, answer).await {
-            Ok(Ok(verdict)) => {
-                let verdict = verdict?;
-                if matches!(verdict, Verdict::Recorded(_)) {
-                    self.recorded.fetch_add(1, Ordering::Relaxed);
-                }
-                Ok(verdict)
-            }
+            Ok(Ok(verdicts)) => verdicts.inspect(|all| {
+                let recorded = all.iter().filter(|it| matches!(it, Verdict::Recorded(_)));
+                (self.recorded).fetch_add(recorded.count() as u64, Ordering::Relaxed);
+            }),
             // The record is already in the queue, and will be committed.
             Ok(Err(_)) => {
                 let why = "this node stopped meanwhile".to_owned();
@@ -167,6 +207,11 @@ impl UsePipeline {
             }
         }
     }
+}
+
+/// The places at the log that a record or a write of this length takes.
+fn weighed(bytes: usize) -> usize {
+    bytes.saturating_mul(if bytes > LARGE_BYTES { LARGE_WEIGHT } else { 1 })
 }
 
 async fn run(committer: Arc<Committer>, mut records: mpsc::Receiver<Pending>) {
@@ -191,7 +236,8 @@ async fn run(committer: Arc<Committer>, mut records: mpsc::Receiver<Pending>) {
             tokio::select! {
                 biased;
                 Some(answered) = batches.join_next() => {
-                    company.note(&answered, records.len() + 1);
+                    filling.take_waiting(&mut records);
+                    company.note(&answered, filling.records);
                 }
                 () = sleep_until(begun + BATCH_STAGGER), if has_room => break,
             }
@@ -202,7 +248,7 @@ async fn run(committer: Arc<Committer>, mut records: mpsc::Receiver<Pending>) {
         let (committer, number) = (committer.clone(), sequence);
         sequence += 1;
         batches.spawn(async move {
-            let records = filling.batch.len();
+            let records = filling.records;
             committer.commit(number, filling.batch).await;
             let took = begun.elapsed();
             Answered { records, took }
@@ -213,27 +259,35 @@ async fn run(committer: Arc<Committer>, mut records: mpsc::Receiver<Pending>) {
 
 impl Committer {
     async fn commit(&self, sequence: u64, batch: Vec<Pending>) {
-        {
-            let (batches, records) = &mut *self.batches.lock();
-            (*batches, *records) = (*batches + 1, *records + batch.len() as u64);
-        }
         let latest = batch.iter().map(|pending| pending.deadline).max();
         let patience = Instant::now() + BATCH_PATIENCE;
         let deadline = latest.map_or(patience, |latest| latest.min(patience));
-        let (records, waiting): (Vec<_>, Vec<_>) = batch
-            .into_iter()
-            .map(|it| (*it.record, (it.verdict, it.held)))
-            .unzip();
-        let answer = self.propose(sequence, records, deadline).await;
-        // A caller who stopped waiting has dropped the result, and needs no verdict.
-        match answer {
-            Ok(verdicts) if verdicts.len() == waiting.len() => {
-                for ((waiter, _held), verdict) in waiting.into_iter().zip(verdicts) {
-                    drop(waiter.send(Ok(verdict)));
-                }
-            }
-            Ok(_) => answer_all(waiting, &ServiceError::Outdated),
-            Err(error) => answer_all(waiting, &error),
+        let count = batch.iter().map(|it| it.waiter.requests.len()).sum();
+        let (mut records, mut waiters) = (Vec::with_capacity(count), Vec::new());
+        for Pending { record, waiter, .. } in batch {
+            let copies = repeat_n(*record, waiter.requests.len());
+            records.extend(copies.zip(&waiter.requests).map(|(copy, it)| UseRecord {
+                request: it.id,
+                attempt: it.attempt,
+                ..copy
+            }));
+            waiters.push(waiter);
+        }
+        {
+            let (batches, records) = &mut *self.batches.lock();
+            (*batches, *records) = (*batches + 1, *records + count as u64);
+        }
+        let mut verdicts = match self.propose(sequence, records, deadline).await {
+            Ok(verdicts) if verdicts.len() != count => Err(ServiceError::Outdated),
+            answer => answer.map(Vec::into_iter),
+        };
+        for waiter in waiters {
+            let own = match &mut verdicts {
+                Ok(all) => Ok(all.take(waiter.requests.len()).collect()),
+                Err(error) => Err(error.clone()),
+            };
+            // A caller who stopped waiting has dropped the result, and needs no verdict.
+            drop(waiter.verdicts.send(own));
         }
     }
 
@@ -258,11 +312,5 @@ impl Committer {
                 Err(ServiceError::Outdated)
             }
         }
-    }
-}
-
-fn answer_all(waiting: Vec<Waiter>, error: &ServiceError) {
-    for (waiter, _held) in waiting {
-        drop(waiter.send(Err(error.clone())));
     }
 }

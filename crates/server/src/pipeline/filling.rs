@@ -6,7 +6,7 @@
 use super::Pending;
 use crate::limits::{
     BATCH_BYTES_MAX, BATCH_RECORDS_MAX, GATHER_MAX, GATHER_MIN, GATHER_RECORDS_MIN,
-    GATHERS_SKIPPED_MAX,
+    GATHERS_SKIPPED_MAX, JOINED_USES_MAX,
 };
 use std::pin::pin;
 use std::time::Duration;
@@ -16,21 +16,25 @@ use tokio::time::{Instant, sleep_until};
 
 pub(super) struct Filling {
     pub(super) batch: Vec<Pending>,
+    pub(super) records: usize,
     bytes: usize,
 }
 
 impl Filling {
     pub(super) fn begin(first: Pending) -> Self {
-        let bytes = first.bytes;
-        let batch = vec![first];
-        Self { batch, bytes }
+        Self {
+            records: first.waiter.requests.len(),
+            bytes: first.bytes,
+            batch: vec![first],
+        }
     }
 
     fn has_room(&self) -> bool {
-        self.batch.len() < BATCH_RECORDS_MAX && self.bytes < BATCH_BYTES_MAX
+        self.records + JOINED_USES_MAX <= BATCH_RECORDS_MAX && self.bytes < BATCH_BYTES_MAX
     }
 
     fn push(&mut self, next: Pending) {
+        self.records += next.waiter.requests.len();
         self.bytes += next.bytes;
         self.batch.push(next);
     }
@@ -94,7 +98,7 @@ impl Company {
             return;
         };
         let mut patience = pin!(sleep_until(until));
-        while filling.batch.len() < expected && filling.has_room() {
+        while filling.records < expected && filling.has_room() {
             tokio::select! {
                 biased;
                 next = records.recv() => match next {
@@ -116,6 +120,7 @@ impl Company {
 mod tests {
     use super::*;
     use crate::callers::{Asker, Turns};
+    use crate::pipeline::{Request, Waiter};
     use conclave_core::{
         Authentication, EncryptionContext, Later, Operation, PrincipalName, RequestId, UseRecord,
     };
@@ -145,7 +150,7 @@ mod tests {
             exported_to: None,
             holds: None,
         };
-        let (verdict, _) = oneshot::channel();
+        let (verdicts, _) = oneshot::channel();
         let deadline = Instant::now();
         let asker = Asker {
             principal: None,
@@ -156,10 +161,13 @@ mod tests {
         let turn = turn.unwrap().unwrap();
         Pending {
             bytes: record.encoded_bytes(),
-            record: Box::new(record),
             deadline,
-            verdict,
-            held: (None, turn),
+            waiter: Waiter {
+                requests: vec![Request::in_record(&record, None)],
+                verdicts,
+                _turn: turn,
+            },
+            record: Box::new(record),
         }
     }
 
@@ -245,9 +253,10 @@ mod tests {
         hand_in(&to, BATCH_RECORDS_MAX);
         assert_eq!(
             next(&mut company, &mut from).await,
-            (BATCH_RECORDS_MAX, false)
+            (BATCH_RECORDS_MAX - JOINED_USES_MAX + 1, false),
+            "the next uses may be joined"
         );
-        assert_eq!(from.len(), 1);
+        assert_eq!(from.len(), JOINED_USES_MAX);
     }
 
     /// A longer command would be refused, and all uses in the batch with it.

@@ -39,16 +39,16 @@ macro_rules! calls {
                 Ok(Response::new(answer))
             })+
 
-            type SessionStream = session::Replies;
+            type SessionStream = session::Session;
 
             async fn session(
                 &self,
                 request: Request<Streaming<wire::UseRequest>>,
-            ) -> Result<Response<session::Replies>, Status> {
+            ) -> Result<Response<session::Session>, Status> {
                 let party = self.0.party(&request)?;
                 let admitted = request.extensions().get::<Admitted>().cloned();
                 let admitted = admitted.unwrap_or_default();
-                let replies = session::converse(self.0.clone(), party, admitted, request.into_inner());
+                let replies = session::Session::new(self.0.clone(), party, admitted, request.into_inner());
                 Ok(Response::new(replies))
             }
         }

@@ -227,22 +227,7 @@ impl NodeContext {
             let unsealed = self.unsealed()?;
             let replica = self.replica.get()?;
             self.check_state(&replica, caller.deadline).await?;
-            let mut record = blank_record(caller, it.operation());
-            record.count = count(it.count());
-            let decided = replica.with_state(|state| {
-                let permit = it.decide(state, caller, &mut record);
-                state.note_hours(&mut record);
-                let permit = permit?;
-                // In later rounds, recorded time is fresh, and this node's clock may be wrong.
-                state.check_quotas(&mut record, || {
-                    if round == 0 {
-                        self.env.clock.now()
-                    } else {
-                        state.time()
-                    }
-                })?;
-                Ok(permit)
-            });
+            let (mut record, decided) = self.decide(&replica, caller, &it, round);
             stopwatch.note_key(&record);
             stopwatch.lap(Stage::Decide);
             if let Err(unknown @ (ServiceError::UnknownKeyId | ServiceError::UnknownDataKey(_))) =
@@ -276,6 +261,33 @@ impl NodeContext {
             }
         }
         Err(ServiceError::Contended)
+    }
+
+    /// Decides on this node's state. The record says what the decision has read.
+    pub(super) fn decide<U: Use>(
+        &self,
+        replica: &Replica,
+        caller: &Caller,
+        it: &U,
+        round: u32,
+    ) -> (Box<UseRecord>, Result<U::Permit, ServiceError>) {
+        let mut record = blank_record(caller, it.operation());
+        record.count = count(it.count());
+        let decided = replica.with_state(|state| {
+            let permit = it.decide(state, caller, &mut record);
+            state.note_hours(&mut record);
+            let permit = permit?;
+            // In later rounds, recorded time is fresh, and this node's clock may be wrong.
+            state.check_quotas(&mut record, || {
+                if round == 0 {
+                    self.env.clock.now()
+                } else {
+                    state.time()
+                }
+            })?;
+            Ok(permit)
+        });
+        (record, decided)
     }
 
     /// Items that succeeded share one record, and items that were refused share another. Returns false if the use must

@@ -1,7 +1,9 @@
 //! Sessions: many uses on one stream.
 
 use crate::world::World;
+use conclave_env::mem::MemStorage;
 use conclave_proto::v1 as wire;
+use std::time::Duration;
 use tonic::Code;
 
 type Replies = std::collections::BTreeMap<u64, wire::use_reply::Result>;
@@ -101,6 +103,103 @@ async fn a_use_of_a_session_fails_as_a_call_does_and_leaves_the_others_alone() {
         panic!("{refused:?}")
     };
     assert_eq!(error.reason, "PERMISSION_DENIED");
+}
+
+/// The reason of a refusal, or nothing.
+fn reason(reply: &wire::use_reply::Result) -> &str {
+    if let wire::use_reply::Result::Error(error) = reply {
+        &error.reason
+    } else {
+        ""
+    }
+}
+
+/// The first bytes of the request ids in the records after `before` with this outcome, sorted.
+async fn recorded(world: &World, before: usize, is_allowed: bool) -> Vec<u8> {
+    let log = world.log().await;
+    let uses = log[before..].iter().filter(|it| it.principal == "app");
+    let uses = uses.filter(|it| (it.outcome == 1) == is_allowed);
+    let mut ids: Vec<_> = uses.map(|it| it.request_id[0]).collect();
+    ids.sort_unstable();
+    ids
+}
+
+#[tokio::test]
+async fn a_bad_message_among_joined_decryptions_is_refused_alone() {
+    let world = World::unsealed().await;
+    world.create("demo/inside", wire::Protection::Hsm).await;
+    for key in ["demo/first", "demo/inside"] {
+        let mut requests = Vec::new();
+        for id in 1..=20_u8 {
+            let mut ciphertext = world.encrypt("app", key, &[id]).await.unwrap();
+            *ciphertext.last_mut().unwrap() ^= u8::from(id % 7 == 1);
+            let asked = wire::DecryptRequest {
+                request_id: vec![id; 16],
+                ciphertext,
+                ..wire::DecryptRequest::default()
+            };
+            requests.push(wire::UseRequest {
+                r#use: Some(wire::use_request::Use::Decrypt(asked)),
+                ..encryption(id.into(), key)
+            });
+        }
+        let before = world.log().await.len();
+        let (bad, good): (Vec<u8>, Vec<u8>) = (1..=20).partition(|id| id % 7 == 1);
+        let replies = converse(&world, "app", requests).await;
+        for id in &good {
+            let wire::use_reply::Result::Decrypt(opened) = &replies[&u64::from(*id)] else {
+                panic!("{id}: {replies:?}")
+            };
+            assert_eq!(opened.plaintext, [*id]);
+        }
+        for id in &bad {
+            assert_eq!(reason(&replies[&u64::from(*id)]), "CIPHERTEXT_INVALID");
+        }
+        assert_eq!(recorded(&world, before, true).await, good);
+        assert_eq!(recorded(&world, before, false).await, bad);
+    }
+}
+
+/// Each group fits into the quota when it is decided. `apply` then counts only some uses of the second group.
+#[tokio::test(start_paused = true)]
+async fn joined_uses_get_exactly_what_a_quota_has_left() {
+    let world = World::unsealed_on(MemStorage::with_sync_delay(Duration::from_millis(5))).await;
+    let limit = wire::ChangeRulesRequest {
+        add: vec!["limit app encrypt 40/day on demo".to_owned()],
+        ..Default::default()
+    };
+    world.access("admin").change_rules(limit).await.unwrap();
+    let before = world.log().await.len();
+    let requests = (1..=45).map(|id| encryption(id, "demo/first")).collect();
+    let replies = converse(&world, "app", requests).await;
+    let done = replies.iter().filter(|(_, reply)| reason(reply).is_empty());
+    let done: Vec<u8> = done.map(|(id, _)| u8::try_from(*id).unwrap()).collect();
+    assert_eq!((done.len(), replies.len()), (40, 45));
+    assert_eq!(recorded(&world, before, true).await, done);
+}
+
+#[tokio::test]
+async fn uses_with_other_contexts_are_not_joined() {
+    let world = World::unsealed().await;
+    let context = |id: u64| [("tenant".to_owned(), (id % 3).to_string())].into();
+    let mut requests: Vec<_> = (1..=9).map(|id| encryption(id, "demo/first")).collect();
+    for request in &mut requests {
+        if let Some(wire::use_request::Use::Encrypt(asked)) = &mut request.r#use {
+            asked.context = context(request.id);
+        }
+    }
+    for (id, reply) in converse(&world, "app", requests).await {
+        let wire::use_reply::Result::Encrypt(sealed) = reply else {
+            panic!("{id}: {reply:?}")
+        };
+        let request = wire::DecryptRequest {
+            ciphertext: sealed.ciphertext,
+            context: context(id),
+            ..wire::DecryptRequest::default()
+        };
+        let opened = world.crypto("app").decrypt(request).await.unwrap();
+        assert_eq!(opened.into_inner().plaintext, id.to_be_bytes());
+    }
 }
 
 #[tokio::test]

@@ -18,6 +18,23 @@ batch_calls! {
     batch_re_encrypt(BatchReEncryptRequest) -> BatchReEncryptResponse, batch_re_encrypt_response: re_encrypt_items;
 }
 
+pub(super) fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptResponse {
+    wire::EncryptResponse {
+        ciphertext,
+        key: chosen.name.as_str().to_owned(),
+        version: chosen.number.0,
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "the plaintext is wiped here")]
+pub(super) fn decrypted(plaintext: SecretBytes, chosen: &Chosen) -> wire::DecryptResponse {
+    wire::DecryptResponse {
+        plaintext: plaintext.expose().to_vec(),
+        key: chosen.name.as_str().to_owned(),
+        version: chosen.number.0,
+    }
+}
+
 impl CryptoApi {
     pub(super) async fn encrypt(
         &self,
@@ -62,15 +79,8 @@ impl CryptoApi {
             context: &context,
             items,
         };
-        let answer = |ciphertext, chosen: &Chosen| wire::EncryptResponse {
-            ciphertext,
-            key: chosen.name.to_string(),
-            version: chosen.number.0,
-        };
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), encrypt, answer)
-            .await)
+        let items = items.collect();
+        Ok(self.0.run_items(caller, items, encrypt, encrypted).await)
     }
 
     pub(super) async fn decrypt(
@@ -110,15 +120,8 @@ impl CryptoApi {
             context: &context,
             items,
         };
-        let answer = |plaintext: SecretBytes, chosen: &Chosen| wire::DecryptResponse {
-            plaintext: plaintext.expose().to_vec(),
-            key: chosen.name.to_string(),
-            version: chosen.number.0,
-        };
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), decrypt, answer)
-            .await)
+        let items = items.collect();
+        Ok(self.0.run_items(caller, items, decrypt, decrypted).await)
     }
 
     pub(super) async fn re_encrypt(
