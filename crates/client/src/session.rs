@@ -8,12 +8,13 @@ use crate::calls::limited;
 use crate::limits::SESSION_REQUESTS_WAITING_MAX;
 use crate::v1::crypto_service_client::CryptoServiceClient;
 use crate::v1::{UseError, UseReply, UseRequest, use_reply, use_request};
+use futures::{Stream, stream};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -131,7 +132,7 @@ async fn carry(
     waiting: &Mutex<Waiting>,
 ) -> Status {
     let mut stub = limited!(CryptoServiceClient<_>, channel);
-    let mut replies = match stub.session(ReceiverStream::new(outgoing)).await {
+    let mut replies = match stub.session(gathered(outgoing)).await {
         Ok(opened) => opened.into_inner(),
         Err(status) => return status,
     };
@@ -142,6 +143,22 @@ async fn carry(
             Err(status) => return status,
         }
     }
+}
+
+/// Callers who got their replies together often ask again at once. So the first request lets the other ready tasks run, and their
+/// requests share its write. The node then reads them together, which costs it less.
+fn gathered(mut outgoing: mpsc::Receiver<UseRequest>) -> impl Stream<Item = UseRequest> {
+    let mut has_gathered = false;
+    stream::poll_fn(move |task| {
+        if !has_gathered && !outgoing.is_empty() {
+            has_gathered = true;
+            task.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let next = outgoing.poll_recv(task);
+        has_gathered = next.is_ready();
+        next
+    })
 }
 
 fn result_of(result: Option<use_reply::Result>) -> Answer {
