@@ -35,6 +35,7 @@ mod status;
 mod storage_tests;
 mod time;
 mod types;
+mod vacancy;
 
 pub use agreement::Agreement;
 pub use config::ReplicaConfig;

@@ -69,6 +69,12 @@ pub const BACKOFF: [Duration; 4] = [
     Duration::from_millis(200),
     Duration::from_millis(300),
 ];
+/// After this many heartbeats without a word from its leader, a follower tries whether the leader's port is closed.
+pub const SILENT_HEARTBEATS: f32 = 1.5;
+/// While that port is closed, a follower asks for pre-votes this often: the others may notice it a little later.
+pub const VACANCY_PAUSE: Duration = Duration::from_millis(50);
+/// How often the status is published while only the positions in the log change.
+pub const STATUS_PAUSE: Duration = Duration::from_millis(20);
 /// Pause before a proposal or a read looks for the leader again.
 pub const LEADER_PAUSE: Duration = Duration::from_millis(20);
 /// Longest deadline that a peer may set for a proposal.

@@ -15,7 +15,7 @@ use crate::purge::Purger;
 use crate::slot::{JournalSlot, StoreSlot};
 use crate::status::{self, ReplicaStatus, Role};
 use crate::time::AgreedTime;
-use crate::types::{LogId, Raft, Runtime};
+use crate::types::{LogId, Raft, Runtime, Vote};
 use conclave_core::{Command, Level, LogIndex, NodeId, Outcome, State, TimeMs};
 use conclave_env::Env;
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
@@ -49,6 +49,8 @@ pub(crate) struct Core {
     pub(crate) is_seated: AtomicBool,
     /// When a leader last spoke to this node.
     pub(crate) led_at: Mutex<Instant>,
+    /// The leader whose lease this node has ended, and when that leader had last spoken.
+    pub(crate) abandoned: Mutex<Option<(Vote, Instant)>>,
     /// How many bytes of the last snapshot have arrived, and its size.
     pub(crate) arrival: Mutex<Option<(u64, u64)>>,
     /// Tiles that were fetched for a snapshot, by segment. The next attempt need not read them all again.
@@ -88,6 +90,7 @@ impl Core {
         let mut tasks = self.tasks.lock();
         tasks.spawn(status::publish(
             raft.metrics(),
+            raft.server_metrics(),
             self.fault.clone(),
             Arc::clone(&self.status),
         ));
@@ -104,6 +107,7 @@ impl Core {
         tasks.spawn(Steward::new(raft.clone(), Arc::clone(roster)).run());
         tasks.spawn(agreement::keep(self, on_disk));
         tasks.spawn(scrub(self));
+        tasks.spawn(crate::vacancy::watch(self));
     }
 
     /// The address of a member's peer port. The log may know a member that the state does not know yet.
@@ -189,6 +193,7 @@ impl Replica {
             tasks: Mutex::default(),
             is_seated: AtomicBool::new(false),
             led_at: Mutex::new(Instant::now()),
+            abandoned: Mutex::default(),
             arrival: Mutex::default(),
             fetched: Mutex::default(),
             append_gate: RwLock::new(()),

@@ -1,13 +1,17 @@
 //! The status of a replica.
 
 use crate::fault::Fault;
+use crate::limits::STATUS_PAUSE;
 use crate::types::{LogId, Types};
 use conclave_core::NodeId;
+use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -67,9 +71,10 @@ impl ReplicaStatus {
     }
 }
 
-/// Publishes the status whenever it changes, and notes when openraft stops. Ends with openraft.
+/// Publishes the status, at once if the role, the leader or the fault changes. Notes when openraft stops. Ends with openraft.
 pub(crate) async fn publish(
     mut metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
+    mut roles: WatchReceiverOf<Types, RaftServerMetrics<Types>>,
     fault: Fault,
     status: Arc<watch::Sender<ReplicaStatus>>,
 ) {
@@ -89,7 +94,8 @@ pub(crate) async fn publish(
         }
         let is_running = tokio::select! {
             biased;
-            changed = metrics.changed() => changed.is_ok(),
+            changed = roles.changed() => changed.is_ok(),
+            changed = sleep(STATUS_PAUSE).then(|()| metrics.changed()) => changed.is_ok(),
             changed = faults.changed() => changed.is_ok(),
         };
         if !is_running {

@@ -104,6 +104,13 @@ impl Dialer {
         }
     }
 
+    /// Whether the node's machine says that nothing listens on the peer port.
+    pub(crate) async fn is_refused_by(&self, target: NodeId, address: &str) -> bool {
+        let connecting = self.network.connect(address, Expect::Node(target));
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
+        matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
     /// Forgets all connections. Those in use end with their calls.
     pub(crate) fn close(&self) {
         self.channels.lock().open.clear();

@@ -112,7 +112,11 @@ impl PeerApi {
             }
             Kind::PreVote => {
                 let request = self.parse_own(caller, &frame)?;
-                self.answer(&frame, raft.pre_vote(request).await)
+                let answer = match self.0.refuse_pre_vote() {
+                    Some(refusal) => Ok(refusal),
+                    None => raft.pre_vote(request).await,
+                };
+                self.answer(&frame, answer)
             }
             Kind::TransferLeader => {
                 let request = self.parse_own(caller, &frame)?;

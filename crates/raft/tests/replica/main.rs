@@ -16,3 +16,4 @@ mod members;
 mod peer_port;
 mod segments;
 mod support;
+mod vacancy;

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 struct Switchboard {
     listeners: BTreeMap<String, (NodeId, mpsc::Sender<Io>)>,
     cut: BTreeSet<NodeId>,
+    barred: Option<[NodeId; 2]>,
     /// How often each node was cut off. Connections from before a cut stay broken.
     cuts: BTreeMap<NodeId, usize>,
     /// How many connections each node has tried to open.
@@ -68,6 +69,16 @@ impl Wires {
         switchboard.cut.insert(node);
         *switchboard.cuts.entry(node).or_default() += 1;
         switchboard.wake();
+    }
+
+    /// These two nodes cannot reach each other, but all others.
+    pub(crate) fn bar(&self, pair: Option<[NodeId; 2]>) {
+        self.0.lock().barred = pair;
+    }
+
+    fn are_barred(&self, ends: [NodeId; 2]) -> bool {
+        let barred = self.0.lock().barred;
+        barred.is_some_and(|pair| ends.iter().all(|end| pair.contains(end)))
     }
 
     pub(crate) fn mend(&self, node: NodeId) {
@@ -127,7 +138,7 @@ struct Wire {
 
 impl Wire {
     fn is_broken(&self) -> bool {
-        self.wires.cuts(self.ends) != self.cuts
+        self.wires.cuts(self.ends) != self.cuts || self.wires.are_barred(self.ends)
     }
 }
 
@@ -191,7 +202,7 @@ impl Network for TestNetwork {
         let listener = self.wires.0.lock().listeners.get(address).cloned();
         let (node, accept) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
         let ends = [self.node, node];
-        if self.wires.are_cut(ends) {
+        if self.wires.are_cut(ends) || self.wires.are_barred(ends) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         if let Expect::Node(expected) = expect

@@ -1,0 +1,50 @@
+//! Followers do not wait for the lease of a leader that is gone. The times here are those of a paused clock.
+
+use crate::support::{Cluster, grant, has_grant, is_done};
+use conclave_core::NodeId;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_port_is_closed_is_replaced_within_its_lease() {
+    for size in [3, 5] {
+        let mut cluster = Cluster::start(size).await;
+        let lease = Duration::from_millis(cluster.config(1).election_timeout_max_ms);
+        for number in 1..=6 {
+            let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+            // One follower lacks the last entry, so it cannot win.
+            let lagging = followers[number % followers.len()];
+            cluster.wires.bar(Some([leader, lagging].map(NodeId)));
+            let number = number as u64;
+            cluster.propose(leader, grant(number)).await.unwrap();
+            let killed = Instant::now();
+            cluster.wires.cut(NodeId(leader));
+            let outcome = cluster.propose(lagging, grant(100 + number)).await;
+            assert!(is_done(&outcome.unwrap()));
+            assert!(killed.elapsed() < lease / 2, "{:?}", killed.elapsed());
+
+            cluster.wires.bar(None);
+            cluster.kill(leader).await;
+            cluster.run(leader).await;
+            cluster.converge().await;
+            assert!(has_grant(cluster.replica(lagging), number));
+        }
+    }
+}
+
+/// When the second follower is refused, the first one has ended the lease before, and hears the leader again.
+#[tokio::test(start_paused = true)]
+async fn one_follower_that_is_refused_deposes_no_leader() {
+    let cluster = Cluster::start(3).await;
+    cluster.converge().await;
+    let leader = cluster.leader().await;
+    let term = cluster.replica(leader).status().term;
+    for follower in cluster.followers().await {
+        cluster.wires.bar(Some([leader, follower].map(NodeId)));
+        sleep(Duration::from_secs(3)).await;
+        cluster.wires.bar(None);
+        sleep(Duration::from_secs(1)).await;
+    }
+    let mut nodes = cluster.nodes.values();
+    assert!(nodes.all(|it| it.replica.status().term == term));
+}
