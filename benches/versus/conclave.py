@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,6 +28,24 @@ class Node:
     id: int
     endpoint: str
     pid: int
+
+
+def _outcome(told: dict) -> Outcome:
+    """Of the report of `load`."""
+    latency = told["latency_ms"] or {"p50": 0.0, "p99": 0.0, "p999": 0.0, "max": 0.0}
+    failures = [f"{error['first']} ({reason})" for reason, error in told["errors"].items()]
+    return Outcome(
+        items_per_second=told["items_per_second"],
+        p50_ms=latency["p50"],
+        p99_ms=latency["p99"],
+        server_cpu_us=told["node_cpu_us_per_request"] or 0.0,
+        others_percent=told["others_cpu_percent"],
+        requests=told["requests"],
+        failed=told["failed"],
+        first_failure="; ".join(failures),
+        max_ms=latency["max"],
+        p999_ms=latency["p999"],
+    )
 
 
 class Conclave:
@@ -94,6 +113,17 @@ class Conclave:
         window = ["--seconds", seconds, "--warmup-seconds", warmup_seconds]
         return self._load(shape, window, seconds + warmup_seconds)
 
+    def load_while(self, shape: Shape, seconds: float, meanwhile: Callable[[], None]) -> Outcome:
+        """The same while something happens to the nodes, so their CPU is not counted."""
+        command = self._command(shape, ["--seconds", seconds], self.nodes())
+        load = self._children.start(command, stdout=subprocess.PIPE)
+        meanwhile()
+        line = read_line(load, bytearray(), seconds + SPARE_SECONDS)
+        self._children.stop([load])
+        if line is None:
+            raise Unmeasured("`load` ended without a report")
+        return _outcome(json.loads(line))
+
     def answer(self, shape: Shape, count: int, seconds_max: int) -> Outcome:
         """Answers so many requests, or as many as there is time for, be it none."""
         return self._load(shape, ["--requests", count, "--seconds", seconds_max], seconds_max)
@@ -104,8 +134,7 @@ class Conclave:
         if made < count:
             raise Unmeasured(f"Conclave created {made} of {count} keys within {FILL_SECONDS_MAX} s")
 
-    def _load(self, shape: Shape, window: list, seconds: float) -> Outcome:
-        nodes = self.nodes()
+    def _command(self, shape: Shape, window: list, nodes: list[Node]) -> list:
         operation = OPERATIONS.get((shape.operation, shape.batch > 1), shape.operation)
         command = [self._binaries / "load", "--json", *window]
         command += ["--endpoint", ",".join(node.endpoint for node in nodes)]
@@ -118,22 +147,14 @@ class Conclave:
         command += ["--rate", shape.rate] if shape.rate else []
         command += ["--unary"] if shape.unary else []
         command += ["--node", nodes[-1].endpoint] if shape.through == "follower" else []
+        return command
+
+    def _load(self, shape: Shape, window: list, seconds: float) -> Outcome:
+        nodes = self.nodes()
+        command = self._command(shape, window, nodes)
         for node in nodes:
             command += ["--pid", node.pid]
-        told = json.loads(self._children.run(command, timeout_seconds=seconds + SPARE_SECONDS))
-        latency = told["latency_ms"] or {"p50": 0.0, "p99": 0.0, "max": 0.0}
-        failures = [f"{error['first']} ({reason})" for reason, error in told["errors"].items()]
-        return Outcome(
-            items_per_second=told["items_per_second"],
-            p50_ms=latency["p50"],
-            p99_ms=latency["p99"],
-            server_cpu_us=told["node_cpu_us_per_request"] or 0.0,
-            others_percent=told["others_cpu_percent"],
-            requests=told["requests"],
-            failed=told["failed"],
-            first_failure="; ".join(failures),
-            max_ms=latency["max"],
-        )
+        return _outcome(json.loads(self._children.run(command, timeout_seconds=seconds + SPARE_SECONDS)))
 
     def stop(self) -> None:
         """Ends the nodes; `cluster` deletes their files."""

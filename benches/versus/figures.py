@@ -41,11 +41,12 @@ SNAPSHOT = Measure(
     below(2),
     True,
 )
+STORM = Measure("storm-p99.9", "ms", "p99.9 at 5,000/s when the leader is killed while a node takes a snapshot")
 OPEN = Measure("open-seconds", "s", "a follower's start until it tells its status, the longest", below(10))
 PER_RECORD = Measure("disk-per-record", "B", "a node's live state at rest, for each record added", below(400))
 PER_KEY = Measure("disk-per-key", "B", "the same for each key added, its audit record included")
 LOG = Measure("log-bytes", "B", "a node's log at the end: it does not grow with records")
-MEASURES = (RATE_FRESH, RATE_RECORDS, RATE_KEYS, SNAPSHOT, OPEN, PER_RECORD, PER_KEY, LOG)
+MEASURES = (RATE_FRESH, RATE_RECORDS, RATE_KEYS, SNAPSHOT, STORM, OPEN, PER_RECORD, PER_KEY, LOG)
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ from figures import (
     RATE_KEYS,
     RATE_RECORDS,
     SNAPSHOT,
+    STORM,
     Figure,
     Figures,
     Measure,
@@ -87,6 +88,7 @@ class Growing:
         steps: tuple[tuple[Callable[[], None], list[Measure]], ...] = (
             (self._keys, [RATE_KEYS, PER_KEY]),
             (self._snapshot, [SNAPSHOT]),
+            (self._storm, [STORM]),
             (self._log, [LOG]),
             (self._open, [OPEN]),
         )
@@ -176,6 +178,9 @@ class Growing:
 
     def _snapshot(self) -> None:
         self._figures.add(self._windows.beside_snapshots(self._per_second))
+
+    def _storm(self) -> None:
+        self._figures.add(self._windows.storm())
 
     def _open(self) -> None:
         """Stops and starts the followers in turn."""

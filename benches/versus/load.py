@@ -38,6 +38,7 @@ class Outcome:
     failed: int
     first_failure: str = ""
     max_ms: float = 0.0
+    p999_ms: float = 0.0
 
     @property
     def has_failed(self) -> bool:

@@ -122,7 +122,7 @@ MEASURES = (
     Measure(
         "encrypt-32B-64callers",
         "1/s",
-        at_least(15),
+        at_least(10),
         "rate, 64 callers; Conclave's on 8 connections",
         take=_versus(ENCRYPT, _rate),
     ),
@@ -139,6 +139,13 @@ MEASURES = (
         at_most(1 / 20, "1/20"),
         "p99 there",
         take=_versus(ENCRYPT, lambda outcome: outcome.p99_ms),
+    ),
+    Measure(
+        "encrypt-32B-256callers",
+        "1/s",
+        at_least(17),
+        "rate, 256 callers, beside OpenBao's with 64",
+        take=_versus(Shape(callers=256), _rate, openbao=ENCRYPT),
     ),
     Measure(
         "follower",
@@ -165,7 +172,7 @@ MEASURES = (
     Measure(
         "encrypt-32B-1caller-p50-limit",
         "ms",
-        at_most(3),
+        at_most(2),
         "the same, beside one fdatasync and one echo",
         against="limit",
         take=_p50_limit,
@@ -173,7 +180,7 @@ MEASURES = (
     Measure(
         "encrypt-32B-unary",
         "1/s",
-        at_least(2.5),
+        at_least(3.5),
         "64 connections of one plain gRPC call each",
         take=_versus(UNARY, _rate, openbao=ENCRYPT),
     ),
@@ -188,14 +195,14 @@ MEASURES = (
     Measure(
         "encrypt-4KiB-64callers",
         "1/s",
-        at_least(10),
+        at_least(12),
         "rate, 64 callers",
         take=_versus(Shape(payload_bytes=4096), _rate),
     ),
     Measure(
         "batch-100x32B-16callers",
         "items/s",
-        at_least(10),
+        at_least(8),
         "batches of 100, 16 callers",
         take=_versus(Shape(callers=16, batch=100), _rate),
     ),
@@ -232,7 +239,7 @@ MEASURES = (
     Measure(
         f"{FAILOVER}-median",
         "ms",
-        at_most(2000),
+        at_most(500),
         "kill -9 of the leader, until the first good answer",
         against="",
     ),

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from statistics import median
 
 from conclave import Conclave
-from figures import SNAPSHOT, Figure
+from figures import SNAPSHOT, STORM, Figure
 from load import Outcome, Shape
 from processes import Unmeasured
 from snapshots import Snapshots, Span, Window, compare
@@ -27,6 +27,8 @@ SHARE_OF_RATE, FREE_CALLERS = 0.5, 4096
 # What `load` gives a request; one that failed took longer.
 DEADLINE_MS = 10_000.0
 TELL_SECONDS = 15
+# The leader is killed only if the load goes on for some seconds after that.
+STORM_RATE, STORM_SECONDS, STORM_END_SECONDS = 5000, 20, 5
 
 
 @dataclass(frozen=True)
@@ -123,6 +125,33 @@ class Windows:
             f"{sum(outcome.failed for outcome in outcomes):,} requests failed"
         )
         return Figure(SNAPSHOT, during, apart, max(outcome.others_percent for outcome in outcomes), note)
+
+    def storm(self) -> Figure:
+        """A steady load. The leader is killed as soon as a node takes a snapshot, and is started again afterwards."""
+        shape, begun = Shape(rate=STORM_RATE, callers=FREE_CALLERS), time.monotonic()
+        killed: list[int] = []
+
+        def kill_in_a_snapshot() -> None:
+            end = time.monotonic() + STORM_SECONDS - STORM_END_SECONDS
+            time.sleep(STORM_END_SECONDS)
+            while not killed and time.monotonic() < end:
+                time.sleep(0.01)
+                self._snapshots.look()
+                if self._snapshots.is_under_way():
+                    killed.append(self._conclave.nodes()[0].id)
+                    self._conclave.command(f"kill {killed[0]}")
+
+        while time.monotonic() - begun < SNAPSHOT_SECONDS_MAX:
+            outcome = self._conclave.load_while(shape, STORM_SECONDS, kill_in_a_snapshot)
+            if killed:
+                self._conclave.command(f"start {killed[0]}")
+                self._conclave.command(f"unseal {killed[0]}")
+                note = (
+                    f"{outcome.requests:,} answers in {STORM_SECONDS} s, p50 {outcome.p50_ms:.3g} ms, the longest after "
+                    f"{outcome.max_ms:,.0f} ms; {outcome.failed:,} requests failed {outcome.first_failure}"
+                )
+                return Figure(STORM, outcome.p999_ms, note=note.strip())
+        raise Unmeasured("no node took a snapshot under the load: give another --snapshot-every")
 
     def _short_window(self, shape: Shape, seconds: float, outcomes: list[Outcome]) -> Window:
         """One that could not even begin counts as failed if there was a snapshot."""
