@@ -97,7 +97,11 @@ fn batch(step: &Step) -> Option<Batch> {
             batch.put("more", [*key, *key], [7]);
         }
         Step::Delete(key) => batch.delete("rows", [*key]),
-        Step::DeleteRange(from, to) => batch.delete_range("rows", [*from], [*to]),
+        Step::DeleteRange(from, to) => {
+            batch.delete_range("rows", [*from], [*to]);
+            // The range may be empty. RocksDB notices no gap where an empty batch was lost, and then keeps more than the model.
+            batch.put("more", [*from], [*to]);
+        }
         Step::Sync
         | Step::Settle
         | Step::Checkpoint

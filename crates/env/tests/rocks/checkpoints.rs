@@ -91,7 +91,7 @@ async fn a_damaged_log_is_not_in_a_checkpoint() {
     for is_short in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let database = written(dir.path()).await;
-        let store = RocksStorage::new(dir.path()).open(DATABASE).unwrap();
+        let store = RocksStorage::inline(dir.path()).open(DATABASE).unwrap();
         store.write(batch(1)).unwrap();
         let log = wal(&database);
         let mut data = fs::read(&log).unwrap();

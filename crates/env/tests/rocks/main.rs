@@ -117,7 +117,7 @@ async fn a_torn_tail_of_what_was_not_synced_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let database = written(dir.path()).await;
     let before = fs::metadata(wal(&database)).unwrap().len();
-    let store = RocksStorage::new(dir.path()).open(DATABASE).unwrap();
+    let store = RocksStorage::inline(dir.path()).open(DATABASE).unwrap();
     store.write(batch(10)).unwrap();
     store.write(batch(11)).unwrap();
     drop(store);
@@ -172,7 +172,7 @@ async fn pages_that_a_power_failure_left_empty_are_a_lost_tail() {
     for database in [DATABASE, STATE] {
         let dir = tempfile::tempdir().unwrap();
         let whole = dir.path().join("whole");
-        let store = RocksStorage::new(&whole).open(database).unwrap();
+        let store = RocksStorage::inline(&whole).open(database).unwrap();
         let log = wal(&whole.join(database.name));
         let mut synced = 0;
         for number in 0..WRITTEN {
