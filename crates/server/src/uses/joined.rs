@@ -23,7 +23,7 @@ impl NodeContext {
         answer: impl Fn(U::Made, &U::Permit) -> A,
     ) -> Option<Joined<A>> {
         let first = *callers.first()?;
-        let mut stopwatch = self.watch.begin(first);
+        let mut stopwatch = self.watch.begin_joined(callers)?;
         let (unsealed, replica) = (self.unsealed().ok()?, self.replica.get().ok()?);
         self.check_state(&replica, first.deadline).await.ok()?;
         let (mut record, permit) = self.decide(&replica, first, &it, 0);
