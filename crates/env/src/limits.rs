@@ -67,6 +67,8 @@ pub const WATERMARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 pub const BYTES_TO_WRITE_BACK: u64 = 512 << 10;
 /// One file of a journal.
 pub const JOURNAL_FILE_BYTES: u64 = 4 << 20;
+/// Such a file is filled with zeros, and read at a start, in pieces of this size.
+pub const JOURNAL_PIECE_BYTES: u64 = 256 << 10;
 /// How long batches wait for others before RocksDB gets them.
 pub const BATCHES_WAIT: Duration = Duration::from_millis(10);
 /// When the waiting batches have this many bytes, the next writer hands them to RocksDB itself.

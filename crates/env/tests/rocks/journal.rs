@@ -106,7 +106,7 @@ async fn a_record_behind_a_torn_one_never_comes_back() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), 0..3).await;
     let journal = open(dir.path()).unwrap();
-    for number in [3, 4, 5, 6, 7, 8] {
+    for number in (3..9).chain(10..30) {
         journal.write(batch(number)).unwrap();
     }
     drop(journal);
@@ -114,6 +114,7 @@ async fn a_record_behind_a_torn_one_never_comes_back() {
     overwrite(file, 3 * RECORD_BYTES + 500, &[0; 9]);
     assert_eq!(numbers(&*open(dir.path()).unwrap()), [0, 1, 2]);
     assert_eq!(find(dir.path(), &[8; 100]), None);
+    assert_eq!(find(dir.path(), &[29; 100]), None);
     fill(dir.path(), 9..10).await;
     assert_eq!(numbers(&*open(dir.path()).unwrap()), [0, 1, 2, 9]);
 }

@@ -6,7 +6,7 @@
 use super::super::Work;
 use super::super::error::io_error;
 use super::super::files;
-use crate::limits::{BYTES_TO_WRITE_BACK, JOURNAL_FILE_BYTES};
+use crate::limits::{JOURNAL_FILE_BYTES, JOURNAL_PIECE_BYTES};
 use crate::store::StoreError;
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
@@ -155,6 +155,22 @@ impl Folder {
         read(&file, range.start..end.max(range.start))
     }
 
+    fn piece_bytes(&self) -> u64 {
+        JOURNAL_PIECE_BYTES.min(self.file_bytes / 2)
+    }
+
+    /// The bytes of a file from `offset` to its end, in pieces with their offsets.
+    pub(super) fn pieces(
+        &self,
+        start: u64,
+        offset: u64,
+    ) -> impl Iterator<Item = io::Result<(u64, Vec<u8>)>> {
+        let offsets = (offset..).step_by(size(self.piece_bytes()));
+        let pieces =
+            offsets.map(move |at| Ok((at, self.read(start, at..at + self.piece_bytes())?)));
+        pieces.take_while(|piece| !matches!(piece, Ok((_, bytes)) if bytes.is_empty()))
+    }
+
     /// Makes the next file ahead of time, so that no write has to wait for this.
     pub(super) fn prepare(&self) -> Result<(), StoreError> {
         let prepared = self.fill_spare(&mut self.has_spare.lock());
@@ -167,7 +183,7 @@ impl Folder {
         }
         let file = open(&self.dir.join(SPARE), self.writing() | OFlags::CREATE)?;
         // In pieces, because the records wait behind each piece.
-        let zeros = vec![0; size(BYTES_TO_WRITE_BACK.min(self.file_bytes))];
+        let zeros = vec![0; size(self.piece_bytes())];
         for offset in (0..self.file_bytes).step_by(zeros.len()) {
             write(&file, offset, &zeros)?;
         }

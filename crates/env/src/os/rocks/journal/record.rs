@@ -90,6 +90,12 @@ pub(super) fn first(position: u64, bytes: &[u8]) -> Option<&[u8]> {
     (*record.get(4..HEAD_BYTES)? == checksum(position, record)).then_some(record)
 }
 
+/// Whether more bytes could make a record of these.
+pub(super) fn is_incomplete(bytes: &[u8]) -> bool {
+    let length = bytes.first_chunk().map(|it| u32::from_be_bytes(*it));
+    length.is_none_or(|length| length as usize > bytes.len())
+}
+
 /// `None` if this version cannot read the record.
 pub(super) fn changes(record: &[u8]) -> Option<Vec<Change<'_>>> {
     let (mut rest, mut changes) = (record.get(HEAD_BYTES..)?, Vec::new());

@@ -39,23 +39,54 @@ pub(super) fn mark(first: u64, end: u64) -> Mark {
     }
 }
 
-/// Applies the records of a file, and returns all its bytes.
-fn replay(folder: &Folder, start: u64, index: &mut Index) -> Result<Vec<u8>, StoreError> {
+/// Applies the records of a file.
+fn replay(folder: &Folder, start: u64, index: &mut Index) -> Result<(), StoreError> {
     let path = folder::path_of(&folder.dir, start);
     if start != index.end {
         let detail = format!("the records before this file end at {}", index.end);
         return Err(corrupt(&path, detail));
     }
-    let bytes = folder.read(start, 0..u64::MAX);
-    let bytes = bytes.map_err(|error| io_error(&path, &error))?;
     index.files.insert(start, 0);
-    while let Some(record) = record::first(index.end, &bytes[size(index.end - start)..]) {
-        if index.apply(record).is_none() {
-            let detail = format!("this version cannot read the record at {}", index.end);
-            return Err(corrupt(&path, detail));
+    let mut unread = Vec::new();
+    for piece in folder.pieces(start, 0) {
+        let (_, piece) = piece.map_err(|error| io_error(&path, &error))?;
+        unread.extend(piece);
+        let mut used = 0;
+        while let Some(record) = record::first(index.end, &unread[used..]) {
+            if index.apply(record).is_none() {
+                let detail = format!("this version cannot read the record at {}", index.end);
+                return Err(corrupt(&path, detail));
+            }
+            used += record.len();
+        }
+        unread.drain(..used);
+        if !record::is_incomplete(&unread) {
+            break;
         }
     }
-    Ok(bytes)
+    Ok(())
+}
+
+/// Opens the last file, whose records have `length` bytes. The first `durable` of them are known to be on the disk.
+///
+/// Writes the others again: after a failed write, the page cache may have records that the disk lacks. And writes zeros over
+/// whatever follows the records: otherwise a torn write could come to life behind a later record.
+fn reopen(folder: &Folder, start: u64, durable: u64, length: u64) -> io::Result<File> {
+    let file = folder.open_to_write(start)?;
+    for piece in folder.pieces(start, block_of(durable)) {
+        let (offset, mut bytes) = piece?;
+        let records = size(length.saturating_sub(offset)).min(bytes.len());
+        let is_torn = bytes[records..].iter().any(|byte| *byte != 0);
+        bytes[records..].fill(0);
+        bytes.truncate(if is_torn { bytes.len() } else { records });
+        folder::write(&file, offset, &bytes)?;
+    }
+    Ok(file)
+}
+
+/// Where the block with this offset begins.
+fn block_of(offset: u64) -> u64 {
+    offset - offset % BLOCK_BYTES as u64
 }
 
 impl Writer {
@@ -69,32 +100,23 @@ impl Writer {
         index.end = first;
         let starts = folder::starts(&folder.dir).map_err(|it| io_error(&folder.dir, &it))?;
         for start in starts.into_iter().filter(|start| *start >= first) {
-            last = Some((start, replay(folder, start, &mut index)?));
+            replay(folder, start, &mut index)?;
+            last = Some(start);
         }
         let end = index.end;
-        let Some((start, mut bytes)) = last.filter(|_| end >= durable) else {
+        let Some(start) = last.filter(|_| end >= durable) else {
             let detail = format!("its records end at {end}, and {WATERMARK} says {durable}");
             return Err(corrupt(&folder.dir, detail));
         };
         watermark.pin()?;
         folder.remove_before(first)?;
 
-        let length = size(end - start);
-        if bytes[length..].iter().all(|byte| *byte == 0) {
-            bytes.truncate(length);
-        }
-        // Otherwise a torn write could come to life behind a later record.
-        bytes[length..].fill(0);
-        // After a failed write, the page cache may have records that the disk lacks. So these are written again.
-        let sure = size(durable.saturating_sub(start)) / BLOCK_BYTES * BLOCK_BYTES;
-        let failed = |error| folder.error(start, &error);
-        let file = folder.open_to_write(start).map_err(failed)?;
-        folder::write(&file, sure as u64, &bytes[sure..]).map_err(failed)?;
+        let (length, failed) = (end - start, |error| folder.error(start, &error));
         let mut writer = Self {
-            file,
+            file: reopen(folder, start, durable.saturating_sub(start), length).map_err(failed)?,
             start,
             end,
-            last_block: bytes[length - length % BLOCK_BYTES..length].to_vec(),
+            last_block: (folder.read(start, block_of(length)..length)).map_err(failed)?,
             watermark,
         };
         writer.note_durable()?;
