@@ -51,7 +51,8 @@ class Plan:
     """How far it grows, and how it is looked at."""
 
     records: int = 10_000_000
-    keys: int = 990_000
+    # All are in one keyring, which is full at 750,000.
+    keys: int = 700_000
     seconds: int = 5
     windows: int = 5
     snapshot_every: int | None = None
