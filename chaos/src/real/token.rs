@@ -63,6 +63,15 @@ impl Token {
         })
     }
 
+    /// The path and the contents of the file that describes the token. SoftHSM writes it again at each login, and a process that
+    /// is killed meanwhile leaves it empty.
+    pub(crate) fn description(&self) -> Result<(PathBuf, Vec<u8>)> {
+        let token = fs::read_dir(&self.objects)?.next();
+        let path = token.context("no token")??.path().join("token.object");
+        let contents = fs::read(&path)?;
+        Ok((path, contents))
+    }
+
     pub fn pin(&self) -> Result<String> {
         Ok(fs::read_to_string(&self.pin_file)?)
     }

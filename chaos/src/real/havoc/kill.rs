@@ -68,9 +68,11 @@ fn victims(draws: &mut Draws, leader: u64) -> (Vec<u64>, &'static str) {
     }
 }
 
-/// Interrupts the node's recovery, too.
+/// Interrupts the node's recovery, too. This can destroy a token of SoftHSM, which is not under test here.
 async fn kill_as_it_starts(arena: &mut Arena, draws: &mut Draws, id: u64) -> Result<()> {
+    let (token, description) = arena.cluster.layout().token(id).description()?;
     arena.cluster.node(id).spawn()?;
     sleep(draws.millis(0..=400)).await;
-    arena.cluster.node(id).kill()
+    arena.cluster.node(id).kill()?;
+    Ok(std::fs::write(token, description)?)
 }
