@@ -143,7 +143,7 @@ MEASURES = (
     Measure(
         "encrypt-32B-256callers",
         "1/s",
-        at_least(17),
+        at_least(17.6),
         "rate, 256 callers, beside OpenBao's with 64",
         take=_versus(Shape(callers=256), _rate, openbao=ENCRYPT),
     ),
