@@ -163,7 +163,7 @@ pub trait Tables: Send + Sync + 'static {
 
     /// Applies a batch. The batch is visible to readers when this returns, and durable after the next [`Tables::sync`]. After a
     /// power failure, the batches that survive are a prefix of those written, each whole. If this fails, nothing of the batch is
-    /// visible.
+    /// visible. The disk may get the batch later, so a later call may report that this has failed.
     fn write(&self, batch: Batch) -> Result<(), StoreError>;
 
     /// Makes all earlier writes durable, then calls `done`. Callers get their answers in the order of their calls. Calls that wait
