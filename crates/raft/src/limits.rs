@@ -33,6 +33,18 @@ pub const LINK_BYTES_PER_MS_MIN: u64 = 100;
 /// Bytes on their way on one stream of a peer connection. The server of the peer port uses this. Heartbeats and pings wait behind
 /// these bytes. Even on the slowest link, pings wait no longer than [`KEEP_ALIVE_TIMEOUT`].
 pub const PEER_WINDOW_BYTES: u32 = 128 << 10;
+/// After so many answered appends, a leader opens a direct connection to the follower.
+pub const APPENDS_BEFORE_DIRECT: usize = 8;
+/// If this fails, the leader tries again after so many more.
+pub const APPENDS_BEFORE_DIRECT_AGAIN: usize = 4096;
+/// Bytes without an answer on a direct connection. Heartbeats may wait behind them, as behind [`PEER_WINDOW_BYTES`].
+pub const DIRECT_BYTES_MAX: usize = PEER_WINDOW_BYTES as usize;
+/// How long a new connection may take until its first bytes, or until the answer to its greeting.
+pub const GREETING_MAX: Duration = Duration::from_secs(5);
+/// After this time without an append, a leader closes its way to the follower. So an idle way needs no pings.
+pub const WAY_IDLE_MAX: Duration = Duration::from_secs(2);
+/// A follower closes a direct connection if it has written no answer for this time.
+pub const DIRECT_SILENCE_MAX: Duration = Duration::from_secs(20);
 /// How long the news of a commit waits for entries that can carry it.
 pub const COMMIT_NEWS_HELD_MAX: Duration = Duration::from_millis(2);
 

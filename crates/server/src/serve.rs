@@ -21,6 +21,7 @@ use conclave_proto::v1::custody_service_server::CustodyServiceServer;
 use conclave_proto::v1::key_service_server::{KeyService, KeyServiceServer};
 use conclave_proto::v1::login_service_server::LoginServiceServer;
 use conclave_raft::limits::PEER_WINDOW_BYTES;
+use conclave_raft::serve_direct;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::service::Routes;
@@ -129,6 +130,8 @@ pub(crate) async fn web(
 /// Serves the other nodes until it is aborted, because their streams never end.
 pub(crate) async fn peers(context: Arc<NodeContext>, incoming: Incoming) {
     let mut port = server(&context).initial_stream_window_size(PEER_WINDOW_BYTES);
+    let node = context.clone();
+    let incoming = serve_direct(incoming, move || Some(node.replica.get().ok()?.peer_api()));
     let service = PeerServiceServer::new(PeerGate(context))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(RESPONSE_BYTES_MAX);

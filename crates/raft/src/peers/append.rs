@@ -3,12 +3,11 @@
 //!
 //! Without streams, each append would cost a call, and would wait until the follower's disk has finished the one before.
 
-use super::dialer::{Dialer, Line};
+use super::dialer::Dialer;
 use super::out::{Destination, garbled, late, unreachable};
+use super::way::Way;
 use crate::codec::{decode_payload, encode_payload};
-use crate::limits::{
-    APPEND_PATIENCE, APPENDS_IN_FLIGHT_MAX, COMMIT_NEWS_HELD_MAX, LINK_BYTES_PER_MS_MIN,
-};
+use crate::limits::{APPEND_PATIENCE, COMMIT_NEWS_HELD_MAX, LINK_BYTES_PER_MS_MIN, WAY_IDLE_MAX};
 use crate::machine::StateMachine;
 use crate::types::{LogId, Types};
 use conclave_proto::peer::v1::{Frame, Kind};
@@ -19,10 +18,8 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendRe
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
@@ -47,7 +44,7 @@ where
         to,
         requests: requests.fuse(),
         within,
-        opened: None,
+        way: None,
         under_way: VecDeque::new(),
         held: None,
         has_failed: false,
@@ -73,20 +70,14 @@ impl UnderWay {
     }
 }
 
-struct Opened {
-    frames: mpsc::Sender<Frame>,
-    replies: Streaming<Frame>,
-    line: Line,
-}
-
 struct Appends<S> {
     dialer: Arc<Dialer>,
     machine: StateMachine,
     to: Destination,
     requests: stream::Fuse<S>,
     within: Duration,
-    /// `None` before the first request.
-    opened: Option<Opened>,
+    /// `None` before the first request, and after a pause.
+    way: Option<Way>,
     under_way: VecDeque<UnderWay>,
     /// A request that only has the news of a commit, and the latest time to send it.
     held: Option<(AppendEntriesRequest<Types>, Instant)>,
@@ -111,7 +102,7 @@ where
     /// Sends requests until one is answered. Dropping this future loses nothing.
     async fn work(&mut self) -> Option<Answer> {
         loop {
-            let Some(opened) = &mut self.opened else {
+            let Some(way) = &mut self.way else {
                 let first = self.requests.next().await?;
                 if let Err(error) = self.open(first).await {
                     return Some(Err(error));
@@ -119,24 +110,25 @@ where
                 continue;
             };
             let deadline = self.under_way.front().map(UnderWay::deadline);
-            let has_room = self.under_way.len() < APPENDS_IN_FLIGHT_MAX;
+            let has_room = way.has_room();
             let hold = self.held.as_ref().map(|(_, until)| *until);
             if self.requests.is_done() && deadline.is_none() && hold.is_none() {
                 return None;
             }
+            let end = deadline.unwrap_or_else(|| Instant::now() + WAY_IDLE_MAX);
             tokio::select! {
                 biased;
-                reply = opened.replies.message() => return Some(self.take(reply)),
+                reply = way.reply() => return Some(self.take(reply)),
                 request = self.requests.next(), if has_room && !self.requests.is_done() => {
                     self.send_or_hold(request);
                 }
-                () = sleep_until(hold.unwrap_or_else(Instant::now)), if has_room && hold.is_some() => {
+                () = sleep_until(hold.unwrap_or(end)), if has_room && hold.is_some() => {
                     self.send_held();
                 }
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                    let patience = self.under_way.front().map(|it| it.patience);
-                    return Some(Err(late(patience.unwrap_or(self.within)).into()));
-                }
+                () = sleep_until(end) => match self.under_way.front() {
+                    Some(oldest) => return Some(Err(late(oldest.patience).into())),
+                    None => self.way = None,
+                },
             }
         }
     }
@@ -166,35 +158,19 @@ where
 
     fn send(&mut self, request: &AppendEntriesRequest<Types>) {
         let frame = self.enter(request);
-        if let Some(opened) = &self.opened {
-            // The queue has room for all requests under way. If the stream has ended, the replies show it.
-            drop(opened.frames.try_send(frame));
+        if let Some(way) = &mut self.way {
+            way.send(frame);
         }
     }
 
     async fn open(&mut self, first: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
-        let (frames, outgoing) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
         let frame = self.enter(&first);
         let deadline = self.under_way.front().map(UnderWay::deadline);
-        drop(frames.try_send(frame));
-        let (mut client, line) = self.dialer.client(self.to.node, &self.to.address);
-        let opening = client.append(ReceiverStream::new(outgoing));
-        match timeout_at(deadline.unwrap_or_else(Instant::now), opening).await {
-            Ok(Ok(replies)) => {
-                let replies = replies.into_inner();
-                self.opened = Some(Opened {
-                    frames,
-                    replies,
-                    line,
-                });
-                Ok(())
-            }
-            Ok(Err(status)) => {
-                self.dialer.note(self.to.node, line, &status);
-                Err(unreachable(&status).into())
-            }
-            Err(_) => Err(late(self.within).into()),
-        }
+        let opening = Way::open(&self.dialer, &self.to, frame);
+        let opened = timeout_at(deadline.unwrap_or_else(Instant::now), opening).await;
+        let way = opened.map_err(|_| late(self.within))?;
+        self.way = Some(way.map_err(|status| unreachable(&status))?);
+        Ok(())
     }
 
     /// Notes that the request is under way, and encodes it.
@@ -218,18 +194,8 @@ where
         self.to.frame(&self.dialer, Kind::AppendEntries, payload)
     }
 
-    fn take(&mut self, reply: Result<Option<Frame>, Status>) -> Answer {
-        let reply = reply
-            .and_then(|reply| reply.ok_or_else(|| Status::unavailable("it closed the stream")));
-        let frame = match reply {
-            Ok(frame) => frame,
-            Err(status) => {
-                if let Some(opened) = &self.opened {
-                    self.dialer.note(self.to.node, opened.line, &status);
-                }
-                return Err(unreachable(&status).into());
-            }
-        };
+    fn take(&mut self, reply: Result<Frame, Status>) -> Answer {
+        let frame = reply.map_err(|status| unreachable(&status))?;
         let Some(UnderWay { prev, last, .. }) = self.under_way.pop_front() else {
             let status = Status::new(Code::Internal, "it answers what it was not asked");
             return Err(unreachable(&status).into());

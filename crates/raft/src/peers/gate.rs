@@ -10,7 +10,10 @@ use tonic::{Request, Status};
 
 /// The node in the caller's certificate.
 pub(super) fn certified<T>(request: &Request<T>) -> Result<NodeId, Status> {
-    let remote = request.extensions().get::<Remote>();
+    node_of(request.extensions().get())
+}
+
+pub(super) fn node_of(remote: Option<&Remote>) -> Result<NodeId, Status> {
     let Some(RemoteIdentity::Node(node)) = remote.map(|remote| &remote.identity) else {
         return Err(Status::permission_denied("only nodes may call here"));
     };
@@ -18,10 +21,13 @@ pub(super) fn certified<T>(request: &Request<T>) -> Result<NodeId, Status> {
 }
 
 impl PeerApi {
-    /// Refuses callers that are not another member of this cluster.
     pub(super) fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
+        self.admit(certified(request)?)
+    }
+
+    /// Refuses callers that are not another member of this cluster.
+    pub(super) fn admit(&self, node: NodeId) -> Result<NodeId, Status> {
         self.is_running()?;
-        let node = certified(request)?;
         if node == self.0.config.node {
             return Err(Status::permission_denied("no node calls itself"));
         }

@@ -2,6 +2,7 @@
 
 mod append;
 mod dialer;
+mod direct;
 mod doubts;
 mod gate;
 mod out;
@@ -11,8 +12,10 @@ mod speaker;
 mod stream;
 mod tiles;
 mod transfer;
+mod way;
 
 pub(crate) use dialer::Dialer;
+pub use direct::serve_direct;
 pub(crate) use doubts::Doubts;
 pub(crate) use out::Peers;
 pub use service::PeerApi;

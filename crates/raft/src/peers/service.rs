@@ -24,9 +24,9 @@ use conclave_proto::peer::v1::{
     ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, TilesReply,
     TilesRequest, read_index_reply,
 };
-use futures::StreamExt;
 use futures::future;
 use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -128,6 +128,38 @@ impl PeerApi {
         }
     }
 
+    /// Hands each request to the replica, in order, without waiting for the answer to the one before. So requests that
+    /// come together share one sync of the log. Like `propose`, this needs no separate task.
+    pub(super) fn answer_appends<S: Stream<Item = Result<Frame, Status>>>(
+        &self,
+        caller: NodeId,
+        frames: S,
+    ) -> impl Stream<Item = Result<Frame, Status>> + use<S> {
+        let (api, fault) = (self.clone(), self.0.fault.clone());
+        let mut waits = false;
+        frames
+            .map(move |frame| {
+                let frame = frame?;
+                api.check(caller, &frame)?;
+                if frame.kind() != Kind::AppendEntries {
+                    return Err(Status::invalid_argument("only appends belong here"));
+                }
+                let request: AppendEntriesRequest<Types> = api.parse_own(caller, &frame)?;
+                let committed = api.0.local_committed();
+                api.0.doubts.check_append(caller, &request, committed)?;
+
+                waits |= !request.entries.is_empty();
+                Ok((api.clone(), frame, request, waits))
+            })
+            .map(|parsed| async {
+                let (api, frame, request, waits) = parsed?;
+                // Otherwise tokio pauses some requests of a burst, and later ones reach the replica before them.
+                tokio::task::coop::unconstrained(PeerApi::append(&api, frame, request, waits)).await
+            })
+            .buffered(APPENDS_IN_FLIGHT_MAX)
+            .take_until(async move { fault.happened().await })
+    }
+
     /// Appends a leader's entries. While a snapshot is being installed, entries wait, and so does everything after them
     /// on the same stream. Heartbeats have their own streams and do not wait.
     async fn append(
@@ -215,37 +247,12 @@ impl PeerService for PeerApi {
         self.dispatch(caller, frame).await
     }
 
-    /// Hands each request to the replica, in order, without waiting for the answer to the one before. So requests that
-    /// come together share one sync of the log. Like `propose`, this needs no separate task.
     async fn append(
         &self,
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let caller = self.caller(&request)?;
-        let (api, fault) = (self.clone(), self.0.fault.clone());
-        let mut waits = false;
-        let answers = request
-            .into_inner()
-            .map(move |frame| {
-                let frame = frame?;
-                api.check(caller, &frame)?;
-                if frame.kind() != Kind::AppendEntries {
-                    return Err(Status::invalid_argument("only appends belong here"));
-                }
-                let request: AppendEntriesRequest<Types> = api.parse_own(caller, &frame)?;
-                let committed = api.0.local_committed();
-                api.0.doubts.check_append(caller, &request, committed)?;
-
-                waits |= !request.entries.is_empty();
-                Ok((api.clone(), frame, request, waits))
-            })
-            .map(|parsed| async {
-                let (api, frame, request, waits) = parsed?;
-                // Otherwise tokio pauses some requests of a burst, and later ones reach the replica before them.
-                tokio::task::coop::unconstrained(PeerApi::append(&api, frame, request, waits)).await
-            })
-            .buffered(APPENDS_IN_FLIGHT_MAX)
-            .take_until(async move { fault.happened().await });
+        let answers = self.answer_appends(caller, request.into_inner());
         Ok(Response::new(answers.boxed()))
     }
 

@@ -8,6 +8,7 @@ mod catching_up;
 mod clocks;
 mod cluster;
 mod damage;
+mod direct;
 mod erasure;
 mod impostors;
 mod level;

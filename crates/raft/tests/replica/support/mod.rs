@@ -11,8 +11,8 @@ use conclave_core::{
 use conclave_env::mem::{MemArchive, MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::{Audience, Env, Storage};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
-use conclave_raft::{ProposeError, Replica, ReplicaConfig, Role as RaftRole};
-pub(crate) use network::Wires;
+use conclave_raft::{ProposeError, Replica, ReplicaConfig, Role as RaftRole, serve_direct};
+pub(crate) use network::{GREETING, Wires};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,6 +53,8 @@ pub(crate) struct Cluster {
     /// Members that came later.
     pub(crate) added: BTreeMap<u64, Member>,
     pub(crate) archives: BTreeMap<u64, MemArchive>,
+    /// Earlier versions take no direct connections.
+    pub(crate) takes_direct: bool,
     starts: u64,
     founders: u64,
 }
@@ -82,6 +84,7 @@ impl Cluster {
             levels: BTreeMap::new(),
             added: BTreeMap::new(),
             archives: BTreeMap::new(),
+            takes_direct: true,
             starts: 0,
             founders: size,
         }
@@ -182,8 +185,12 @@ impl Cluster {
         self.starts += 1;
         let (env, config) = (self.env(id), self.config(id));
         let address = config.members[&NodeId(id)].peer.clone();
-        let incoming = env.network.listen(&address, Audience::Peers).await.unwrap();
+        let mut incoming = env.network.listen(&address, Audience::Peers).await.unwrap();
         let replica = Replica::start(&env, config).await.unwrap();
+        if self.takes_direct {
+            let api = replica.peer_api();
+            incoming = serve_direct(incoming, move || Some(api.clone()));
+        }
         let (stop, stopped) = oneshot::channel::<()>();
         let service = replica.peer_service();
         let server = tokio::spawn(async move {
