@@ -28,6 +28,9 @@ const INTRODUCTION_BYTES_MAX: usize = 128;
 /// Introductions that are under way at once on one listener.
 const INTRODUCTIONS_MAX: usize = 64;
 
+/// The first bytes of a direct connection between nodes, in both directions.
+pub(crate) const GREETING: &[u8; 18] = b"conclave direct 1\n";
+
 /// All connections of a run: which are open, and a hash of what they carried.
 #[derive(Clone)]
 pub(crate) struct Wires(Arc<Mutex<Inner>>);
@@ -39,6 +42,7 @@ struct Inner {
     opened: u64,
     open: BTreeMap<u64, Arc<Line>>,
     bytes: u64,
+    greetings: u64,
     /// How many bytes a second each connection carries; `None`: no limit.
     rate: Option<u64>,
     hash: Sha256,
@@ -93,6 +97,10 @@ impl Wires {
         (inner.bytes, inner.hash.clone().finalize().into())
     }
 
+    pub(crate) fn greetings(&self) -> u64 {
+        self.0.lock().greetings
+    }
+
     fn open(&self) -> (u64, Arc<Line>) {
         let mut inner = self.0.lock();
         inner.opened += 1;
@@ -105,6 +113,7 @@ impl Wires {
         let at = turmoil::sim_elapsed().unwrap_or_default().as_nanos();
         let mut inner = self.0.lock();
         inner.bytes += u64::try_from(bytes.len()).unwrap_or(0);
+        inner.greetings += u64::from(bytes == GREETING);
         inner.hash.update(at.to_be_bytes());
         inner.hash.update(id.to_be_bytes());
         inner.hash.update(bytes.len().to_be_bytes());

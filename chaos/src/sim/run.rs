@@ -391,6 +391,8 @@ impl Run {
                 .sum(),
         );
         seen.insert("leap of all clocks".to_owned(), leaps);
+        let greetings = self.shared.wires.greetings();
+        seen.insert("greeting on a direct connection".to_owned(), greetings);
         seen.insert(
             "lie of a peer refused".to_owned(),
             self.shared.lies.refused(),
