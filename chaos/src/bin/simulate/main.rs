@@ -13,6 +13,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+/// The allocator of real nodes. Seeds are faster with it, too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs real nodes in a simulated, hostile world, and says whether all promises held.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "simulate", version)]
