@@ -60,8 +60,8 @@ async fn many_writes_and_uses_do_not_hold_up_others() {
     world
         .create("demo/second", wire::Protection::Software)
         .await;
-    let long = || "x".repeat(8_000);
-    for writes in [true, false] {
+    for (writes, bytes) in [(true, 1), (true, 8_000), (false, 8_000)] {
+        let text = move || "x".repeat(bytes);
         world.storage.set_sync_delay(Duration::from_millis(100));
         let done = Arc::new(AtomicUsize::new(0));
         let mut flood = JoinSet::new();
@@ -72,14 +72,14 @@ async fn many_writes_and_uses_do_not_hold_up_others() {
                 if writes {
                     let labels = wire::UpdateKeyLabelsRequest {
                         name: "demo/first".to_owned(),
-                        set: [("a".to_owned(), long())].into(),
+                        set: [("a".to_owned(), text())].into(),
                         ..wire::UpdateKeyLabelsRequest::default()
                     };
                     keys.update_key_labels(labels).await.unwrap();
                 } else {
                     let request = wire::EncryptRequest {
                         key: "demo/first".to_owned(),
-                        context: [("a".to_owned(), long())].into(),
+                        context: [("a".to_owned(), text())].into(),
                         ..wire::EncryptRequest::default()
                     };
                     crypto.encrypt(request).await.unwrap();
@@ -91,7 +91,7 @@ async fn many_writes_and_uses_do_not_hold_up_others() {
         sleep(Duration::from_millis(1)).await;
         world.encrypt("app", "demo/second", b"x").await.unwrap();
         let before = done.load(Ordering::Relaxed);
-        assert!(before < CALLS / 2, "after {before} calls of somebody else");
+        assert!(before < CALLS / 4, "after {before} calls of {bytes} bytes");
         world.storage.set_sync_delay(Duration::ZERO);
         flood.join_all().await;
     }
