@@ -1,40 +1,36 @@
-//! Bugs that are planted on purpose, to prove that the simulator finds them (docs/simulation.md). Each bug is a patch under
-//! `chaos/planted`, so production code contains none of them. The program `planted` builds nodes with them.
+//! Bugs that are planted on purpose, to prove that the simulator finds them (docs/simulation.md). They are in a patch, so
+//! production code contains none of them. The patch adds all bugs at once, and the variable [`CHOICE`] switches one of them on.
 
 use anyhow::{Context as _, Result, ensure};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Where a checkout has the patches.
-const PATCHES: &str = "chaos/planted";
-const REPAIR: &str = "Commit your own work. Edit the source so that it has the bug again, replace the diff in the patch with \
-     the output of `git diff`, and undo the edit with `git restore .`";
+/// The environment variable that names the bug.
+pub const CHOICE: &str = "CONCLAVE_PLANTED";
+/// Where a checkout has the patch.
+const PATCH: &str = "chaos/planted.patch";
+const REPAIR: &str = "Commit your own work, and run `git apply --reject` with the patch. Plant the rejected bugs by hand. Then \
+     replace the diff in the patch with the output of `git diff -U2`, and undo all edits with `git restore .`";
 
-pub struct Bug {
-    pub name: String,
+pub struct Bugs {
+    pub names: BTreeSet<String>,
     patch: PathBuf,
 }
 
-impl Bug {
-    /// The bugs in order of their names.
-    pub fn all(checkout: &Path) -> Result<Vec<Self>> {
-        let folder = checkout.join(PATCHES);
-        let shown = || folder.display().to_string();
-        // `git` runs in another directory, so it needs the whole path.
-        let folder = folder.canonicalize().with_context(shown)?;
-        let mut bugs = Vec::new();
-        for entry in fs::read_dir(&folder).with_context(shown)? {
-            let patch = entry.with_context(shown)?.path();
-            if patch.extension().is_some_and(|it| it == "patch")
-                && let Some(name) = patch.file_stem()
-            {
-                let name = name.to_string_lossy().into_owned();
-                bugs.push(Self { name, patch });
-            }
-        }
-        bugs.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(bugs)
+impl Bugs {
+    pub fn read(checkout: &Path) -> Result<Self> {
+        let patch = checkout.join(PATCH);
+        let shown = || patch.display().to_string();
+        let text = fs::read_to_string(&patch).with_context(shown)?;
+        let switches = text.split("planted(\"").skip(1);
+        let names = switches.filter_map(|it| Some(it.split_once('"')?.0.to_owned()));
+        Ok(Self {
+            names: names.collect(),
+            // `git` runs in another directory, so it needs the whole path.
+            patch: patch.canonicalize().with_context(shown)?,
+        })
     }
 
     /// Fails if the patch no longer applies. Changes nothing.
@@ -42,14 +38,9 @@ impl Bug {
         self.apply(source, &["--check"])
     }
 
-    /// Changes the source so that it has the bug.
+    /// Changes the source so that it has the bugs.
     pub fn plant(&self, source: &Path) -> Result<()> {
         self.apply(source, &[])
-    }
-
-    /// Undoes [`Bug::plant`].
-    pub fn remove(&self, source: &Path) -> Result<()> {
-        self.apply(source, &["--reverse"])
     }
 
     fn apply(&self, source: &Path, options: &[&str]) -> Result<()> {
@@ -64,8 +55,7 @@ impl Bug {
             .context("`git` does not run: install it")?;
         ensure!(
             applied.status.success(),
-            "{PATCHES}/{}.patch does not apply to {}:\n{}{REPAIR}",
-            self.name,
+            "{PATCH} does not apply to {}:\n{}{REPAIR}",
             source.display(),
             String::from_utf8_lossy(&applied.stderr),
         );

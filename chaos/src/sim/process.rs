@@ -5,7 +5,6 @@ use super::report::{Broken, Report};
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use std::io::Read as _;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,11 +17,10 @@ const WALL_PER_MINUTE: Duration = Duration::from_secs(300);
 /// Lines of a process's standard error that are kept.
 const ERROR_LINES: usize = 30;
 
-/// Runs `program`, which must print the seed's report as a line of JSON.
-pub fn run(program: &Path, arguments: &[String], seed: u64, minutes: f64) -> Report {
-    let mut command = Command::new(program);
-    command.args(arguments).env("RUST_BACKTRACE", "1");
+/// Runs `command`, which must print the seed's report as a line of JSON.
+pub fn run(mut command: Command, seed: u64, minutes: f64) -> Report {
     command
+        .env("RUST_BACKTRACE", "1")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());

@@ -1,7 +1,7 @@
 //! A copy of the source, in which bugs are planted. The user's own files stay as they are.
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::planted::Bug;
+use conclave_chaos::planted::Bugs;
 use rustix::fs::{FlockOperation, flock};
 use std::env;
 use std::ffi::OsStr;
@@ -93,12 +93,12 @@ impl Copy {
         })
     }
 
-    /// Builds the simulator with this bug, and returns the program's path. The next build replaces the program.
-    pub(crate) fn build(&self, bug: &Bug) -> Result<PathBuf> {
+    /// Builds the simulator with the bugs, and returns the program's path.
+    pub(crate) fn build(&self, bugs: &Bugs) -> Result<PathBuf> {
         if !self.target.join("release").exists() {
             eprintln!("{FIRST_BUILD}");
         }
-        bug.plant(&self.source)?;
+        bugs.plant(&self.source)?;
         let built = Command::new("cargo")
             .args(["build", "--release", "--locked", "--workspace"])
             // The example selects the same features as `make test`, so that a copied target directory has all dependencies.
@@ -114,11 +114,9 @@ impl Copy {
             .context("`cargo` does not run")?;
         ensure!(
             built.success(),
-            "the source does not build with chaos/planted/{}.patch. Correct the patch, or `git add` new files that the \
-             source needs",
-            bug.name
+            "the source does not build with chaos/planted.patch. Correct the patch, or `git add` new files that the \
+             source needs"
         );
-        bug.remove(&self.source)?;
         let simulate = self.target.join("release/simulate");
         ensure!(simulate.is_file(), "{} is missing", simulate.display());
         Ok(simulate)

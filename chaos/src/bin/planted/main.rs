@@ -1,17 +1,17 @@
-//! The program `planted` builds the simulator with one planted bug after the other, in a copy of the source, and proves
-//! that the simulator finds each bug. See docs/simulation.md.
+//! The program `planted` builds the simulator with planted bugs, in a copy of the source, and proves that the simulator
+//! finds each bug. See docs/simulation.md.
 
 mod copy;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
-use conclave_chaos::planted::Bug;
-use conclave_chaos::sim::{Report, process};
+use conclave_chaos::planted::{Bugs, CHOICE};
+use conclave_chaos::sim::process;
 use copy::Copy;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -20,9 +20,9 @@ use std::thread;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "planted", version)]
 struct Options {
-    /// Only this bug: the name of a patch in chaos/planted.
-    #[arg(long)]
-    bug: Option<String>,
+    /// Only these bugs, with commas between their names. chaos/planted.patch has all names.
+    #[arg(long, value_delimiter = ',')]
+    bug: Vec<String>,
     /// How often each bug is looked for, each time from other seeds.
     #[arg(long, default_value_t = 10)]
     tries: u64,
@@ -67,37 +67,40 @@ fn print_line(line: &str) {
 /// Returns whether every try found its bug.
 fn run(options: &Options) -> Result<bool> {
     let checkout = copy::checkout()?;
-    let bugs = chosen(&checkout, options.bug.as_deref())?;
-    for bug in &bugs {
-        bug.check(&checkout)?;
-    }
+    let bugs = Bugs::read(&checkout)?;
+    let chosen = chosen(&bugs, &options.bug)?;
+    bugs.check(&checkout)?;
     let target = options.target.as_deref().map(copy::check_target);
     let copy = Copy::make(&checkout, &copy::folder()?, target.transpose()?)?;
+    let simulate = copy.build(&bugs)?;
+    let by = violated(options, &simulate, "", 1);
+    ensure!(by.is_empty(), "seed 1 fails without any bug: {by:?}");
     print_line("| bug | found | seeds until it is found: median, most | found by |");
     print_line("|---|---|---|---|");
     let mut all_found = true;
-    for bug in &bugs {
-        eprintln!("{}: building", bug.name);
-        let simulate = copy.build(bug)?;
+    for bug in &chosen {
         all_found &= row(options, bug, &search_often(options, &simulate, bug));
     }
     Ok(all_found)
 }
 
-fn chosen(checkout: &Path, name: Option<&str>) -> Result<Vec<Bug>> {
-    let mut bugs = Bug::all(checkout)?;
-    let Some(name) = name else { return Ok(bugs) };
-    let names: Vec<String> = bugs.iter().map(|bug| bug.name.clone()).collect();
-    bugs.retain(|bug| bug.name == name);
-    ensure!(
-        !bugs.is_empty(),
-        "no such bug; there are {}",
-        names.join(", ")
-    );
-    Ok(bugs)
+fn chosen(bugs: &Bugs, asked: &[String]) -> Result<Vec<String>> {
+    let all: Vec<String> = bugs.names.iter().cloned().collect();
+    for name in asked {
+        ensure!(
+            all.contains(name),
+            "there is no bug {name}; there are {}",
+            all.join(", ")
+        );
+    }
+    Ok(if asked.is_empty() {
+        all
+    } else {
+        asked.to_vec()
+    })
 }
 
-fn search_often(options: &Options, simulate: &Path, bug: &Bug) -> Vec<Try> {
+fn search_often(options: &Options, simulate: &Path, bug: &str) -> Vec<Try> {
     let (next, done) = (AtomicU64::new(0), Mutex::new(Vec::new()));
     let work = || {
         loop {
@@ -105,13 +108,12 @@ fn search_often(options: &Options, simulate: &Path, bug: &Bug) -> Vec<Try> {
             if number >= options.tries {
                 return;
             }
-            let outcome = search(options, simulate, number);
+            let outcome = search(options, simulate, bug, number);
             let after = outcome
                 .after
                 .map_or("not found".to_owned(), |it| it.to_string());
             eprintln!(
-                "{}, try {}: {after} ({})",
-                bug.name,
+                "{bug}, try {}: {after} ({})",
                 number + 1,
                 outcome.by.join(", ")
             );
@@ -126,26 +128,12 @@ fn search_often(options: &Options, simulate: &Path, bug: &Bug) -> Vec<Try> {
     done.into_inner().unwrap_or_default()
 }
 
-fn search(options: &Options, simulate: &Path, number: u64) -> Try {
-    for step in 0..options.seeds {
-        let seed = number * 10_000 + step + 1;
-        let arguments = [
-            "--json",
-            "--seed",
-            &seed.to_string(),
-            "--minutes",
-            &options.minutes.to_string(),
-        ];
-        let arguments = arguments.map(str::to_owned);
-        let report: Report = process::run(simulate, &arguments, seed, options.minutes);
-        if !report.is_good() {
-            let violations = report.violations.into_iter();
-            let mut by: Vec<String> = violations.map(|it| it.invariant).collect();
-            by.dedup();
-            return Try {
-                after: Some(step + 1),
-                by,
-            };
+fn search(options: &Options, simulate: &Path, bug: &str, number: u64) -> Try {
+    for step in 1..=options.seeds {
+        let by = violated(options, simulate, bug, number * 10_000 + step);
+        if !by.is_empty() {
+            let after = Some(step);
+            return Try { after, by };
         }
     }
     Try {
@@ -154,8 +142,20 @@ fn search(options: &Options, simulate: &Path, number: u64) -> Try {
     }
 }
 
+/// The invariants that break in this seed.
+fn violated(options: &Options, simulate: &Path, bug: &str, seed: u64) -> Vec<String> {
+    let mut command = Command::new(simulate);
+    command.env(CHOICE, bug).arg("--json");
+    command.args(["--seed", &seed.to_string()]);
+    command.args(["--minutes", &options.minutes.to_string()]);
+    let violations = process::run(command, seed, options.minutes).violations;
+    let mut by: Vec<String> = violations.into_iter().map(|it| it.invariant).collect();
+    by.dedup();
+    by
+}
+
 /// Prints a bug's row of the table, and returns whether every try found the bug.
-fn row(options: &Options, bug: &Bug, tries: &[Try]) -> bool {
+fn row(options: &Options, bug: &str, tries: &[Try]) -> bool {
     let mut after = Vec::new();
     let mut by: BTreeMap<&str, u64> = BTreeMap::new();
     for outcome in tries {
@@ -177,8 +177,7 @@ fn row(options: &Options, bug: &Bug, tries: &[Try]) -> bool {
         .map(|(name, count)| format!("`{name}` {count}"))
         .collect();
     print_line(&format!(
-        "| {} | {found} of {} | {}, {} | {} |",
-        bug.name,
+        "| {bug} | {found} of {} | {}, {} | {} |",
         after.len(),
         shown(after.get(after.len().saturating_sub(1) / 2)),
         shown(after.last()),

@@ -8,6 +8,7 @@ use conclave_chaos::sim::{Report, process};
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -145,5 +146,7 @@ fn run_one(program: &Path, options: &Options, seed: u64, minutes: f64) -> Report
         options.disks.name(),
     ];
     let arguments = arguments.map(str::to_owned);
-    process::run(program, &arguments, seed, minutes)
+    let mut command = Command::new(program);
+    command.args(arguments);
+    process::run(command, seed, minutes)
 }
