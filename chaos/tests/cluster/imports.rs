@@ -11,7 +11,7 @@ use std::process::Command;
 fn python(arguments: &[&str]) -> Result<()> {
     let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
     let status = Command::new(python)
-        .arg("tests/imports/transport.py")
+        .arg("tests/cluster/imports/transport.py")
         .args(arguments)
         .status()
         .context("install Python 3, or name it by CONCLAVE_PYTHON")?;

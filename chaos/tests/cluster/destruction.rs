@@ -179,7 +179,7 @@ async fn certificates_hold(cluster: &Cluster, admin: &Client) -> Result<()> {
 fn python(path: &str, key: &str) -> Result<Option<String>> {
     let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
     let ran = Command::new(python)
-        .args(["tests/destruction/verify.py", path, key])
+        .args(["tests/cluster/destruction/verify.py", path, key])
         .output()
         .context("install Python 3, or name it by CONCLAVE_PYTHON")?;
     let said = String::from_utf8(ran.stderr)?;

@@ -79,7 +79,7 @@ impl Plugin {
 
     async fn call(&self, method: &str, fields: Value) -> Result<Value> {
         let ran = Command::new(&self.python)
-            .arg("tests/kubernetes/api_server.py")
+            .arg("tests/cluster/kubernetes/api_server.py")
             .arg(&self.socket)
             .args([method, &fields.to_string()])
             .output()
