@@ -28,8 +28,9 @@ export SOURCE_DATE_EPOCH LC_ALL=C.UTF-8 TZ=UTC CARGO_TARGET_DIR=$folder/target C
 
 # One package at a time, so that no program gets features that only another package needs. `--config` adds to the flags in
 # .cargo/config.toml.
-cargo build --release --locked --config "build.rustflags=[$rust_flags]" --package conclave-server --bin conclaved
-cargo build --release --locked --config "build.rustflags=[$rust_flags]" --package conclave-client --bin conclave
+options=(--release --locked --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
+cargo build "${options[@]}" --package conclave-server --bin conclaved
+cargo build "${options[@]}" --package conclave-client --bin conclave
 
 cluster/debian/package.sh "$folder/target/release" "$folder/out" --deb-version "$version-1"
 for program in conclaved conclave; do
