@@ -406,8 +406,7 @@ impl NodeContext {
             principal,
             deadline,
         };
-        let bytes = command.encoded_bytes();
-        let turn = self.pipeline.turn_to_write(&asker, bytes).await?;
+        let turn = self.pipeline.turn_to_write(&asker, &command).await?;
         // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
         let replica = self.replica.clone();
         let committing = tokio::spawn(async move {

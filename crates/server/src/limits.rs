@@ -152,9 +152,11 @@ pub const GATHER_RECORDS_MIN: usize = 8;
 pub const GATHERS_SKIPPED_MAX: u32 = 64;
 /// Bytes of one principal's records and writes on their way into the log. With more, the principal waits.
 pub const LOG_BYTES_EACH: usize = 64 * 1024;
-/// A write counts for at least this many bytes, because `apply` takes longer for it than for a use. Writes that are on their way
-/// together share their messages and their syncs.
-pub const WRITE_BYTES_MIN: usize = 4 * 1024;
+/// A write counts for at least this many bytes, because `apply` takes longer for it than for a use.
+pub const WRITE_BYTES_MIN: usize = 16 * 1024;
+/// A new key counts for less, so that more of them share their messages and their syncs. Other writes, such as changes of rules,
+/// would then hold up other callers for too long.
+pub const NEW_KEY_BYTES_MIN: usize = 4 * 1024;
 /// A record or write with more bytes than this counts [`LARGE_WEIGHT`] times, because everything behind it waits for it
 /// on each node.
 pub const LARGE_BYTES: usize = 2 * 1024;

@@ -13,11 +13,11 @@ use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::{
     BATCH_PATIENCE, BATCH_STAGGER, BATCHES_IN_FLIGHT_MAX, LARGE_BYTES, LARGE_WEIGHT,
-    LOG_BYTES_EACH, RECORDS_WAITING_MAX, WRITE_BYTES_MIN,
+    LOG_BYTES_EACH, NEW_KEY_BYTES_MIN, RECORDS_WAITING_MAX, WRITE_BYTES_MIN,
 };
 use crate::replica::ReplicaSlot;
 use conclave_core::{
-    BatchId, Body, Command, NodeId, Outcome, RequestId, UseBatch, UseRecord, Verdict,
+    BatchId, Body, Change, Command, NodeId, Outcome, RequestId, UseBatch, UseRecord, Verdict,
 };
 use filling::{Answered, Company, Filling};
 use parking_lot::Mutex;
@@ -137,9 +137,15 @@ impl UsePipeline {
     pub(crate) async fn turn_to_write(
         &self,
         asker: &Asker,
-        bytes: usize,
+        command: &Command,
     ) -> Result<Turn, ServiceError> {
-        let places = weighed(bytes).max(WRITE_BYTES_MIN);
+        let is_new_key = matches!(&command.body, Body::Write(it) if matches!(it.change, Change::CreateKey { .. }));
+        let least = if is_new_key {
+            NEW_KEY_BYTES_MIN
+        } else {
+            WRITE_BYTES_MIN
+        };
+        let places = weighed(command.encoded_bytes()).max(least);
         self.log.take(asker, places).await
     }
 
