@@ -3,12 +3,10 @@
 //!
 //! Without streams, each append would cost a call, and would wait until the follower's disk has finished the one before.
 
-use super::dialer::Dialer;
-use super::out::{Destination, garbled, late, unreachable};
+use super::out::{Peer, garbled, late, unreachable};
 use super::way::Way;
 use crate::codec::{decode_payload, encode_payload};
 use crate::limits::{APPEND_PATIENCE, COMMIT_NEWS_HELD_MAX, LINK_BYTES_PER_MS_MIN, WAY_IDLE_MAX};
-use crate::machine::StateMachine;
 use crate::types::{LogId, Types};
 use conclave_proto::peer::v1::{Frame, Kind};
 use futures::stream::{self, BoxStream};
@@ -16,7 +14,6 @@ use futures::{Stream, StreamExt as _};
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Status};
@@ -28,27 +25,18 @@ type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
 /// Each request must be answered `within` this time, or within [`APPEND_PATIENCE`] if that is longer and the request has entries.
 /// openraft gives an append only the time of a heartbeat, but a slow disk must not look like a dead node. A slow link must not look
 /// like one either, so long requests get extra time for their bytes.
-pub(super) fn answers<S>(
-    dialer: Arc<Dialer>,
-    machine: StateMachine,
-    to: Destination,
-    requests: S,
-    within: Duration,
-) -> BoxStream<'static, Answer>
+pub(super) fn answers<S>(peer: Peer, requests: S, within: Duration) -> BoxStream<'static, Answer>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
 {
     let appends = Appends {
-        dialer,
-        machine,
-        to,
+        peer,
         requests: requests.fuse(),
         within,
         way: None,
         under_way: VecDeque::new(),
         held: None,
         has_failed: false,
-        has_succeeded: false,
     };
     let answers = stream::unfold(appends, |mut appends| async move {
         appends.next().await.map(|answer| (answer, appends))
@@ -57,6 +45,7 @@ where
 }
 
 struct UnderWay {
+    term: u64,
     prev: Option<LogId>,
     last: Option<LogId>,
     /// When this request was sent, or when the one before it was answered, whichever is later.
@@ -71,9 +60,7 @@ impl UnderWay {
 }
 
 struct Appends<S> {
-    dialer: Arc<Dialer>,
-    machine: StateMachine,
-    to: Destination,
+    peer: Peer,
     requests: stream::Fuse<S>,
     within: Duration,
     /// `None` before the first request, and after a pause.
@@ -82,7 +69,6 @@ struct Appends<S> {
     /// A request that only has the news of a commit, and the latest time to send it.
     held: Option<(AppendEntriesRequest<Types>, Instant)>,
     has_failed: bool,
-    has_succeeded: bool,
 }
 
 impl<S> Appends<S>
@@ -95,7 +81,6 @@ where
         }
         let answer = self.work().await?;
         self.has_failed |= !matches!(answer, Ok(Ok(_)));
-        self.has_succeeded = !self.has_failed;
         Some(answer)
     }
 
@@ -166,7 +151,7 @@ where
     async fn open(&mut self, first: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
         let frame = self.enter(&first);
         let deadline = self.under_way.front().map(UnderWay::deadline);
-        let opening = Way::open(&self.dialer, &self.to, frame);
+        let opening = Way::open(&self.peer.dialer, &self.peer.to, frame);
         let opened = timeout_at(deadline.unwrap_or_else(Instant::now), opening).await;
         let way = opened.map_err(|_| late(self.within))?;
         self.way = Some(way.map_err(|status| unreachable(&status))?);
@@ -186,17 +171,22 @@ where
         let payload = encode_payload(request);
         let bytes = u64::try_from(payload.len()).expect("a length fits 64 bits");
         self.under_way.push_back(UnderWay {
+            term: request.vote.leader_id.term,
             prev,
             last,
             since: Instant::now(),
             patience: patience + Duration::from_millis(bytes / LINK_BYTES_PER_MS_MIN),
         });
-        self.to.frame(&self.dialer, Kind::AppendEntries, payload)
+        let Peer { dialer, to, .. } = &self.peer;
+        to.frame(dialer, Kind::AppendEntries, payload)
     }
 
     fn take(&mut self, reply: Result<Frame, Status>) -> Answer {
         let frame = reply.map_err(|status| unreachable(&status))?;
-        let Some(UnderWay { prev, last, .. }) = self.under_way.pop_front() else {
+        let Some(UnderWay {
+            term, prev, last, ..
+        }) = self.under_way.pop_front()
+        else {
             let status = Status::new(Code::Internal, "it answers what it was not asked");
             return Err(unreachable(&status).into());
         };
@@ -208,28 +198,24 @@ where
         // Only requests with entries fail here. News of a commit and heartbeats go on.
         if matches!(answer, AppendEntriesResponse::Success)
             && last > prev
-            && self.machine.is_left_behind(last)
+            && self.peer.machine.is_left_behind(last)
         {
             let why = Status::out_of_range("it is too far behind, and needs a snapshot");
             return Err(unreachable(&why).into());
         }
-        // openraft would believe these answers.
-        let wrong = match answer {
-            AppendEntriesResponse::Conflict if prev.is_none() => {
-                Some("it refuses to begin at the beginning")
+        let (doubts, follower) = (&self.peer.doubts, self.peer.to.node);
+        let checked = match &answer {
+            AppendEntriesResponse::Success => {
+                doubts.note_confirmed(follower, term, last);
+                Ok(())
             }
-            // The follower has just confirmed `prev`, so this request has overtaken the one before. openraft would panic.
-            AppendEntriesResponse::Conflict if self.has_succeeded => {
-                Some("it took appends out of order")
+            AppendEntriesResponse::Conflict => doubts.check_conflict(follower, term, prev),
+            AppendEntriesResponse::HigherVote(vote) => doubts.check_vote(follower, vote),
+            AppendEntriesResponse::PartialSuccess(_) => {
+                Err(Status::internal("it says that it took a part"))
             }
-            AppendEntriesResponse::PartialSuccess(_) => Some("it says that it took a part"),
-            AppendEntriesResponse::Success
-            | AppendEntriesResponse::Conflict
-            | AppendEntriesResponse::HigherVote(_) => None,
         };
-        if let Some(wrong) = wrong {
-            return Err(unreachable(&Status::new(Code::Internal, wrong)).into());
-        }
+        checked.map_err(|status| unreachable(&status))?;
         Ok(answer.into_stream_result(prev, last))
     }
 }

@@ -11,6 +11,7 @@ use conclave_core::{Command, Level, NodeId};
 use openraft::raft::AppendEntriesRequest;
 use openraft::vote::RaftLeaderId;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 use tonic::Status;
@@ -22,6 +23,8 @@ pub(crate) struct Doubts {
     newest: Level,
     /// Why this node does not take the entries of the leader.
     too_old: Mutex<Option<TooOld>>,
+    /// For each follower: the last term in which it has confirmed entries to this node, and the highest index among them.
+    confirmed: Mutex<BTreeMap<NodeId, (u64, u64)>>,
     noted: Mutex<Noted>,
 }
 
@@ -38,6 +41,7 @@ impl Doubts {
             time,
             newest,
             too_old: Mutex::default(),
+            confirmed: Mutex::default(),
             noted: Mutex::default(),
         }
     }
@@ -97,6 +101,33 @@ impl Doubts {
         Err(self.refuse(from, Status::invalid_argument(why)))
     }
 
+    /// Notes that the follower has the log of this node up to `last`, while this node leads in `term`.
+    pub(super) fn note_confirmed(&self, follower: NodeId, term: u64, last: Option<LogId>) {
+        let Some(last) = last else { return };
+        let mut confirmed = self.confirmed.lock();
+        let confirmed = confirmed.entry(follower).or_default();
+        *confirmed = (term, last.index).max(*confirmed);
+    }
+
+    /// Refuses the answer that the follower lacks the entry `lacked`, if it has confirmed this entry in the same term. openraft
+    /// would panic. In a later term the answer may be true, because another leader may have replaced the entry meanwhile.
+    pub(super) fn check_conflict(
+        &self,
+        follower: NodeId,
+        term: u64,
+        lacked: Option<LogId>,
+    ) -> Result<(), Status> {
+        let confirmed = self.confirmed.lock().get(&follower).copied();
+        let why = match (lacked, confirmed) {
+            (None, _) => "it refuses to begin at the beginning".to_owned(),
+            (Some(lacked), Some((then, last))) if then == term && lacked.index <= last => {
+                format!("it denies entry {lacked}, which it has confirmed: replace that node")
+            }
+            (Some(_), _) => return Ok(()),
+        };
+        Err(self.refuse(follower, Status::invalid_argument(why)))
+    }
+
     /// Counts a refusal, and logs it if the last log line is old enough. Returns `status`.
     pub(super) fn refuse(&self, from: NodeId, status: Status) -> Status {
         let mut noted = self.noted.lock();
@@ -108,8 +139,8 @@ impl Doubts {
                 certificate = %from,
                 why = status.message(),
                 refused = noted.count,
-                "a message from another node was refused: that node runs another version, or \
-                 somebody has stolen the key of its certificate"
+                "a message from another node was refused: that node runs another version, or has \
+                 lost data, or somebody has stolen the key of its certificate"
             );
             *noted = Noted {
                 count: 0,
@@ -236,6 +267,25 @@ mod tests {
         // There is always room for the next election.
         clock.advance_ms(1);
         assert!(is_believed(1_000_001));
+    }
+
+    #[test]
+    fn a_follower_may_deny_what_it_has_confirmed_only_in_a_later_term() {
+        let time = AgreedTime::new(Arc::new(MemClock::new(TimeMs(1))), true);
+        let doubts = Doubts::new(Arc::new(time), Level::NEWEST);
+        let may_lack = |node, term, index| {
+            let checked = doubts.check_conflict(NodeId(node), term, Some(id(4, index)));
+            checked.is_ok()
+        };
+        doubts.note_confirmed(NodeId(2), 5, Some(id(4, 10)));
+        // Late answers change nothing.
+        doubts.note_confirmed(NodeId(2), 5, Some(id(4, 8)));
+        doubts.note_confirmed(NodeId(2), 4, Some(id(4, 20)));
+        assert!(!may_lack(2, 5, 9) && !may_lack(2, 5, 10));
+        assert!(may_lack(2, 5, 11) && may_lack(2, 7, 10) && may_lack(3, 5, 10));
+        doubts.note_confirmed(NodeId(2), 7, Some(id(4, 6)));
+        assert!(!may_lack(2, 7, 6) && may_lack(2, 7, 7));
+        assert!(doubts.check_conflict(NodeId(3), 7, None).is_err());
     }
 
     #[test]

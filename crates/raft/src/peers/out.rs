@@ -14,8 +14,8 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{AnyError, RaftNetworkFactory, RaftNetworkV2};
@@ -55,11 +55,12 @@ impl RaftNetworkFactory<Types> for Peers {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Peer {
-    dialer: Arc<Dialer>,
-    machine: StateMachine,
-    doubts: Arc<Doubts>,
-    to: Destination,
+    pub(super) dialer: Arc<Dialer>,
+    pub(super) machine: StateMachine,
+    pub(super) doubts: Arc<Doubts>,
+    pub(super) to: Destination,
 }
 
 #[derive(Clone)]
@@ -133,15 +134,15 @@ impl Peer {
         within: Duration,
     ) -> Rpc<VoteResponse<Types>> {
         let answer: VoteResponse<Types> = self.call(kind, request, within).await?;
-        believe(&self.doubts, self.to.node, &answer.vote)?;
+        self.believe(&answer.vote)?;
         Ok(answer)
     }
-}
 
-/// Fails if no node can have the vote that `node` reports.
-fn believe(doubts: &Doubts, node: NodeId, vote: &Vote) -> Rpc<()> {
-    let checked = doubts.check_vote(node, vote);
-    checked.map_err(|status| unreachable(&status).into())
+    /// Fails if no node can have the vote that the other node reports.
+    fn believe(&self, vote: &Vote) -> Rpc<()> {
+        let checked = self.doubts.check_vote(self.to.node, vote);
+        checked.map_err(|status| unreachable(&status).into())
+    }
 }
 
 impl RaftNetworkV2<Types> for Peer {
@@ -168,17 +169,8 @@ impl RaftNetworkV2<Types> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        let (dialer, to) = (Arc::clone(&self.dialer), self.to.clone());
-        let machine = self.machine.clone();
-        let (doubts, node) = (Arc::clone(&self.doubts), to.node);
-        let answers =
-            append::answers(dialer, machine, to, requests, option.soft_ttl()).map(move |answer| {
-                if let Ok(Err(StreamAppendError::HigherVote(vote))) = &answer {
-                    believe(&doubts, node, vote)?;
-                }
-                answer
-            });
-        future::ready(Ok(answers.boxed())).boxed()
+        let answers = append::answers(self.clone(), requests, option.soft_ttl());
+        future::ready(Ok(answers)).boxed()
     }
 
     async fn vote(
@@ -216,12 +208,14 @@ impl RaftNetworkV2<Types> for Peer {
         // limit here.
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let (term, last) = (vote.leader_id.term, snapshot.meta.last_log_id);
         let sending = transfer::send(&self.dialer, &self.to, &self.machine, vote, snapshot);
         match select(pin!(cancel), pin!(sending)).await {
             Either::Left((closed, _)) => Err(closed.into()),
             Either::Right((answer, _)) => {
                 let answer = answer?;
-                believe(&self.doubts, self.to.node, &answer.vote)?;
+                self.believe(&answer.vote)?;
+                self.doubts.note_confirmed(self.to.node, term, last);
                 Ok(answer)
             }
         }

@@ -14,6 +14,12 @@ use conclave_proto::peer::v1::{
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use serde::Serialize;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 /// Term and node of the leader, and the index.
@@ -26,6 +32,8 @@ const LATER: u64 = 900;
 
 /// Marks an entry whose payload is a command.
 const COMMAND: u8 = 1;
+/// A follower's answer that it has the entries.
+const SUCCESS: u8 = 0;
 
 /// Node 3 sends an append to another node, which must refuse it.
 async fn refuses(cluster: &Cluster, node: u64, append: &impl Serialize) {
@@ -119,7 +127,6 @@ async fn an_entry_that_cannot_be_read_does_not_enter_a_log() {
 #[tokio::test]
 async fn a_burst_of_appends_is_taken_in_order() {
     const BLANK: u8 = 0;
-    const SUCCESS: u8 = 0;
     let cluster = Cluster::start(3).await;
     cluster.converge().await;
     let leader = cluster.leader().await;
@@ -150,10 +157,33 @@ async fn a_burst_of_appends_is_taken_in_order() {
     }
 }
 
-/// Node 3, which answers every question with the last term.
-struct Liar;
+/// Node 3, which answers every question with this function.
+struct Liar(Arc<dyn Fn(&Frame) -> Frame + Send + Sync>);
 
-fn answer(asked: &Frame) -> Frame {
+/// Forms a cluster of nodes 1 and 2 and a liar, who answers until the returned task ends.
+async fn with_liar(liar: Liar) -> (Cluster, JoinSet<()>) {
+    let mut cluster = Cluster::prepare(3).await;
+    let network = cluster.wires.of(NodeId(3));
+    let incoming = network.listen("node-3:1", Audience::Peers).await.unwrap();
+    let server = tonic::transport::Server::builder().add_service(PeerServiceServer::new(liar));
+    let mut serving = JoinSet::new();
+    serving.spawn(async { server.serve_with_incoming(incoming).await.unwrap() });
+    for node in [1, 2] {
+        cluster.run(node).await;
+    }
+    cluster.propose(1, form()).await.unwrap();
+    (cluster, serving)
+}
+
+async fn propose_in_turn(cluster: &Cluster, numbers: Range<u64>) {
+    for number in numbers {
+        let outcome = cluster.propose(1 + number % 2, grant(number)).await;
+        assert!(is_done(&outcome.unwrap()));
+    }
+    cluster.converge().await;
+}
+
+fn answer_with_the_last_term(asked: &Frame) -> Frame {
     let vote: Vote = ((LAST_TERM, 3), false);
     if asked.kind() == Kind::AppendEntries {
         /// A follower's answer that it knows a higher vote.
@@ -176,16 +206,17 @@ impl PeerService for Liar {
     }
 
     async fn call(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        Ok(Response::new(answer(&request.into_inner())))
+        Ok(Response::new(self.0(&request.into_inner())))
     }
 
     async fn append(
         &self,
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
+        let answer = Arc::clone(&self.0);
         let answers = request
             .into_inner()
-            .map(|frame| frame.map(|it| answer(&it)));
+            .map(move |frame| frame.map(|it| answer(&it)));
         Ok(Response::new(answers.boxed()))
     }
 
@@ -221,19 +252,26 @@ impl PeerService for Liar {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_believes_such_a_term_in_an_answer() {
-    let mut cluster = Cluster::prepare(3).await;
-    let network = cluster.wires.of(NodeId(3));
-    let incoming = network.listen("node-3:1", Audience::Peers).await.unwrap();
-    let server = tonic::transport::Server::builder().add_service(PeerServiceServer::new(Liar));
-    let server = tokio::spawn(server.serve_with_incoming(incoming));
-    for node in [1, 2] {
-        cluster.run(node).await;
-    }
-    cluster.propose(1, form()).await.unwrap();
-    for number in 1..=20 {
-        let outcome = cluster.propose(1 + number % 2, grant(number)).await;
-        assert!(is_done(&outcome.unwrap()));
-    }
-    cluster.converge().await;
-    server.abort();
+    let (cluster, _liar) = with_liar(Liar(Arc::new(answer_with_the_last_term))).await;
+    propose_in_turn(&cluster, 1..21).await;
+}
+
+/// A follower whose disk was replaced by an older copy says the same.
+#[tokio::test(start_paused = true)]
+async fn a_leader_goes_on_if_a_follower_denies_entries_that_it_has_confirmed() {
+    const CONFLICT: u8 = 2;
+    let says = Arc::new(AtomicU8::new(SUCCESS));
+    let said = Arc::clone(&says);
+    let answer = move |asked: &Frame| match asked.kind() {
+        Kind::AppendEntries => frame_to(asked.source, 3, asked.kind(), &said.load(Relaxed)),
+        _ => answer_with_the_last_term(asked),
+    };
+    let (cluster, _liar) = with_liar(Liar(Arc::new(answer))).await;
+    propose_in_turn(&cluster, 1..11).await;
+    let term = cluster.replica(1).status().term;
+    says.store(CONFLICT, Relaxed);
+    // Heartbeats and entries take different streams.
+    sleep(Duration::from_secs(2)).await;
+    propose_in_turn(&cluster, 11..21).await;
+    assert_eq!(cluster.replica(1).status().term, term);
 }
