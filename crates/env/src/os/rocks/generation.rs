@@ -56,6 +56,8 @@ pub(super) fn remove_others(dir: &Path, live: Option<u64>) -> io::Result<()> {
     let live = live.map(|generation| generation_dir(dir, generation));
     for (name, path) in files::names(dir)? {
         if name.starts_with("db-") && Some(&path) != live.as_ref() {
+            // A killed process may have replaced the pointer without a sync. A power failure must not bring back the old one.
+            files::sync_dir(dir)?;
             files::remove_dir_if_there(&path)?;
         }
     }
