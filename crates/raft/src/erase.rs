@@ -33,7 +33,8 @@ impl Replica {
     /// After [`EraseError::Unfinished`], call this again.
     pub async fn erase(&self, through: Revision) -> Result<(), EraseError> {
         let through = LogIndex(through.0);
-        if index(self.metrics(|it| it.purged)) < through.0 {
+        // After a crash, the log can be purged beyond the only snapshot.
+        if index(self.metrics(|it| it.purged.min(it.snapshot))) < through.0 {
             self.purge(through).await?;
         }
         let core = self.core();

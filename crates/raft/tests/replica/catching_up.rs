@@ -2,9 +2,9 @@
 
 use crate::support::{CLUSTER, Cluster, form, grant, is_done, soon};
 use conclave_core::{Body, Command, NodeId, PrincipalName, Revision, TimeMs};
-use conclave_env::{Database, Storage as _};
+use conclave_env::{Batch, Database, Storage as _};
 use conclave_raft::Agreement;
-use conclave_raft::inspect::{META_TABLE, PURGED_ROW};
+use conclave_raft::inspect::{LOG_TABLE, META_TABLE, PURGED_ROW};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -42,6 +42,33 @@ impl Cluster {
             assert!(is_done(&outcome.unwrap()));
         }
     }
+}
+
+/// A node applies entries that others have committed, even if its own log has not written them yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_catches_up_from_a_leader_whose_state_was_ahead_of_its_log() {
+    let (mut cluster, away, here) = Cluster::with_one_left_behind(10).await;
+    cluster.grant_all(here, 10..20).await;
+    let (applied, _) = cluster.converge().await;
+    for node in (1..=3).filter(|it| *it != away) {
+        cluster.stop(node).await;
+    }
+    let log = Database {
+        name: LOG_TABLE.0,
+        tables: &[LOG_TABLE.1, META_TABLE.1],
+    };
+    let mut lost = Batch::new();
+    lost.delete_range(LOG_TABLE.1, applied.to_be_bytes(), u64::MAX.to_be_bytes());
+    cluster.disks[&here]
+        .open_journal(log)
+        .unwrap()
+        .write(lost)
+        .unwrap();
+    for node in [here, away] {
+        cluster.run(node).await;
+    }
+    cluster.grant_all(here, 20..21).await;
+    cluster.converge().await;
 }
 
 /// Several newer snapshots are taken before the first one has arrived.
