@@ -246,9 +246,11 @@ async fn what_a_start_finds_in_the_log_is_durable_before_anybody_hears_of_it() {
 }
 
 /// Such a command in the log would stop every node of this version.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_that_cannot_be_read_does_not_enter_the_log() {
     let cluster = Cluster::start(3).await;
+    // A new cluster appends entries of its own.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     let leader = cluster.leader().await;
     let mut peer = client(&cluster, if leader == 1 { 2 } else { 1 }, leader).await;
     let before = cluster.replica(leader).status().last_log;
