@@ -262,7 +262,7 @@ impl Core {
                 Some((node, digest))
             }
             Ok(Err(status)) => {
-                self.dialer.note(node, line, &status);
+                self.dialer.note(node, &line, &status);
                 None
             }
             Err(_) => None,

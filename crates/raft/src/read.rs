@@ -50,7 +50,7 @@ impl Core {
                 Some(Reply::NotLeader(_)) | None => LeaderRead::NotLeader,
             },
             Ok(Err(status)) => {
-                self.dialer.note(leader, line, &status);
+                self.dialer.note(leader, &line, &status);
                 LeaderRead::NoQuorum(format!("leader {leader}: {}", quote(status.message())))
             }
             Err(_) => LeaderRead::NoQuorum(format!("leader {leader} did not answer in time")),

@@ -170,7 +170,7 @@ async fn ask(
     let reply = match timeout(CLOCK_ANSWER_MAX, client.clock(request)).await {
         Ok(Ok(reply)) => Some(reply.into_inner()),
         Ok(Err(status)) => {
-            dialer.note(node, line, &status);
+            dialer.note(node, &line, &status);
             None
         }
         Err(_) => None,

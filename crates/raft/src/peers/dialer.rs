@@ -3,17 +3,20 @@
 use super::direct::Direct;
 use super::out::Destination;
 use crate::limits::{
-    CONNECT_TIMEOUT, GREETING_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX,
-    PEER_WINDOW_BYTES,
+    CONNECT_TIMEOUT, GREETING_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_SPARE_TASKS_MAX,
+    MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES,
 };
 use conclave_core::{ClusterId, NodeId};
 use conclave_env::{Expect, Io, Network};
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
+use futures::future::BoxFuture;
+use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tower::Service;
@@ -23,13 +26,7 @@ pub(crate) struct Dialer {
     network: Arc<dyn Network>,
     pub(crate) cluster: ClusterId,
     pub(crate) local: NodeId,
-    channels: Mutex<Channels>,
-}
-
-#[derive(Default)]
-struct Channels {
-    open: BTreeMap<NodeId, Known>,
-    opened: u64,
+    channels: Mutex<BTreeMap<NodeId, Known>>,
 }
 
 struct Known {
@@ -38,9 +35,52 @@ struct Known {
     line: Line,
 }
 
-/// The number of a channel to a node. It shows whether the channel is still the current one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Line(u64);
+/// Keeps a channel alive. Hold it as long as a call lasts: the connection and all its tasks end with the last clone.
+///
+/// hyper does not end a call that we have given up while it waits to send. So a node that reads nothing could make us keep all that
+/// we ever tried to send it.
+#[derive(Clone)]
+pub(crate) struct Line {
+    tasks: Tasks,
+    users: Arc<DropGuard>,
+}
+
+/// Runs the tasks of one channel. Each task holds `running`.
+#[derive(Clone, Default)]
+struct Tasks {
+    end: CancellationToken,
+    running: Arc<()>,
+}
+
+impl Executor<BoxFuture<'static, ()>> for Tasks {
+    fn execute(&self, task: BoxFuture<'static, ()>) {
+        let (end, running) = (self.end.clone(), Arc::clone(&self.running));
+        tokio::spawn(async move {
+            end.run_until_cancelled(task).await;
+            drop(running);
+        });
+    }
+}
+
+impl Line {
+    fn new() -> Self {
+        let tasks = Tasks::default();
+        let users = Arc::new(tasks.end.clone().drop_guard());
+        Self { tasks, users }
+    }
+
+    /// Whether too many tasks run for calls that were given up. A call has one clone of the line, and at most two tasks.
+    fn is_clogged(&self) -> bool {
+        Arc::strong_count(&self.tasks.running)
+            > 2 * Arc::strong_count(&self.users) + LINE_SPARE_TASKS_MAX
+    }
+
+    /// The connector knows the address, so any valid URI will do. [`Network`] does the TLS.
+    fn endpoint(&self) -> Endpoint {
+        let endpoint = Endpoint::from_static("http://peer").connect_timeout(CONNECT_TIMEOUT);
+        endpoint.executor(self.tasks.clone())
+    }
+}
 
 impl Dialer {
     pub(crate) fn new(network: Arc<dyn Network>, cluster: ClusterId, local: NodeId) -> Self {
@@ -59,38 +99,42 @@ impl Dialer {
         address: &str,
     ) -> (PeerServiceClient<Channel>, Line) {
         let mut channels = self.channels.lock();
-        let current = channels
-            .open
-            .get(&target)
-            .filter(|known| known.address == address);
-        let (channel, line) = if let Some(known) = current {
-            (known.channel.clone(), known.line)
-        } else {
-            channels.opened += 1;
-            let line = Line(channels.opened);
-            let (address, channel) = (address.to_owned(), self.open(target, address.to_owned()));
-            channels.open.insert(
-                target,
-                Known {
-                    address,
-                    channel: channel.clone(),
-                    line,
-                },
-            );
-            (channel, line)
+        let is_usable = |known: &&Known| known.address == address && !known.line.is_clogged();
+        if let Some(known) = channels.get(&target).filter(is_usable) {
+            return (client_on(known.channel.clone()), known.line.clone());
+        }
+        let line = Line::new();
+        let channel = line
+            .endpoint()
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_while_idle(true)
+            .connect_with_connector_lazy(self.connector(target, address.to_owned()));
+        let known = Known {
+            address: address.to_owned(),
+            channel: channel.clone(),
+            line: line.clone(),
         };
+        channels.insert(target, known);
         (client_on(channel), line)
     }
 
     /// A client with a separate connection for a snapshot. On a shared connection, heartbeats would wait behind the
     /// snapshot, and the follower would think that its leader is gone. The client sends no pings on this connection:
     /// the sender must notice silence itself.
-    pub(crate) fn client_apart(&self, target: NodeId, address: &str) -> PeerServiceClient<Channel> {
+    pub(crate) fn client_apart(
+        &self,
+        target: NodeId,
+        address: &str,
+    ) -> (PeerServiceClient<Channel>, Line) {
+        let line = Line::new();
+        let endpoint = line
+            .endpoint()
+            .initial_stream_window_size(PEER_WINDOW_BYTES);
         let connector = self.connector(target, address.to_owned());
-        client_on(
-            endpoint()
-                .initial_stream_window_size(PEER_WINDOW_BYTES)
-                .connect_with_connector_lazy(connector),
+        (
+            client_on(endpoint.connect_with_connector_lazy(connector)),
+            line,
         )
     }
 
@@ -108,14 +152,11 @@ impl Dialer {
 
     /// Notes how a call ended. `Unavailable` means that the node does not answer, or that its replica has stopped.
     /// The next call then opens a new connection, because the old one may lead to the stopped replica for ever.
-    pub(crate) fn note(&self, target: NodeId, line: Line, status: &Status) {
+    pub(crate) fn note(&self, target: NodeId, line: &Line, status: &Status) {
         let mut channels = self.channels.lock();
-        let is_current = channels
-            .open
-            .get(&target)
-            .is_some_and(|known| known.line == line);
-        if status.code() == Code::Unavailable && is_current {
-            channels.open.remove(&target);
+        let is_it = |known: &Known| Arc::ptr_eq(&known.line.users, &line.users);
+        if status.code() == Code::Unavailable && channels.get(&target).is_some_and(is_it) {
+            channels.remove(&target);
         }
     }
 
@@ -128,15 +169,7 @@ impl Dialer {
 
     /// Forgets all connections. Those in use end with their calls.
     pub(crate) fn close(&self) {
-        self.channels.lock().open.clear();
-    }
-
-    fn open(&self, target: NodeId, address: String) -> Channel {
-        endpoint()
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .connect_with_connector_lazy(self.connector(target, address))
+        self.channels.lock().clear();
     }
 
     fn connector(
@@ -156,11 +189,6 @@ impl Dialer {
             }
         })
     }
-}
-
-/// The connector knows the address, so any valid URI will do. [`Network`](conclave_env::Network) does the TLS.
-fn endpoint() -> Endpoint {
-    Endpoint::from_static("http://peer").connect_timeout(CONNECT_TIMEOUT)
 }
 
 fn client_on(channel: Channel) -> PeerServiceClient<Channel> {

@@ -119,7 +119,7 @@ impl Peer {
                 Ok(decode_payload(format, &payload).map_err(|e| garbled(&e))?)
             }
             Ok(Err(status)) => {
-                self.dialer.note(self.to.node, line, &status);
+                self.dialer.note(self.to.node, &line, &status);
                 Err(unreachable(&status).into())
             }
             Err(_) => Err(late(within).into()),

@@ -179,7 +179,7 @@ impl Link {
         let why = match timeout(STREAM_OPEN_MAX, opening).await {
             Ok(Ok(replies)) => self.serve(requests, replies.into_inner()).await,
             Ok(Err(status)) => {
-                self.dialer.note(self.leader, line, &status);
+                self.dialer.note(self.leader, &line, &status);
                 let why = quote(status.message());
                 // Without this pause, each proposal that tries again would open a connection.
                 let _ = timeout(LEADER_PAUSE, self.refuse(&why)).await;

@@ -114,7 +114,7 @@ impl Core {
             last: tiles[tiles.len() - 1].index,
         };
         let silent = |_| Status::deadline_exceeded("it does not answer");
-        let mut client = self.dialer.client_apart(*node, address);
+        let (mut client, _line) = self.dialer.client_apart(*node, address);
         let mut pieces = timeout(SNAPSHOT_SILENCE_MAX, client.tiles(request))
             .await
             .map_err(silent)??

@@ -55,7 +55,7 @@ impl Way {
         drop(frames.try_send(first));
         let (mut client, line) = dialer.client(to.node, &to.address);
         let opened = client.append(ReceiverStream::new(outgoing)).await;
-        let replies = opened.inspect_err(|status| dialer.note(to.node, line, status))?;
+        let replies = opened.inspect_err(|status| dialer.note(to.node, &line, status))?;
         Ok(Self {
             dialer: Arc::clone(dialer),
             to: to.clone(),
@@ -125,7 +125,7 @@ impl Way {
         }
         let reply = ready!(self.replies.poll_next_unpin(cx));
         let reply = reply.unwrap_or_else(|| Err(Status::unavailable("it closed the stream")));
-        Poll::Ready(reply.inspect_err(|status| self.dialer.note(self.to.node, self.line, status)))
+        Poll::Ready(reply.inspect_err(|status| self.dialer.note(self.to.node, &self.line, status)))
     }
 
     fn poll_direct(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Frame>> {
