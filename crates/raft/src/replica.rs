@@ -23,7 +23,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
@@ -44,6 +44,8 @@ pub(crate) struct Core {
     pub(crate) fault: Fault,
     pub(crate) time: Arc<AgreedTime>,
     pub(crate) doubts: Arc<Doubts>,
+    /// See [`Peers::reads`].
+    pub(crate) reads: Arc<AtomicU64>,
     pub(crate) roster: Arc<Roster>,
     /// Whether the cluster has accepted this data directory. Until then, the node neither stores nor votes.
     pub(crate) is_seated: AtomicBool,
@@ -184,7 +186,9 @@ impl Replica {
             dialer: Arc::clone(&dialer),
             machine: machine.clone(),
             doubts: Arc::clone(&doubts),
+            reads: Arc::default(),
         };
+        let reads = Arc::clone(&peers.reads);
         let raft = start_openraft(&config, peers, log_store.clone(), &fault).await?;
         let now = ReplicaStatus::of(&raft.metrics().borrow_watched(), None);
         let status = Arc::new(watch::Sender::new(now));
@@ -207,6 +211,7 @@ impl Replica {
             fault,
             time,
             doubts,
+            reads,
             roster,
             status,
         });

@@ -3,22 +3,23 @@
 //!
 //! Without streams, each append would cost a call, and would wait until the follower's disk has finished the one before.
 
-use super::out::{Peer, garbled, late, unreachable};
+use super::out::{Peer, Rpc, garbled, late, unreachable};
 use super::way::Way;
 use crate::codec::{decode_payload, encode_payload};
 use crate::limits::{APPEND_PATIENCE, COMMIT_NEWS_HELD_MAX, LINK_BYTES_PER_MS_MIN, WAY_IDLE_MAX};
-use crate::types::{LogId, Types};
+use crate::types::{LogId, Types, Vote};
 use conclave_proto::peer::v1::{Frame, Kind};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use tonic::{Code, Status};
+use tonic::Status;
 
-type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Answer = Rpc<StreamAppendResult<Types>>;
 
 /// Returns the answers to `requests` in order, up to the first error. The first request opens the stream to the follower.
 ///
@@ -45,12 +46,19 @@ where
 }
 
 struct UnderWay {
-    term: u64,
+    vote: Vote,
     prev: Option<LogId>,
     last: Option<LogId>,
     /// When this request was sent, or when the one before it was answered, whichever is later.
     since: Instant,
     patience: Duration,
+    /// How many reads had begun when this request was sent.
+    reads: u64,
+    /// Whether a read began after this request was sent, and before news of a commit with the same `last`.
+    ///
+    /// openraft takes an answer for the answer to all requests that end with the same entry. So the answer to this request would
+    /// confirm that read, although the follower may have given it before the read, and has elected another leader since.
+    hides_a_read: bool,
 }
 
 impl UnderWay {
@@ -103,7 +111,9 @@ where
             let end = deadline.unwrap_or_else(|| Instant::now() + WAY_IDLE_MAX);
             tokio::select! {
                 biased;
-                reply = way.reply() => return Some(self.take(reply)),
+                reply = way.reply() => if let Some(answer) = self.take(reply).transpose() {
+                    return Some(answer);
+                },
                 request = self.requests.next(), if has_room && !self.requests.is_done() => {
                     self.send_or_hold(request);
                 }
@@ -122,7 +132,7 @@ where
     /// carry it too. One answer then counts for both requests.
     fn send_or_hold(&mut self, request: Option<AppendEntriesRequest<Types>>) {
         match request {
-            Some(request) if request.entries.is_empty() => {
+            Some(request) if request.entries.is_empty() && !self.mark_hidden_read(&request) => {
                 let until = self.held.take().map(|(_, until)| until);
                 let until = until.unwrap_or_else(|| Instant::now() + COMMIT_NEWS_HELD_MAX);
                 self.held = Some((request, until));
@@ -133,6 +143,18 @@ where
             }
             None => self.send_held(),
         }
+    }
+
+    /// Marks the requests that [hide a read](UnderWay::hides_a_read) because of this news. Returns whether there are any.
+    fn mark_hidden_read(&mut self, news: &AppendEntriesRequest<Types>) -> bool {
+        let reads = self.peer.reads.load(Ordering::SeqCst);
+        let alike = self.under_way.iter_mut().rev();
+        let alike = alike.take_while(|it| it.last == news.prev_log_id);
+        let mut is_hidden = false;
+        for earlier in alike.filter(|it| it.reads != reads) {
+            (earlier.hides_a_read, is_hidden) = (true, true);
+        }
+        is_hidden
     }
 
     fn send_held(&mut self) {
@@ -171,51 +193,60 @@ where
         let payload = encode_payload(request);
         let bytes = u64::try_from(payload.len()).expect("a length fits 64 bits");
         self.under_way.push_back(UnderWay {
-            term: request.vote.leader_id.term,
+            vote: request.vote,
             prev,
             last,
             since: Instant::now(),
             patience: patience + Duration::from_millis(bytes / LINK_BYTES_PER_MS_MIN),
+            reads: self.peer.reads.load(Ordering::SeqCst),
+            hides_a_read: false,
         });
         let Peer { dialer, to, .. } = &self.peer;
         to.frame(dialer, Kind::AppendEntries, payload)
     }
 
-    fn take(&mut self, reply: Result<Frame, Status>) -> Answer {
-        let frame = reply.map_err(|status| unreachable(&status))?;
-        let Some(UnderWay {
-            term, prev, last, ..
-        }) = self.under_way.pop_front()
-        else {
-            let status = Status::new(Code::Internal, "it answers what it was not asked");
-            return Err(unreachable(&status).into());
+    /// `None` if the answer tells openraft nothing yet. The answer to a later request then counts for both.
+    fn take(&mut self, reply: Result<Frame, Status>) -> Rpc<Option<StreamAppendResult<Types>>> {
+        let refuse = |status: Status| RPCError::from(unreachable(&status));
+        let frame = reply.map_err(refuse)?;
+        let Some(asked) = self.under_way.pop_front() else {
+            return Err(refuse(Status::internal("it answers what it was not asked")));
         };
         if let Some(next) = self.under_way.front_mut() {
             next.since = Instant::now();
         }
-        let answer: AppendEntriesResponse<Types> =
-            decode_payload(frame.format, &frame.payload).map_err(|error| garbled(&error))?;
-        // Only requests with entries fail here. News of a commit and heartbeats go on.
-        if matches!(answer, AppendEntriesResponse::Success)
-            && last > prev
-            && self.peer.machine.is_left_behind(last)
-        {
-            let why = Status::out_of_range("it is too far behind, and needs a snapshot");
-            return Err(unreachable(&why).into());
-        }
+        let (term, prev, last) = (asked.vote.leader_id.term, asked.prev, asked.last);
         let (doubts, follower) = (&self.peer.doubts, self.peer.to.node);
-        let checked = match &answer {
+        let answer = decode_payload(frame.format, &frame.payload).map_err(|it| garbled(&it))?;
+        let answer: AppendEntriesResponse<Types> = match answer {
+            // Only requests with entries fail here. News of a commit and heartbeats go on.
+            AppendEntriesResponse::Success
+                if last > prev && self.peer.machine.is_left_behind(last) =>
+            {
+                let why = "it is too far behind, and needs a snapshot";
+                return Err(refuse(Status::out_of_range(why)));
+            }
             AppendEntriesResponse::Success => {
                 doubts.note_confirmed(follower, term, last);
-                Ok(())
+                if asked.hides_a_read {
+                    return Ok((last > prev).then_some(Ok(prev)));
+                }
+                answer
             }
-            AppendEntriesResponse::Conflict => doubts.check_conflict(follower, term, prev),
-            AppendEntriesResponse::HigherVote(vote) => doubts.check_vote(follower, vote),
-            AppendEntriesResponse::PartialSuccess(_) => {
-                Err(Status::internal("it says that it took a part"))
+            AppendEntriesResponse::Conflict => {
+                doubts
+                    .check_conflict(follower, term, prev)
+                    .map_err(refuse)?;
+                answer
+            }
+            AppendEntriesResponse::HigherVote(vote) if vote > asked.vote => {
+                AppendEntriesResponse::HigherVote(self.peer.believe(vote, term)?)
+            }
+            // After such a vote, openraft would send this follower nothing more.
+            AppendEntriesResponse::HigherVote(_) | AppendEntriesResponse::PartialSuccess(_) => {
+                return Err(refuse(Status::internal("no follower gives its answer")));
             }
         };
-        checked.map_err(|status| unreachable(&status))?;
-        Ok(answer.into_stream_result(prev, last))
+        Ok(Some(answer.into_stream_result(prev, last)))
     }
 }

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Request, Status};
@@ -38,6 +39,8 @@ pub(crate) struct Peers {
     pub(crate) machine: StateMachine,
     /// Checks the answers.
     pub(crate) doubts: Arc<Doubts>,
+    /// Counts the reads for which this node has asked a quorum.
+    pub(crate) reads: Arc<AtomicU64>,
 }
 
 impl RaftNetworkFactory<Types> for Peers {
@@ -50,6 +53,7 @@ impl RaftNetworkFactory<Types> for Peers {
             dialer: Arc::clone(&self.dialer),
             machine: self.machine.clone(),
             doubts: Arc::clone(&self.doubts),
+            reads: Arc::clone(&self.reads),
             to: Destination { node, address },
         }
     }
@@ -60,6 +64,7 @@ pub(crate) struct Peer {
     pub(super) dialer: Arc<Dialer>,
     pub(super) machine: StateMachine,
     pub(super) doubts: Arc<Doubts>,
+    pub(super) reads: Arc<AtomicU64>,
     pub(super) to: Destination,
 }
 
@@ -133,15 +138,24 @@ impl Peer {
         request: VoteRequest<Types>,
         within: Duration,
     ) -> Rpc<VoteResponse<Types>> {
-        let answer: VoteResponse<Types> = self.call(kind, request, within).await?;
-        self.believe(&answer.vote)?;
+        // A pre-vote is for the next term.
+        let term = request.vote.leader_id.term - u64::from(kind == Kind::PreVote);
+        let mut answer: VoteResponse<Types> = self.call(kind, request, within).await?;
+        answer.vote = self.believe(answer.vote, term)?;
         Ok(answer)
     }
 
-    /// Fails if no node can have the vote that the other node reports.
-    fn believe(&self, vote: &Vote) -> Rpc<()> {
-        let checked = self.doubts.check_vote(self.to.node, vote);
-        checked.map_err(|status| unreachable(&status).into())
+    /// The vote to pass on to openraft, if the other node reports `vote` to a request that this node sent in `term`.
+    ///
+    /// With a later vote for itself, this node would panic, or lead without an election. An honest node reports such a vote if a
+    /// liar has told it so. Without its term, the two might never elect a leader again. So this node believes only the term.
+    pub(super) fn believe(&self, vote: Vote, term: u64) -> Rpc<Vote> {
+        let checked = self.doubts.check_vote(self.to.node, &vote);
+        checked.map_err(|status| unreachable(&status))?;
+        if vote.leader_id.node_id == self.dialer.local.0 && vote.leader_id.term > term {
+            return Ok(Vote::new(vote.leader_id.term, self.to.node.0));
+        }
+        Ok(vote)
     }
 }
 
@@ -213,10 +227,9 @@ impl RaftNetworkV2<Types> for Peer {
         match select(pin!(cancel), pin!(sending)).await {
             Either::Left((closed, _)) => Err(closed.into()),
             Either::Right((answer, _)) => {
-                let answer = answer?;
-                self.believe(&answer.vote)?;
+                let vote = self.believe(answer?.vote, term)?;
                 self.doubts.note_confirmed(self.to.node, term, last);
-                Ok(answer)
+                Ok(SnapshotResponse::new(vote))
             }
         }
     }

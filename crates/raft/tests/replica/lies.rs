@@ -2,38 +2,25 @@
 
 use crate::impostors::{Vote, frame_to};
 use crate::peer_port::client;
-use crate::support::{Cluster, form, grant, is_done};
-use conclave_core::{NodeId, TimeMs};
-use conclave_env::{Audience, Network as _};
-use conclave_proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
-use conclave_proto::peer::v1::{
-    ClockReply, ClockRequest, DigestReply, DigestRequest, Frame, Kind, ProposeReply,
-    ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, TilesReply,
-    TilesRequest,
-};
-use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use crate::support::{Cluster, grant, is_done};
+use conclave_core::TimeMs;
+use conclave_proto::peer::v1::Kind;
+use futures::stream;
 use serde::Serialize;
-use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
-use std::time::Duration;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::Code;
 
 /// Term and node of the leader, and the index.
-type LogId = ((u64, u64), u64);
+pub(crate) type LogId = ((u64, u64), u64);
 
-const NO_ENTRY: Option<LogId> = None;
-const LAST_TERM: u64 = u64::MAX;
+pub(crate) const NO_ENTRY: Option<LogId> = None;
+pub(crate) const LAST_TERM: u64 = u64::MAX;
 /// A term later than any other in a test, but still possible by the clocks of the test.
 const LATER: u64 = 900;
 
 /// Marks an entry whose payload is a command.
 const COMMAND: u8 = 1;
 /// A follower's answer that it has the entries.
-const SUCCESS: u8 = 0;
+pub(crate) const SUCCESS: u8 = 0;
 
 /// Node 3 sends an append to another node, which must refuse it.
 async fn refuses(cluster: &Cluster, node: u64, append: &impl Serialize) {
@@ -155,123 +142,4 @@ async fn a_burst_of_appends_is_taken_in_order() {
             "append {number}"
         );
     }
-}
-
-/// Node 3, which answers every question with this function.
-struct Liar(Arc<dyn Fn(&Frame) -> Frame + Send + Sync>);
-
-/// Forms a cluster of nodes 1 and 2 and a liar, who answers until the returned task ends.
-async fn with_liar(liar: Liar) -> (Cluster, JoinSet<()>) {
-    let mut cluster = Cluster::prepare(3).await;
-    let network = cluster.wires.of(NodeId(3));
-    let incoming = network.listen("node-3:1", Audience::Peers).await.unwrap();
-    let server = tonic::transport::Server::builder().add_service(PeerServiceServer::new(liar));
-    let mut serving = JoinSet::new();
-    serving.spawn(async { server.serve_with_incoming(incoming).await.unwrap() });
-    for node in [1, 2] {
-        cluster.run(node).await;
-    }
-    cluster.propose(1, form()).await.unwrap();
-    (cluster, serving)
-}
-
-async fn propose_in_turn(cluster: &Cluster, numbers: Range<u64>) {
-    for number in numbers {
-        let outcome = cluster.propose(1 + number % 2, grant(number)).await;
-        assert!(is_done(&outcome.unwrap()));
-    }
-    cluster.converge().await;
-}
-
-fn answer_with_the_last_term(asked: &Frame) -> Frame {
-    let vote: Vote = ((LAST_TERM, 3), false);
-    if asked.kind() == Kind::AppendEntries {
-        /// A follower's answer that it knows a higher vote.
-        const HIGHER_VOTE: u8 = 3;
-        return frame_to(asked.source, 3, asked.kind(), &(HIGHER_VOTE, vote));
-    }
-    frame_to(asked.source, 3, asked.kind(), &(vote, false, NO_ENTRY))
-}
-
-#[tonic::async_trait]
-impl PeerService for Liar {
-    type AppendStream = BoxStream<'static, Result<Frame, Status>>;
-    type InstallSnapshotStream = BoxStream<'static, Result<SnapshotReply, Status>>;
-    type ProposeStream = BoxStream<'static, Result<ProposeReply, Status>>;
-
-    type TilesStream = BoxStream<'static, Result<TilesReply, Status>>;
-
-    async fn tiles(&self, _: Request<TilesRequest>) -> Result<Response<Self::TilesStream>, Status> {
-        Err(Status::not_found("no tiles"))
-    }
-
-    async fn call(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        Ok(Response::new(self.0(&request.into_inner())))
-    }
-
-    async fn append(
-        &self,
-        request: Request<Streaming<Frame>>,
-    ) -> Result<Response<Self::AppendStream>, Status> {
-        let answer = Arc::clone(&self.0);
-        let answers = request
-            .into_inner()
-            .map(move |frame| frame.map(|it| answer(&it)));
-        Ok(Response::new(answers.boxed()))
-    }
-
-    async fn install_snapshot(
-        &self,
-        _: Request<Streaming<SnapshotChunk>>,
-    ) -> Result<Response<Self::InstallSnapshotStream>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn propose(
-        &self,
-        _: Request<Streaming<ProposeRequest>>,
-    ) -> Result<Response<Self::ProposeStream>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn read_index(
-        &self,
-        _: Request<ReadIndexRequest>,
-    ) -> Result<Response<ReadIndexReply>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn clock(&self, _: Request<ClockRequest>) -> Result<Response<ClockReply>, Status> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn digest(&self, _: Request<DigestRequest>) -> Result<Response<DigestReply>, Status> {
-        Err(Status::unimplemented(""))
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_node_believes_such_a_term_in_an_answer() {
-    let (cluster, _liar) = with_liar(Liar(Arc::new(answer_with_the_last_term))).await;
-    propose_in_turn(&cluster, 1..21).await;
-}
-
-/// A follower whose disk was replaced by an older copy says the same.
-#[tokio::test(start_paused = true)]
-async fn a_leader_goes_on_if_a_follower_denies_entries_that_it_has_confirmed() {
-    const CONFLICT: u8 = 2;
-    let says = Arc::new(AtomicU8::new(SUCCESS));
-    let said = Arc::clone(&says);
-    let answer = move |asked: &Frame| match asked.kind() {
-        Kind::AppendEntries => frame_to(asked.source, 3, asked.kind(), &said.load(Relaxed)),
-        _ => answer_with_the_last_term(asked),
-    };
-    let (cluster, _liar) = with_liar(Liar(Arc::new(answer))).await;
-    propose_in_turn(&cluster, 1..11).await;
-    let term = cluster.replica(1).status().term;
-    says.store(CONFLICT, Relaxed);
-    // Heartbeats and entries take different streams.
-    sleep(Duration::from_secs(2)).await;
-    propose_in_turn(&cluster, 11..21).await;
-    assert_eq!(cluster.replica(1).status().term, term);
 }

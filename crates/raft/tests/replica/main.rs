@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod agreement;
+mod answers;
 mod archive;
 mod catching_up;
 mod clocks;
