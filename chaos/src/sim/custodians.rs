@@ -26,6 +26,8 @@ use tonic::Code;
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 /// How long custodians wait for an answer of a node.
 const PATIENCE: Duration = Duration::from_millis(1_500);
+/// Longer than a node waits for the record of a cancellation.
+const DEAF: Duration = Duration::from_secs(4);
 
 struct Set {
     confirmations: Vec<(&'static str, v1::ConfirmRequest)>,
@@ -300,7 +302,9 @@ impl Custodians {
                 return false;
             }
             let hurried = self.desk.0.lock().is_hurried;
-            if !hurried && self.rng.random_ratio(1, 10) {
+            if !hurried && self.shared.plan.has_deaf_cancels() && self.rng.random_ratio(1, 3) {
+                self.cancel_at_deaf_node(&custodian, node).await;
+            } else if !hurried && self.rng.random_ratio(1, 10) {
                 self.desk.count("unseal cancelled");
                 // Often too short to learn whether the attempt was cancelled.
                 let patience = Duration::from_millis(self.rng.random_range(20..=300));
@@ -310,6 +314,15 @@ impl Custodians {
             }
         }
         false
+    }
+
+    /// The cancellation is committed, but the node does not learn this before it gives up waiting.
+    async fn cancel_at_deaf_node(&mut self, custodian: &str, node: u64) {
+        self.desk.count("unseal cancelled at a deaf node");
+        self.desk.0.lock().to_deafen = Some((node, DEAF));
+        let client = self.client(custodian, node);
+        let cancelling = client.cancel_unseal(v1::CancelRequest::default());
+        let _ = tokio::join!(cancelling, sleep(DEAF + 2 * PATIENCE));
     }
 
     async fn seal(&mut self, node: u64) {

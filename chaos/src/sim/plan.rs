@@ -244,6 +244,11 @@ impl Plan {
         }
     }
 
+    /// Whether a node stops hearing the others while it cancels an unseal attempt.
+    pub fn has_deaf_cancels(&self) -> bool {
+        self.seed % 10 == 5 && !self.faults.is_empty()
+    }
+
     pub fn healing_from(&self) -> Duration {
         self.length.saturating_sub(HEALING)
     }

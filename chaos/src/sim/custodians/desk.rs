@@ -4,6 +4,7 @@ use conclave_client::v1;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Connects the custodians with the rest of the simulator: requests of the nemesis, counts for the report, and the
 /// secrets to search for on disks.
@@ -14,6 +15,7 @@ pub(crate) struct Desk(pub(super) Arc<Mutex<Papers>>);
 pub(super) struct Papers {
     pub(super) seals: Vec<u64>,
     pub(super) busy: Vec<u64>,
+    pub(super) to_deafen: Option<(u64, Duration)>,
     pub(super) secrets: Vec<(&'static str, Vec<u8>)>,
     seen: BTreeMap<&'static str, u64>,
     pub(super) is_hurried: bool,
@@ -28,6 +30,11 @@ impl Desk {
     /// Nodes that are being unsealed or hold the ceremony now.
     pub(crate) fn busy(&self) -> Vec<u64> {
         self.0.lock().busy.clone()
+    }
+
+    /// The node that should stop hearing the other nodes now, and for how long.
+    pub(crate) fn take_node_to_deafen(&self) -> Option<(u64, Duration)> {
+        self.0.lock().to_deafen.take()
     }
 
     /// All shares that were ever given out, and their root keys.

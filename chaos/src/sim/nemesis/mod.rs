@@ -129,6 +129,7 @@ impl Nemesis {
             self.crash(field, node, FaultKind::CrashAtCeremony, down);
         }
         self.break_transfer(field);
+        self.deafen(field);
         if field.at >= self.next && !self.plan.faults.is_empty() {
             let mean = self.plan.fault_every.as_secs_f64();
             let pause = -mean * (1.0 - self.rng.random::<f64>()).ln();

@@ -75,6 +75,17 @@ impl Nemesis {
         self.spoil(field, kind, &links, wrong, until);
     }
 
+    /// If the custodians ask for it, the messages of all other nodes to one node are lost.
+    pub(super) fn deafen(&mut self, field: &mut Field<'_, '_>) {
+        let Some((node, time)) = self.desk.take_node_to_deafen() else {
+            return;
+        };
+        let links = self.links_of(node).into_iter();
+        let inward: Vec<_> = links.map(|(own, other)| (other, own)).collect();
+        let (kind, until) = (FaultKind::PartitionOneWay, field.at + time);
+        self.spoil(field, kind, &inward, Wrong::CutOneWay, until);
+    }
+
     pub(super) fn groups(&mut self) -> Vec<(usize, usize)> {
         let nodes = usize::try_from(self.plan.nodes).expect("few nodes");
         let side: Vec<bool> = (0..nodes).map(|_| self.rng.random()).collect();
