@@ -33,7 +33,8 @@ pub const LINK_BYTES_PER_MS_MIN: u64 = 100;
 /// Bytes on their way on one stream of a peer connection. The server of the peer port uses this. Heartbeats and pings wait behind
 /// these bytes. Even on the slowest link, pings wait no longer than [`KEEP_ALIVE_TIMEOUT`].
 pub const PEER_WINDOW_BYTES: u32 = 128 << 10;
-/// Tasks of a peer connection beyond those of its calls. It needs a few for itself. With more, a node opens a new connection.
+/// The most tasks that a peer connection may run besides those of its open calls. The connection needs a few itself. Above this
+/// limit, the node opens a new connection.
 pub const LINE_SPARE_TASKS_MAX: usize = 16;
 /// After so many answered appends, a leader opens a direct connection to the follower.
 pub const APPENDS_BEFORE_DIRECT: usize = 8;

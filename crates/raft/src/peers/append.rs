@@ -54,9 +54,9 @@ struct UnderWay {
     patience: Duration,
     /// How many reads had begun when this request was sent.
     reads: u64,
-    /// Whether a read began after this request was sent, and before news of a commit with the same `last`.
+    /// Whether this request was sent, then a read began, and then openraft gave us news of a commit with the same `last`.
     ///
-    /// openraft takes an answer for the answer to all requests that end with the same entry. So the answer to this request would
+    /// openraft counts one answer for all requests that end with the same entry. So the answer to this request would
     /// confirm that read, although the follower may have given it before the read, and has elected another leader since.
     hides_a_read: bool,
 }

@@ -37,8 +37,7 @@ struct Known {
 
 /// Keeps a channel alive. Hold it as long as a call lasts: the connection and all its tasks end with the last clone.
 ///
-/// hyper does not end a call that we have given up while it waits to send. So a node that reads nothing could make us keep all that
-/// we ever tried to send it.
+/// hyper keeps an abandoned call alive while the call waits to send. If a peer never read, all unsent data would stay in memory.
 #[derive(Clone)]
 pub(crate) struct Line {
     tasks: Tasks,

@@ -109,8 +109,8 @@ impl Doubts {
         *confirmed = (term, last.index).max(*confirmed);
     }
 
-    /// Refuses the answer that the follower lacks the entry `lacked`, if it has confirmed this entry in the same term. openraft
-    /// would panic. In a later term the answer may be true, because another leader may have replaced the entry meanwhile.
+    /// The follower says that it lacks the entry `lacked`. Fails if it has confirmed this entry in the same term, because openraft
+    /// would panic. In a later term the answer may be true: another leader may have replaced the entry meanwhile.
     pub(super) fn check_conflict(
         &self,
         follower: NodeId,

@@ -147,8 +147,9 @@ impl Peer {
 
     /// The vote to pass on to openraft, if the other node reports `vote` to a request that this node sent in `term`.
     ///
-    /// With a later vote for itself, this node would panic, or lead without an election. An honest node reports such a vote if a
-    /// liar has told it so. Without its term, the two might never elect a leader again. So this node believes only the term.
+    /// With a later vote for itself, this node would panic, or lead without an election. An honest node can report such a vote
+    /// too, after a liar has sent it. If this node ignored the whole vote, the two might never elect a leader again. So it believes
+    /// only the term.
     pub(super) fn believe(&self, vote: Vote, term: u64) -> Rpc<Vote> {
         let checked = self.doubts.check_vote(self.to.node, &vote);
         checked.map_err(|status| unreachable(&status))?;

@@ -187,7 +187,7 @@ async fn a_leader_goes_on_if_a_follower_denies_entries_that_it_has_confirmed() {
 
 /// The node would panic, or lead the later term without an election.
 #[tokio::test(start_paused = true)]
-async fn no_node_believes_that_it_stands_in_a_later_term() {
+async fn no_node_believes_a_vote_for_itself_in_a_later_term() {
     for is_elected in [false, true] {
         let lie = move |it: &Frame| refuse(it, ((term_of(it) + 1, it.source), is_elected));
         let (script, lies) = turncoat(lie);
@@ -210,7 +210,7 @@ async fn no_node_believes_that_it_stands_in_a_later_term() {
     }
 }
 
-/// Otherwise the leader would send this follower nothing more, and would keep its whole log for him.
+/// Otherwise the leader would send this follower nothing more, and would keep its whole log for it.
 #[tokio::test(start_paused = true)]
 async fn a_follower_gets_entries_again_after_it_named_a_vote_that_is_not_higher() {
     let appends = Arc::new(AtomicU64::new(0));
@@ -286,7 +286,7 @@ async fn answers_to_earlier_appends_do_not_confirm_a_read() {
         sleep(2 * MOMENT).await;
         leader.read_index(end).await
     };
-    // The first answer commits an entry. The news of this is younger than the read, and ends like the second append.
+    // The first answer commits an entry. So the news of this commit comes after the read, with the last entry of the second append.
     let answers = async {
         for _ in 0..2 {
             sleep(4 * MOMENT).await;
