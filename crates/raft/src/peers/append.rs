@@ -244,7 +244,8 @@ where
             }
             // After such a vote, openraft would send this follower nothing more.
             AppendEntriesResponse::HigherVote(_) | AppendEntriesResponse::PartialSuccess(_) => {
-                return Err(refuse(Status::internal("no follower gives its answer")));
+                let why = "it reports a partial success, or a higher vote that is not higher";
+                return Err(refuse(Status::internal(why)));
             }
         };
         Ok(Some(answer.into_stream_result(prev, last)))

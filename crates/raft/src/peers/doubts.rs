@@ -119,7 +119,7 @@ impl Doubts {
     ) -> Result<(), Status> {
         let confirmed = self.confirmed.lock().get(&follower).copied();
         let why = match (lacked, confirmed) {
-            (None, _) => "it refuses to begin at the beginning".to_owned(),
+            (None, _) => "it reports a conflict before the first entry".to_owned(),
             (Some(lacked), Some((then, last))) if then == term && lacked.index <= last => {
                 format!("it denies entry {lacked}, which it has confirmed: replace that node")
             }
