@@ -11,7 +11,7 @@ use crate::replica::{Reads, ReplicaSlot};
 use crate::watch::{Stage, Watch};
 use conclave_core::access::Effect;
 use conclave_core::{
-    Actor, Authentication, Body, Change, Command, CredentialId, Later, LogIndex, Outcome,
+    Actor, Authentication, Body, Change, Command, CredentialId, Custody, Later, LogIndex, Outcome,
     PrincipalName, Refusal, RequestId, Write, Written,
 };
 use conclave_env::{Env, Remote, RemoteIdentity, Turns};
@@ -303,10 +303,25 @@ impl NodeContext {
     ) -> Result<Arc<Unsealed>, ServiceError> {
         let unsealed = self.seal.unsealed()?;
         self.check_state(replica, deadline).await?;
+        self.check_root_key(replica, &unsealed)?;
         Ok(unsealed)
     }
 
-    /// The error when the log refused a command because its material was wrapped under an earlier root key or KEK.
+    /// Refuses the keys of a ceremony that was held again. It takes a moment until the node notices this and seals itself. Meanwhile
+    /// all new material would look tampered with.
+    pub(crate) fn check_root_key(
+        &self,
+        replica: &Replica,
+        keys: &Unsealed,
+    ) -> Result<(), ServiceError> {
+        let first_set = replica.with_state(|state| state.custody().map(Custody::first_set));
+        if first_set.is_some_and(|it| it != keys.set()) {
+            return Err(self.root_key_replaced());
+        }
+        Ok(())
+    }
+
+    /// The error when this node still has an earlier root key or KEK.
     /// This node will seal itself, or take the new KEK, as soon as it notices.
     pub(crate) fn root_key_replaced(&self) -> ServiceError {
         ServiceError::Sealed {

@@ -228,6 +228,8 @@ impl NodeContext {
             let replica = self.replica.get()?;
             self.check_state(&replica, caller.deadline).await?;
             let (mut record, decided) = self.decide(&replica, caller, &it, round);
+            // After the decision: a state that has the key also has its ceremony.
+            self.check_root_key(&replica, &unsealed)?;
             stopwatch.note_key(&record);
             stopwatch.lap(Stage::Decide);
             if let Err(unknown @ (ServiceError::UnknownKeyId | ServiceError::UnknownDataKey(_))) =

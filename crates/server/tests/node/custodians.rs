@@ -86,3 +86,26 @@ async fn a_key_under_a_replaced_root_key_is_refused_as_by_a_sealed_node() {
     let refused = cluster[0].keys("admin").create_key(key("demo/stale")).await;
     assert_eq!(reason(&refused.unwrap_err()), "NODE_SEALED");
 }
+
+/// The node cannot unwrap the new material, but nobody has tampered with it.
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_replaced_root_key_refuses_uses_as_a_sealed_node() {
+    let mut cluster = World::cluster(3).await;
+    for name in CUSTODIANS {
+        cluster[0].join(name).await;
+    }
+    cluster[0].init(&CUSTODIANS).await.unwrap();
+    cluster[1].hold_ceremony().await;
+    cluster[1].grant("app", "demo").await;
+    cluster[1]
+        .create("demo/new", wire::Protection::Software)
+        .await;
+    // After this read, the node has the key.
+    cluster[0].log().await;
+    let refused = cluster[0]
+        .encrypt("app", "demo/new", b"x")
+        .await
+        .unwrap_err();
+    assert_eq!(reason(&refused), "NODE_SEALED");
+    assert!(refused.message().contains("a moment ago"), "{refused}");
+}
