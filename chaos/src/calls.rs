@@ -234,6 +234,8 @@ impl Caller {
             Transition::Activate => client.activate_key(request).await,
             Transition::Suspend => client.suspend_key(request).await,
             Transition::Resume => client.resume_key(request).await,
+            Transition::Disable => client.disable_key(request).await,
+            Transition::Enable => client.enable_key(request).await,
             Transition::Deactivate => client.deactivate_key(request).await,
             Transition::MarkCompromised => client.mark_key_compromised(request).await,
             Transition::CancelDestruction => client.cancel_key_destruction(request).await,

@@ -34,6 +34,8 @@ pub(crate) struct Model {
     used: BTreeSet<(String, u32)>,
     /// When a scheduled destruction is due, by key and version (0: the whole key).
     dates: BTreeMap<(String, u32), u64>,
+    /// The last state other than DISABLED and `DESTROY_SCHEDULED` that a step has left, by key and version.
+    earlier: BTreeMap<(String, u32), KeyState>,
     /// When the primary version was made, by key.
     made: BTreeMap<String, u64>,
     /// Rotation periods in milliseconds, by key.

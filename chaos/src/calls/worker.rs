@@ -194,6 +194,7 @@ impl Worker {
             .rng
             .random_ratio(1, 4)
             .then(|| self.rng.random_range(1..=3));
+        let transition = self.varied(transition, &key, version);
         Some(Asked::Transition {
             key,
             version,

@@ -12,7 +12,7 @@ use super::Invariant;
 use crate::evidence::{Evidence, Leaf};
 use crate::history::{Answer, Asked, Call, History, KeySeen};
 use crate::named::is_alias;
-use conclave_core::{AuditRecord, Transition};
+use conclave_core::{AuditRecord, KeyState, Transition};
 use rules::outcomes;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,9 @@ const CALLS_MAX: usize = 256;
 const PLACES_MAX: usize = 60_000;
 
 /// `None`: the key does not exist.
-type Object = Option<KeySeen>;
+type Object = Option<(KeySeen, Earlier)>;
+/// The states to which a key (`None`) and its versions return. No answer shows them.
+type Earlier = BTreeMap<Option<u32>, KeyState>;
 
 struct Step<'a> {
     call: &'a Call,
@@ -269,7 +271,7 @@ fn search(steps: &[Step<'_>]) -> Option<Outcome> {
 mod tests {
     use super::*;
     use crate::history::{Encrypted, Recorder};
-    use conclave_core::{AuditOutcome, KeyState};
+    use conclave_core::AuditOutcome;
     use std::time::Duration;
 
     fn judge(recorder: &Recorder) -> Vec<String> {

@@ -9,24 +9,30 @@ use std::collections::BTreeMap;
 /// Waiting period of every destruction in these runs.
 const DAY_MS: u64 = 86_400_000;
 
-fn after(state: KeyState, transition: Transition) -> Option<KeyState> {
+fn after(state: KeyState, earlier: KeyState, transition: Transition) -> Option<KeyState> {
+    use KeyState::{
+        Active, Compromised, Deactivated, DestroyScheduled, Destroyed, Disabled, PreActive,
+        Suspended,
+    };
     match (transition, state) {
-        (Transition::Activate, KeyState::PreActive) | (Transition::Resume, KeyState::Suspended) => {
-            Some(KeyState::Active)
-        }
-        (Transition::Suspend, KeyState::Active) => Some(KeyState::Suspended),
-        (Transition::Deactivate, KeyState::Active | KeyState::Suspended) => {
-            Some(KeyState::Deactivated)
-        }
-        (Transition::MarkCompromised, KeyState::Active | KeyState::Suspended) => {
-            Some(KeyState::Compromised)
-        }
+        (Transition::Activate, PreActive) | (Transition::Resume, Suspended) => Some(Active),
+        (Transition::Suspend, Active) => Some(Suspended),
+        (Transition::Disable, Active | Suspended) => Some(Disabled),
+        (Transition::Deactivate, Active | Suspended | Disabled) => Some(Deactivated),
+        (Transition::MarkCompromised, Active | Suspended | Disabled) => Some(Compromised),
         (
             Transition::ScheduleDestruction,
-            KeyState::PreActive | KeyState::Deactivated | KeyState::Compromised,
-        ) => Some(KeyState::DestroyScheduled),
-        (Transition::CancelDestruction, KeyState::DestroyScheduled) => Some(KeyState::Deactivated),
-        (Transition::Destroy, KeyState::DestroyScheduled) => Some(KeyState::Destroyed),
+            PreActive | Active | Suspended | Disabled | Deactivated | Compromised,
+        ) => Some(DestroyScheduled),
+        (Transition::CancelDestruction, DestroyScheduled)
+            if matches!(earlier, Active | Suspended) =>
+        {
+            Some(Disabled)
+        }
+        (Transition::CancelDestruction, DestroyScheduled) | (Transition::Enable, Disabled) => {
+            Some(earlier)
+        }
+        (Transition::Destroy, DestroyScheduled) => Some(Destroyed),
         _ => None,
     }
 }
@@ -36,6 +42,8 @@ fn transition_of(operation: &str) -> Option<Transition> {
         "ActivateKey" => Transition::Activate,
         "SuspendKey" => Transition::Suspend,
         "ResumeKey" => Transition::Resume,
+        "DisableKey" => Transition::Disable,
+        "EnableKey" => Transition::Enable,
         "DeactivateKey" => Transition::Deactivate,
         "MarkKeyCompromised" => Transition::MarkCompromised,
         "CancelKeyDestruction" => Transition::CancelDestruction,
@@ -62,6 +70,9 @@ impl Model {
         Some(match operation {
             "CreateKey" if !may(self, "create") => Err("PERMISSION_DENIED"),
             "ScheduleKeyDestruction" if !may(self, "destroy") => Err("PERMISSION_DENIED"),
+            "ScheduleKeyDestruction" if self.is_in_service(record) && !may(self, "state") => {
+                Err("PERMISSION_DENIED")
+            }
             "CreateKey" => self.create(record, history),
             "RotateKey" | "SetKeyRotation" if !may(self, "rotate") => Err("PERMISSION_DENIED"),
             "RotateKey" if own && !self.is_due(record) => Err("NOT_ITS_DATE"),
@@ -152,14 +163,31 @@ impl Model {
         version: u32,
         transition: Transition,
     ) -> Result<(), Reason> {
+        let place = (key.to_owned(), version);
         let key = self.keys.get_mut(key).ok_or("KEY_NOT_FOUND")?;
         let state = if version == 0 {
             &mut key.state
         } else {
             key.versions.get_mut(&version).ok_or("VERSION_NOT_FOUND")?
         };
-        *state = after(*state, transition).ok_or("KEY_STATE")?;
+        let earlier = self.earlier.entry(place).or_insert(*state);
+        if !matches!(state, KeyState::Disabled | KeyState::DestroyScheduled) {
+            *earlier = *state;
+        }
+        *state = after(*state, *earlier, transition).ok_or("KEY_STATE")?;
         Ok(())
+    }
+
+    fn is_in_service(&self, record: &AuditRecord) -> bool {
+        let key = self.keys.get(&record.key);
+        let state = key.and_then(|key| match record.version {
+            0 => Some(&key.state),
+            number => key.versions.get(&number),
+        });
+        matches!(
+            state,
+            Some(KeyState::Active | KeyState::Suspended | KeyState::Disabled)
+        )
     }
 
     pub(super) fn count_use(&mut self, record: &AuditRecord) {

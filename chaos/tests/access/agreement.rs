@@ -41,7 +41,10 @@ const CALLS: [(&str, &str); 15] = [
         "rotate",
         "RotateKey SetKeyRotation SetRewrapPolicy RequestRewrap",
     ),
-    ("state", "ActivateKey ResumeKey CancelKeyDestruction"),
+    (
+        "state",
+        "ActivateKey ResumeKey EnableKey CancelKeyDestruction",
+    ),
     ("label", "UpdateKeyLabels"),
     ("alias", "CreateAlias UpdateAlias"),
     ("destroy", "ScheduleKeyDestruction"),
@@ -342,17 +345,24 @@ fn lacks(call: &str, condition: &str) -> bool {
 async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client("admin")?;
+    for name in ["demo/k", "demo/old"] {
+        admin
+            .create_key(v1::CreateKeyRequest {
+                labels: pair("env", "dev"),
+                ..requests::create_key(name)
+            })
+            .await?;
+    }
+    // For a key in service, `destroy` alone is not enough.
     admin
-        .create_key(v1::CreateKeyRequest {
-            labels: pair("env", "dev"),
-            ..requests::create_key("demo/k")
-        })
+        .deactivate_key(requests::transition("demo/old"))
         .await?;
     admin.create_key(requests::create_key("open/k")).await?;
     add(&admin, &["allow * encrypt on open"]).await?;
     let examples = prepare(&cluster, "demo/k")
         .await?
         .with("context", "cards")
+        .with("ScheduleKeyDestructionRequest.name", "demo/old")
         .with("wrapping_key", "open/k");
     let (_, [now, earlier]) = hours()?;
     let holding = [

@@ -229,8 +229,8 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         },
         It::VersionNotFound { .. } => It::WrongState {
             what,
-            from: KeyState::Active,
-            transition: Transition::ScheduleDestruction,
+            from: KeyState::Deactivated,
+            transition: Transition::Resume,
         },
         It::WrongState { .. } => It::NotRotatable {
             name,

@@ -278,7 +278,8 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "{keys} keys and {rules} rules come back as they were at {end}, even if somebody has since suspended, \
-                 revoked or destroyed them, or marked them as compromised. Personal data that was forgotten since comes back, too."
+                 disabled, revoked or destroyed them, or marked them as compromised. Personal data that was forgotten since \
+                 comes back, too."
             )?;
         }
         if self.count(Replayed::Lost) > 0 && self.stranded.count > 0 {

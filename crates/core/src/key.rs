@@ -6,7 +6,7 @@ use crate::context::Labels;
 use crate::data_key::RewrapPolicy;
 use crate::destruction::Destruction;
 use crate::ids::{KekNumber, KeyId, Revision, TimeMs, VersionNumber};
-use crate::lifecycle::KeyState;
+use crate::lifecycle::{KeyState, Life};
 use crate::limits::{KEY_BYTES, PUBLIC_KEY_BYTES_MAX, VERSION_BYTES, WRAPPED_BYTES_MAX};
 use crate::names::KeyName;
 use crate::next_level::KeyFields;
@@ -69,6 +69,15 @@ impl From<Wrapped> for Material {
     }
 }
 
+/// What a key or a version has only while it is DISABLED or `DESTROY_SCHEDULED`. `T` has the fields that came later.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WayBack<T: Default + PartialEq> {
+    /// See [`Life::earlier`].
+    pub earlier: Option<KeyState>,
+    #[serde(bound(deserialize = "T: serde::de::DeserializeOwned"))]
+    pub later: Later<T>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyVersion {
     /// Separate from the key's state.
@@ -85,10 +94,19 @@ pub struct KeyVersion {
     /// Has its own row, so that a use does not write the material again.
     #[serde(skip)]
     pub usage: Usage,
-    pub later: Later<()>,
+    pub later: Later<WayBack<()>>,
 }
 
 impl KeyVersion {
+    pub fn life(&self) -> Life {
+        let (state, earlier) = (self.state, self.later.0.earlier);
+        Life { state, earlier }
+    }
+
+    pub(crate) fn set_life(&mut self, life: Life) {
+        (self.state, self.later.0.earlier) = (life.state, life.earlier);
+    }
+
     /// The memory that the version takes, as counted for [`crate::limits::ENTRIES_BYTES_MAX`]. It is less once the
     /// material is destroyed.
     pub(crate) fn bytes(&self) -> usize {
@@ -213,7 +231,7 @@ pub struct KeyInfo {
     pub destruction: Option<Box<Destruction>>,
     /// Changes with every change of the key, its versions or its aliases.
     pub revision: Revision,
-    pub later: Later<KeyFields>,
+    pub later: Later<WayBack<KeyFields>>,
 }
 
 impl Key {
@@ -249,6 +267,15 @@ impl Key {
 }
 
 impl KeyInfo {
+    pub fn life(&self) -> Life {
+        let (state, earlier) = (self.state, self.later.0.earlier);
+        Life { state, earlier }
+    }
+
+    pub(crate) fn set_life(&mut self, life: Life) {
+        (self.state, self.later.0.earlier) = (life.state, life.earlier);
+    }
+
     /// The memory that the key takes without its versions, as counted for [`crate::limits::ENTRIES_BYTES_MAX`].
     pub(crate) fn bytes(&self) -> usize {
         KEY_BYTES.saturating_add(self.labels.bytes())

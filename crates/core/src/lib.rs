@@ -67,7 +67,7 @@ pub use ids::{
 pub use import::{ImportJob, ImportMethod};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Material, Usage, VersionView, Versions, Wrapped};
 pub use level::Level;
-pub use lifecycle::{KeyState, Transition};
+pub use lifecycle::{KeyState, Life, Transition};
 pub use names::{KeyName, KeyringName, NameError, PrincipalName};
 pub use outcome::{Outcome, Refusal, Written};
 pub use period::{

@@ -1,5 +1,5 @@
-//! The states of a key and of its versions, and the steps between them (NIST SP 800-57 part 1, section 7; the table is
-//! in docs/lifecycle.md).
+//! The states of a key and of its versions, and the steps between them (NIST SP 800-57 part 1, section 7, and DISABLED; the
+//! table is in docs/lifecycle.md).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,6 +21,8 @@ pub enum KeyState {
     DestroyScheduled,
     /// The material is gone. Metadata and history stay.
     Destroyed,
+    /// Cannot be used until it is enabled.
+    Disabled,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,13 +36,26 @@ pub enum Transition {
     CancelDestruction,
     /// Happens only at the scheduled date.
     Destroy,
+    Disable,
+    Enable,
+}
+
+/// The state of a key or of a version, and the way back from this state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Life {
+    pub state: KeyState,
+    /// The last state other than DISABLED and `DESTROY_SCHEDULED`, while the key is in one of these two. `None` stands for
+    /// DEACTIVATED, because rows of early builds lack this field, and their cancellations led to DEACTIVATED.
+    pub earlier: Option<KeyState>,
 }
 
 impl Transition {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Activate,
         Self::Suspend,
         Self::Resume,
+        Self::Disable,
+        Self::Enable,
         Self::Deactivate,
         Self::MarkCompromised,
         Self::ScheduleDestruction,
@@ -48,15 +63,18 @@ impl Transition {
         Self::Destroy,
     ];
 
-    pub fn target(self) -> KeyState {
-        match self {
+    /// `None` if the new state depends on an earlier one.
+    pub fn target(self) -> Option<KeyState> {
+        Some(match self {
             Self::Activate | Self::Resume => KeyState::Active,
             Self::Suspend => KeyState::Suspended,
-            Self::Deactivate | Self::CancelDestruction => KeyState::Deactivated,
+            Self::Disable => KeyState::Disabled,
+            Self::Deactivate => KeyState::Deactivated,
             Self::MarkCompromised => KeyState::Compromised,
             Self::ScheduleDestruction => KeyState::DestroyScheduled,
             Self::Destroy => KeyState::Destroyed,
-        }
+            Self::Enable | Self::CancelDestruction => return None,
+        })
     }
 
     /// The operation's name in the audit log.
@@ -65,6 +83,8 @@ impl Transition {
             Self::Activate => "ActivateKey",
             Self::Suspend => "SuspendKey",
             Self::Resume => "ResumeKey",
+            Self::Disable => "DisableKey",
+            Self::Enable => "EnableKey",
             Self::Deactivate => "DeactivateKey",
             Self::MarkCompromised => "MarkKeyCompromised",
             Self::ScheduleDestruction => "ScheduleKeyDestruction",
@@ -79,35 +99,71 @@ impl Transition {
     }
 }
 
+impl Life {
+    /// `None` if the state does not allow the transition.
+    pub fn after(self, transition: Transition) -> Option<Self> {
+        if !self.state.allows(transition) {
+            return None;
+        }
+        let last = self.earlier.unwrap_or(self.state);
+        let (state, earlier) = match transition {
+            Transition::Disable | Transition::ScheduleDestruction => (
+                transition.target()?,
+                Some(last).filter(|it| *it != KeyState::Deactivated),
+            ),
+            Transition::CancelDestruction if last.processes() => (KeyState::Disabled, Some(last)),
+            Transition::CancelDestruction | Transition::Enable => {
+                (self.earlier.unwrap_or(KeyState::Deactivated), None)
+            }
+            Transition::Activate
+            | Transition::Suspend
+            | Transition::Resume
+            | Transition::Deactivate
+            | Transition::MarkCompromised
+            | Transition::Destroy => (transition.target()?, None),
+        };
+        Some(Self { state, earlier })
+    }
+
+    /// Whether any steps lead to this pair of states.
+    pub(crate) fn is_reachable(self) -> bool {
+        use KeyState::{Active, Compromised, DestroyScheduled, Disabled, PreActive, Suspended};
+        match (self.state, self.earlier) {
+            (state, None) => state != Disabled,
+            (Disabled | DestroyScheduled, Some(Active | Suspended))
+            | (DestroyScheduled, Some(PreActive | Compromised)) => true,
+            (_, Some(_)) => false,
+        }
+    }
+}
+
 impl KeyState {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::PreActive,
         Self::Active,
         Self::Suspended,
+        Self::Disabled,
         Self::Deactivated,
         Self::Compromised,
         Self::DestroyScheduled,
         Self::Destroyed,
     ];
 
-    /// `None` if this state does not allow the transition.
-    pub fn after(self, transition: Transition) -> Option<Self> {
-        let allowed = match transition {
+    pub fn allows(self, transition: Transition) -> bool {
+        match transition {
             Transition::Activate => self == Self::PreActive,
             Transition::Suspend => self == Self::Active,
             Transition::Resume => self == Self::Suspended,
+            Transition::Disable => self.processes(),
+            Transition::Enable => self == Self::Disabled,
             Transition::Deactivate | Transition::MarkCompromised => {
-                matches!(self, Self::Active | Self::Suspended)
+                matches!(self, Self::Active | Self::Suspended | Self::Disabled)
             }
             Transition::ScheduleDestruction => {
-                matches!(
-                    self,
-                    Self::PreActive | Self::Deactivated | Self::Compromised
-                )
+                !matches!(self, Self::DestroyScheduled | Self::Destroyed)
             }
             Transition::CancelDestruction | Transition::Destroy => self == Self::DestroyScheduled,
-        };
-        allowed.then(|| transition.target())
+        }
     }
 
     /// Whether the state allows protecting new data: encrypt, sign, wrap, MAC.
@@ -125,6 +181,7 @@ impl KeyState {
             Self::PreActive => "PRE_ACTIVE",
             Self::Active => "ACTIVE",
             Self::Suspended => "SUSPENDED",
+            Self::Disabled => "DISABLED",
             Self::Deactivated => "DEACTIVATED",
             Self::Compromised => "COMPROMISED",
             Self::DestroyScheduled => "DESTROY_SCHEDULED",
@@ -159,9 +216,20 @@ mod tests {
         for (from, row) in KeyState::ALL.into_iter().zip(body) {
             assert_eq!(row[0], from.as_str());
             for (transition, cell) in Transition::ALL.into_iter().zip(&row[1..]) {
-                let to = from.after(transition).map_or("", KeyState::as_str);
-                assert_eq!(*cell, to, "{from}, {transition:?}");
+                let lives = lives().filter(|it| it.state == from);
+                let after: Vec<Life> = lives.filter_map(|it| it.after(transition)).collect();
+                assert!(after.iter().all(|it| it.is_reachable()), "{after:?}");
+                let to = KeyState::ALL.into_iter();
+                let to = to.filter(|state| after.iter().any(|it| it.state == *state));
+                let to: Vec<&str> = to.map(KeyState::as_str).collect();
+                assert_eq!(*cell, to.join(", "), "{from}, {transition:?}");
             }
         }
+    }
+
+    fn lives() -> impl Iterator<Item = Life> {
+        let earlier = KeyState::ALL.map(Some).into_iter().chain([None]);
+        let all = earlier.flat_map(|earlier| KeyState::ALL.map(|state| Life { state, earlier }));
+        all.filter(|it| it.is_reachable())
     }
 }

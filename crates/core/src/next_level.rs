@@ -42,7 +42,7 @@ mod with_feature {
         }
 
         pub(crate) fn carry_out(&self, key: &mut Key, revision: Revision) {
-            key.info.later.0.note.clone_from(&self.note);
+            key.info.later.0.later.0.note.clone_from(&self.note);
             key.info.revision = revision;
         }
     }

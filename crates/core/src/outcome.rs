@@ -266,17 +266,12 @@ impl std::fmt::Display for Length {
 }
 
 fn impossible(transition: Transition) -> String {
-    match transition {
-        Transition::CancelDestruction => "its destruction is not scheduled".to_owned(),
-        Transition::Activate
-        | Transition::Suspend
-        | Transition::Resume
-        | Transition::Deactivate
-        | Transition::MarkCompromised
-        | Transition::ScheduleDestruction
-        | Transition::Destroy => {
-            format!("it cannot become {} from this state", transition.target())
+    match transition.target() {
+        Some(to) => format!("it cannot become {to} from this state"),
+        None if transition == Transition::Enable => {
+            "only a DISABLED key or version can be enabled".to_owned()
         }
+        None => "its destruction is not scheduled".to_owned(),
     }
 }
 

@@ -3,9 +3,9 @@
 use conclave_core::approval::no_signatures;
 use conclave_core::{
     Actor, Algorithm, Authentication, BatchId, Body, Change, ClusterId, Command, CorruptRow,
-    Custodian, Custody, Generation, KekNumber, KeyId, KeyName, KeySpec, Later, LogIndex, NodeId,
-    Outcome, Pairs, PrincipalName, Protection, RequestId, RootWrapped, SetId, State, Table, TimeMs,
-    UseBatch, Wrapped, Write, limits,
+    Custodian, Custody, Generation, KekNumber, KeyId, KeyInfo, KeyName, KeySpec, KeyState, Later,
+    LogIndex, NodeId, Outcome, Pairs, PrincipalName, Protection, RequestId, RootWrapped, SetId,
+    State, Table, TimeMs, UseBatch, Wrapped, Write, limits,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -231,6 +231,17 @@ fn rows_that_do_not_fit_are_refused() {
         };
         assert_eq!(refused(strange), table);
     }
+}
+
+#[test]
+fn a_disabled_key_without_a_way_back_is_refused() {
+    let disable = |rows: &mut Rows| {
+        let row = rows.get_mut(&(Table::Keys, vec![1; 16])).unwrap();
+        let mut info: KeyInfo = postcard::from_bytes(&row[1..]).unwrap();
+        (info.state, info.activate_at) = (KeyState::Disabled, None);
+        *row = postcard::to_extend(&info, vec![FORMAT]).unwrap();
+    };
+    assert_eq!(refused(disable), Table::Keys);
 }
 
 fn data_key_under_nothing(rows: &mut Rows) {

@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 49] = [
+const RARE: [&str; 51] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -26,6 +26,8 @@ const RARE: [&str; 49] = [
     "sealed on request",
     "call refused",
     "call MarkKeyCompromised",
+    "call DisableKey",
+    "call EnableKey",
     "call refused for what is compromised",
     "call ScheduleKeyDestruction",
     "call GenerateMac",

@@ -65,6 +65,29 @@ impl Worker {
         })
     }
 
+    /// Makes some suspensions disable a key, and makes a resumption enable a key that was last seen DISABLED. This draws
+    /// nothing, because a new draw changes what seeds mean.
+    pub(super) fn varied(&self, drawn: Transition, key: &str, version: Option<u32>) -> Transition {
+        self.recorder.look(|history| {
+            let recent = history.calls.iter().rev().take(self.memory);
+            let seen = recent.filter_map(shown_key).find(|(name, _)| *name == key);
+            let state = seen.and_then(|(_, it)| match version {
+                None => Some(it.state),
+                Some(number) => it.versions.get(&number).copied(),
+            });
+            let is_turn = |of: usize| history.calls.len().is_multiple_of(of);
+            if drawn == Transition::Suspend && is_turn(4) {
+                Transition::Disable
+            } else if drawn == Transition::Resume
+                && (state == Some(KeyState::Disabled) || is_turn(16))
+            {
+                Transition::Enable
+            } else {
+                drawn
+            }
+        })
+    }
+
     /// Prefers a key whose data keys are being rewrapped, and then keys that have data keys.
     pub(super) fn key_to_rotate(&mut self) -> Option<String> {
         let again = self.recorder.look(rewrapped);

@@ -1,9 +1,9 @@
 //! What each call does to a key, and which answer is right. The search of `histories_linearize` uses these rules.
 
-use super::{Object, Step};
+use super::{Earlier, Object, Step};
 use crate::history::{Answer, Asked, Changed, KeySeen, ProofKind};
 use crate::named::purpose_of;
-use conclave_core::{KeyState, Purpose, Transition};
+use conclave_core::{KeyState, Life, Purpose, Transition};
 use std::collections::BTreeMap;
 
 /// The key after `step`, if `step` is the next one after `object`. `None` if the recorded answer would be wrong there.
@@ -16,7 +16,10 @@ pub(super) fn outcomes(step: &Step<'_>, object: &Object) -> Option<Object> {
     };
     let right = |allowed: Result<Object, &str>| match (allowed, refused) {
         (Ok(next), None) => match answer {
-            Some(Answer::Key(seen)) if !unknown => (next.as_ref() == Some(seen)).then_some(next),
+            Some(Answer::Key(seen)) if !unknown => next
+                .as_ref()
+                .is_some_and(|(key, _)| key == seen)
+                .then_some(next),
             _ => Some(next),
         },
         (Err(expected), Some(reason)) => (expected == reason).then(|| object.clone()),
@@ -31,7 +34,7 @@ fn expected(step: &Step<'_>, object: &Object) -> Result<Object, &'static str> {
     if let Asked::CreateKey { later, .. } = &step.call.asked {
         return create(*later, object);
     }
-    let mut key = object.clone().ok_or("KEY_NOT_FOUND")?;
+    let (mut key, mut earlier) = object.clone().ok_or("KEY_NOT_FOUND")?;
     check_purpose(&step.call.asked)?;
     match &step.call.asked {
         Asked::RotateKey { .. } => {
@@ -45,9 +48,14 @@ fn expected(step: &Step<'_>, object: &Object) -> Result<Object, &'static str> {
             version,
             transition,
             ..
-        } => transit(&mut key, *version, *transition)?,
+        } => transit(&mut key, &mut earlier, *version, *transition)?,
         Asked::Destroy { version, force, .. } => {
-            transit(&mut key, *version, Transition::ScheduleDestruction)?;
+            transit(
+                &mut key,
+                &mut earlier,
+                *version,
+                Transition::ScheduleDestruction,
+            )?;
             // Only `rules_hold_in_place` knows how the key was used, so this refusal is always accepted.
             if !force && was_refused(step, "KEY_IN_USE") {
                 return Err("KEY_IN_USE");
@@ -84,7 +92,7 @@ fn expected(step: &Step<'_>, object: &Object) -> Result<Object, &'static str> {
         | Asked::ProveRecord { .. }
         | Asked::ReadRoot => {}
     }
-    Ok(Some(key))
+    Ok(Some((key, earlier)))
 }
 
 fn create(later: bool, object: &Object) -> Result<Object, &'static str> {
@@ -93,13 +101,14 @@ fn create(later: bool, object: &Object) -> Result<Object, &'static str> {
     } else {
         KeyState::Active
     };
+    let key = KeySeen {
+        state,
+        primary: 1,
+        versions: BTreeMap::from([(1, KeyState::Active)]),
+    };
     match object {
         Some(_) => Err("KEY_EXISTS"),
-        None => Ok(Some(KeySeen {
-            state,
-            primary: 1,
-            versions: BTreeMap::from([(1, KeyState::Active)]),
-        })),
+        None => Ok(Some((key, Earlier::new()))),
     }
 }
 
@@ -144,6 +153,7 @@ fn check_purpose(asked: &Asked) -> Result<(), &'static str> {
 
 fn transit(
     key: &mut KeySeen,
+    earlier: &mut Earlier,
     version: Option<u32>,
     transition: Transition,
 ) -> Result<(), &'static str> {
@@ -151,7 +161,13 @@ fn transit(
         None => &mut key.state,
         Some(number) => key.versions.get_mut(&number).ok_or("VERSION_NOT_FOUND")?,
     };
-    *state = state.after(transition).ok_or("KEY_STATE")?;
+    let before = Life {
+        state: *state,
+        earlier: earlier.remove(&version),
+    };
+    let after = before.after(transition).ok_or("KEY_STATE")?;
+    *state = after.state;
+    earlier.extend(after.earlier.map(|it| (version, it)));
     if version.is_none() && transition == Transition::Destroy {
         let versions = key.versions.values_mut();
         versions.for_each(|state| *state = KeyState::Destroyed);
@@ -191,6 +207,7 @@ fn process(step: &Step<'_>, key: &KeySeen) -> Result<(), &'static str> {
             KeyState::Compromised if refused => return Err("KEY_COMPROMISED"),
             KeyState::Active | KeyState::Suspended | KeyState::Compromised => {}
             KeyState::PreActive
+            | KeyState::Disabled
             | KeyState::Deactivated
             | KeyState::DestroyScheduled
             | KeyState::Destroyed => return Err("KEY_STATE"),

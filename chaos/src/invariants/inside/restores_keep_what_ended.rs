@@ -50,13 +50,13 @@ pub fn check_state(old: &State, new: &State, is_loss_reported: bool) -> Result<(
             continue;
         };
         let [before, after] =
-            [was, is].map(|it| (it.info.state, &it.info.destruction, it.next_version()));
+            [was, is].map(|it| (it.info.life(), &it.info.destruction, it.next_version()));
         ensure!(
             before == after,
             "key {name} was {before:?}, and is {after:?}"
         );
         for (number, version) in was.versions.iter() {
-            let life = |it: &KeyVersion| (it.state, it.destruction.clone(), it.usage);
+            let life = |it: &KeyVersion| (it.life(), it.destruction.clone(), it.usage);
             let (before, after) = (life(version), is.versions.get(number).map(life));
             ensure!(
                 after.as_ref().map_or(is_loss_reported, |it| *it == before),

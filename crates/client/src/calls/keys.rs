@@ -32,13 +32,18 @@ unary! { KeyServiceClient<_>:
     suspend_key = suspend_key(TransitionRequest) -> Key;
     /// Moves a key or a version from `SUSPENDED` to `ACTIVE`.
     resume_key = resume_key(TransitionRequest) -> Key;
+    /// Moves a key or a version from `ACTIVE` or `SUSPENDED` to `DISABLED`, which allows no use.
+    disable_key = disable_key(TransitionRequest) -> Key;
+    /// Moves a key or a version from `DISABLED` back to `ACTIVE` or `SUSPENDED`, whichever it was before.
+    enable_key = enable_key(TransitionRequest) -> Key;
     /// Moves a key or a version to `DEACTIVATED`.
     deactivate_key = deactivate_key(TransitionRequest) -> Key;
     /// Moves a key or a version to `COMPROMISED`.
     mark_key_compromised = mark_key_compromised(TransitionRequest) -> Key;
     /// Schedules the destruction of a key or a version.
     schedule_key_destruction = schedule_key_destruction(ScheduleKeyDestructionRequest) -> Key;
-    /// Moves a key or a version from `DESTROY_SCHEDULED` to `DEACTIVATED`.
+    /// Moves a key or a version from `DESTROY_SCHEDULED` to `DISABLED`. If it was `PRE_ACTIVE`, `DEACTIVATED` or
+    /// `COMPROMISED` before, it returns to that state.
     cancel_key_destruction = cancel_key_destruction(TransitionRequest) -> Key;
     /// Sets what happens to a key's registered data keys after a rotation.
     set_rewrap_policy = set_rewrap_policy(SetRewrapPolicyRequest) -> Key;

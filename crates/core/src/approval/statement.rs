@@ -4,6 +4,7 @@
 use super::{ApprovalStep, Export, ExportedTo, Proposal};
 use crate::change::Change;
 use crate::ids::{ClusterId, ProposalId, VersionNumber};
+use crate::lifecycle::Transition;
 use crate::login::LoginStep;
 use crate::names::KeyName;
 
@@ -58,12 +59,12 @@ fn lines(change: &Change) -> Vec<String> {
             version,
             transition,
         } => {
-            vec![format!(
-                "make {} {} ({})",
-                key(name, *version),
-                transition.target(),
-                transition.operation()
-            )]
+            let (key, operation) = (key(name, *version), transition.operation());
+            vec![match transition.target() {
+                Some(to) => format!("make {key} {to} ({operation})"),
+                None if *transition == Transition::Enable => format!("enable {key} ({operation})"),
+                None => format!("cancel the destruction of {key} ({operation})"),
+            }]
         }
         Change::SetLabels { name, set, remove } => {
             let set = set.iter().map(|it| format!("  set {}", pair(it)));

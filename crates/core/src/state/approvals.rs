@@ -36,7 +36,10 @@ impl State {
         if !ACTS.contains(&it.act) || self.keeps_key_set(change) {
             return BTreeSet::new();
         }
-        let acts = self.targets(&it).into_iter().map(|target| (it.act, target));
+        let acts = self.targets(&it).into_iter().flat_map(|target| {
+            let acts = std::iter::once(it.act).chain(self.implied_act(change));
+            acts.map(move |act| (act, target))
+        });
         let labels = self
             .guarded_labels(change)
             .into_keys()

@@ -1,13 +1,15 @@
 //! Destruction of keys: scheduled, done at its date, and then erased by every node.
 
 use super::journal::Note;
-use super::keys::describe;
+use super::keys::{describe, life_of};
 use super::writes::Answer;
 use super::{Place, State};
+use crate::access::Act;
+use crate::change::Change;
 use crate::destruction::{Destroyed, Destruction};
 use crate::ids::{AuditSequence, NodeId, Revision, TimeMs, VersionNumber};
 use crate::key::Key;
-use crate::lifecycle::{KeyState, Transition};
+use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::{DESTRUCTION_ROUND_MS, DESTRUCTION_ROUNDS_APART_MS, TICK_WORK_MAX};
 use crate::names::KeyName;
 use crate::outcome::{Refusal, Written};
@@ -23,7 +25,7 @@ impl State {
         version: Option<VersionNumber>,
         after: WaitingPeriod,
         unused_for_ms: Option<u64>,
-    ) -> Result<KeyState, Refusal> {
+    ) -> Result<(KeyState, KeyState), Refusal> {
         self.check_destruction(place, name, version, unused_for_ms)?;
         let destruction = Destruction {
             at: after.after(place.time),
@@ -53,6 +55,17 @@ impl State {
             self.check_no_data_keys(name, version)?;
         }
         Ok(())
+    }
+
+    /// The act that a change needs as well as its own. Scheduling a destruction stops a key at once, and ends like a
+    /// deactivation. So without this, `destroy` would be a way round the rules and the approvals for `state`.
+    pub(super) fn implied_act(&self, change: &Change) -> Option<Act> {
+        let Change::ScheduleDestruction { name, version, .. } = change else {
+            return None;
+        };
+        let life = life_of(self.keys.get(name)?, *version).ok()?;
+        let is_in_service = life.state.allows(Transition::Deactivate);
+        is_in_service.then_some(Act::ChangeState)
     }
 
     /// Keys and versions to be destroyed at `clock`, the earliest first. What becomes due after the current round waits
@@ -166,7 +179,10 @@ impl State {
         let before = key.versions.bytes();
         for (number, version) in key.versions.iter_mut() {
             if version.state != KeyState::Destroyed {
-                version.state = KeyState::Destroyed;
+                version.set_life(Life {
+                    state: KeyState::Destroyed,
+                    earlier: None,
+                });
                 version.wrapped = None;
                 version.destruction = Some(Box::new(destruction.clone()));
                 changed.push((number, version.clone()));

@@ -8,7 +8,7 @@ use crate::codec::Later;
 use crate::destruction::Destruction;
 use crate::ids::{KeyId, SetId, VersionNumber};
 use crate::key::{Key, KeyInfo, KeyVersion, Material, Usage, Versions};
-use crate::lifecycle::{KeyState, Transition};
+use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::VERSIONS_PER_KEY_MAX;
 use crate::names::KeyName;
 use crate::outcome::{LimitedThing, Malformation, Refusal, SharedThing, Written};
@@ -159,7 +159,7 @@ impl State {
         self.save_version(id, number, &version);
     }
 
-    /// Changes the state of a whole key or one version, and sets its `destruction`. Returns the old state.
+    /// Changes the state of a whole key or one version, and sets its `destruction`. Returns the old and the new state.
     pub(super) fn step(
         &mut self,
         place: Place,
@@ -167,7 +167,7 @@ impl State {
         version: Option<VersionNumber>,
         transition: Transition,
         destruction: Option<Box<Destruction>>,
-    ) -> Result<KeyState, Refusal> {
+    ) -> Result<(KeyState, KeyState), Refusal> {
         let (from, to) = self.check_step(name, version, transition)?;
         let key = self.keys.get_mut(name).expect("the check has found it");
         self.schedule.remove(key);
@@ -176,16 +176,16 @@ impl State {
         let one = version.and_then(|number| Some((number, versions.get_mut(number)?)));
         let mut changed = None;
         if let Some((number, version)) = one {
-            version.state = to;
+            version.set_life(to);
             version.destruction = destruction;
-            if to == KeyState::Destroyed {
+            if to.state == KeyState::Destroyed {
                 let before = version.bytes();
                 version.wrapped = None;
                 self.shares.resize(&name.keyring(), before, version.bytes());
             }
             changed = Some((number, version.clone()));
         } else {
-            key.info.state = to;
+            key.info.set_life(to);
             key.info.activate_at = None;
             key.info.destruction = destruction;
         }
@@ -196,7 +196,7 @@ impl State {
             self.save_version(info.id, number, &version);
         }
         self.refresh_rewraps(info.id);
-        Ok(from)
+        Ok((from, to.state))
     }
 
     /// The states before and after a transition.
@@ -205,18 +205,18 @@ impl State {
         name: &KeyName,
         version: Option<VersionNumber>,
         transition: Transition,
-    ) -> Result<(KeyState, KeyState), Refusal> {
+    ) -> Result<(KeyState, Life), Refusal> {
         let key = self
             .keys
             .get(name)
             .ok_or_else(|| Refusal::KeyNotFound(name.clone()))?;
-        let from = state_of(key, version)?;
+        let from = life_of(key, version)?;
         let to = from.after(transition).ok_or_else(|| Refusal::WrongState {
             what: describe(name, version),
-            from,
+            from: from.state,
             transition,
         })?;
-        Ok((from, to))
+        Ok((from.state, to))
     }
 
     /// If the new period has already passed, the rotation is due at once.
@@ -246,16 +246,16 @@ impl State {
     }
 }
 
-pub(super) fn state_of(key: &Key, version: Option<VersionNumber>) -> Result<KeyState, Refusal> {
+pub(super) fn life_of(key: &Key, version: Option<VersionNumber>) -> Result<Life, Refusal> {
     let Some(number) = version else {
-        return Ok(key.info.state);
+        return Ok(key.info.life());
     };
     let found = key.versions.get(number);
     let missing = || Refusal::VersionNotFound {
         name: key.info.name.clone(),
         version: number,
     };
-    found.map(|version| version.state).ok_or_else(missing)
+    found.map(KeyVersion::life).ok_or_else(missing)
 }
 
 pub(super) fn describe(name: &KeyName, version: Option<VersionNumber>) -> String {

@@ -2,7 +2,7 @@
 //! A restore writes all rows of the state at its end, so these steps need not save theirs.
 
 use super::journal::Note;
-use super::keys::state_of;
+use super::keys::life_of;
 use super::writes::Answer;
 use super::{Place, State};
 use crate::audit::{AuditOutcome, AuditRecord};
@@ -14,7 +14,7 @@ use crate::ids::{
     AuditSequence, DataKeyId, KeyId, LogIndex, NodeId, Revision, TimeMs, VersionNumber,
 };
 use crate::key::Key;
-use crate::lifecycle::Transition;
+use crate::lifecycle::{KeyState, Transition};
 use crate::limits::DESTRUCTION_WAIT_MS;
 use crate::members::Member;
 use crate::outcome::{Refusal, Written};
@@ -223,8 +223,17 @@ impl State {
             key.info.name.clone(),
             AuditSequence(record.sequence),
         );
-        if state_of(key, version).ok()?.after(transition).is_none() {
+        if !life_of(key, version).ok()?.state.allows(transition) {
             return Some(Replayed::Lost);
+        }
+        // In early builds, every cancellation led to DEACTIVATED. Such a key must not come back.
+        if transition == Transition::CancelDestruction
+            && record.detail.ends_with(KeyState::Deactivated.as_str())
+        {
+            match version {
+                None => key.info.later.0.earlier = None,
+                Some(number) => key.versions.get_mut(number)?.later.0.earlier = None,
+            }
         }
         if transition == Transition::Destroy {
             self.remove_material(place, &name, version);

@@ -51,11 +51,9 @@ fn is_due(key: &Key, number: VersionNumber) -> bool {
     can && (asked || from == KeyState::Compromised)
 }
 
-/// Whether a version must be deactivated if it wraps no data keys.
+/// Whether a version must be deactivated if it wraps no data keys. A DISABLED version waits until it is enabled.
 fn is_idle(key: &Key, number: VersionNumber, state: KeyState) -> bool {
-    key.info.rewrap.deactivate_old
-        && number != key.info.primary
-        && state.after(Transition::Deactivate).is_some()
+    key.info.rewrap.deactivate_old && number != key.info.primary && state.processes()
 }
 
 fn clear(set: &mut BTreeSet<VersionOf>, key: KeyId) {
@@ -234,10 +232,9 @@ impl State {
                 return;
             };
             let note = self.key_note(&name, Some(number), String::new());
-            let from = self
+            let (from, to) = self
                 .step(place, &name, Some(number), Transition::Deactivate, None)
                 .expect("only versions that can be deactivated are idle");
-            let to = Transition::Deactivate.target();
             let detail = format!("{from} -> {to}, it wraps no registered data key any more");
             let operation = Transition::Deactivate.operation();
             self.journal_node_event(place, operation, Note { detail, ..note });

@@ -72,7 +72,9 @@ impl State {
             self.access.decide_anywhere(call, it.act)?;
         }
         for target in targets {
-            self.access.decide(call, it.act, target)?;
+            for act in std::iter::once(it.act).chain(self.implied_act(change)) {
+                self.access.decide(call, act, target)?;
+            }
         }
         for (keyring, label) in self.guarded_labels(change) {
             let why = || Why::Label {

@@ -41,10 +41,10 @@ impl State {
             .collect();
         for name in due {
             let note = self.key_note(&name, None, String::new());
-            let from = self
+            let (from, to) = self
                 .step(place, &name, None, Transition::Activate, None)
                 .expect("only keys that can be activated wait for their date");
-            let detail = format!("{from} -> {}", Transition::Activate.target());
+            let detail = format!("{from} -> {to}");
             self.journal_node_event(place, "ActivateKey", Note { detail, ..note });
         }
         self.destroy_due(place);

@@ -343,8 +343,8 @@ impl State {
         if !transition.is_by_hand() {
             return Err(Refusal::Malformed(Malformation::Transition));
         }
-        let from = self.step(place, name, version, transition, None)?;
-        note.detail = format!("{from} -> {}", transition.target());
+        let (from, to) = self.step(place, name, version, transition, None)?;
+        note.detail = format!("{from} -> {to}");
         self.key_answer(name)
     }
 
@@ -355,13 +355,12 @@ impl State {
         (after, unused_for_ms): (WaitingPeriod, Option<u64>),
         note: &mut Note,
     ) -> Answer {
-        let from = self.schedule_destruction(place, name, version, after, unused_for_ms)?;
+        let (from, to) = self.schedule_destruction(place, name, version, after, unused_for_ms)?;
         let insisted = if unused_for_ms.is_none() {
             ", forced"
         } else {
             ""
         };
-        let to = Transition::ScheduleDestruction.target();
         note.due_ms = after.after(place.time).0;
         note.detail = format!("{from} -> {to}, in {after}{insisted}");
         self.key_answer(name)

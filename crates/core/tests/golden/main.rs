@@ -9,10 +9,11 @@ mod rules;
 mod values;
 
 use crate::refusals::{finding_refusals, full_keyrings, refusals};
+use conclave_core::Transition::{Disable, Enable};
 use conclave_core::approval::no_signatures;
 use conclave_core::{
-    AuditOutcome, AuditRecord, AuditSequence, Command, CreatedKey, LogIndex, Outcome, State, Table,
-    Verdict, Written,
+    AuditOutcome, AuditRecord, AuditSequence, Change, Command, CreatedKey, KeyId, KeyName,
+    LogIndex, Outcome, State, Table, Verdict, VersionNumber, Written,
 };
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,6 +146,45 @@ fn rows_are_read_and_written_as_before() {
         (*table, key.to_vec(), value.to_vec())
     });
     assert_eq!(State::load(read).expect("the rows fit"), state);
+}
+
+/// Has its own file, because more commands would change the rows above.
+#[test]
+fn disabled_keys_are_read_and_written_as_before() {
+    let mut state = State::new();
+    let mut written = Vec::new();
+    let name = KeyName::new("payments/disabled").expect("a good name");
+    let create = Change::CreateKey {
+        spec: values::spec(name.as_str(), false),
+        id: KeyId([99; 16]),
+        set: values::custody().set,
+        material: Box::new(values::wrapped(5).into()),
+    };
+    let step = |version, transition| Change::Transition {
+        name: name.clone(),
+        version,
+        transition,
+    };
+    let changes = [
+        ("create", create),
+        ("disable-version", step(Some(VersionNumber(1)), Disable)),
+        ("disable-key", step(None, Disable)),
+        ("enable-key", step(None, Enable)),
+    ];
+    for (index, (_, command)) in (1..).zip(commands::commands()) {
+        state.apply(LogIndex(index), command, no_signatures);
+    }
+    for (request, (title, change)) in (240..).zip(changes) {
+        let command = values::write(request, values::by("root"), change);
+        written.push((title.to_owned(), command.encode()));
+        state.take_changes();
+        let outcome = state.apply(LogIndex(request.into()), command, no_signatures);
+        assert!(matches!(outcome, Outcome::Written(Ok(_))), "{outcome:?}");
+        let rows = state.take_changes().into_iter();
+        let rows = rows.filter(|it| [Table::Keys, Table::Versions].contains(&it.table));
+        written.extend(rows.filter_map(|it| Some((it.table.name().to_owned(), it.value?))));
+    }
+    golden("disabled.txt", &written);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Attacks on proposals. Signatures are plain text here; `chaos/tests/access` has real ones.
 
-use crate::cluster::{Cluster, key, transition, who};
+use crate::cluster::{Cluster, destroy, key, transition, who};
 use crate::rules::{add, label, remove};
 use conclave_core::approval::{ApprovalRefusal as No, ApprovalStep, Export, Signature};
 use conclave_core::members::{Member, Membership};
@@ -84,6 +84,16 @@ impl Cluster {
             [COUNTS, DONE]
         );
     }
+}
+
+#[test]
+fn destroy_is_no_way_round_the_approvals_for_state() {
+    let mut cluster = Cluster::guarded();
+    cluster.pass(destroy("a/k", None, 1));
+    cluster.pass(transition("a/k", Transition::CancelDestruction));
+    cluster.pass(transition("a/k", Transition::Enable));
+    cluster.pass(transition("a/k", Transition::Deactivate));
+    cluster.must("lead", destroy("a/k", None, 1));
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod approvals;
 mod ceremony;
 mod cluster;
 mod destruction;
+mod disabling;
 mod erasure;
 mod expiry;
 mod handover;

@@ -8,12 +8,14 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 
 /// The operations that belong to the history of a key.
-const TOLD: [&str; 17] = [
+const TOLD: [&str; 19] = [
     "CreateKey",
     "RotateKey",
     "ActivateKey",
     "SuspendKey",
     "ResumeKey",
+    "DisableKey",
+    "EnableKey",
     "DeactivateKey",
     "MarkKeyCompromised",
     "SetKeyRotation",

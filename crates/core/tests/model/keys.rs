@@ -1,6 +1,6 @@
 //! The reference model's rules for keys and their versions.
 
-use crate::reference::{Model, ModelKey, ModelVersion, step};
+use crate::reference::{Model, ModelKey, ModelVersion};
 use conclave_core::limits::WRAPPED_BYTES_MAX;
 use conclave_core::{
     Algorithm, KeyId, KeyName, KeySpec, KeyState, Material, Protection, RotationPeriod, SetId,
@@ -16,6 +16,34 @@ fn bounded(wrapped: &Wrapped) -> bool {
 /// None of the algorithms here has a public key.
 fn fits(material: &Material) -> bool {
     bounded(&material.wrapped) && material.public.is_none()
+}
+
+/// The lifecycle of keys and versions, as a table.
+fn step(from: KeyState, past: &[KeyState], transition: Transition) -> Option<KeyState> {
+    use KeyState::{
+        Active, Compromised, Deactivated, DestroyScheduled, Destroyed, Disabled, PreActive,
+        Suspended,
+    };
+    let mut past = past.iter().rev().copied();
+    match (from, transition) {
+        (PreActive, Transition::Activate) | (Suspended, Transition::Resume) => Some(Active),
+        (Active, Transition::Suspend) => Some(Suspended),
+        (Active | Suspended, Transition::Disable) => Some(Disabled),
+        (Disabled, Transition::Enable) => past.find(|it| matches!(it, Active | Suspended)),
+        (Active | Suspended | Disabled, Transition::Deactivate) => Some(Deactivated),
+        (Active | Suspended | Disabled, Transition::MarkCompromised) => Some(Compromised),
+        (
+            PreActive | Active | Suspended | Disabled | Deactivated | Compromised,
+            Transition::ScheduleDestruction,
+        ) => Some(DestroyScheduled),
+        (DestroyScheduled, Transition::CancelDestruction) => match past.next()? {
+            Active | Suspended | Disabled => Some(Disabled),
+            before @ (PreActive | Deactivated | Compromised) => Some(before),
+            DestroyScheduled | Destroyed => None,
+        },
+        (DestroyScheduled, Transition::Destroy) => Some(Destroyed),
+        _ => None,
+    }
 }
 
 impl Model {
@@ -70,6 +98,7 @@ impl Model {
             id: id.0,
             of_macs: spec.algorithm == Algorithm::HmacSha384,
             state,
+            past: Vec::new(),
             destroy_at: None,
             versions: vec![ModelVersion::new()],
             primary_since: self.time,
@@ -131,16 +160,21 @@ impl Model {
         date: Option<u64>,
     ) -> Result<(), &'static str> {
         let key = self.keys.get_mut(name.as_str()).ok_or("KEY_NOT_FOUND")?;
-        let (state, destroy_at) = match version {
-            None => (&mut key.state, &mut key.destroy_at),
+        let (state, past, destroy_at) = match version {
+            None => (&mut key.state, &mut key.past, &mut key.destroy_at),
             Some(number) => {
                 let place = (number.0 as usize).checked_sub(1);
                 let version = place.and_then(|n| key.versions.get_mut(n));
                 let version = version.ok_or("VERSION_NOT_FOUND")?;
-                (&mut version.state, &mut version.destroy_at)
+                (
+                    &mut version.state,
+                    &mut version.past,
+                    &mut version.destroy_at,
+                )
             }
         };
-        *state = step(*state, transition).ok_or("KEY_STATE")?;
+        let to = step(*state, past, transition).ok_or("KEY_STATE")?;
+        past.push(std::mem::replace(state, to));
         *destroy_at = date;
         if version.is_none() {
             key.activate_at = None;
@@ -171,7 +205,7 @@ impl Model {
                 version.map(|it| it.state)
             }
         };
-        let may = state.and_then(|state| step(state, Transition::ScheduleDestruction));
+        let may = state.and_then(|state| step(state, &[], Transition::ScheduleDestruction));
         if may.is_some() && concerned.into_iter().any(|(_, it)| recent(it)) {
             return Err("KEY_IN_USE");
         }

@@ -7,7 +7,7 @@ use conclave_core::limits::{
 };
 use conclave_core::{
     Act, AuditSequence, Body, Command, Custody, Direction, KeyName, KeyState, Outcome, Scope,
-    SetId, Transition, UseBatch, UseRecord, UsedKey, Verdict, Written,
+    SetId, UseBatch, UseRecord, UsedKey, Verdict, Written,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,8 @@ pub(crate) struct ModelKey {
     pub(crate) id: [u8; 16],
     pub(crate) of_macs: bool,
     pub(crate) state: KeyState,
+    /// All states that steps have left, the latest last.
+    pub(crate) past: Vec<KeyState>,
     pub(crate) destroy_at: Option<u64>,
     pub(crate) versions: Vec<ModelVersion>,
     pub(crate) primary_since: u64,
@@ -31,6 +33,8 @@ pub(crate) struct ModelKey {
 #[derive(Clone, Debug)]
 pub(crate) struct ModelVersion {
     pub(crate) state: KeyState,
+    /// All states that steps have left, the latest last.
+    pub(crate) past: Vec<KeyState>,
     pub(crate) destroy_at: Option<u64>,
     pub(crate) uses: u64,
     pub(crate) last_use: u64,
@@ -40,6 +44,7 @@ impl ModelVersion {
     pub(crate) fn new() -> Self {
         Self {
             state: KeyState::Active,
+            past: Vec::new(),
             destroy_at: None,
             uses: 0,
             last_use: 0,
@@ -147,25 +152,6 @@ pub(crate) fn alias_class(name: &str, key: &str, earlier: Option<&str>) -> Strin
 
 pub(crate) fn key_class(state: KeyState, primary: u32, versions: &[KeyState]) -> String {
     format!("key {state:?} {primary} {versions:?}")
-}
-
-/// The lifecycle of keys and versions, as a table.
-pub(crate) fn step(from: KeyState, transition: Transition) -> Option<KeyState> {
-    use KeyState::{
-        Active, Compromised, Deactivated, DestroyScheduled, Destroyed, PreActive, Suspended,
-    };
-    match (from, transition) {
-        (PreActive, Transition::Activate) | (Suspended, Transition::Resume) => Some(Active),
-        (Active, Transition::Suspend) => Some(Suspended),
-        (Active | Suspended, Transition::Deactivate)
-        | (DestroyScheduled, Transition::CancelDestruction) => Some(Deactivated),
-        (Active | Suspended, Transition::MarkCompromised) => Some(Compromised),
-        (PreActive | Deactivated | Compromised, Transition::ScheduleDestruction) => {
-            Some(DestroyScheduled)
-        }
-        (DestroyScheduled, Transition::Destroy) => Some(Destroyed),
-        _ => None,
-    }
 }
 
 impl Model {

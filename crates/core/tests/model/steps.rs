@@ -180,6 +180,8 @@ fn transition() -> impl Strategy<Value = Transition> {
         Just(Transition::Activate),
         Just(Transition::Suspend),
         Just(Transition::Resume),
+        Just(Transition::Disable),
+        Just(Transition::Enable),
         Just(Transition::Deactivate),
         Just(Transition::MarkCompromised),
         Just(Transition::ScheduleDestruction),

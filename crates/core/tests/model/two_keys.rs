@@ -67,6 +67,8 @@ fn version_transition() -> impl Strategy<Value = Transition> {
     prop_oneof![
         2 => Just(Transition::Suspend),
         2 => Just(Transition::Resume),
+        1 => Just(Transition::Disable),
+        2 => Just(Transition::Enable),
         1 => Just(Transition::Deactivate),
         2 => Just(Transition::MarkCompromised),
     ]
@@ -118,7 +120,10 @@ pub(crate) fn destruction_step() -> impl Strategy<Value = Step> {
     let transition = prop_oneof![
         6 => Just(Transition::Deactivate),
         2 => Just(Transition::MarkCompromised),
-        1 => Just(Transition::CancelDestruction),
+        3 => Just(Transition::CancelDestruction),
+        1 => Just(Transition::Suspend),
+        1 => Just(Transition::Disable),
+        2 => Just(Transition::Enable),
     ];
     let kind = prop_oneof![
         1 => (0_u8..2).prop_map(|key| Kind::Rotate { key, wrong_id: false, offset: 1, blob: 32 }),

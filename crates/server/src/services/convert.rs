@@ -216,6 +216,7 @@ fn state(state: KeyState) -> wire::KeyState {
         KeyState::PreActive => wire::KeyState::PreActive,
         KeyState::Active => wire::KeyState::Active,
         KeyState::Suspended => wire::KeyState::Suspended,
+        KeyState::Disabled => wire::KeyState::Disabled,
         KeyState::Deactivated => wire::KeyState::Deactivated,
         KeyState::Compromised => wire::KeyState::Compromised,
         KeyState::DestroyScheduled => wire::KeyState::DestroyScheduled,

@@ -140,6 +140,7 @@ fn state(value: i32) -> Result<Option<KeyState>, ServiceError> {
         It::PreActive => Some(KeyState::PreActive),
         It::Active => Some(KeyState::Active),
         It::Suspended => Some(KeyState::Suspended),
+        It::Disabled => Some(KeyState::Disabled),
         It::Deactivated => Some(KeyState::Deactivated),
         It::Compromised => Some(KeyState::Compromised),
         It::DestroyScheduled => Some(KeyState::DestroyScheduled),

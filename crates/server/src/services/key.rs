@@ -209,6 +209,8 @@ calls! {
     activate_key(TransitionRequest)                               -> Key                    = transition(Transition::Activate);
     suspend_key(TransitionRequest)                                -> Key                    = transition(Transition::Suspend);
     resume_key(TransitionRequest)                                 -> Key                    = transition(Transition::Resume);
+    disable_key(TransitionRequest)                                -> Key                    = transition(Transition::Disable);
+    enable_key(TransitionRequest)                                 -> Key                    = transition(Transition::Enable);
     deactivate_key(TransitionRequest)                             -> Key                    = transition(Transition::Deactivate);
     mark_key_compromised(TransitionRequest)                       -> Key                    = transition(Transition::MarkCompromised);
     set_key_rotation(SetKeyRotationRequest)                       -> Key                    = set_rotation;

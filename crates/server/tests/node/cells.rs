@@ -12,7 +12,7 @@ use calls::{Clients, perform};
 use conclave_core::{KeyState, Purpose};
 use conclave_proto::v1 as wire;
 use futures::StreamExt as _;
-use spec::{CALLS, Call, Holder, Outcome, Version, expected};
+use spec::{CALLS, Call, Holder, Outcome, Version, algorithms, expected};
 use std::collections::{BTreeMap, BTreeSet};
 use subjects::{Subject, VERSION_STATES};
 
@@ -160,9 +160,15 @@ async fn grant(world: &World) {
 async fn every_cell_is_as_documented() {
     let world = World::unsealed().await;
     grant(&world).await;
-    let (created, subjects) = subjects::create(&world).await;
+    let (created, subjects) = subjects::create(&world, "cell", algorithms()).await;
+    // A second set of large RSA keys would take too long.
+    let is_large = |name: &str| name.contains("3072") || name.contains("4096");
+    let quick = algorithms().into_iter().filter(|it| !is_large(it.as_str()));
+    let (_, ended) = subjects::create(&world, "ended", quick).await;
     let clients = Clients::of(&world);
     let mut table = Table::default();
+    subjects::move_versions(&world, &ended, KeyState::Deactivated).await;
+    try_all(&clients, &cells(&ended, KeyState::Deactivated), &mut table).await;
     for version in VERSION_STATES {
         subjects::move_versions(&world, &subjects, version).await;
         try_all(&clients, &cells(&subjects, version), &mut table).await;

@@ -15,6 +15,7 @@ pub(crate) async fn step(world: &World, name: &str, what: &str) -> Result<wire::
     let answer = match what {
         "deactivate" => keys.deactivate_key(request).await,
         "cancel" => keys.cancel_key_destruction(request).await,
+        "enable" => keys.enable_key(request).await,
         _ => unreachable!("{what}"),
     };
     Ok(answer?.into_inner())
@@ -65,12 +66,6 @@ async fn what_is_in_use_is_not_destroyed() {
         (key.versions[0].uses, key.versions[0].last_used_at.is_some()),
         (1, true)
     );
-    let active = destroy(&world, name, 30, false).await.unwrap_err();
-    assert_eq!(
-        (active.code(), reason(&active).as_str()),
-        (Code::FailedPrecondition, "KEY_STATE")
-    );
-    step(&world, name, "deactivate").await.unwrap();
     let in_use = destroy(&world, name, 30, false).await.unwrap_err();
     assert_eq!(
         (in_use.code(), reason(&in_use).as_str()),
@@ -112,6 +107,20 @@ async fn a_destruction_is_called_off() {
             .message()
             .contains("its destruction is not scheduled")
     );
+}
+
+#[tokio::test]
+async fn a_key_decrypts_again_after_its_destruction_is_cancelled() {
+    let world = World::unsealed().await;
+    let name = "demo/first";
+    let sealed = world.encrypt("app", name, b"x").await.unwrap();
+    destroy(&world, name, 1, true).await.unwrap();
+    let cancelled = step(&world, name, "cancel").await.unwrap();
+    assert_eq!(cancelled.state(), wire::KeyState::Disabled);
+    let refused = world.decrypt("app", &sealed).await.unwrap_err();
+    assert_eq!(reason(&refused), "KEY_STATE");
+    step(&world, name, "enable").await.unwrap();
+    assert_eq!(world.decrypt("app", &sealed).await.unwrap(), b"x");
 }
 
 #[tokio::test]

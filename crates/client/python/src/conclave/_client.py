@@ -140,8 +140,16 @@ class Client:
         """Puts a suspended key or version back into service."""
         return self.key_service.resume_key(v1.TransitionRequest(name=name, version=version))
 
+    def disable_key(self, name: str, *, version: int = 0) -> v1.Key:
+        """Stops every use of a key or version until it is enabled."""
+        return self.key_service.disable_key(v1.TransitionRequest(name=name, version=version))
+
+    def enable_key(self, name: str, *, version: int = 0) -> v1.Key:
+        """Gives a disabled key or version the state that it had before."""
+        return self.key_service.enable_key(v1.TransitionRequest(name=name, version=version))
+
     def deactivate_key(self, name: str, *, version: int = 0) -> v1.Key:
-        """Ends all use of a key or version."""
+        """Ends all use of a key or version for ever."""
         return self.key_service.deactivate_key(v1.TransitionRequest(name=name, version=version))
 
     # Encryption

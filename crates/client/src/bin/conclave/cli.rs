@@ -116,6 +116,8 @@ mod tests {
         "conclave key get a/b",
         "conclave key rotate a/b",
         "conclave key suspend a/b --version 3",
+        "conclave key disable a/b --version 3",
+        "conclave key enable a/b",
         "conclave key compromise a/b --version 3",
         "conclave key create a/b --algorithm chacha20-poly1305 --rotate-every 90d",
         "conclave key set-rotation a/b --every 12h",

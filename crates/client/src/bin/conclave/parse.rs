@@ -198,6 +198,8 @@ pub(crate) enum State {
     Active,
     /// Decrypts only, until it is resumed
     Suspended,
+    /// Cannot be used until it is enabled
+    Disabled,
     /// Out of service
     Deactivated,
     /// Its material may be known to others
@@ -214,6 +216,7 @@ impl From<State> for v1::KeyState {
             State::PreActive => Self::PreActive,
             State::Active => Self::Active,
             State::Suspended => Self::Suspended,
+            State::Disabled => Self::Disabled,
             State::Deactivated => Self::Deactivated,
             State::Compromised => Self::Compromised,
             State::DestroyScheduled => Self::DestroyScheduled,

@@ -34,7 +34,14 @@ impl State {
             if !has_its_end(info.state, info.destruction.as_deref()) {
                 return broken("the key's destruction does not fit its state");
             }
+            if !info.life().is_reachable() {
+                return broken("the key's earlier state does not fit its state");
+            }
             for (number, version) in versions.iter() {
+                if !version.life().is_reachable() {
+                    let detail = "the version's earlier state does not fit its state";
+                    return Err(corrupt(Table::Versions, &version_row(id, number), detail));
+                }
                 let is_gone = version.state == KeyState::Destroyed;
                 if !has_its_end(version.state, version.destruction.as_deref())
                     || version.wrapped.is_none() != is_gone

@@ -2,7 +2,7 @@
 
 use super::Seen;
 use super::spec::{CALLS, Call, InHsm, Outcome, algorithms, row_of};
-use super::subjects::{KEY_STATES, VERSION_STATES};
+use super::subjects::KEY_STATES;
 use conclave_core::{KeyState, Purpose};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -14,6 +14,7 @@ const HEAD: &str = "\
 This page shows a node's answer to each operation on each key in each state. A test (`crates/server/tests/node/cells.rs`) tries
 all combinations of operation, algorithm, protection, state of the key, state of the version and role. It compares the answers
 with [lifecycle.md](lifecycle.md) and [algorithms.md](algorithms.md). With `CONCLAVE_REWRITE_GOLDEN=1`, the test rewrites this page.
+To save time, the test leaves out DEACTIVATED versions of RSA keys with 3072 or 4096 bits.
 
 A cell is `yes`, or the reason of the refusal. In a cell `A / B`, A is the answer to a caller with the role user. B is the answer
 to a caller who also has use-compromised. A caller with neither role is refused in every cell: PERMISSION_DENIED, reason
@@ -95,7 +96,7 @@ fn table(purpose: Purpose, seen: &Seen) -> String {
     let mut rows: Vec<(Vec<KeyState>, String, Vec<String>)> = Vec::new();
     for key in KEY_STATES {
         for (versions, cells) in rows_of(key, &calls, seen) {
-            let reachable = VERSION_STATES
+            let reachable = KEY_STATES
                 .into_iter()
                 .filter(|version| is_reachable(key, *version));
             let versions = if versions.len() == reachable.count() {
@@ -151,8 +152,7 @@ fn rows_of(key: KeyState, calls: &[Call], seen: &Seen) -> Vec<Row> {
 }
 
 fn is_reachable(key: KeyState, version: KeyState) -> bool {
-    VERSION_STATES.contains(&version)
-        && (key != KeyState::Destroyed || version == KeyState::Destroyed)
+    version != KeyState::PreActive && (key != KeyState::Destroyed || version == KeyState::Destroyed)
 }
 
 fn list(states: &[KeyState]) -> String {

@@ -259,6 +259,7 @@ fn rule(state: KeyState) -> (May, May) {
         KeyState::PreActive => (May::No, May::No),
         KeyState::Active => (May::Yes, May::Yes),
         KeyState::Suspended => (May::No, May::Yes),
+        KeyState::Disabled => (May::No, May::No),
         KeyState::Deactivated => (May::No, May::No),
         KeyState::Compromised => (May::No, May::IfHeld),
         KeyState::DestroyScheduled => (May::No, May::No),

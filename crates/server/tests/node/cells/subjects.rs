@@ -2,7 +2,7 @@
 //! moves through all states. One more key has two versions, and its older version moves.
 
 use super::calls::MESSAGE;
-use super::spec::{Outcome, algorithms, creation, row_of};
+use super::spec::{Outcome, creation, row_of};
 use crate::world::{World, eventually, reason};
 use conclave_core::{Algorithm, KeyState, Protection, Purpose};
 use conclave_crypto::agree::{self, AgreementKey, AgreementKind};
@@ -22,20 +22,22 @@ const CREATED_AT_ONCE: usize = 2;
 const DAY: i64 = 86_400;
 const DAY_MS: u64 = 86_400_000;
 
-/// The states of a version, in an order in which a version can have all of them. A version is never `PRE_ACTIVE`.
+/// The states of a version, in an order in which a version can have all of them. A version is never `PRE_ACTIVE`. A DEACTIVATED
+/// version never becomes COMPROMISED, nor the other way round, so DEACTIVATED needs other keys.
 pub(super) const VERSION_STATES: [KeyState; 6] = [
     KeyState::Active,
     KeyState::Suspended,
-    KeyState::Compromised,
     KeyState::DestroyScheduled,
-    KeyState::Deactivated,
+    KeyState::Disabled,
+    KeyState::Compromised,
     KeyState::Destroyed,
 ];
 
-pub(super) const KEY_STATES: [KeyState; 7] = [
+pub(super) const KEY_STATES: [KeyState; 8] = [
     KeyState::PreActive,
     KeyState::Active,
     KeyState::Suspended,
+    KeyState::Disabled,
     KeyState::Deactivated,
     KeyState::Compromised,
     KeyState::DestroyScheduled,
@@ -214,12 +216,10 @@ impl Subject {
         match self.state {
             KeyState::PreActive | KeyState::Active | KeyState::Destroyed => {}
             KeyState::Suspended => self.step(world, 0, Step::Suspend).await,
+            KeyState::Disabled => self.step(world, 0, Step::Disable).await,
             KeyState::Deactivated => self.step(world, 0, Step::Deactivate).await,
             KeyState::Compromised => self.step(world, 0, Step::Compromise).await,
-            KeyState::DestroyScheduled => {
-                self.step(world, 0, Step::Deactivate).await;
-                self.step(world, 0, Step::Destroy(90)).await;
-            }
+            KeyState::DestroyScheduled => self.step(world, 0, Step::Destroy(90)).await,
         }
     }
 
@@ -237,7 +237,8 @@ impl Subject {
             KeyState::Suspended => Step::Suspend,
             KeyState::Compromised => Step::Compromise,
             KeyState::DestroyScheduled | KeyState::Destroyed => Step::Destroy(1),
-            KeyState::Deactivated => Step::Cancel,
+            KeyState::Disabled => Step::Cancel,
+            KeyState::Deactivated => Step::Deactivate,
         };
         self.step(world, 1, step).await;
     }
@@ -252,6 +253,7 @@ impl Subject {
         };
         let done: Result<Response<wire::Key>, Status> = match step {
             Step::Suspend => keys.suspend_key(request).await,
+            Step::Disable => keys.disable_key(request).await,
             Step::Deactivate => keys.deactivate_key(request).await,
             Step::Compromise => keys.mark_key_compromised(request).await,
             Step::Cancel => keys.cancel_key_destruction(request).await,
@@ -288,6 +290,7 @@ impl Subject {
 
 enum Step {
     Suspend,
+    Disable,
     Deactivate,
     Compromise,
     Cancel,
@@ -317,13 +320,15 @@ pub(super) async fn target(world: &World) -> Subject {
     subject
 }
 
-/// Creates all keys. Returns the outcome for each algorithm and protection, and the keys that exist now.
+/// Creates keys of these algorithms. Returns the outcome for each algorithm and protection, and the keys that exist now.
 pub(super) async fn create(
     world: &World,
+    prefix: &str,
+    algorithms: impl IntoIterator<Item = Algorithm>,
 ) -> (BTreeMap<(String, &'static str), Outcome>, Vec<Subject>) {
     let mut created = BTreeMap::new();
     let mut subjects = Vec::new();
-    let wanted = algorithms().into_iter().flat_map(|algorithm| {
+    let wanted = algorithms.into_iter().flat_map(|algorithm| {
         [Protection::Software, Protection::Hsm].map(|protection| (algorithm, protection))
     });
     let all = wanted.flat_map(|(algorithm, protection)| {
@@ -334,7 +339,7 @@ pub(super) async fn create(
     let all = all.enumerate().map(|(number, it)| async move {
         let (algorithm, protection, state, rotated) = it;
         let mut subject = Subject {
-            name: format!("demo/cell-{number}"),
+            name: format!("demo/{prefix}-{number}"),
             algorithm,
             protection,
             state,

@@ -79,6 +79,8 @@ fn sentence(name: &str, event: &v1::KeyEvent) -> String {
         "ActivateKey" => format!("{what}activated by {by}"),
         "SuspendKey" => format!("{what}suspended by {by}"),
         "ResumeKey" => format!("{what}resumed by {by}"),
+        "DisableKey" => format!("{what}disabled by {by}"),
+        "EnableKey" => format!("{what}enabled by {by}"),
         "DeactivateKey" => with(&format!("{what}deactivated by {by}"), detail),
         "MarkKeyCompromised" => format!("{what}marked as compromised by {by}"),
         "SetKeyRotation" if detail == "never" => format!("to be rotated by hand only, by {by}"),

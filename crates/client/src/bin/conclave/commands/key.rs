@@ -80,7 +80,13 @@ Examples:
     /// Put a suspended key or version back into service
     #[command(after_help = "Example:\n  conclave key resume payments/card-pan")]
     Resume(TransitionArgs),
-    /// Take a key or a version out of service: it can no longer encrypt or decrypt
+    /// Stop every use of a key or a version until it is enabled
+    #[command(after_help = "Example:\n  conclave key disable payments/card-pan")]
+    Disable(TransitionArgs),
+    /// Give a disabled key or version the state that it had before
+    #[command(after_help = "Example:\n  conclave key enable payments/card-pan")]
+    Enable(TransitionArgs),
+    /// Take a key or a version out of service for ever: it can no longer encrypt or decrypt
     #[command(after_help = "Example:\n  conclave key deactivate payments/card-pan --version 1")]
     Deactivate(TransitionArgs),
     /// Mark a key or a version as compromised: others know its material, or may know it
@@ -103,8 +109,13 @@ Examples:
   conclave key destroy payments/card-pan --version 1
   conclave key destroy payments/last-year --after 7d")]
     Destroy(DestroyArgs),
-    /// Cancel a destruction before its date; the key or version is then DEACTIVATED
-    #[command(after_help = "Example:\n  conclave key cancel-destroy payments/last-year")]
+    /// Cancel a destruction before its date
+    #[command(after_help = "\
+The key or version is then DISABLED, and `conclave key enable` puts it back into service. If it was
+PRE_ACTIVE, DEACTIVATED or COMPROMISED before, it returns to that state.
+
+Example:
+  conclave key cancel-destroy payments/last-year")]
     CancelDestroy(TransitionArgs),
     /// Write a certificate of destruction: it proves that a key or a version is destroyed
     #[command(after_help = "\
@@ -295,6 +306,8 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
         KeyCommand::Activate(args) => client.activate_key(args.into()).await,
         KeyCommand::Suspend(args) => client.suspend_key(args.into()).await,
         KeyCommand::Resume(args) => client.resume_key(args.into()).await,
+        KeyCommand::Disable(args) => client.disable_key(args.into()).await,
+        KeyCommand::Enable(args) => client.enable_key(args.into()).await,
         KeyCommand::Deactivate(args) => client.deactivate_key(args.into()).await,
         KeyCommand::Compromise(args) => client.mark_key_compromised(args.into()).await,
         KeyCommand::Destroy(args) => client.schedule_key_destruction(args.into()).await,

@@ -23,6 +23,8 @@ const ACTIVITIES: [(u32, &str, &[&str]); 4] = [
             "Cancel",
             "Change",
             "Deactivate",
+            "Disable",
+            "Enable",
             "Resume",
             "Rotate",
             "Schedule",
