@@ -27,7 +27,7 @@ const BAD_NAMES: [&str; 25] = [
     "demo/../x",
     "demo/.x",
     "demo/-x",
-    "demo/X",
+    "demO/X",
     "Demo/x",
     "demo/x ",
     " demo/x",

@@ -223,7 +223,8 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::PermissionDenied(_) => It::NotFormed,
         It::NotFormed => It::KeyNotFound(name),
         It::KeyNotFound(_) => It::KeyExists(name),
-        It::KeyExists(_) => It::VersionNotFound {
+        It::KeyExists(_) => It::NameCase(self::name("payments/Card-PAN"), name),
+        It::NameCase(..) => It::VersionNotFound {
             name,
             version: VERSION,
         },

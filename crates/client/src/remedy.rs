@@ -19,6 +19,7 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         "RECORD_NOT_FOUND" => "look for the record with `conclave audit list`",
         "ALIAS_NOT_FOUND" => "look for the name with `conclave alias list`",
         "ALIAS_EXISTS" | "KEY_EXISTS" => "choose a name that no key and no alias has",
+        "NAME_CASE" => "use the name that exists, or choose one that differs in more than case",
         "ALIAS_MOVED" => {
             "see with `conclave alias list` which key the alias leads to, and decide again"
         }

@@ -17,16 +17,17 @@ pub enum NameError {
         actual: usize,
     },
     #[error(
-        "a {kind} may contain only a-z, 0-9, '-', '_' and '.'{slash}: the character at byte {at} \
-         is not allowed"
+        "a {kind} may contain only {letters}, 0-9, '-', '_' and '.'{slash}: the character at byte \
+         {at} is not allowed"
     )]
     Character {
         kind: &'static str,
+        letters: &'static str,
         /// Text for the message: says whether `/` may separate segments.
         slash: &'static str,
         at: usize,
     },
-    #[error("each segment of a {kind} begins with a-z or 0-9 and has 1 to {max} bytes")]
+    #[error("each segment of a {kind} begins with a letter or a digit, and has 1 to {max} bytes")]
     Segment { kind: &'static str, max: usize },
     #[error("a key name has 2 to {max} segments, as in 'payments/card-pan', this one has {actual}")]
     Segments { max: usize, actual: usize },
@@ -34,7 +35,7 @@ pub enum NameError {
 
 fn check_segment(kind: &'static str, segment: &str) -> Result<(), NameError> {
     let first = segment.as_bytes().first();
-    let begins_well = first.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+    let begins_well = first.is_some_and(u8::is_ascii_alphanumeric);
     if begins_well && segment.len() <= SEGMENT_BYTES_MAX {
         Ok(())
     } else {
@@ -45,21 +46,25 @@ fn check_segment(kind: &'static str, segment: &str) -> Result<(), NameError> {
     }
 }
 
-fn check_characters(kind: &'static str, text: &str, slash: bool) -> Result<(), NameError> {
+fn check_characters(kind: &'static str, text: &str, is_key: bool) -> Result<(), NameError> {
     let allowed = |b: u8| {
-        b.is_ascii_lowercase() || b.is_ascii_digit() || b"-_.".contains(&b) || (slash && b == b'/')
+        let of_keys = b.is_ascii_uppercase() || b == b'/';
+        b.is_ascii_lowercase() || b.is_ascii_digit() || b"-_.".contains(&b) || (is_key && of_keys)
     };
-    match text.bytes().position(|b| !allowed(b)) {
-        None => Ok(()),
-        Some(at) => {
-            let slash = if slash {
-                ", with '/' between segments"
-            } else {
-                ""
-            };
-            Err(NameError::Character { kind, slash, at })
-        }
-    }
+    let Some(at) = text.bytes().position(|b| !allowed(b)) else {
+        return Ok(());
+    };
+    let (letters, slash) = if is_key {
+        ("a-z, A-Z", ", with '/' between segments")
+    } else {
+        ("a-z", "")
+    };
+    Err(NameError::Character {
+        kind,
+        letters,
+        slash,
+        at,
+    })
 }
 
 fn check_length(kind: &'static str, text: &str, max: usize) -> Result<(), NameError> {
@@ -86,7 +91,9 @@ fn check_key_name(text: &str) -> Result<(), NameError> {
         });
     }
     text.split('/')
-        .try_for_each(|segment| check_segment(kind, segment))
+        .try_for_each(|segment| check_segment(kind, segment))?;
+    let keyring = text.split('/').next().unwrap_or_default();
+    check_characters("keyring name", keyring, false)
 }
 
 fn check_single(kind: &'static str, text: &str) -> Result<(), NameError> {
@@ -163,8 +170,8 @@ macro_rules! name {
 }
 
 name!(
-    /// A key's name: 2 to 8 segments of `[a-z0-9][a-z0-9._-]{0,62}` with `/` between them, 255
-    /// bytes at most. The first segment is its keyring.
+    /// A key's name: 2 to 8 segments of `[A-Za-z0-9][A-Za-z0-9._-]{0,62}` with `/` between them,
+    /// 255 bytes at most. The first segment is its keyring, and has no capitals.
     KeyName,
     check_key_name
 );
@@ -193,6 +200,11 @@ impl Borrow<str> for KeyringName {
 }
 
 impl KeyName {
+    /// Whether the names are equal, or differ only in case. At most one of such names exists.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.0.eq_ignore_ascii_case(&other.0)
+    }
+
     pub fn keyring(&self) -> KeyringName {
         KeyringName(self.keyring_str().into())
     }

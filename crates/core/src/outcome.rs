@@ -254,6 +254,8 @@ pub enum Refusal {
     Approval(#[from] ApprovalRefusal),
     #[error(transparent)]
     Login(#[from] LoginRefusal),
+    #[error("the name {0} differs only in case from {1}, which a key or an alias has already")]
+    NameCase(KeyName, KeyName),
 }
 
 struct Length(u64);
@@ -392,6 +394,7 @@ impl Refusal {
             Self::RulesChanged => "RULES_CHANGED",
             Self::Approval(it) => it.reason(),
             Self::Login(it) => it.reason(),
+            Self::NameCase(..) => "NAME_CASE",
         }
     }
 }

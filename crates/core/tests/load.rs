@@ -244,6 +244,17 @@ fn a_disabled_key_without_a_way_back_is_refused() {
     assert_eq!(refused(disable), Table::Keys);
 }
 
+#[test]
+fn keys_whose_names_differ_in_case_are_refused() {
+    let rename = |rows: &mut Rows| {
+        let row = rows.get_mut(&(Table::Keys, vec![2; 16])).unwrap();
+        let mut info: KeyInfo = postcard::from_bytes(&row[1..]).unwrap();
+        info.name = KeyName::new("a/K").unwrap();
+        *row = postcard::to_extend(&info, vec![FORMAT]).unwrap();
+    };
+    assert_eq!(refused(rename), Table::Keys);
+}
+
 fn data_key_under_nothing(rows: &mut Rows) {
     let data_key = conclave_core::DataKey {
         key: KeyId([1; 16]),
@@ -279,7 +290,13 @@ fn aliases_that_do_not_fit_are_refused() {
         load(&rows).map_err(|corrupt| corrupt.table)
     };
     assert!(loaded("a/x", 1).is_ok());
-    for (name, target) in [("a/x", 99), ("a/k", 1), ("other/x", 1), ("a", 1)] {
+    for (name, target) in [
+        ("a/x", 99),
+        ("a/k", 1),
+        ("a/K", 1),
+        ("other/x", 1),
+        ("a", 1),
+    ] {
         assert_eq!(
             loaded(name, target),
             Err(Table::Aliases),

@@ -40,9 +40,9 @@ fn id(n: usize) -> [u8; 16] {
     id
 }
 
-/// Each key has its own keyring, and a long name.
+/// Each key has its own keyring, and a long name with capitals.
 fn create_keys(cluster: &mut Cluster, numbers: std::ops::Range<usize>, with: &Pairs) {
-    let long = "k".repeat(60);
+    let long = "K".repeat(60);
     for n in numbers {
         let mut change = create(&format!("ring-{n}/{long}/{long}/{long}"), 0, None);
         if let Change::CreateKey {

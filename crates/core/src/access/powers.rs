@@ -54,20 +54,23 @@ impl Access {
 fn can_match(rule: &Rule, target: Target<'_>) -> bool {
     let lacks = |it: &Condition| matches!(it, Condition::Label { name, value } if !target.has_label(name, value));
     target.key.is_none_or(|key| {
-        !matches!(&rule.scope, Scope::Key(other) if other != key) && !rule.when.iter().any(lacks)
+        !matches!(&rule.scope, Scope::Key(other) if !other.is_like(key))
+            && !rule.when.iter().any(lacks)
     })
 }
 
 fn overlap(a: &Rule, b: &Rule) -> bool {
     (a.subject() == EVERY || [EVERY, a.subject()].contains(&b.subject()))
-        && !matches!((&a.scope, &b.scope), (Scope::Key(a), Scope::Key(b)) if a != b)
+        && !matches!((&a.scope, &b.scope), (Scope::Key(a), Scope::Key(b)) if !a.is_like(b))
 }
 
 fn cancels(bar: &Rule, rule: &Rule, target: Target<'_>) -> bool {
     let is_key = target.key.is_some();
     bar.effect == Effect::Deny
         && [EVERY, rule.subject()].contains(&bar.subject())
-        && (is_key || bar.scope == rule.scope || !matches!(bar.scope, Scope::Key(_)))
+        && (is_key
+            || !matches!(bar.scope, Scope::Key(_))
+            || bar.scope.contains((&rule.scope).into()))
         && bar
             .when
             .iter()

@@ -132,8 +132,7 @@ impl Rule {
 
     /// For a rule on the target's keyring, or on `*`.
     pub(super) fn covers(&self, act: Act, target: Target<'_>) -> bool {
-        self.acts.contains(act)
-            && !matches!(&self.scope, Scope::Key(key) if Some(key) != target.key)
+        self.acts.contains(act) && !matches!(&self.scope, Scope::Key(key) if !target.is_key(key))
     }
 
     pub(super) fn holds(&self, call: &Call<'_>, act: Act, target: Target<'_>) -> bool {
@@ -190,7 +189,7 @@ impl Scope {
         match self {
             Self::All => true,
             Self::Keyring(name) => name.as_str() == target.keyring,
-            Self::Key(name) => Some(name) == target.key,
+            Self::Key(name) => target.is_key(name),
         }
     }
 
@@ -287,6 +286,11 @@ impl<'a> Target<'a> {
             On::Keyring => Self::keyring(self.keyring),
             On::Cluster | On::Nothing => Self::CLUSTER,
         }
+    }
+
+    /// Ignores case. Otherwise whoever creates a key could choose a spelling that a denial does not match.
+    fn is_key(self, name: &KeyName) -> bool {
+        self.key.is_some_and(|it| it.is_like(name))
     }
 
     pub(super) fn has_label(self, name: &str, value: &str) -> bool {

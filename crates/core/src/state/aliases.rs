@@ -229,6 +229,7 @@ impl State {
         }
         let earlier = self.alias(name);
         check_expected(name, expected, earlier.as_ref())?;
+        self.check_spelling(name)?;
         if key.info.state == KeyState::Destroyed {
             return Err(Refusal::Destroyed(target.clone()));
         }
@@ -264,6 +265,7 @@ impl State {
     pub(super) fn delete_alias(&mut self, place: Place, name: &KeyName) -> Answer {
         let missing = || Refusal::AliasNotFound(name.clone());
         let alias = self.aliases.remove(name).ok_or_else(missing)?;
+        self.spellings.remove(name);
         self.shares.remove(SharedThing::Aliases, &name.keyring(), 0);
         self.save_alias_removed(name);
         self.touch(place, alias.target);
@@ -307,6 +309,7 @@ impl State {
         if !self.aliases.by_name.contains_key(&name) {
             self.shares.add(SharedThing::Aliases, &name.keyring(), 0);
         }
+        self.spellings.add(&name);
         self.aliases.insert(name, alias);
     }
 

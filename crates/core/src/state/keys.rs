@@ -46,6 +46,7 @@ impl State {
             return Err(Refusal::KeyExists(spec.name.clone()));
         }
         self.check_no_alias(&spec.name)?;
+        self.check_spelling(&spec.name)?;
         self.check_root_key(set)?;
         self.check_kek(&material.wrapped)?;
         if self.names.contains_key(&id) {
@@ -88,6 +89,7 @@ impl State {
         let key = Key { info, versions };
         self.schedule.add(&key);
         self.names.insert(id, spec.name.clone());
+        self.spellings.add(&spec.name);
         self.keys.insert(spec.name.clone(), key);
         self.key_answer(&spec.name)
     }

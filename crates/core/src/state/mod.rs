@@ -34,6 +34,7 @@ mod rows;
 mod rules;
 mod schedule;
 mod shares;
+mod spellings;
 mod tick;
 mod uses;
 mod writes;
@@ -69,6 +70,7 @@ use requests::RequestMemory;
 use rewrap::Rewraps;
 use schedule::Schedule;
 use shares::Shares;
+use spellings::Spellings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -82,6 +84,7 @@ pub struct State {
     keys: BTreeMap<KeyName, Key>,
     names: BTreeMap<KeyId, KeyName>,
     aliases: Aliases,
+    spellings: Spellings,
     schedule: Schedule,
     data_keys: DataKeys,
     rewraps: Rewraps,

@@ -214,7 +214,7 @@ impl State {
     ) -> Result<(), Refusal> {
         for rule in added {
             if let Scope::Key(name) = &rule.scope
-                && let Some(alias) = self.alias(name)
+                && let Some(alias) = self.spelling_of(name).and_then(|it| self.alias(it))
             {
                 return Err(Refusal::NamedByAlias {
                     alias: alias.name,

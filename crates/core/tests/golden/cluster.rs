@@ -1,13 +1,13 @@
 //! Commands that change the members and the custody.
 
-use crate::values::{CUSTODIANS, PROOF, by, custody, principal, wrapped, write};
+use crate::values::{CUSTODIANS, PROOF, by, custody, key_name, principal, wrapped, write};
 use conclave_core::audit::Reach;
 use conclave_core::backup::{Backup, BackupStep};
 use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
 use conclave_core::members::{Goal, Member, MemberChange, MemberRefusal};
 use conclave_core::{
-    Act, Actor, Change, Command, DiskId, KekNumber, KeyId, LogIndex, NodeId, Refusal, SetId,
-    TimeMs, VersionNumber,
+    Act, Actor, Change, Command, DiskId, KekNumber, KeyId, KeyName, LogIndex, NodeId, Refusal,
+    SetId, TimeMs, VersionNumber,
 };
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
@@ -174,11 +174,15 @@ fn handovers() -> Vec<Asked> {
 }
 
 /// The last variants, so that nobody inserts one before them.
-pub(crate) fn refusals() -> [Refusal; 4] {
+pub(crate) fn refusals() -> [Refusal; 5] {
     [
         Refusal::PermissionDenied(Act::ChangeCustody.into()),
         MemberRefusal::Claimed(NodeId(300)).into(),
         HandoverRefusal::TooMany.into(),
         conclave_core::approval::ApprovalRefusal::Twice.into(),
+        Refusal::NameCase(
+            KeyName::new("payments/Card-PAN").expect("a good name"),
+            key_name(),
+        ),
     ]
 }

@@ -1,9 +1,10 @@
 //! Attacks with names, lists and sizes.
 
 use crate::cluster::{Cluster, create, grant, key, permits, ring, who};
+use crate::rules::add;
 use conclave_core::{
-    Act, Body, Call, Change, Command, Direction, KeyName, KeyringName, NodeId, Operation, Pairs,
-    PrincipalName, Scope, TimeMs, limits,
+    Act, Body, Call, Change, Command, Direction, ExpectedAlias, KeyName, KeyringName, NodeId,
+    Operation, Pairs, PrincipalName, Refusal, Scope, TimeMs, limits,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -106,7 +107,7 @@ fn authorised_before_made_canonical() {
         "a/k#x",
         "a;b/k",
         "A/k",
-        "a/K",
+        "aB/K",
         "a/ k",
         "a/k ",
         "a/\u{2024}\u{2024}/k",
@@ -125,6 +126,56 @@ fn authorised_before_made_canonical() {
     // Dots inside a segment do not lead to another keyring.
     assert_eq!(key("a/b../k").keyring().as_str(), "a");
     assert_eq!(key("a../k").keyring().as_str(), "a..");
+}
+
+fn alias(name: &str) -> Change {
+    Change::SetAlias {
+        alias: key(name),
+        target: key("a/k"),
+        expected: ExpectedAlias::Absent,
+    }
+}
+
+#[test]
+fn two_names_that_differ_in_case() {
+    for (first, second) in [("a/my", "a/My"), ("a/My", "a/my"), ("a/My", "a/mY")] {
+        for made in [create(first, 8, None), alias(first)] {
+            let mut cluster = Cluster::with_rules(&[]);
+            cluster.must("root", made);
+            assert_eq!(cluster.reloaded(), cluster.state);
+            for twin in [create(second, 9, None), alias(second)] {
+                let refusal = Refusal::NameCase(key(second), key(first));
+                assert_eq!(cluster.write("root", twin), Err(refusal));
+            }
+            assert!(cluster.state.named(&key(first)).is_some());
+            assert!(cluster.state.named(&key(second)).is_none());
+        }
+    }
+    let mut cluster = Cluster::with_rules(&[]);
+    let delete = |name| Change::DeleteAlias { alias: key(name) };
+    cluster.must("root", alias("a/My"));
+    assert_eq!(cluster.refuses("root", delete("a/my")), "ALIAS_NOT_FOUND");
+    cluster.must("root", delete("a/My"));
+    cluster.must("root", create("a/mY", 9, None));
+}
+
+#[test]
+fn a_rule_dodged_by_another_case() {
+    let mut cluster = Cluster::with_rules(&[
+        "allow ann user on a",
+        "deny ann encrypt on a/master",
+        "deny root create on a/Never",
+    ]);
+    cluster.must("root", create("a/Master", 8, None));
+    let master = Scope::Key(key("a/Master"));
+    assert!(!permits(&cluster.state, "ann", Act::Encrypt, &master));
+    assert!(permits(&cluster.state, "ann", Act::Decrypt, &master));
+    let never = create("a/never", 9, None);
+    assert_eq!(cluster.refuses("root", never), "PERMISSION_DENIED");
+    // This rule would match nothing.
+    cluster.must("root", alias("a/Current"));
+    let idle = add("deny ann encrypt on a/current");
+    assert_eq!(cluster.refuses("root", idle), "NAMED_BY_ALIAS");
 }
 
 #[test]

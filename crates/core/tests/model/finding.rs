@@ -179,6 +179,7 @@ impl Model {
             }
             _ => {}
         }
+        self.check_case(alias)?;
         if to.state == KeyState::Destroyed {
             return Err("KEY_STATE");
         }

@@ -60,6 +60,14 @@ impl Model {
         Ok(key)
     }
 
+    pub(crate) fn check_case(&self, name: &str) -> Result<(), &'static str> {
+        let mut names = self.keys.keys().chain(self.aliases.keys());
+        if names.any(|it| it != name && it.to_lowercase() == name.to_lowercase()) {
+            return Err("NAME_CASE");
+        }
+        Ok(())
+    }
+
     pub(crate) fn create(
         &mut self,
         index: u64,
@@ -79,6 +87,7 @@ impl Model {
         if self.aliases.contains_key(spec.name.as_str()) {
             return Err("ALIAS_EXISTS");
         }
+        self.check_case(spec.name.as_str())?;
         let custody = self.custody.as_ref().ok_or("CUSTODY_NOT_INITIALIZED")?;
         if !self.is_settled() {
             return Err("CUSTODY_NOT_CONFIRMED");

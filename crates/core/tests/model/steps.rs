@@ -10,7 +10,9 @@ pub(crate) const PRINCIPALS: [&str; 4] = ["root", "ann", "bob", "carl"];
 pub(crate) const KEYS: [&str; 4] = ["a/k", "a/k2", "b/k", "b/k/deep"];
 
 /// The names of the keys above, and other names on the same keyrings. Steps try to make aliases of all of them.
-pub(crate) const NAMES: [&str; 7] = ["a/k", "a/k2", "b/k", "b/k/deep", "a/x", "a/y", "b/x"];
+pub(crate) const NAMES: [&str; 9] = [
+    "a/k", "a/k2", "b/k", "b/k/deep", "a/x", "a/Y", "b/x", "a/X", "a/K",
+];
 
 pub(crate) fn principal(n: u8) -> PrincipalName {
     PrincipalName::new(PRINCIPALS[usize::from(n) % PRINCIPALS.len()]).expect("a good name")
@@ -196,11 +198,11 @@ fn blob() -> impl Strategy<Value = u16> {
 
 fn use_step() -> impl Strategy<Value = UseStep> {
     let version = prop_oneof![3 => Just(None), 1 => (0_u8..4).prop_map(Some)];
-    let destination = prop_oneof![5 => Just(None), 1 => (0_u8..7).prop_map(Some)];
+    let destination = prop_oneof![5 => Just(None), 1 => (0_u8..9).prop_map(Some)];
     let lie = prop_oneof![8 => Just(0_u8), 1 => Just(1), 1 => Just(2)];
     (
         0_u8..4,
-        prop_oneof![2 => 0_u8..4, 1 => 4_u8..7],
+        prop_oneof![2 => 0_u8..4, 1 => 4_u8..9],
         destination,
         version,
         any::<bool>(),
@@ -228,7 +230,7 @@ fn use_step() -> impl Strategy<Value = UseStep> {
 
 /// Mostly one of [`KEYS`].
 fn name() -> impl Strategy<Value = u8> {
-    prop_oneof![9 => 0_u8..4, 1 => 4_u8..7]
+    prop_oneof![9 => 0_u8..4, 1 => 4_u8..9]
 }
 
 pub(crate) fn expected_alias(keys: u8) -> impl Strategy<Value = ExpectedAlias> {
@@ -240,7 +242,7 @@ pub(crate) fn expected_alias(keys: u8) -> impl Strategy<Value = ExpectedAlias> {
 }
 
 fn set_alias() -> impl Strategy<Value = Kind> {
-    let alias = prop_oneof![1 => 0_u8..4, 9 => 4_u8..7];
+    let alias = prop_oneof![1 => 0_u8..4, 9 => 4_u8..9];
     (alias, name(), expected_alias(4)).prop_map(|(alias, target, expected)| {
         Kind::Finding(FindingStep::SetAlias {
             alias,
@@ -255,7 +257,7 @@ fn kind() -> impl Strategy<Value = Kind> {
     let other_set = prop_oneof![9 => Just(None), 1 => (0_u8..3).prop_map(Some)];
     prop_oneof![
         1 => prop::collection::vec(0_u8..4, 0..3).prop_map(Kind::Form),
-        8 => (prop_oneof![9 => 0_u8..4, 1 => 4_u8..7], 0_u8..5, other_set, any::<bool>(), date, prop::option::of(1_u8..3), blob()).prop_map(
+        8 => (prop_oneof![9 => 0_u8..4, 1 => 4_u8..9], 0_u8..5, other_set, any::<bool>(), date, prop::option::of(1_u8..3), blob()).prop_map(
             |(key, id, set, pre_active, date, rotate, blob)| {
                 Kind::Create { key, id, set, pre_active, date, rotate, blob }
             }),
@@ -276,7 +278,7 @@ fn kind() -> impl Strategy<Value = Kind> {
             |(key, count, lie)| Kind::OfDataKeys(DataKeyStep::Rewrap { key, count, lie })),
         2 => (0_u8..12).prop_map(|id| Kind::OfDataKeys(DataKeyStep::DeleteDataKey { id })),
         10 => set_alias(),
-        3 => (0_u8..7).prop_map(|alias| Kind::Finding(FindingStep::DeleteAlias { alias })),
+        3 => (0_u8..9).prop_map(|alias| Kind::Finding(FindingStep::DeleteAlias { alias })),
         4 => (name(), prop::collection::vec((0_u8..40, prop_oneof![9 => 0_u16..3, 1 => 4_000_u16..4_100]), 0..24),
             prop::collection::vec(0_u8..40, 0..4)).prop_map(
             |(key, set, remove)| Kind::Finding(FindingStep::Label { key, set, remove })),
@@ -293,7 +295,7 @@ fn kind() -> impl Strategy<Value = Kind> {
         4 => (0_u8..6, 0_u8..4, 0_u8..3,
             prop_oneof![6 => Just(9_u16), 1 => Just(512), 1 => Just(513)]).prop_map(
             |(event, custodian, set, reason)| Kind::Event { event, custodian, set, reason }),
-        12 => (prop_oneof![8 => Just(5_u8), 1 => 4_u8..7], any::<u8>(),
+        12 => (prop_oneof![8 => Just(5_u8), 1 => 4_u8..9], any::<u8>(),
             prop::collection::vec(use_step(), 0..5)).prop_map(
             |(incarnation, sequence, records)| Kind::Uses { incarnation, sequence, records }),
         2 => prop_oneof![Just(59_999_u32), Just(60_000), 0_u32..100_000_000].prop_map(

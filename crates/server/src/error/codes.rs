@@ -126,6 +126,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::Members(MemberRefusal::NotFound(_))
         | Refusal::RecordNotFound { .. } => Code::NotFound,
         Refusal::KeyExists(_)
+        | Refusal::NameCase(..)
         | Refusal::Login(LoginRefusal::Twice(_))
         | Refusal::Members(MemberRefusal::Exists(_) | MemberRefusal::Claimed(_))
         | Refusal::AliasExists { .. } => Code::AlreadyExists,

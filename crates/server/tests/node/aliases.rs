@@ -252,6 +252,7 @@ async fn bad_aliases_change_nothing() {
     check([
         (make(current, second).await, "ALIAS_EXISTS", "demo/first"),
         (make(second, "demo/first").await, "KEY_EXISTS", second),
+        (make("demo/First", second).await, "NAME_CASE", "demo/first"),
         (
             make("demo/x", "demo/none").await,
             "KEY_NOT_FOUND",

@@ -52,8 +52,8 @@ impl State {
                     return Err(corrupt(Table::Versions, &row, detail));
                 }
             }
-            if self.keys.contains_key(&name) {
-                return broken("another key has the same name");
+            if self.spelling_of(&name).is_some() {
+                return broken("another key has the same name, perhaps in another case");
             }
             let keyring = name.keyring();
             for (_, version) in versions.iter() {
@@ -64,6 +64,7 @@ impl State {
             let key = Key { info, versions };
             self.schedule.add(&key);
             self.names.insert(id, name.clone());
+            self.spellings.add(&name);
             self.keys.insert(name, key);
         }
         match versions.first_key_value() {
@@ -100,8 +101,8 @@ impl State {
         for (name, alias) in aliases {
             let key = self.key_by_id(alias.target);
             let same_keyring = key.is_some_and(|it| it.info.name.keyring() == name.keyring());
-            if !same_keyring || self.keys.contains_key(&name) {
-                let detail = "an alias of no key of its keyring, or with a key's name";
+            if !same_keyring || self.spelling_of(&name).is_some() {
+                let detail = "an alias of no key of its keyring, or with a name that is taken";
                 return Err(corrupt(Table::Aliases, name.as_str().as_bytes(), detail));
             }
             self.put_alias(name, alias);
