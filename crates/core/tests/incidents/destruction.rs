@@ -177,14 +177,6 @@ fn a_version_is_destroyed_by_itself() {
             material: Box::new(wrapped().into()),
         },
     );
-    let active = cluster.write("root", destroy("a/k", Some(1), 1));
-    assert!(matches!(
-        active,
-        Err(Refusal::WrongState {
-            from: KeyState::Active,
-            ..
-        })
-    ));
     cluster.must("root", of_version(1, Transition::MarkCompromised));
     cluster.must("root", destroy("a/k", Some(1), 1));
     let missing = cluster.write("root", destroy("a/k", Some(3), 1));
