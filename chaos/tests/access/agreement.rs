@@ -340,11 +340,7 @@ fn lacks(call: &str, condition: &str) -> bool {
             && ["DecryptDataKey", "AsymmetricDecrypt", "Decapsulate"].contains(&call))
 }
 
-/// Each principal has one act under one condition, and makes every call.
-#[tokio::test(flavor = "multi_thread")]
-async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
-    let admin = cluster.client("admin")?;
+async fn create_keys(admin: &Client) -> Result<()> {
     for name in ["demo/k", "demo/old"] {
         admin
             .create_key(v1::CreateKeyRequest {
@@ -358,6 +354,15 @@ async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
         .deactivate_key(requests::transition("demo/old"))
         .await?;
     admin.create_key(requests::create_key("open/k")).await?;
+    Ok(())
+}
+
+/// Each principal has one act under one condition, and makes every call.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let admin = cluster.client("admin")?;
+    create_keys(&admin).await?;
     add(&admin, &["allow * encrypt on open"]).await?;
     let examples = prepare(&cluster, "demo/k")
         .await?
