@@ -7,7 +7,7 @@ use conclave_core::Transition::{
 };
 use conclave_core::backup::Replayed;
 use conclave_core::{
-    Call, Change, Direction, KeyState, Life, Operation, Transition, VersionNumber,
+    Call, Change, Direction, KeyState, KeyVersion, Life, Operation, Transition, VersionNumber,
 };
 
 const WHOLE_AND_VERSION: [Option<u32>; 2] = [None, Some(1)];
@@ -24,7 +24,7 @@ fn life(cluster: &Cluster, version: Option<u32>) -> Life {
     let found = cluster.state.key(&key("a/k")).expect("it was created");
     let of_version = |number| found.versions.get(VersionNumber(number));
     let version = version.and_then(of_version);
-    version.map_or(found.info.life(), |it| it.life())
+    version.map_or(found.info.life(), KeyVersion::life)
 }
 
 fn decrypts(cluster: &Cluster) -> bool {
