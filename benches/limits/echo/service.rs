@@ -28,12 +28,13 @@ pub(super) fn request() -> EncryptRequest {
     }
 }
 
-/// Has 158 bytes when it is encoded, like the answer to an Encrypt of 32 bytes.
+/// Has 176 bytes when it is encoded, like the answer to an Encrypt of 32 bytes.
 fn response() -> EncryptResponse {
     EncryptResponse {
         ciphertext: vec![7; 32 + conclave_crypto::OVERHEAD_BYTES],
         key: KEY.to_owned(),
         version: 1,
+        key_id: vec![7; 16],
     }
 }
 
@@ -116,6 +117,6 @@ mod tests {
     #[test]
     fn messages_have_the_size_of_an_encrypt() {
         assert_eq!(request().encoded_len(), 71);
-        assert_eq!(response().encoded_len(), 158);
+        assert_eq!(response().encoded_len(), 176);
     }
 }

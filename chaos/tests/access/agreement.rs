@@ -20,7 +20,7 @@ const KEYS: [&str; 4] = ["a/dev", "a/prod", "b/dev", "b/prod"];
 const CALLS: [(&str, &str); 15] = [
     (
         "encrypt",
-        "Encrypt BatchEncrypt GenerateDataKey GenerateDataKeyPair",
+        "Encrypt BatchEncrypt GenerateDataKey GenerateDataKeyPair RegisterDataKey",
     ),
     (
         "decrypt",

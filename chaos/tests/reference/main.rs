@@ -20,7 +20,8 @@ use std::path::Path;
 const EVERYWHERE: [&str; 2] = ["request_id", "version"];
 
 /// Reasons for which the general remedy of their code is enough: to correct the request, or to try again.
-const GENERAL_REMEDY_DOES: [&str; 6] = [
+const GENERAL_REMEDY_DOES: [&str; 7] = [
+    "BODY_TOO_LONG",
     "CONFLICT",
     "CONTENDED",
     "DEADLINE_EXCEEDED",

@@ -100,17 +100,16 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Login(LoginProblem::Expired) => LoginProblem::Audience.into(),
         It::Login(LoginProblem::Audience) => LoginProblem::Unbound("00u1a2b3c4".to_owned()).into(),
         It::Login(_) => It::NoCredential,
-        It::NoCredential => It::Ciphertext(CryptoError::DoesNotOpen),
+        It::NoCredential => It::BodyTooLong { bytes_max: 65_536 },
+        It::BodyTooLong { .. } => It::Ciphertext(CryptoError::DoesNotOpen),
         It::Ciphertext(_) => It::MacInvalid { key, version },
         It::MacInvalid { .. } => It::SignatureInvalid { key, version },
         It::SignatureInvalid { .. } => It::DoesNotOpen { key, version },
         It::DoesNotOpen { .. } => It::PublicKeyInvalid(CryptoError::PublicKey),
-        It::PublicKeyInvalid(_) => It::KeyMismatch {
-            named: "payments/other".to_owned(),
-            actual: key,
-        },
+        It::PublicKeyInvalid(_) => It::KeyMismatch { actual: key },
         It::KeyMismatch { .. } => It::UnknownKeyId,
-        It::UnknownKeyId => It::WrappedKeyInvalid {
+        It::UnknownKeyId => It::NoKeyWithId(conclave_core::KeyId([0x3c; 16])),
+        It::NoKeyWithId(_) => It::WrappedKeyInvalid {
             algorithm: Algorithm::Aes256Gcm.as_str(),
             takes: "32 bytes",
         },

@@ -180,6 +180,7 @@ impl TestNode {
         v1::EncryptResponse {
             ciphertext,
             key,
+            key_id: vec![1; 16],
             version: 1,
         }
     }
@@ -198,6 +199,7 @@ impl TestNode {
         Ok(v1::DecryptResponse {
             plaintext,
             key,
+            key_id: vec![1; 16],
             version: 1,
         })
     }
@@ -221,6 +223,7 @@ impl TestNode {
             plaintext,
             ciphertext,
             key,
+            key_id: vec![1; 16],
             version: 1,
             data_key_id: Vec::new(),
         }

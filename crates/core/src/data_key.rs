@@ -4,7 +4,7 @@
 use crate::codec::{self, Later};
 use crate::context::{EncryptionContext, Labels};
 use crate::ids::{DataKeyId, KeyId, RequestId, Revision, TimeMs, VersionNumber};
-use crate::limits::{DATA_KEY_BYTES, DATA_KEY_WRAPPED_BYTES_MAX};
+use crate::limits::{DATA_KEY_BYTES, DATA_KEY_WRAPPED_BYTES_INCLUDED, DATA_KEY_WRAPPED_BYTES_MAX};
 use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -32,7 +32,10 @@ impl DataKey {
     /// change it.
     pub(crate) fn bytes(&self) -> usize {
         let texts = self.context.bytes().saturating_add(self.labels.bytes());
-        DATA_KEY_BYTES.saturating_add(texts)
+        let material = extra_bytes(&self.wrapped);
+        DATA_KEY_BYTES
+            .saturating_add(texts)
+            .saturating_add(material)
     }
 }
 
@@ -41,6 +44,11 @@ impl DataKeyId {
     /// repeated request finds the data key of the first one.
     pub fn of_request(principal: &PrincipalName, request: RequestId) -> Self {
         Self(codec::digest(&("data-key", principal, request)))
+    }
+
+    /// The same for a caller's own material. The ids differ, because a repeated `GenerateDataKey` returns its data key in clear.
+    pub fn of_own_material(principal: &PrincipalName, request: RequestId) -> Self {
+        Self(codec::digest(&("own-data-key", principal, request)))
     }
 }
 
@@ -82,6 +90,13 @@ pub struct Rewrapped {
     pub from: VersionNumber,
     /// Wrapped by the new version.
     pub wrapped: Box<[u8]>,
+}
+
+/// The memory that a long data key takes beyond [`DATA_KEY_BYTES`].
+pub(crate) fn extra_bytes(wrapped: &[u8]) -> usize {
+    wrapped
+        .len()
+        .saturating_sub(DATA_KEY_WRAPPED_BYTES_INCLUDED)
 }
 
 pub(crate) fn is_bounded(wrapped: &[u8]) -> bool {

@@ -125,3 +125,18 @@ id!(
     /// The data directory of a node that joins, drawn by that node.
     DiskId
 );
+
+impl KeyId {
+    /// Reads 32 hexadecimal digits, or the same digits as a UUID. No key name has this form.
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_uuid = text.len() == 36 && text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+        if text.len() != 32 && !is_uuid {
+            return None;
+        }
+        let mut digits = text.chars().filter(|it| !is_uuid || *it != '-');
+        let number = digits.try_fold(0_u128, |number, digit| {
+            Some(number << 4 | u128::from(digit.to_digit(16)?))
+        });
+        number.map(|it| Self(it.to_be_bytes()))
+    }
+}

@@ -24,8 +24,10 @@ pub const VERSIONS_PER_KEY_MAX: u32 = 10_000;
 pub const VERSIONS_MAX: usize = 4_000_000;
 pub const KEYS_MAX: usize = 1_000_000;
 pub const DATA_KEYS_MAX: usize = 1_000_000;
-/// A data key of 64 bytes has 166 bytes when wrapped.
-pub const DATA_KEY_WRAPPED_BYTES_MAX: usize = 512;
+/// Wrapping adds 102 bytes to a data key.
+pub const DATA_KEY_WRAPPED_BYTES_MAX: usize = 4_096 + 102;
+/// [`DATA_KEY_BYTES`] includes this much of the wrapped data key.
+pub const DATA_KEY_WRAPPED_BYTES_INCLUDED: usize = 512;
 pub const REWRAPS_PER_COMMAND_MAX: usize = 256;
 /// Audit records whose personal data one command can forget.
 pub const FORGOTTEN_RECORDS_MAX: usize = 1_000;

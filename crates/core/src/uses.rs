@@ -50,6 +50,7 @@ operations! {
     Decapsulate,         1, Decrypt,   Some(Purpose::AsymmetricDecrypt);
     DeriveSharedSecret,  1, Agree,     Some(Purpose::Agree);
     GenerateDataKeyPair, 1, Encrypt,   Some(Purpose::Encrypt);
+    RegisterDataKey,     1, Encrypt,   Some(Purpose::Encrypt);
 }
 
 impl Operation {

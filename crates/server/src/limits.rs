@@ -39,7 +39,8 @@ pub const RESPONSE_BYTES_MAX: usize = REQUEST_BYTES_MAX + 1024 * 1024;
 pub const BATCH_ITEMS_MAX: usize = 1_024;
 /// For one call.
 pub const RANDOM_BYTES_MAX: u32 = 1_024;
-pub const DATA_KEY_BYTES: std::ops::RangeInclusive<u32> = 16..=64;
+pub const DATA_KEY_BYTES: std::ops::RangeInclusive<u32> = 1..=1024;
+pub const OWN_DATA_KEY_BYTES_MAX: usize = 4_096;
 /// For a wrapped key in an import: 512 bytes from RSA, and with KWP a little more than the key.
 pub const IMPORTED_BYTES_MAX: usize = 8 * 1024;
 pub const IMPORT_LIFE_DEFAULT: Duration = Duration::from_secs(86_400);
@@ -78,6 +79,18 @@ pub const STRANGER_PAUSE: Duration = Duration::from_millis(250);
 pub const WEB_WINDOW_BYTES: u32 = 64 * 1024;
 /// Few, because the calls of strangers wait for their turns.
 pub const WEB_CALLS_PER_CONNECTION_MAX: u32 = 16;
+/// For each connection with HTTP/1.1. All headers of a request must fit.
+pub const HTTP1_BUFFER_BYTES_MAX: usize = 16 * 1024;
+/// The wait for the next request's headers. It is longer than the 90 seconds after which most clients close a connection themselves.
+pub const HTTP1_IDLE_MAX: Duration = Duration::from_secs(120);
+/// A door's request counts as this many times its body: the door parses it, and makes calls and an answer from it.
+pub const DOOR_MEMORY_FACTOR: usize = 8;
+/// For a body that the node must read before it can verify the caller's signature.
+pub const UNPROVED_BYTES_MAX: usize = 64 * 1024;
+/// Most bodies are shorter. The largest plaintext of AWS KMS fits.
+pub const SHORT_BODY_BYTES: usize = 8 * 1024;
+/// A signed body that is short, and arrives within this time, needs no stranger's turn.
+pub const SHORT_BODY_TIME: Duration = Duration::from_millis(250);
 /// How often a node checks that the proofs on a connection still count.
 pub const ENDED_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 pub const REFUSED_LOGIN_LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -210,6 +223,8 @@ pub const ROTATION_GRACE: Duration = Duration::from_secs(60);
 pub const ROTATION_PATIENCE: Duration = Duration::from_secs(5);
 /// Registered data keys that are re-wrapped with one command.
 pub const REWRAPS_PER_TURN_MAX: usize = 128;
+/// A wrapped data key counts once for each this many bytes, in a command and in `keys.rewraps_per_second`.
+pub const REWRAP_UNIT_BYTES: usize = 256;
 /// The shortest rest between two commands that re-wrap data keys.
 pub const REWRAP_REST_MIN: Duration = Duration::from_millis(10);
 /// A node that does not lead re-wraps due data keys if nobody has re-wrapped any for this long.

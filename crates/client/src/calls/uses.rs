@@ -287,4 +287,15 @@ impl Client {
             version: answer.version,
         })
     }
+
+    /// Registers your own material as a data key. [`Self::decrypt_data_key`] returns it by its id.
+    ///
+    /// # Errors
+    /// [`ClientError::Call`] if the cluster refuses, or no node answers in time.
+    pub async fn register_data_key(
+        &self,
+        request: v1::RegisterDataKeyRequest,
+    ) -> Result<v1::RegisterDataKeyResponse, ClientError> {
+        self.use_key(request).await
+    }
 }

@@ -110,7 +110,7 @@ impl Access {
         self.above.about(principal).any(denies_all)
     }
 
-    pub(crate) fn credential(
+    pub fn credential(
         &self,
         principal: &PrincipalName,
         id: CredentialId,

@@ -138,8 +138,9 @@ impl State {
         }
         if let Some(operation) = Operation::ALL.iter().find(|it| it.as_str() == operation) {
             self.count_again(place, record);
-            return (*operation == Operation::GenerateDataKey && !record.data_key_id.is_empty())
-                .then_some(Replayed::Lost);
+            let registers =
+                [Operation::GenerateDataKey, Operation::RegisterDataKey].contains(operation);
+            return (registers && !record.data_key_id.is_empty()).then_some(Replayed::Lost);
         }
         match operation {
             "ChangeRules" => {

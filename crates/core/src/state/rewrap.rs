@@ -4,7 +4,7 @@
 use super::journal::Note;
 use super::writes::Answer;
 use super::{Place, State};
-use crate::data_key::{DataKey, RewrapPolicy, Rewrapped, is_bounded};
+use crate::data_key::{DataKey, RewrapPolicy, Rewrapped, extra_bytes, is_bounded};
 use crate::ids::{DataKeyId, KeyId, VersionNumber};
 use crate::key::{Key, KeyView};
 use crate::lifecycle::{KeyState, Transition};
@@ -197,7 +197,9 @@ impl State {
         for item in items {
             let due = self.rewraps.urgent.contains(&(id, item.from))
                 || self.rewraps.due.contains(&(id, item.from));
-            let found = self.data_keys.get(item.id);
+            // The keyring's share has counted the old length.
+            let found = (self.data_keys.get(item.id))
+                .filter(|it| extra_bytes(&it.wrapped) == extra_bytes(&item.wrapped));
             let Some(found) = found.filter(|it| due && it.key == id && it.version == item.from)
             else {
                 continue;

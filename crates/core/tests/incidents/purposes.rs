@@ -8,11 +8,12 @@ use conclave_core::{
 };
 
 /// Every operation that takes a key, the purpose that it needs, and how the names of its algorithms begin.
-const OPERATIONS: [(Operation, &str, &str); 12] = [
+const OPERATIONS: [(Operation, &str, &str); 13] = [
     (Operation::Encrypt, "ENCRYPT", ""),
     (Operation::Decrypt, "ENCRYPT", ""),
     (Operation::GenerateDataKey, "ENCRYPT", ""),
     (Operation::GenerateDataKeyPair, "ENCRYPT", ""),
+    (Operation::RegisterDataKey, "ENCRYPT", ""),
     (Operation::ReEncrypt, "ENCRYPT", ""),
     (Operation::GenerateMac, "MAC", ""),
     (Operation::VerifyMac, "MAC", ""),

@@ -301,10 +301,16 @@ fn rewrap(model: &Model, key: u8, count: u8, lie: u8) -> Change {
     let primary = found.map_or(1, |key| key.versions.len());
     let ours = model.data_keys.iter();
     let ours = ours.filter(|(_, it)| it.name == name.as_str() || lie == 1);
+    let bytes = match (lie, count % 2) {
+        (3, 0) => conclave_core::limits::DATA_KEY_WRAPPED_BYTES_MAX + 1,
+        // This would take more memory than was counted for the data key.
+        (3, _) => 513,
+        _ => 90,
+    };
     let items = ours.take(usize::from(count)).map(|(id, it)| Rewrapped {
         id: DataKeyId(*id),
         from: VersionNumber(it.version.saturating_sub(u32::from(lie == 2))),
-        wrapped: vec![9; if lie == 3 { 513 } else { 90 }].into(),
+        wrapped: vec![9; bytes].into(),
     });
     Change::RewrapDataKeys {
         id: KeyId(if lie == 4 {

@@ -102,6 +102,7 @@ impl Model {
             if found.name == name.as_str()
                 && found.version == item.from.0
                 && key.is_due(item.from.0)
+                && found.wrapped.len().max(512) == item.wrapped.len().max(512)
             {
                 found.version = to.0;
                 found.wrapped = item.wrapped.to_vec();

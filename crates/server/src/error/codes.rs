@@ -28,8 +28,8 @@ impl ServiceError {
     #[expect(clippy::match_same_arms, reason = "one short row for each error")]
     fn row(&self) -> (Code, &'static str, Option<UseRefusal>) {
         use Code::{
-            Aborted, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied,
-            ResourceExhausted, Unauthenticated, Unavailable,
+            Aborted, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound, OutOfRange,
+            PermissionDenied, ResourceExhausted, Unauthenticated, Unavailable,
         };
         use UseRefusal as Use;
         match self {
@@ -40,6 +40,7 @@ impl ServiceError {
             Self::Login(it) => (it.row().0, it.row().1, None),
 
             Self::Invalid { .. }           => (InvalidArgument,    "INVALID_REQUEST",         None),
+            Self::BodyTooLong { .. }       => (OutOfRange,         "BODY_TOO_LONG",           None),
             Self::PageToken(_)             => (InvalidArgument,    "PAGE_TOKEN_INVALID",      None),
             Self::Forbidden { .. }         => (PermissionDenied,   "PERMISSION_DENIED",       None),
             Self::CertificateEnded { .. }  => (Unauthenticated,    "CERTIFICATE_ENDED",       None),
@@ -52,6 +53,7 @@ impl ServiceError {
             Self::SignatureInvalid { .. }  => (InvalidArgument,    "SIGNATURE_INVALID",       Some(Use::SignatureInvalid)),
             Self::KeyMismatch { .. }       => (InvalidArgument,    "KEY_MISMATCH",            Some(Use::KeyMismatch)),
             Self::UnknownKeyId             => (NotFound,           "KEY_NOT_FOUND",           Some(Use::KeyNotFound)),
+            Self::NoKeyWithId(_)           => (NotFound,           "KEY_NOT_FOUND",           None),
             Self::UnknownDataKey(_)        => (NotFound,           "DATA_KEY_NOT_FOUND",      None),
             Self::WrappedKeyInvalid { .. } => (InvalidArgument,    "WRAPPED_KEY_INVALID",     None),
             Self::ContextMismatch(_)       => (InvalidArgument,    "CONTEXT_MISMATCH",        Some(Use::ContextMismatch)),
@@ -88,7 +90,11 @@ impl ServiceError {
 
 impl From<ServiceError> for Status {
     fn from(error: ServiceError) -> Self {
-        let details = ErrorDetails::with_error_info(error.reason(), ERROR_DOMAIN, HashMap::new());
+        let mut facts = HashMap::new();
+        if let ServiceError::Denied(Denial::State { state, .. }) = &error {
+            facts.insert("state".to_owned(), state.to_string());
+        }
+        let details = ErrorDetails::with_error_info(error.reason(), ERROR_DOMAIN, facts);
         Status::with_error_details(error.code(), error.to_string(), details)
     }
 }

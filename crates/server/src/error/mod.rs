@@ -8,7 +8,7 @@ mod share;
 use crate::time::timestamp;
 use conclave_core::approval::Export;
 use conclave_core::{
-    DataKeyId, Denial, Ended, Forbidden, KekNumber, Level, NodeId, Refusal, TimeMs,
+    DataKeyId, Denial, Ended, Forbidden, KekNumber, KeyId, Level, NodeId, Refusal, TimeMs,
 };
 use conclave_crypto::CryptoError;
 use conclave_env::{HsmError, StoreError};
@@ -50,6 +50,8 @@ pub enum ServiceError {
          the API port"
     )]
     NoCredential,
+    #[error("the body of this request may have at most {bytes_max} bytes: send less at a time")]
+    BodyTooLong { bytes_max: usize },
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error("{0}")]
@@ -76,13 +78,16 @@ pub enum ServiceError {
     DoesNotOpen { key: String, version: u32 },
     #[error("peer_public_key: {0}")]
     PublicKeyInvalid(CryptoError),
+    // Without the other key's name: the caller may know only its id.
     #[error(
-        "the ciphertext was made under key {actual}, not under {named}: name the right key, or no \
-         key"
+        "the ciphertext was made under key {actual}, and the request names another key: name the \
+         right key, or no key"
     )]
-    KeyMismatch { named: String, actual: String },
+    KeyMismatch { actual: String },
     #[error("the ciphertext was made under a key that this cluster does not have")]
     UnknownKeyId,
+    #[error("there is no key with the id {0}")]
+    NoKeyWithId(KeyId),
     #[error(
         "the wrapped key cannot be unwrapped, or is not a key for {algorithm}: wrap {takes} with \
          the public key of this import job"

@@ -4,8 +4,8 @@
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
-    REWRAP_GRACE, REWRAP_PATIENCE, REWRAP_REST_MIN, REWRAPS_FAILED_MAX, REWRAPS_PER_TURN_MAX,
-    TICK_INTERVAL,
+    REWRAP_GRACE, REWRAP_PATIENCE, REWRAP_REST_MIN, REWRAP_UNIT_BYTES, REWRAPS_FAILED_MAX,
+    REWRAPS_PER_TURN_MAX, TICK_INTERVAL,
 };
 use crate::stopping::pause;
 use crate::uses::{Chosen, rewrap};
@@ -55,16 +55,24 @@ impl Batch {
         let to = due.key.info.primary;
         let data_keys = due.data_keys.into_iter();
         let data_keys = data_keys.filter(|(id, _)| !failed.contains(id));
+        let mut taken = 0;
+        let data_keys = data_keys.take_while(|(_, it)| {
+            let has_room = taken < max;
+            taken += weight(it);
+            has_room
+        });
         let deadline = Instant::now() + REWRAP_PATIENCE;
         Some(Self {
             from: Chosen::of_version(due.key, due.from, deadline)?,
             to: Chosen::of_version(due.key, to, deadline)?,
-            data_keys: data_keys
-                .map(|(id, it)| (id, it.clone()))
-                .take(max)
-                .collect(),
+            data_keys: data_keys.map(|(id, it)| (id, it.clone())).collect(),
         })
     }
+}
+
+/// A long data key counts as several, because it takes their room in the log.
+fn weight(data_key: &DataKey) -> usize {
+    data_key.wrapped.len().div_ceil(REWRAP_UNIT_BYTES)
 }
 
 impl Job {
@@ -89,7 +97,8 @@ impl Job {
         let Some(batch) = self.next(&replica, rate) else {
             return TICK_INTERVAL;
         };
-        let count = u32::try_from(batch.data_keys.len()).unwrap_or(u32::MAX);
+        let count: usize = batch.data_keys.iter().map(|(_, it)| weight(it)).sum();
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
         let (key, from) = (batch.from.name.clone(), batch.from.number);
         if let Err(error) = self.rewrap(context, batch).await {
             tracing::warn!(

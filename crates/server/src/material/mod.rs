@@ -30,7 +30,9 @@ use conclave_core::{
     Algorithm, AuditTree, ClusterId, Custody, Generation, KekNumber, KeyId, KeyName, Protection,
     SetId, VersionNumber, Wrapped,
 };
-use conclave_crypto::{AuditSigningSeed, Binding, IntegrityKey, KeyMaterial, Secret, audit, root};
+use conclave_crypto::{
+    AuditSigningSeed, Binding, IntegrityKey, KeyMaterial, Secret, SecretBytes, audit, root,
+};
 use conclave_env::hsm::WrappedPair;
 use conclave_env::os::lock_for_life;
 use conclave_env::{Env, Hsm, HsmError, HsmKey, HsmKeyKind};
@@ -52,6 +54,7 @@ use software_keks::SoftwareKeks;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
+use zeroize::Zeroizing;
 
 /// Only the software KEK is ever replaced.
 const FIRST_KEK: KekNumber = KekNumber(1);
@@ -168,15 +171,17 @@ impl Unsealed {
 
     /// A data key: randomness of the HSM mixed with that of the operating system, so that neither source alone decides
     /// the key. One call to the HSM draws randomness for many data keys.
-    pub async fn data_key(&self, env: &Env) -> Result<Secret<64>, ServiceError> {
-        let from_hsm = self.drawn.take(&*self.hsm).await?;
-        let mut from_os: Secret<32> = Secret::zeroed();
-        env.entropy.fill(from_os.expose_mut());
-        Ok(root::mix_entropy(
-            &from_hsm,
-            &from_os,
-            b"conclave/1/data-key",
-        ))
+    pub async fn data_key(&self, env: &Env, bytes: usize) -> Result<SecretBytes, ServiceError> {
+        let mut key = Zeroizing::new(Vec::with_capacity(bytes));
+        while key.len() < bytes {
+            let from_hsm = self.drawn.take(&*self.hsm).await?;
+            let mut from_os: Secret<32> = Secret::zeroed();
+            env.entropy.fill(from_os.expose_mut());
+            let block: Secret<64> = root::mix_entropy(&from_hsm, &from_os, b"conclave/1/data-key");
+            let missing = bytes - key.len();
+            key.extend(block.expose().iter().take(missing));
+        }
+        Ok(SecretBytes::from_vec(std::mem::take(&mut key)))
     }
 
     pub(crate) fn forget_versions(&self, gone: impl Fn(KeyId, VersionNumber) -> bool) -> Forgotten {

@@ -15,18 +15,6 @@ fn alias_name(text: &str) -> Result<KeyName, ServiceError> {
     KeyName::new(text).map_err(|e| ServiceError::invalid("alias", e))
 }
 
-fn target(text: &str) -> Result<KeyName, ServiceError> {
-    KeyName::new(text).map_err(|e| ServiceError::invalid("key", e))
-}
-
-fn expected(text: &str) -> Result<ExpectedAlias, ServiceError> {
-    if text.is_empty() {
-        return Ok(ExpectedAlias::Present);
-    }
-    let name = KeyName::new(text).map_err(|e| ServiceError::invalid("expected_key", e))?;
-    Ok(ExpectedAlias::Of(name))
-}
-
 fn view_of(written: Written) -> Result<AliasView, ServiceError> {
     match written {
         Written::Alias(view) => Ok(*view),
@@ -52,9 +40,11 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::CreateAliasRequest,
     ) -> Result<wire::Alias, ServiceError> {
+        let alias = alias_name(&asked.alias)?;
+        let target = self.0.key_name_beside(caller, &alias, ("key", &asked.key));
         let change = Change::SetAlias {
-            alias: alias_name(&asked.alias)?,
-            target: target(&asked.key)?,
+            target: target.await?,
+            alias,
             expected: ExpectedAlias::Absent,
         };
         view_of(self.0.write(caller, change).await?).map(|view| shown(&view))
@@ -65,10 +55,17 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::UpdateAliasRequest,
     ) -> Result<wire::UpdateAliasResponse, ServiceError> {
+        let alias = alias_name(&asked.alias)?;
+        let name = |field| self.0.key_name_beside(caller, &alias, field);
+        let target = name(("key", &asked.key)).await?;
+        let expected = match asked.expected_key.as_str() {
+            "" => ExpectedAlias::Present,
+            text => ExpectedAlias::Of(name(("expected_key", text)).await?),
+        };
         let change = Change::SetAlias {
-            alias: alias_name(&asked.alias)?,
-            target: target(&asked.key)?,
-            expected: expected(&asked.expected_key)?,
+            alias,
+            target,
+            expected,
         };
         let view = view_of(self.0.write(caller, change).await?)?;
         let earlier = view.earlier.as_ref().map(ToString::to_string);
@@ -95,7 +92,7 @@ impl KeyApi {
         asked: wire::ListAliasesRequest,
     ) -> Result<wire::ListAliasesResponse, ServiceError> {
         let size = convert::page_size(asked.page_size)?;
-        let of = convert::optional_key_name(&asked.key)?;
+        let of = self.0.optional_key_name(caller, &asked.key).await?;
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;
         let page = |state: &State| -> Result<_, ServiceError> {

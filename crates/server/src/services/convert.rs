@@ -22,14 +22,6 @@ pub(super) fn key_name(text: &str) -> Result<KeyName, ServiceError> {
     KeyName::new(text).map_err(|e| ServiceError::invalid("name", e))
 }
 
-pub(super) fn optional_key_name(text: &str) -> Result<Option<KeyName>, ServiceError> {
-    if text.is_empty() {
-        Ok(None)
-    } else {
-        key_name(text).map(Some)
-    }
-}
-
 pub(super) fn version(number: u32) -> Option<VersionNumber> {
     (number != 0).then_some(VersionNumber(number))
 }
@@ -155,6 +147,7 @@ pub(super) fn public_key(
         name: info.name.to_string(),
         version: version.0,
         algorithm: info.algorithm.number(),
+        key_id: info.id.as_bytes().to_vec(),
         der: public.spki(),
         pem: public.pem(),
         // Empty for key types without a standard JWK form.

@@ -78,11 +78,13 @@ macro_rules! calls {
 
 conclave_proto::for_each_use!(calls);
 
-fn named(key: &str, version: u32) -> Result<Named, ServiceError> {
-    Ok(Named {
-        name: convert::key_name(key)?,
-        version: convert::version(version),
-    })
+impl CryptoApi {
+    async fn named(&self, caller: &Caller, key: &str, version: u32) -> Result<Named, ServiceError> {
+        Ok(Named {
+            name: self.0.key_name(caller, key).await?,
+            version: convert::version(version),
+        })
+    }
 }
 
 fn check_size(field: &'static str, bytes: &[u8]) -> Result<(), ServiceError> {

@@ -70,7 +70,7 @@ impl KeyApi {
     ) -> Result<wire::Key, ServiceError> {
         let missing = || ServiceError::invalid("policy", "must be given");
         let change = Change::SetRewrap {
-            name: convert::key_name(&asked.name)?,
+            name: self.0.key_name(caller, &asked.name).await?,
             policy: convert::rewrap_policy(asked.policy.ok_or_else(missing)?),
         };
         self.key_of(self.0.write(caller, change).await?)
@@ -81,7 +81,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::RequestRewrapRequest,
     ) -> Result<wire::Key, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let change = Change::RequestRewrap { name };
         self.key_of(self.0.write(caller, change).await?)
     }
@@ -109,7 +109,7 @@ impl KeyApi {
         asked: wire::ListDataKeysRequest,
     ) -> Result<wire::ListDataKeysResponse, ServiceError> {
         let wanted = Wanted {
-            key: convert::key_name(&asked.key)?,
+            key: self.0.key_name(caller, &asked.key).await?,
             version: convert::version(asked.version),
             labels: convert::labels(asked.labels)?,
             token: asked.page_token,

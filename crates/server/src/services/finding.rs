@@ -72,7 +72,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::UpdateKeyLabelsRequest,
     ) -> Result<wire::Key, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         if asked.set.is_empty() && asked.remove.is_empty() {
             return Err(ServiceError::invalid(
                 "set",

@@ -79,7 +79,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::GetKeyHistoryRequest,
     ) -> Result<wire::GetKeyHistoryResponse, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let size = convert::page_size(asked.page_size)?;
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;

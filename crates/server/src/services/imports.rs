@@ -192,7 +192,7 @@ impl KeyApi {
         }
         let target = match asked.target {
             Some(Target::Key(key)) => Asked::Key(Box::new(convert::key_spec(key)?)),
-            Some(Target::VersionOf(name)) => Asked::Version(convert::key_name(&name)?),
+            Some(Target::VersionOf(name)) => Asked::Version(self.0.key_name(caller, &name).await?),
             None => return Err(ServiceError::invalid("target", "must be given")),
         };
         let digest = sha256(&wrapped);

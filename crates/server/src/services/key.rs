@@ -54,7 +54,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::RotateKeyRequest,
     ) -> Result<wire::Key, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let context = &self.0;
         let asked = rotation::asked(name.clone());
         if let Some(earlier) = context.authorise(caller, &asked).await? {
@@ -84,7 +84,7 @@ impl KeyApi {
         asked: wire::TransitionRequest,
         transition: Transition,
     ) -> Result<wire::Key, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let version = convert::version(asked.version);
         let change = Change::Transition {
             name,
@@ -100,7 +100,7 @@ impl KeyApi {
         asked: wire::SetKeyRotationRequest,
     ) -> Result<wire::Key, ServiceError> {
         let change = Change::SetRotation {
-            name: convert::key_name(&asked.name)?,
+            name: self.0.key_name(caller, &asked.name).await?,
             every: asked
                 .rotation_period
                 .map(convert::rotation_period)
@@ -116,7 +116,7 @@ impl KeyApi {
     ) -> Result<wire::Key, ServiceError> {
         let unused_for = self.0.config.keys.unused_before_destruction();
         let change = Change::ScheduleDestruction {
-            name: convert::key_name(&asked.name)?,
+            name: self.0.key_name(caller, &asked.name).await?,
             version: convert::version(asked.version),
             after: convert::waiting_period(asked.waiting_period)?,
             unused_for_ms: (!asked.force).then_some(unused_for),
@@ -138,7 +138,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::GetPublicKeyRequest,
     ) -> Result<wire::PublicKey, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let replica = self
             .0
             .read(caller, convert::consistency(asked.consistency)?)
@@ -169,7 +169,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::GetKeyRequest,
     ) -> Result<wire::Key, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let replica = self
             .0
             .read(caller, convert::consistency(asked.consistency)?)

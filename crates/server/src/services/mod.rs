@@ -19,6 +19,7 @@ mod key;
 mod login;
 mod members;
 mod metrics;
+mod naming;
 mod page;
 mod page_token;
 mod peer_gate;

@@ -68,7 +68,7 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::GetDestructionCertificateRequest,
     ) -> Result<wire::DestructionCertificate, ServiceError> {
-        let name = convert::key_name(&asked.name)?;
+        let name = self.0.key_name(caller, &asked.name).await?;
         let version = convert::version(asked.version);
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;

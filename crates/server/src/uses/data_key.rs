@@ -13,15 +13,24 @@ use conclave_core::{
     DataKey, DataKeyId, DataKeyUse, Direction, EncryptionContext, KeyName, Labels, Later,
     NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
 };
-use conclave_crypto::SecretBytes;
+use conclave_crypto::{SecretBytes, mac};
 use conclave_env::{Entropy, Env};
 
-/// Makes a data key.
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    Drawn {
+        bytes: usize,
+    },
+    /// The caller's own material.
+    Given(&'a [u8]),
+}
+
+/// Makes a data key, or takes the caller's.
 pub(crate) struct DrawDataKey<'a> {
     pub(crate) key: &'a KeyName,
     pub(crate) context: &'a EncryptionContext,
     pub(crate) aad: &'a [u8],
-    pub(crate) bytes: usize,
+    pub(crate) origin: Origin<'a>,
     /// Only if the cluster keeps the data key.
     pub(crate) register: Option<(DataKeyId, Labels)>,
     pub(crate) done: Option<DataKeyUse>,
@@ -35,7 +44,10 @@ impl Use for DrawDataKey<'_> {
     type Made = (SecretBytes, Vec<u8>);
 
     fn operation(&self) -> Operation {
-        Operation::GenerateDataKey
+        match self.origin {
+            Origin::Drawn { .. } => Operation::GenerateDataKey,
+            Origin::Given(_) => Operation::RegisterDataKey,
+        }
     }
 
     fn decide(
@@ -88,9 +100,10 @@ impl Use for DrawDataKey<'_> {
             self.done = Some(DataKeyUse::Of { id, revision });
             return Ok(vec![Ok((plaintext, Vec::new()))]);
         }
-        let drawn = unsealed.data_key(env).await?;
-        let drawn = drawn.expose().get(..self.bytes).unwrap_or_default();
-        let plaintext = SecretBytes::from_vec(drawn.to_vec());
+        let plaintext = match self.origin {
+            Origin::Drawn { bytes } => unsealed.data_key(env, bytes).await?,
+            Origin::Given(material) => SecretBytes::from_vec(material.to_vec()),
+        };
         let item = Plaintext {
             bytes: plaintext.expose(),
             aad: self.aad,
@@ -127,7 +140,11 @@ impl DrawDataKey<'_> {
             && Some(&earlier.labels) == labels
         {
             let plaintext = open(unsealed, chosen, earlier).await?;
-            if plaintext.len() == self.bytes {
+            let is_same = match self.origin {
+                Origin::Drawn { bytes } => plaintext.len() == bytes,
+                Origin::Given(material) => mac::compare(plaintext.expose(), material).is_ok(),
+            };
+            if is_same {
                 return Ok(plaintext);
             }
         }

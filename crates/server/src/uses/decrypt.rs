@@ -80,7 +80,6 @@ impl Use for Decrypt<'_> {
             return Ok(chosen);
         }
         Err(ServiceError::KeyMismatch {
-            named: named.to_string(),
             actual: name.to_string(),
         })
     }

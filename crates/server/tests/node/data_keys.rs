@@ -202,7 +202,7 @@ async fn what_is_wrong_is_refused_and_changes_nothing() {
             ..drawing(2)
         },
         wire::GenerateDataKeyRequest {
-            length: 65,
+            length: 1025,
             ..drawing(2)
         },
     ];

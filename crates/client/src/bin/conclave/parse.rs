@@ -4,7 +4,8 @@ use clap::ValueEnum;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use conclave_client::v1;
 use conclave_core::{
-    Algorithm, ImportLife, KeyName, KeyringName, PrincipalName, RotationPeriod, WaitingPeriod,
+    Algorithm, ImportLife, KeyId, KeyName, KeyringName, PrincipalName, RotationPeriod,
+    WaitingPeriod,
 };
 use conclave_crypto::audit::{check_verifier_key, witness_identity};
 use std::time::Duration;
@@ -17,7 +18,11 @@ pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// A name, an alias, or a key's id.
 pub(crate) fn key_name(text: &str) -> Result<String, String> {
+    if KeyId::parse(text).is_some() {
+        return Ok(text.to_owned());
+    }
     KeyName::new(text)
         .map(String::from)
         .map_err(|error| error.to_string())

@@ -1,22 +1,23 @@
 //! Data keys, key pairs for use outside the cluster, and random bytes.
 
-use super::{CryptoApi, check_size, named};
+use super::{CryptoApi, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::limits::{DATA_KEY_BYTES, RANDOM_BYTES_MAX};
+use crate::limits::{DATA_KEY_BYTES, OWN_DATA_KEY_BYTES_MAX, RANDOM_BYTES_MAX};
 use crate::services::convert;
-use crate::uses::{Chosen, DrawDataKey, DrawPair, DrawRandom, OpenDataKey, Use};
+use crate::uses::{Chosen, DrawDataKey, DrawPair, DrawRandom, OpenDataKey, Origin, Use};
 use conclave_core::DataKeyId;
 use conclave_crypto::SecretBytes;
 use conclave_proto::v1 as wire;
+use zeroize::Zeroizing;
 
 fn length(asked: u32) -> Result<usize, ServiceError> {
     let length = if asked == 0 { 32 } else { asked };
     if !DATA_KEY_BYTES.contains(&length) {
-        let rule = "16 to 64 bytes, or 0 for 32";
+        let rule = "1 to 1024 bytes, or 0 for 32";
         return Err(ServiceError::invalid("length", rule));
     }
-    Ok(usize::try_from(length).unwrap_or(64))
+    Ok(usize::try_from(length).expect("the length is small"))
 }
 
 impl CryptoApi {
@@ -27,7 +28,7 @@ impl CryptoApi {
     ) -> Result<wire::GenerateDataKeyResponse, ServiceError> {
         check_size("aad", &asked.aad)?;
         let bytes = length(asked.length)?;
-        let name = convert::key_name(&asked.key)?;
+        let name = self.0.key_name(caller, &asked.key).await?;
         let context = convert::context(asked.context)?;
         let labels = convert::labels(asked.labels)?;
         if asked.register && !asked.aad.is_empty() {
@@ -43,7 +44,7 @@ impl CryptoApi {
             key: &name,
             context: &context,
             aad: &asked.aad,
-            bytes,
+            origin: Origin::Drawn { bytes },
             register: asked.register.then_some((id, labels)),
             done: None,
         };
@@ -57,6 +58,7 @@ impl CryptoApi {
                 plaintext: plaintext.to_vec(),
                 ciphertext,
                 key: chosen.name.to_string(),
+                key_id: chosen.id.as_bytes().to_vec(),
                 version: chosen.number.0,
                 data_key_id: if asked.register {
                     id.as_bytes().to_vec()
@@ -66,6 +68,37 @@ impl CryptoApi {
             }
         };
         self.0.run_one(caller, draw, answer).await
+    }
+
+    pub(super) async fn register_data_key(
+        &self,
+        caller: &Caller,
+        asked: wire::RegisterDataKeyRequest,
+    ) -> Result<wire::RegisterDataKeyResponse, ServiceError> {
+        let material = Zeroizing::new(asked.plaintext);
+        if !(1..=OWN_DATA_KEY_BYTES_MAX).contains(&material.len()) {
+            let rule = format!(
+                "1 to {OWN_DATA_KEY_BYTES_MAX} bytes, {} were given",
+                material.len()
+            );
+            return Err(ServiceError::invalid("plaintext", rule));
+        }
+        let id = DataKeyId::of_own_material(&caller.principal, caller.request);
+        let register = DrawDataKey {
+            key: &self.0.key_name(caller, &asked.key).await?,
+            context: &convert::context(asked.context)?,
+            aad: &[],
+            origin: Origin::Given(&material),
+            register: Some((id, convert::labels(asked.labels)?)),
+            done: None,
+        };
+        let answer = |_, (chosen, _): &(Chosen, _)| wire::RegisterDataKeyResponse {
+            data_key_id: id.as_bytes().to_vec(),
+            key: chosen.name.to_string(),
+            version: chosen.number.0,
+            key_id: chosen.id.as_bytes().to_vec(),
+        };
+        self.0.run_one(caller, register, answer).await
     }
 
     pub(super) async fn decrypt_data_key(
@@ -93,7 +126,7 @@ impl CryptoApi {
     ) -> Result<wire::GenerateDataKeyPairResponse, ServiceError> {
         check_size("aad", &asked.aad)?;
         let draw = DrawPair {
-            key: named(&asked.key, 0)?,
+            key: self.named(caller, &asked.key, 0).await?,
             algorithm: convert::approved(
                 convert::algorithm(asked.algorithm)?,
                 conclave_crypto::is_fips(),
@@ -114,6 +147,7 @@ impl CryptoApi {
                 ciphertext,
                 public_key: public.clone(),
                 key: chosen.name.to_string(),
+                key_id: chosen.id.as_bytes().to_vec(),
                 version: chosen.number.0,
             }
         };

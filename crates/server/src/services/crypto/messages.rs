@@ -1,7 +1,7 @@
 //! Encrypts and decrypts messages, and re-encrypts them inside the node.
 
 use super::batches::{batch_calls, each, only};
-use super::{CryptoApi, check_size, named};
+use super::{CryptoApi, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::services::convert;
@@ -22,6 +22,7 @@ pub(super) fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptRe
     wire::EncryptResponse {
         ciphertext,
         key: chosen.name.as_str().to_owned(),
+        key_id: chosen.id.as_bytes().to_vec(),
         version: chosen.number.0,
     }
 }
@@ -31,6 +32,7 @@ pub(super) fn decrypted(plaintext: SecretBytes, chosen: &Chosen) -> wire::Decryp
     wire::DecryptResponse {
         plaintext: plaintext.expose().to_vec(),
         key: chosen.name.as_str().to_owned(),
+        key_id: chosen.id.as_bytes().to_vec(),
         version: chosen.number.0,
     }
 }
@@ -66,7 +68,7 @@ impl CryptoApi {
             .map(|it| (Zeroizing::new(it.plaintext), it.aad))
             .collect();
         let (key, context) = (
-            named(&asked.key, asked.version)?,
+            self.named(caller, &asked.key, asked.version).await?,
             convert::context(asked.context)?,
         );
         let items = items.iter().map(|(bytes, aad)| {
@@ -108,7 +110,7 @@ impl CryptoApi {
         asked: wire::BatchDecryptRequest,
     ) -> Result<Results<wire::DecryptResponse>, ServiceError> {
         let context = convert::context(asked.context)?;
-        let named = convert::optional_key_name(&asked.key)?;
+        let named = self.0.optional_key_name(caller, &asked.key).await?;
         let items = asked.items.iter().map(|it| {
             check_size("aad", &it.aad)?;
             let (blob, aad) = (&*it.ciphertext, &*it.aad);
@@ -151,7 +153,10 @@ impl CryptoApi {
         caller: &Caller,
         asked: wire::BatchReEncryptRequest,
     ) -> Result<Results<wire::ReEncryptResponse>, ServiceError> {
-        let to = convert::optional_key_name(&asked.destination_key)?;
+        let to = self
+            .0
+            .optional_key_name(caller, &asked.destination_key)
+            .await?;
         let context = convert::context(asked.context)?;
         let not_replaced =
             |field| ServiceError::invalid(field, "can be used only with replace_context");
@@ -191,6 +196,8 @@ impl CryptoApi {
         let answer = |ciphertext, (from, to): &(Chosen, Chosen)| wire::ReEncryptResponse {
             ciphertext,
             source_key: from.name.to_string(),
+            source_key_id: from.id.as_bytes().to_vec(),
+            key_id: to.id.as_bytes().to_vec(),
             source_version: from.number.0,
             key: to.name.to_string(),
             version: to.number.0,

@@ -1,6 +1,6 @@
 //! Uses of private keys on input that others made with the public half, and exports.
 
-use super::{CryptoApi, check_bytes, named};
+use super::{CryptoApi, check_bytes};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{OAEP_LABEL_BYTES_MAX, PEER_PUBLIC_KEY_BYTES_MAX};
@@ -22,12 +22,13 @@ impl CryptoApi {
         check_bytes("label", &asked.label, OAEP_LABEL_BYTES_MAX)?;
         let (bytes, label) = (asked.ciphertext, asked.label);
         let open = UsePrivateKey {
-            key: named(&asked.key, asked.version)?,
+            key: self.named(caller, &asked.key, asked.version).await?,
             received: Received::Ciphertext { bytes, label },
         };
         let answer = |plaintext: SecretBytes, chosen: &Chosen| wire::AsymmetricDecryptResponse {
             plaintext: plaintext.expose().to_vec(),
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
         self.0.run_one(caller, open, answer).await
@@ -39,12 +40,13 @@ impl CryptoApi {
         asked: wire::DecapsulateRequest,
     ) -> Result<wire::DecapsulateResponse, ServiceError> {
         let open = UsePrivateKey {
-            key: named(&asked.key, asked.version)?,
+            key: self.named(caller, &asked.key, asked.version).await?,
             received: Received::Encapsulated(asked.ciphertext),
         };
         let answer = |secret: SecretBytes, chosen: &Chosen| wire::DecapsulateResponse {
             shared_secret: secret.expose().to_vec(),
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
         self.0.run_one(caller, open, answer).await
@@ -58,12 +60,13 @@ impl CryptoApi {
         let peer = asked.peer_public_key;
         check_bytes("peer_public_key", &peer, PEER_PUBLIC_KEY_BYTES_MAX)?;
         let derive = UsePrivateKey {
-            key: named(&asked.key, asked.version)?,
+            key: self.named(caller, &asked.key, asked.version).await?,
             received: Received::PublicKey(peer),
         };
         let answer = |secret: SecretBytes, chosen: &Chosen| wire::DeriveSharedSecretResponse {
             shared_secret: secret.expose().to_vec(),
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
         self.0.run_one(caller, derive, answer).await
@@ -77,7 +80,7 @@ impl CryptoApi {
         let context = convert::context(asked.context)?;
         let recipient = match asked.to {
             None => return Err(ServiceError::invalid("to", "must be given")),
-            Some(To::WrappingKey(name)) => Recipient::Key(convert::key_name(&name)?),
+            Some(To::WrappingKey(name)) => Recipient::Key(self.0.key_name(caller, &name).await?),
             Some(To::PublicKey(_)) if !context.is_empty() => {
                 let rule = "can be used only with `wrapping_key`: RSA cannot bind a context";
                 return Err(ServiceError::invalid("context", rule));
@@ -90,7 +93,7 @@ impl CryptoApi {
             }
         };
         let export = Export {
-            key: named(&asked.key, asked.version)?,
+            key: self.named(caller, &asked.key, asked.version).await?,
             recipient,
             context,
         };

@@ -1,7 +1,7 @@
 //! Makes and verifies signatures and message authentication codes.
 
 use super::batches::{batch_calls, each, only};
-use super::{CryptoApi, check_size, named};
+use super::{CryptoApi, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::services::convert;
@@ -86,7 +86,7 @@ impl CryptoApi {
     ) -> Result<Results<wire::SignResponse>, ServiceError> {
         let items = asked.items.into_iter();
         let items: Vec<_> = items.map(|it| it.input.map(Given::from)).collect();
-        let key = named(&asked.key, asked.version)?;
+        let key = self.named(caller, &asked.key, asked.version).await?;
         let items = items.iter().map(|it| Ok(((), input(it.as_ref())?)));
         let scheme = |algorithm: Algorithm| convert::scheme(asked.scheme, algorithm);
         let sign = |(), inputs| Signatures {
@@ -97,6 +97,7 @@ impl CryptoApi {
         let answer = |signature, (chosen, scheme): &(Chosen, Scheme)| wire::SignResponse {
             signature,
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
             scheme: convert::wire_scheme(*scheme).into(),
         };
@@ -139,7 +140,7 @@ impl CryptoApi {
         let items: Vec<_> = items
             .map(|it| (it.input.map(Given::from), it.signature))
             .collect();
-        let key = named(&asked.key, asked.version)?;
+        let key = self.named(caller, &asked.key, asked.version).await?;
         let items = items.iter();
         let items = items.map(|(it, signature)| Ok(((), (input(it.as_ref())?, &**signature))));
         let scheme = |algorithm: Algorithm| convert::scheme(asked.scheme, algorithm);
@@ -150,6 +151,7 @@ impl CryptoApi {
         };
         let answer = |_, (chosen, _): &(Chosen, Scheme)| wire::VerifyResponse {
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
         Ok(self
@@ -180,7 +182,7 @@ impl CryptoApi {
     ) -> Result<Results<wire::GenerateMacResponse>, ServiceError> {
         let items = asked.items.into_iter();
         let items: Vec<_> = items.map(|it| Zeroizing::new(it.message)).collect();
-        let key = named(&asked.key, asked.version)?;
+        let key = self.named(caller, &asked.key, asked.version).await?;
         let items = items.iter().map(|message| {
             check_size("message", message)?;
             Ok(((), message.as_slice()))
@@ -192,6 +194,7 @@ impl CryptoApi {
         let answer = |mac, chosen: &Chosen| wire::GenerateMacResponse {
             mac,
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
         Ok(self
@@ -227,7 +230,7 @@ impl CryptoApi {
         let items: Vec<_> = items
             .map(|it| (Zeroizing::new(it.message), it.mac))
             .collect();
-        let key = named(&asked.key, asked.version)?;
+        let key = self.named(caller, &asked.key, asked.version).await?;
         let items = items.iter().map(|(message, mac)| {
             check_size("message", message)?;
             Ok(((), (message.as_slice(), mac.as_slice())))
@@ -238,6 +241,7 @@ impl CryptoApi {
         };
         let answer = |_, chosen: &Chosen| wire::VerifyMacResponse {
             key: chosen.name.to_string(),
+            key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
         Ok(self

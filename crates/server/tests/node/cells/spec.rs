@@ -87,7 +87,7 @@ pub(super) struct Call {
 }
 
 /// In the order of the document.
-pub(super) static CALLS: [Call; 23] = {
+pub(super) static CALLS: [Call; 24] = {
     use Purpose::{Agree, AsymmetricDecrypt, Encrypt, Mac, Sign};
     use Role::{Destination, Only, Registering, Source};
     use Version::{Given, Nameable, Primary};
@@ -99,6 +99,7 @@ pub(super) static CALLS: [Call; 23] = {
         protecting("GenerateDataKey", Only, Encrypt, Primary),
         protecting("GenerateDataKey", Registering, Encrypt, Primary),
         protecting("GenerateDataKeyPair", Only, Encrypt, Primary),
+        protecting("RegisterDataKey", Only, Encrypt, Primary),
         processing("DecryptDataKey", Only, Encrypt, Given),
         processing("ReEncrypt", Source, Encrypt, Given),
         protecting("ReEncrypt", Destination, Encrypt, Primary),

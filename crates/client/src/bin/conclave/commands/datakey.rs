@@ -4,7 +4,7 @@ use super::crypt::context;
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::files;
-use crate::limits::DATA_KEYS_PER_PAGE;
+use crate::limits::{DATA_KEYS_PER_PAGE, MATERIAL_BYTES_MAX};
 use crate::output;
 use crate::parse::{Identifier, identifier, key_name, pair, pair_algorithm};
 use crate::session::Session;
@@ -39,6 +39,11 @@ Examples:
 
 Without --private-out the private key in clear does not leave the cluster at all.")]
     GeneratePair(PairArgs),
+    /// Register your own material as a data key; prints its id
+    #[command(
+        after_help = "Example:\n  conclave datakey register home/backup --in key.bin --label disk=7"
+    )]
+    Register(RegisterArgs),
     /// Open a registered data key
     #[command(
         after_help = "Example:\n  conclave datakey decrypt 8f14e45fceea167a5a36dedd4bea2543 --out key.bin"
@@ -75,7 +80,7 @@ pub(crate) struct GenerateArgs {
     #[arg(long = "context", value_name = "NAME=VALUE", value_parser = pair)]
     context: Vec<(String, String)>,
     /// Bytes of the data key
-    #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(16..=64))]
+    #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=1024))]
     length: u32,
     /// Write the key in clear to a new file that only you can read
     #[arg(long, value_name = "FILE")]
@@ -108,6 +113,22 @@ pub(crate) struct PairArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct RegisterArgs {
+    /// The key that the data key is wrapped under
+    #[arg(value_parser = key_name)]
+    key: String,
+    /// A file with the data key in clear, at most 4 KiB; - for standard input
+    #[arg(long = "in", value_name = "FILE")]
+    input: PathBuf,
+    /// A pair of the encryption context; repeat it for several
+    #[arg(long = "context", value_name = "NAME=VALUE", value_parser = pair)]
+    context: Vec<(String, String)>,
+    /// A label of the data key; repeat it for several
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = pair)]
+    labels: Vec<(String, String)>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct DecryptArgs {
     /// Its id, 32 hexadecimal digits
     #[arg(value_parser = identifier)]
@@ -137,6 +158,7 @@ pub(crate) async fn run(command: DatakeyCommand, session: &Session) -> Result<()
     match command {
         DatakeyCommand::Generate(args) => generate(args, session).await,
         DatakeyCommand::GeneratePair(args) => generate_pair(args, session).await,
+        DatakeyCommand::Register(args) => register(args, session).await,
         DatakeyCommand::Decrypt(args) => decrypt(args, session).await,
         DatakeyCommand::Get { id } => {
             let request = v1::GetDataKeyRequest {
@@ -210,6 +232,20 @@ fn must_be_new(path: Option<&Path>) -> Result<(), CliError> {
         }),
         None => Ok(()),
     }
+}
+
+async fn register(args: RegisterArgs, session: &Session) -> Result<(), CliError> {
+    let request = v1::RegisterDataKeyRequest {
+        request_id: Vec::new(),
+        key: args.key,
+        context: context(args.context)?,
+        labels: context(args.labels)?,
+        plaintext: files::read_or_stdin(&args.input, MATERIAL_BYTES_MAX)?.to_vec(),
+    };
+    let made = session.client()?.register_data_key(request).await?;
+    let id = hex::encode(&made.data_key_id);
+    let json = || json!({ "key": made.key, "version": made.version, "data_key_id": id });
+    session.output.print(|| id.clone(), json)
 }
 
 async fn generate_pair(args: PairArgs, session: &Session) -> Result<(), CliError> {

@@ -1,8 +1,8 @@
 //! Encryptions, or decryptions, that differ only in their messages. They run together, and each still gets its own record
 //! (docs/adr/0037).
 
+use super::super::CryptoApi;
 use super::super::messages::{decrypted, encrypted};
-use super::super::{CryptoApi, named};
 use super::{Ticket, Use};
 use crate::limits::{JOINED_CONTEXT_BYTES_MAX, JOINED_DEADLINES_APART_MAX, PLAINTEXT_BYTES_MAX};
 use crate::services::convert;
@@ -69,7 +69,8 @@ impl CryptoApi {
             callers.push(&it.caller);
             asked.push(request);
         }
-        let key = &named(&asked[0].key, asked[0].version).ok()?;
+        let named = self.named(callers[0], &asked[0].key, asked[0].version);
+        let key = &named.await.ok()?;
         let context = &convert::context(asked[0].context.clone()).ok()?;
         if (asked.iter()).any(|it| it.plaintext.len().max(it.aad.len()) > PLAINTEXT_BYTES_MAX) {
             return None;
@@ -104,7 +105,8 @@ impl CryptoApi {
             callers.push(&it.caller);
             asked.push(request);
         }
-        let named = convert::optional_key_name(&asked[0].key).ok()?;
+        let named = self.0.optional_key_name(callers[0], &asked[0].key);
+        let named = named.await.ok()?;
         let context = &convert::context(asked[0].context.clone()).ok()?;
         if asked.iter().any(|it| it.aad.len() > PLAINTEXT_BYTES_MAX) {
             return None;

@@ -1,0 +1,86 @@
+//! Keys that callers name by their ids.
+
+use crate::world::{World, assert_refused};
+use conclave_proto::v1 as wire;
+use tonic::{Code, Status};
+
+async fn get(world: &World, principal: &str, name: &str) -> Result<wire::Key, Status> {
+    let request = wire::GetKeyRequest {
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    Ok(world.keys(principal).get_key(request).await?.into_inner())
+}
+
+async fn id_of(world: &World, name: &str) -> String {
+    hex::encode(get(world, "admin", name).await.unwrap().key_id)
+}
+
+#[tokio::test]
+async fn an_id_reads_uses_and_changes_its_key() {
+    let world = World::unsealed().await;
+    let id = id_of(&world, "demo/first").await;
+    let uuid = [&id[..8], &id[8..12], &id[12..16], &id[16..20], &id[20..]].join("-");
+    for text in [&id, &uuid, &uuid.to_uppercase()] {
+        assert_eq!(get(&world, "app", text).await.unwrap().name, "demo/first");
+    }
+    let request = wire::EncryptRequest {
+        key: uuid.clone(),
+        ..Default::default()
+    };
+    let encrypted = world.crypto("app").encrypt(request).await.unwrap();
+    assert_eq!(hex::encode(&encrypted.get_ref().key_id), id);
+    assert_eq!(world.log().await.pop().unwrap().key, "demo/first");
+
+    let request = wire::TransitionRequest {
+        name: uuid,
+        ..Default::default()
+    };
+    world.keys("admin").suspend_key(request).await.unwrap();
+    let refused = world.encrypt("app", &id, b"x").await;
+    assert_refused(refused, Code::FailedPrecondition, "KEY_STATE");
+
+    let unknown = get(&world, "app", &"0".repeat(32)).await;
+    assert_refused(unknown, Code::NotFound, "KEY_NOT_FOUND");
+    for bad in [&id[1..], &format!("+{}", &id[1..]), &format!("{id}----")] {
+        let refused = get(&world, "app", bad).await;
+        assert_refused(refused, Code::InvalidArgument, "INVALID_REQUEST");
+    }
+}
+
+#[tokio::test]
+async fn an_id_does_not_reveal_the_name_of_a_foreign_key() {
+    let world = World::unsealed().await;
+    world
+        .create("other/merger", wire::Protection::Software)
+        .await;
+    let rule = wire::ChangeRulesRequest {
+        add: vec!["allow app admin on demo".to_owned()],
+        ..Default::default()
+    };
+    world.access("admin").change_rules(rule).await.unwrap();
+    let id = id_of(&world, "other/merger").await;
+    let decrypt = wire::DecryptRequest {
+        key: id.clone(),
+        ciphertext: world.encrypt("app", "demo/first", b"x").await.unwrap(),
+        ..Default::default()
+    };
+    let alias = wire::CreateAliasRequest {
+        request_id: Vec::new(),
+        alias: "demo/mine".to_owned(),
+        key: id.clone(),
+    };
+    let rotate = wire::RotateKeyRequest {
+        request_id: Vec::new(),
+        name: id.clone(),
+    };
+    for refused in [
+        get(&world, "app", &id).await.unwrap_err(),
+        world.encrypt("app", &id, b"x").await.unwrap_err(),
+        world.crypto("app").decrypt(decrypt).await.unwrap_err(),
+        world.keys("app").create_alias(alias).await.unwrap_err(),
+        world.keys("app").rotate_key(rotate).await.unwrap_err(),
+    ] {
+        assert!(!refused.message().contains("merger"), "{refused}");
+    }
+}
