@@ -3,12 +3,15 @@
 //!
 //! A credential is `cvc1.NAME.SECRET.PRINCIPAL`. NAME is random, and the rules have only its hash. So the service key alone makes
 //! no credential that works, and the replicated state alone makes none either.
+//!
+//! For protocols that sign their requests, the access key is `cvc1.NAME.PRINCIPAL`, and the secret access key is `SECRET`.
 
 use crate::encoding::fields;
 use crate::root::derive;
 use crate::secret::{IntegrityKey, PrivateMaterial, Secret};
 use crate::sign::{SigningKey, SigningKind};
 use conclave_core::{CredentialId, PrincipalName, sha256};
+use ring::hmac;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
@@ -62,15 +65,54 @@ impl ServiceKey {
         bool::from(is_right).then(|| (principal, id_of(&name)))
     }
 
+    /// Verifies a chain of HMAC-SHA-256, as AWS Signature Version 4 has it. The first key is the prefix and the secret access key.
+    /// The HMAC of each message is the next key. The credential may be revoked.
+    pub fn verify_signature(
+        &self,
+        access_key: &str,
+        (prefix, messages): (&str, &[String]),
+        claimed: &[u8],
+    ) -> Option<(PrincipalName, CredentialId)> {
+        let (name, principal) = parse_access_key(access_key)?;
+        let secret = Zeroizing::new(hex::encode(self.secret(&principal, &name).expose()));
+        let first_key = Zeroizing::new([prefix, &secret].concat());
+        let step = |key: &[u8], message: &String| {
+            let code = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message.as_bytes());
+            Secret::<32>::from_fn(|out| out.copy_from_slice(code.as_ref()))
+        };
+        let (first, others) = messages.split_first()?;
+        let first = step(first_key.as_bytes(), first);
+        let last = others.iter().fold(first, |key, it| step(key.expose(), it));
+        bool::from(last.expose().as_slice().ct_eq(claimed)).then(|| (principal, id_of(&name)))
+    }
+
     fn secret(&self, principal: &PrincipalName, name: &Secret<16>) -> Secret<32> {
         let info = fields(&[SECRET_LABEL, principal.as_str().as_bytes(), name.expose()]);
         derive(&[], self.expose(), &Zeroizing::new(info))
     }
 }
 
-/// The id in the rule of a credential. `None` if the text does not have the form of a credential. Verifies nothing.
-pub fn credential_id(credential: &str) -> Option<CredentialId> {
-    parse(credential).map(|(name, ..)| id_of(&name))
+/// The id in the rule of a credential, from the credential or from its access key. `None` if the text has another form. Verifies
+/// nothing.
+pub fn credential_id(text: &str) -> Option<CredentialId> {
+    let whole = parse(text).map(|(name, ..)| name);
+    let name = whole.or_else(|| Some(parse_access_key(text)?.0))?;
+    Some(id_of(&name))
+}
+
+/// The access key and the secret access key of a credential. `None` if the text has another form.
+pub fn access_keys(credential: &str) -> Option<(String, Zeroizing<String>)> {
+    let (name, secret, principal) = parse(credential)?;
+    let access_key = [PREFIX, &hex::encode(name.expose()), principal.as_str()].join(".");
+    Some((access_key, Zeroizing::new(hex::encode(secret.expose()))))
+}
+
+fn parse_access_key(text: &str) -> Option<(Secret<16>, PrincipalName)> {
+    let (name, principal) = text
+        .strip_prefix(PREFIX)?
+        .strip_prefix('.')?
+        .split_once('.')?;
+    Some((read(name)?, PrincipalName::new(principal).ok()?))
 }
 
 fn parse(credential: &str) -> Option<(Secret<16>, Secret<32>, PrincipalName)> {
@@ -121,6 +163,29 @@ mod tests {
             authority,
             "8bbc0c755a8f30c39998101f68a8e10d5166b81761a3e006c44b6efaeceea7b5"
         );
+    }
+
+    /// The signature was made with Python's `hmac`.
+    #[test]
+    fn only_the_secret_of_this_access_key_signs() {
+        let (id, text) = credential();
+        let (access_key, _) = access_keys(&text).unwrap();
+        assert_eq!(access_key, "cvc1.09090909090909090909090909090909.pay.api");
+        assert_eq!(credential_id(&access_key), Some(id));
+        let signature = "97d29d7cc227b8790c0bba8af34e89c0ef6ea28b8ec093b813a261dd029961c6";
+        let signature = hex::decode(signature).unwrap();
+        let messages = ["20270115", "request"].map(str::to_owned);
+        let verify = |cluster, access_key: &str, messages: &[String], claimed: &[u8]| {
+            let proved = key(cluster).verify_signature(access_key, ("AWS4", messages), claimed);
+            proved.map(|(_, id)| id)
+        };
+        assert_eq!(verify(7, &access_key, &messages, &signature), Some(id));
+        assert_eq!(verify(8, &access_key, &messages, &signature), None);
+        let admin = access_key.replace("pay.api", "admin");
+        assert_eq!(verify(7, &admin, &messages, &signature), None);
+        assert_eq!(verify(7, &access_key, &messages[..1], &signature), None);
+        assert_eq!(verify(7, &access_key, &[], &signature), None);
+        assert_eq!(verify(7, &access_key, &messages, &signature[..31]), None);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use conclave_client::{Client, v1};
 use conclave_core::access::{Identity, SPIFFE};
 use conclave_core::{Rule, RulesChange};
-use conclave_crypto::credential::credential_id;
+use conclave_crypto::credential::{access_keys, credential_id};
 use conclave_env::RemoteIdentity;
 use conclave_env::os::subject_of;
 use rustls_pki_types::CertificateDer;
@@ -64,6 +64,9 @@ Example:
         /// A new file for the secret
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
+        /// Write a credentials file for the tools and SDKs of AWS
+        #[arg(long)]
+        aws: bool,
     },
     /// Revoke a credential: remove its rule
     #[command(
@@ -196,6 +199,7 @@ pub(super) async fn credential(
             scope,
             until,
             out,
+            aws,
         } => {
             if out == Path::new("-") {
                 return Err(CliError::Usage {
@@ -212,8 +216,10 @@ pub(super) async fn credential(
                 })
                 .await?;
             change.add.insert(drawn.rule.parse().map_err(bad_rule)?);
+            let secret = Zeroizing::new(drawn.credential);
+            let file = if aws { aws_file(&secret)? } else { secret };
             // First, because the rule may have to wait for approvals.
-            files::write_new(&out, Zeroizing::new(drawn.credential).as_bytes())?;
+            files::write_new(&out, file.as_bytes())?;
             session.output.note(&format!(
                 "wrote the secret to {}. It works only with this rule, and with an `allow` rule for its principal:",
                 out.display()
@@ -239,6 +245,18 @@ pub(super) async fn credential(
     make(&change, client, session).await
 }
 
+fn aws_file(credential: &str) -> Result<Zeroizing<String>, CliError> {
+    let (access_key, secret) = access_keys(credential).ok_or_else(|| CliError::NothingDone {
+        problem: "the node has made a credential of an unknown form".to_owned(),
+        remedy: "upgrade this program",
+    })?;
+    let (first, second) = (
+        "[default]\naws_access_key_id = ",
+        "\naws_secret_access_key = ",
+    );
+    Ok([first, &access_key, second, &secret, "\n"].concat().into())
+}
+
 fn is_credential_id(text: &str) -> bool {
     hex::decode(text).is_ok_and(|it| it.len() == 16)
 }
@@ -249,9 +267,11 @@ fn id_of(credential: String) -> Result<String, CliError> {
         return Ok(credential);
     }
     let secret = files::read_or_stdin(credential.as_ref(), MATERIAL_BYTES_MAX)?;
-    let id = credential_id(String::from_utf8_lossy(&secret).trim());
+    let text = String::from_utf8_lossy(&secret);
+    let mut ids = text.split_whitespace().filter_map(credential_id);
+    let id = ids.next().filter(|_| ids.next().is_none());
     id.map(|it| it.to_string()).ok_or_else(|| CliError::Usage {
-        problem: format!("{credential} holds no credential"),
+        problem: format!("{credential} holds no credential, or more than one"),
         remedy: "give the file that `conclave access credential create` has written, or the id in the rule",
     })
 }
