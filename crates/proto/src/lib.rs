@@ -15,6 +15,7 @@ pub mod examples;
 mod presented;
 #[cfg(test)]
 mod tests;
+pub mod web;
 
 pub use presented::Presented;
 use zeroize::Zeroize;

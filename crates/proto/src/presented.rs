@@ -26,6 +26,11 @@ impl Presented {
         )
     }
 
+    /// Says which attempt at its request id this is, from 0. The audit log shows it.
+    pub fn set_attempt(&mut self, attempt: u32) {
+        self.headers.insert("conclave-attempt", attempt.into());
+    }
+
     /// Makes a request of the same caller.
     pub fn request<T>(&self, message: T) -> Request<T> {
         Request::from_parts(self.headers.clone(), self.connection.clone(), message)

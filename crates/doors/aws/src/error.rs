@@ -1,0 +1,157 @@
+//! Why a request fails. `exception.rs` gives each error its name at AWS.
+
+use crate::limits::{
+    LABELS_MAX, NAME_BYTES_MAX, NAME_SEGMENTS_MAX, QUOTED_CHARS_MAX, SEGMENT_BYTES_MAX,
+};
+use conclave_proto::v1::KeyState;
+use std::fmt;
+use thiserror::Error;
+use tonic::Status;
+use tonic_types::StatusExt as _;
+
+/// A caller's text gets into an error only as [`Quoted`].
+#[derive(Debug, Error)]
+pub(crate) enum DoorError {
+    #[error("{}", .0.message())]
+    Node(Box<Status>),
+
+    #[error(
+        "the request has no Authorization header; what to do: sign it with Signature Version 4"
+    )]
+    Unsigned,
+    #[error("the signature is incomplete: {0}; what to do: sign with Signature Version 4")]
+    SignatureForm(&'static str),
+    #[error("the request must have exactly one header {0}, and the signature must cover it")]
+    RequiredHeader(&'static str),
+    #[error("the signature covers the header {0}, but the request has no such text")]
+    SignedHeaderMissing(Quoted),
+    #[error("the scope of the signature is wrong: {0}")]
+    Scope(&'static str),
+    // SDKs look for the first two words, and then correct their clocks.
+    #[error(
+        "Signature expired: {0} is over 5 minutes before the node's time; what to do: check your clock"
+    )]
+    Late(Quoted),
+    #[error(
+        "Signature not yet current: {0} is over 5 minutes after the node's time; what to do: check your clock"
+    )]
+    Early(Quoted),
+    #[error(
+        "the access key is not from Conclave; what to do: use the access key of a credential, which begins with `cvc1.`"
+    )]
+    ForeignAccessKey,
+    #[error(
+        "the credential has the scope `*`, but an AWS account is one keyring; what to do: use a credential for one keyring"
+    )]
+    NoKeyring,
+
+    #[error("AWS KMS has no operation {0}")]
+    UnknownOperation(Quoted),
+    #[error("{what} is not supported: {why}")]
+    Unsupported {
+        what: &'static str,
+        why: &'static str,
+    },
+    #[error("the body is not valid JSON, or repeats a name: see line {line}, column {column}")]
+    NotJson { line: usize, column: usize },
+    #[error("{name} must be {expected}")]
+    WrongType {
+        name: &'static str,
+        expected: &'static str,
+    },
+    #[error("there is no parameter {0} here; what to do: remove it")]
+    UnknownParameter(Quoted),
+    #[error("the parameter {0} is required")]
+    Missing(&'static str),
+    #[error("{name} must have {min} to {max} {unit}")]
+    Length {
+        name: &'static str,
+        min: usize,
+        max: usize,
+        unit: &'static str,
+    },
+    #[error("{name} must be a number from {min} to {max}")]
+    Range {
+        name: &'static str,
+        min: u32,
+        max: u32,
+    },
+    #[error("{name} must be one of: {}", .allowed.join(", "))]
+    Choice {
+        name: &'static str,
+        allowed: Vec<&'static str>,
+    },
+    #[error("{0}")]
+    Invalid(&'static str),
+    #[error("the marker is not from this list; what to do: send the NextMarker of the page before")]
+    Marker,
+
+    #[error("{0} is not the ARN of a key or an alias")]
+    Arn(Quoted),
+    #[error("this operation does not take an alias; what to do: send the id or the ARN of the key")]
+    AliasNotTaken,
+    #[error("this account has no key or alias {0} in this region")]
+    NotFound(Quoted),
+    #[error(
+        "{0} cannot be an alias: `alias/aws/` is reserved, and `alias/` is followed by at most {segments} segments. Each begins \
+         with a letter or digit, and has at most {SEGMENT_BYTES_MAX} letters, digits, '-' and '_'. With the keyring, a name \
+         has at most {NAME_BYTES_MAX} bytes",
+        segments = NAME_SEGMENTS_MAX - 1
+    )]
+    AliasName(Quoted),
+    #[error(
+        "the tag {0} is reserved, because it begins with `aws:`; what to do: choose another name"
+    )]
+    ReservedTag(Quoted),
+    #[error("the tag {0} is given twice")]
+    RepeatedTag(Quoted),
+    #[error("a key has at most {LABELS_MAX} tags, and its description counts as a tag")]
+    TooManyTags,
+
+    #[error("key {0} is disabled; what to do: call EnableKey")]
+    Disabled(String),
+    #[error("key {key} is {}, and this state does not allow the operation", .state.as_str_name().trim_start_matches("KEY_STATE_"))]
+    State { key: String, state: KeyState },
+    #[error("the key does not offer {0}; what to do: DescribeKey shows the algorithms of the key")]
+    KeyUsage(&'static str),
+    #[error("the ciphertext does not belong to the key in SourceKeyId")]
+    IncorrectKey,
+    #[error("the ciphertext is not from Conclave")]
+    ForeignCiphertext,
+    #[error("the code does not have the length of its algorithm")]
+    MacLength,
+}
+
+impl DoorError {
+    /// Whether the node refused a call for this reason.
+    pub(crate) fn has_reason(&self, reason: &str) -> bool {
+        let Self::Node(status) = self else {
+            return false;
+        };
+        status
+            .get_details_error_info()
+            .is_some_and(|it| it.reason == reason)
+    }
+}
+
+impl From<Status> for DoorError {
+    fn from(status: Status) -> Self {
+        Self::Node(Box::new(status))
+    }
+}
+
+/// A caller's text, bounded and escaped.
+#[derive(Debug)]
+pub(crate) struct Quoted(String);
+
+impl From<&str> for Quoted {
+    fn from(text: &str) -> Self {
+        Self(text.chars().take(QUOTED_CHARS_MAX).collect())
+    }
+}
+
+impl fmt::Display for Quoted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "'{}'", self.0.escape_default())
+    }
+}

@@ -1,0 +1,128 @@
+//! Tags and the description. Both are labels of the key.
+
+use crate::call::Call;
+use crate::error::DoorError;
+use crate::json::{Json, object};
+use crate::limits::{
+    DESCRIPTION_CHARS, LABELS_MAX, PAGE_ITEMS_DEFAULT, TAG_KEY_CHARS, TAG_VALUE_CHARS,
+};
+use crate::page::{Page, continuation};
+use crate::parameters::Parameter;
+use conclave_proto::v1;
+use conclave_proto::v1::key_service_server::KeyService;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// AWS lets no customer write tags that begin like this, in any case.
+const RESERVED: &str = "aws:";
+const DESCRIPTION: &str = "aws:description";
+
+type Labels = BTreeMap<String, String>;
+
+impl<C, K: KeyService> Call<'_, C, K> {
+    pub(super) async fn tag_resource(&self) -> Result<Json, DoorError> {
+        let mut labels = Labels::new();
+        add(self.get("Tags"), &mut labels)?;
+        self.update_labels(labels, Vec::new()).await
+    }
+
+    pub(super) async fn untag_resource(&self) -> Result<Json, DoorError> {
+        let names = self.get("TagKeys").items()?.into_iter().map(tag_key);
+        let names: BTreeSet<_> = names.collect::<Result<_, _>>()?;
+        self.update_labels(
+            Labels::new(),
+            names.into_iter().map(str::to_owned).collect(),
+        )
+        .await
+    }
+
+    pub(super) async fn list_resource_tags(&self) -> Result<Json, DoorError> {
+        let page = Page::read(self.request, PAGE_ITEMS_DEFAULT)?;
+        let key = self.read(&self.key_id()?).await?;
+        let tags: Vec<_> = key
+            .labels
+            .iter()
+            .filter(|(name, _)| !is_reserved(name))
+            .collect();
+        let (tags, next_marker) = page.cut(&tags)?;
+        let tags = tags
+            .iter()
+            .map(|(name, value)| object! { "TagKey": name.as_str(), "TagValue": value.as_str() });
+        Ok(object! { "Tags": tags.collect::<Json>() }.and(continuation(next_marker)))
+    }
+
+    pub(super) async fn update_key_description(&self) -> Result<Json, DoorError> {
+        match description_label(self.get("Description").text(DESCRIPTION_CHARS)?) {
+            Some(label) => self.update_labels([label].into(), Vec::new()).await,
+            None => {
+                self.update_labels(Labels::new(), vec![DESCRIPTION.to_owned()])
+                    .await
+            }
+        }
+    }
+
+    async fn update_labels(&self, set: Labels, remove: Vec<String>) -> Result<Json, DoorError> {
+        let name = self.read_changeable(&self.key_id()?).await?.name;
+        if !set.is_empty() || !remove.is_empty() {
+            let request = v1::UpdateKeyLabelsRequest {
+                request_id: self.request_id.into(),
+                name,
+                set,
+                remove,
+            };
+            self.keys
+                .update_key_labels(self.caller.request(request))
+                .await?;
+        }
+        Ok(object! {})
+    }
+}
+
+pub(super) fn add(tags: Parameter<'_>, labels: &mut Labels) -> Result<(), DoorError> {
+    for tag in tags.items()? {
+        tag.expect_only(&["TagKey", "TagValue"])?;
+        let name = tag_key(tag.member("TagKey"))?;
+        let value = tag.member("TagValue").text(TAG_VALUE_CHARS)?;
+        if labels.insert(name.to_owned(), value.to_owned()).is_some() {
+            return Err(DoorError::RepeatedTag(name.into()));
+        }
+    }
+    if labels.len() > LABELS_MAX {
+        return Err(DoorError::TooManyTags);
+    }
+    Ok(())
+}
+
+/// An empty description has no label. A description may have line breaks, but a label may not, so they are percent-encoded.
+pub(super) fn description_label(description: &str) -> Option<(String, String)> {
+    let mut value = String::new();
+    for character in description.chars() {
+        if character.is_control() || character == '%' {
+            value.extend(utf8_percent_encode(
+                &character.to_string(),
+                NON_ALPHANUMERIC,
+            ));
+        } else {
+            value.push(character);
+        }
+    }
+    (!value.is_empty()).then(|| (DESCRIPTION.to_owned(), value))
+}
+
+pub(super) fn description(key: &v1::Key) -> String {
+    let value = key.labels.get(DESCRIPTION).map_or("", String::as_str);
+    percent_decode_str(value).decode_utf8_lossy().into_owned()
+}
+
+fn tag_key(parameter: Parameter<'_>) -> Result<&str, DoorError> {
+    let name = parameter.text(TAG_KEY_CHARS)?;
+    if is_reserved(name) {
+        return Err(DoorError::ReservedTag(name.into()));
+    }
+    Ok(name)
+}
+
+fn is_reserved(name: &str) -> bool {
+    name.get(..RESERVED.len())
+        .is_some_and(|it| it.eq_ignore_ascii_case(RESERVED))
+}

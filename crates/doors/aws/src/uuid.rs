@@ -1,0 +1,19 @@
+//! Ids of 16 bytes as text (RFC 9562). AWS writes the ids of keys and of requests like this.
+
+const GROUP_DIGITS: [usize; 5] = [8, 4, 4, 4, 12];
+
+pub(crate) fn format(id: &[u8]) -> String {
+    let digits = hex::encode(id);
+    let mut digits = digits.chars();
+    let groups = GROUP_DIGITS.map(|count| digits.by_ref().take(count).collect::<String>());
+    groups.join("-")
+}
+
+pub(crate) fn parse(text: &str) -> Option<[u8; 16]> {
+    if !text.split('-').map(str::len).eq(GROUP_DIGITS) {
+        return None;
+    }
+    let mut id = [0; 16];
+    hex::decode_to_slice(text.replace('-', ""), &mut id).ok()?;
+    Some(id)
+}

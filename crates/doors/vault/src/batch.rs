@@ -1,0 +1,312 @@
+//! Vault's `batch_input` and `batch_results`. A request without `batch_input` is a batch of one. A call of the node has one context
+//! and one version, so the items are divided into groups.
+
+use crate::error::{DoorError, Result};
+use crate::exchange::Exchange;
+use crate::key_view;
+use crate::limits::{BATCH_GROUPS_MAX, BATCH_ITEMS_MAX};
+use crate::params::Params;
+use crate::reply::{self, Secret};
+use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::web::Answer;
+use http::StatusCode;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use zeroize::{Zeroize, Zeroizing};
+
+pub(crate) type Context = BTreeMap<String, String>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Encrypt,
+    Decrypt,
+    Rewrap,
+    /// Makes signatures or HMACs.
+    Sign,
+    Verify,
+}
+
+pub(crate) struct Item<T> {
+    /// 0 is the primary version.
+    pub(crate) version: u32,
+    pub(crate) context: Context,
+    pub(crate) input: T,
+}
+
+/// The items of one call.
+pub(crate) struct Group<T: Zeroize> {
+    pub(crate) version: u32,
+    pub(crate) context: Context,
+    inputs: Vec<Zeroizing<T>>,
+    /// For each input: its place in the batch.
+    places: Vec<usize>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum Output {
+    Ciphertext {
+        ciphertext: String,
+        key_version: u32,
+    },
+    Plaintext {
+        plaintext: Secret,
+    },
+    Signature {
+        signature: String,
+        key_version: u32,
+    },
+    Hmac {
+        hmac: String,
+    },
+    Validity {
+        valid: bool,
+    },
+}
+
+pub(crate) type Outcomes = Result<Vec<Result<Output>>>;
+
+/// Makes [`Outcomes`] of the node's answer to a batch call. Each call has its own types, in the module `$response`.
+macro_rules! outcomes {
+    ($answer:expr, $response:ident, $output:expr) => {{
+        use conclave_proto::v1::$response::result::Result as Outcome;
+        use $crate::error::DoorError;
+        $answer.map_err(DoorError::from).map(|answer| {
+            let results = answer.into_inner().results.into_iter();
+            let outcomes = results.map(|it| match it.result {
+                Some(Outcome::Ok(done)) => Ok(done),
+                Some(Outcome::Error(error)) => Err(DoorError::from(error)),
+                None => Err(DoorError::NoResult),
+            });
+            outcomes.map(|it| it.map($output)).collect::<Vec<_>>()
+        })
+    }};
+}
+pub(crate) use outcomes;
+
+pub(crate) struct Batch {
+    operation: Operation,
+    is_single: bool,
+    /// The status if some items fail and others do not.
+    partial_status: Option<StatusCode>,
+    slots: Vec<Slot>,
+}
+
+struct Slot {
+    reference: String,
+    version: u32,
+    outcome: Result<Output>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    output: Option<Output>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    reference: String,
+}
+
+impl<T: Clone + Zeroize> Group<T> {
+    /// The node wipes this copy.
+    pub(crate) fn inputs(&self) -> Vec<T> {
+        self.inputs.iter().map(|it| T::clone(it)).collect()
+    }
+}
+
+impl Batch {
+    /// An item that `read` refuses fails alone.
+    pub(crate) fn read<T: Zeroize>(
+        params: &mut Params,
+        operation: Operation,
+        read: impl Fn(&mut Params) -> Result<Item<T>>,
+    ) -> Result<(Self, Vec<Group<T>>)> {
+        let (input, mut groups) = (params.take("batch_input"), Vec::new());
+        let mut batch = Self {
+            operation,
+            is_single: input.is_none(),
+            partial_status: None,
+            slots: Vec::new(),
+        };
+        if operation.fails_with_items() {
+            let name = "partial_failure_response_code";
+            let chosen = params.number(name)?.filter(|it| *it != 0);
+            let chosen = chosen.map(|it| reply::chosen_status(name, it));
+            batch.partial_status = chosen.transpose()?;
+        }
+        let Some(input) = input else {
+            batch.add(&mut groups, String::new(), Ok(read(params)?))?;
+            return Ok((batch, groups));
+        };
+        for name in ["context", "associated_data", "nonce"] {
+            if params.has(name) {
+                return Err(DoorError::invalid(name, "set it in each item of the batch"));
+            }
+        }
+        let malformed = || DoorError::invalid("batch_input", "give a list of objects");
+        for element in input.elements().ok_or_else(malformed)? {
+            if batch.slots.len() == BATCH_ITEMS_MAX {
+                let (what, max) = ("items in batch_input", BATCH_ITEMS_MAX);
+                return Err(DoorError::TooMany { what, max });
+            }
+            let _ = element.members().ok_or_else(malformed)?;
+            let mut own = Params::new(element)?;
+            let reference = own.text("reference")?.unwrap_or_default();
+            let item = read(&mut own);
+            if item.is_ok() {
+                params.adopt(own);
+            }
+            batch.add(&mut groups, reference.as_str().to_owned(), item)?;
+        }
+        if batch.slots.is_empty() {
+            return Err(DoorError::Missing("batch input to process"));
+        }
+        let unbound = groups.iter().filter(|it| it.context.is_empty()).count();
+        if unbound != 0 && unbound != groups.len() {
+            return Err(DoorError::MixedContexts);
+        }
+        Ok((batch, groups))
+    }
+
+    /// A refused call fails the request, unless the cause can be the group's version.
+    pub(crate) fn record<T: Zeroize>(
+        &mut self,
+        group: &Group<T>,
+        outcomes: Outcomes,
+    ) -> Result<()> {
+        let outcomes = match outcomes {
+            Err(it) if it.has_reason("KEY_STATE") || it.has_reason("VERSION_NOT_FOUND") => {
+                group.places.iter().map(|_| Err(it.clone())).collect()
+            }
+            other => other?,
+        };
+        for (place, outcome) in group.places.iter().zip(outcomes) {
+            self.slots[*place].outcome = match outcome {
+                Err(it) if it.has_reason("SIGNATURE_INVALID") || it.has_reason("MAC_INVALID") => {
+                    Ok(Output::Validity { valid: false })
+                }
+                other => other,
+            };
+        }
+        Ok(())
+    }
+
+    fn add<T: Zeroize>(
+        &mut self,
+        groups: &mut Vec<Group<T>>,
+        reference: String,
+        item: Result<Item<T>>,
+    ) -> Result<()> {
+        let place = self.slots.len();
+        self.slots.push(Slot {
+            reference,
+            version: item.as_ref().map_or(0, |it| it.version),
+            outcome: Err(item.as_ref().err().cloned().unwrap_or(DoorError::NoResult)),
+        });
+        let Ok(item) = item else { return Ok(()) };
+        let (context, input) = (item.context, Zeroizing::new(item.input));
+        // A ciphertext names its version, so one call takes all versions.
+        let is_named = matches!(self.operation, Operation::Decrypt | Operation::Rewrap);
+        let version = if is_named { 0 } else { item.version };
+        let fits = |it: &&mut Group<T>| it.version == version && it.context == context;
+        if let Some(group) = groups.iter_mut().find(fits) {
+            group.inputs.push(input);
+            group.places.push(place);
+        } else if groups.len() < BATCH_GROUPS_MAX {
+            groups.push(Group {
+                version,
+                context,
+                inputs: vec![input],
+                places: vec![place],
+            });
+        } else {
+            let (what, max) = ("contexts and key versions in one batch", BATCH_GROUPS_MAX);
+            return Err(DoorError::TooMany { what, max });
+        }
+        Ok(())
+    }
+
+    fn errors(&self) -> impl Iterator<Item = &DoorError> {
+        self.slots.iter().filter_map(|it| it.outcome.as_ref().err())
+    }
+
+    fn status(&self) -> Result<StatusCode> {
+        let Some(worst) = self.errors().max_by_key(|it| it.status()) else {
+            return Ok(StatusCode::OK);
+        };
+        let all_failed = self.errors().count() == self.slots.len();
+        if self.is_single || (all_failed && worst.status() != StatusCode::BAD_REQUEST) {
+            return Err(worst.clone());
+        }
+        if !self.operation.fails_with_items() {
+            return Ok(StatusCode::OK);
+        }
+        let chosen = self.partial_status.filter(|_| !all_failed);
+        Ok(chosen.unwrap_or(worst.status()))
+    }
+}
+
+impl Operation {
+    /// In Vault, the other operations answer 200, whatever happens to their items.
+    fn fails_with_items(self) -> bool {
+        matches!(self, Self::Encrypt | Self::Decrypt)
+    }
+
+    /// What Vault writes beside the error of an item.
+    fn blank(self) -> Option<Output> {
+        match self {
+            Self::Decrypt => Some(Output::Plaintext {
+                plaintext: Secret::default(),
+            }),
+            Self::Verify => Some(Output::Validity { valid: false }),
+            Self::Encrypt | Self::Rewrap | Self::Sign => None,
+        }
+    }
+}
+
+impl<C, K: KeyService> Exchange<'_, C, K> {
+    pub(crate) async fn finish(&mut self, name: &str, mut batch: Batch) -> Result<Answer> {
+        if batch.errors().any(|it| it.has_reason("KEY_STATE")) {
+            self.explain_states(name, &mut batch).await?;
+        }
+        let status = batch.status()?;
+        if batch.is_single
+            && let Ok(output) = &batch.slots[0].outcome
+        {
+            return Ok(self.answer(output));
+        }
+        let rows = batch.slots.into_iter().map(|slot| Row {
+            error: slot.outcome.as_ref().err().map(ToString::to_string),
+            output: slot.outcome.ok().or_else(|| batch.operation.blank()),
+            reference: slot.reference,
+        });
+        let rows: Vec<_> = rows.collect();
+        let mut answer = self.answer(&BTreeMap::from([("batch_results", rows)]));
+        *answer.status_mut() = status;
+        Ok(answer)
+    }
+
+    /// Says in Vault's words why the state refused an item. Only the key shows whether the cause is the key or the version.
+    async fn explain_states(&mut self, name: &str, batch: &mut Batch) -> Result<()> {
+        let key = match self.key(name).await {
+            Ok(key) => key,
+            Err(absent @ DoorError::KeyNotFound) => return Err(absent),
+            Err(_) => return Ok(()),
+        };
+        let too_old = 1..key_view::min_decryption_version(&key);
+        let suspended = 1..key_view::min_encryption_version(&key);
+        let protects = matches!(batch.operation, Operation::Encrypt | Operation::Sign);
+        for slot in &mut batch.slots {
+            if let Err(error) = &mut slot.outcome
+                && error.has_reason("KEY_STATE")
+            {
+                if protects && suspended.contains(&slot.version) {
+                    *error = DoorError::BelowMinEncryption;
+                } else if too_old.contains(&slot.version) {
+                    *error = DoorError::BelowMinDecryption;
+                }
+            }
+        }
+        Ok(())
+    }
+}

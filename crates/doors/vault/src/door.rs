@@ -1,0 +1,86 @@
+//! The door as the node sees it.
+
+use crate::error::{DoorError, Result};
+use crate::exchange::Exchange;
+use crate::limits::SETTINGS_BODY_BYTES_MAX;
+use crate::route::{self, Action, Route};
+use crate::{reply, system};
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::web::{Answer, Proof, Visit, WebDoor};
+use http::request::Parts;
+use std::time::SystemTime;
+use tonic::Status;
+use zeroize::Zeroizing;
+
+pub struct Door<C, K> {
+    crypto: C,
+    keys: K,
+}
+
+impl<C: CryptoService, K: KeyService> Door<C, K> {
+    pub fn new(crypto: C, keys: K) -> Self {
+        Self { crypto, keys }
+    }
+
+    async fn serve(&self, visit: &Visit) -> Result<Answer> {
+        let begin = || Exchange::begin(&self.crypto, &self.keys, visit);
+        let (name, action) = match Route::parse(&visit.head)? {
+            Route::Public(public) => return system::tell(public, visit),
+            Route::LookupToken => return begin()?.look_up_token(),
+            Route::RenewToken => return begin().and(Err(DoorError::NotRenewable)),
+            Route::ListKeys { mount } => return begin()?.list_keys(mount).await,
+            Route::Random { mount, rest } => return begin()?.random(mount, &rest).await,
+            Route::Hash { mount, hash } => return begin()?.hash(mount, hash),
+            Route::Key { name, action } => (name, action),
+        };
+        let mut exchange = begin()?;
+        match action {
+            Action::Create => exchange.create_key(&name).await,
+            Action::Read => exchange.read_key(&name).await,
+            Action::Delete => exchange.delete_key(&name).await,
+            Action::Rotate => exchange.rotate_key(&name).await,
+            Action::Configure => exchange.configure_key(&name).await,
+            Action::Encrypt => exchange.encrypt(&name).await,
+            Action::Decrypt => exchange.decrypt(&name).await,
+            Action::Rewrap => exchange.rewrap(&name).await,
+            Action::DataKey { with_plaintext } => exchange.data_key(&name, with_plaintext).await,
+            Action::Hmac { hash } => exchange.hmac(&name, hash).await,
+            Action::Sign { hash } => exchange.sign(&name, hash).await,
+            Action::Verify { hash } => exchange.verify(&name, hash).await,
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl<C: CryptoService, K: KeyService> WebDoor for Door<C, K> {
+    fn takes(&self, head: &Parts) -> bool {
+        head.uri.path().starts_with(route::PREFIX)
+    }
+
+    fn proof(&self, head: &Parts, _now: SystemTime) -> Result<Proof, Box<Answer>> {
+        proof(head).map_err(|error| Box::new(reply::failure(&error)))
+    }
+
+    fn body_bytes_max(&self, head: &Parts) -> usize {
+        Route::parse(head).map_or(SETTINGS_BODY_BYTES_MAX, |it| it.body_bytes_max())
+    }
+
+    async fn answer(&self, visit: Visit) -> Answer {
+        let answer = self.serve(&visit).await;
+        answer.unwrap_or_else(|error| reply::failure(&error))
+    }
+
+    fn refuse(&self, status: &Status, _request_id: [u8; 16]) -> Answer {
+        reply::failure(&status.into())
+    }
+}
+
+fn proof(head: &Parts) -> Result<Proof> {
+    route::admit(head)?;
+    if matches!(Route::parse(head), Ok(Route::Public(_))) {
+        return Ok(Proof::Needless);
+    }
+    let token = route::token(head).ok_or(DoorError::Denied)?;
+    Ok(Proof::Token(Zeroizing::new(token.to_owned())))
+}

@@ -1,0 +1,196 @@
+//! Why a request or an item fails, and which HTTP status says so. Where Vault's clients look for words, a text begins with Vault's
+//! words. No text holds the value of a parameter.
+
+use crate::limits::NODE_TEXT_CHARS_MAX;
+use conclave_proto::v1::ItemError;
+use http::StatusCode;
+use std::sync::Arc;
+use thiserror::Error;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+pub(crate) type Result<T, E = DoorError> = std::result::Result<T, E>;
+
+#[derive(Clone, Debug, Error)]
+pub(crate) enum DoorError {
+    #[error(
+        "invalid path: each segment begins with a letter or a digit, and has only letters, digits, \
+         '-', '_' and '.'"
+    )]
+    Path,
+    #[error("unsupported path")]
+    NoRoute,
+    #[error("unsupported operation")]
+    Method,
+    /// Vault answers a read of nothing with an empty list of errors.
+    #[error("not found")]
+    Nothing,
+    #[error("permission denied")]
+    Denied,
+    #[error("permission denied: the caller may not decrypt with the key of this ciphertext")]
+    CiphertextDenied,
+    #[error("cipher: message authentication failed: the ciphertext belongs to another key")]
+    OtherKey,
+    #[error("Vault is sealed")]
+    Sealed,
+    #[error("failed to parse JSON input: the body must be one JSON object in UTF-8")]
+    Json,
+    #[error("missing {0}")]
+    Missing(&'static str),
+    #[error("invalid {name}: {why}")]
+    Invalid {
+        name: &'static str,
+        why: &'static str,
+    },
+    #[error("too many {what}: the limit is {max}")]
+    TooMany { what: &'static str, max: usize },
+    #[error("Conclave does not support {0}")]
+    NotOffered(&'static str),
+    #[error("unsupported algorithm: {0}")]
+    Hash(&'static str),
+    #[error("key type {key_type} does not support {operation}")]
+    Purpose {
+        key_type: String,
+        operation: &'static str,
+    },
+    #[error("encryption key not found")]
+    KeyNotFound,
+    #[error("the key was deleted, and a name is never used for a second key: choose another name")]
+    NameSpent,
+    #[error("deletion is not allowed for this key: first set deletion_allowed in its config")]
+    DeletionNotAllowed,
+    #[error("ciphertext or signature version is disallowed by policy (too old)")]
+    BelowMinDecryption,
+    #[error("requested version is less than the minimum encryption key version")]
+    BelowMinEncryption,
+    #[error("context should be set either in all the request blocks or in none")]
+    MixedContexts,
+    #[error("lease is not renewable: a credential cannot be extended, so ask for a new credential")]
+    NotRenewable,
+    #[error("the node gave no result for this item")]
+    NoResult,
+    /// Many items can share one refusal.
+    #[error("{}{text}", vault_words(*.code, .reason))]
+    Node {
+        code: Code,
+        reason: Arc<str>,
+        text: Arc<str>,
+    },
+}
+
+impl DoorError {
+    pub(crate) fn invalid(name: &'static str, why: &'static str) -> Self {
+        Self::Invalid { name, why }
+    }
+
+    pub(crate) fn has_reason(&self, wanted: &str) -> bool {
+        matches!(self, Self::Node { reason, .. } if **reason == *wanted)
+    }
+
+    /// The node judges the key that a ciphertext names, and its text can name this key or its keyring.
+    pub(crate) fn without_foreign_names(self) -> Self {
+        if self.has_reason("PERMISSION_DENIED") {
+            Self::CiphertextDenied
+        } else if self.has_reason("KEY_MISMATCH") {
+            Self::OtherKey
+        } else {
+            self
+        }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Self::NoRoute | Self::Nothing => StatusCode::NOT_FOUND,
+            Self::Method => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Denied | Self::CiphertextDenied => StatusCode::FORBIDDEN,
+            Self::Sealed => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoResult => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Node { code, reason, .. } => status_of(*code, reason),
+            Self::Path
+            | Self::Json
+            | Self::Missing(_)
+            | Self::Invalid { .. }
+            | Self::TooMany { .. }
+            | Self::NotOffered(_)
+            | Self::Hash(_)
+            | Self::Purpose { .. }
+            | Self::KeyNotFound
+            | Self::OtherKey
+            | Self::NameSpent
+            | Self::DeletionNotAllowed
+            | Self::BelowMinDecryption
+            | Self::BelowMinEncryption
+            | Self::MixedContexts
+            | Self::NotRenewable => StatusCode::BAD_REQUEST,
+        }
+    }
+
+    fn of_node(code: Code, reason: &str, text: &str) -> Self {
+        match (code, reason) {
+            // A stranger does not learn whether a token is wrong, revoked or expired.
+            (Code::Unauthenticated, _) => Self::Denied,
+            (_, "NODE_SEALED") => Self::Sealed,
+            (_, "KEY_NOT_FOUND") => Self::KeyNotFound,
+            _ => Self::Node {
+                code,
+                reason: reason.into(),
+                text: printable(text, NODE_TEXT_CHARS_MAX).into(),
+            },
+        }
+    }
+}
+
+impl From<&Status> for DoorError {
+    fn from(status: &Status) -> Self {
+        let reason = status.get_details_error_info().map(|it| it.reason);
+        Self::of_node(status.code(), &reason.unwrap_or_default(), status.message())
+    }
+}
+
+impl From<Status> for DoorError {
+    fn from(status: Status) -> Self {
+        Self::from(&status)
+    }
+}
+
+impl From<ItemError> for DoorError {
+    fn from(error: ItemError) -> Self {
+        Self::of_node(Code::from_i32(error.code), &error.reason, &error.message)
+    }
+}
+
+/// Cuts a text, and replaces whatever a terminal could obey.
+pub(crate) fn printable(text: &str, chars_max: usize) -> String {
+    let shown = |it| if matches!(it, ' '..='~') { it } else { '?' };
+    text.chars().take(chars_max).map(shown).collect()
+}
+
+fn vault_words(code: Code, reason: &str) -> &'static str {
+    match (code, reason) {
+        (Code::PermissionDenied, _) => "permission denied: ",
+        (_, "CIPHERTEXT_INVALID") => "cipher: message authentication failed: ",
+        (_, "VERSION_NOT_FOUND") => "invalid key version: ",
+        _ => "",
+    }
+}
+
+fn status_of(code: Code, reason: &str) -> StatusCode {
+    match code {
+        Code::OutOfRange if reason == "BODY_TOO_LONG" => StatusCode::PAYLOAD_TOO_LARGE,
+        // Clients repeat a request after 429, and that does not help here.
+        Code::ResourceExhausted if reason == "LIMIT_REACHED" => StatusCode::BAD_REQUEST,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::InvalidArgument
+        | Code::NotFound
+        | Code::AlreadyExists
+        | Code::FailedPrecondition
+        | Code::OutOfRange
+        | Code::Unimplemented => StatusCode::BAD_REQUEST,
+        Code::PermissionDenied | Code::Unauthenticated => StatusCode::FORBIDDEN,
+        Code::Unavailable | Code::Aborted => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::Ok | Code::Cancelled | Code::Unknown | Code::Internal | Code::DataLoss => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    }
+}

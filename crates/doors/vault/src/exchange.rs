@@ -1,0 +1,90 @@
+//! One request of a caller with a credential, and the calls that the door makes for it. The modules `keys`, `encryption`, `signing`
+//! and others add the operations.
+
+use crate::error::{DoorError, Result};
+use crate::json::Json;
+use crate::params::Params;
+use crate::{key_view, reply};
+use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::v1::{GetKeyRequest, Key};
+use conclave_proto::web::{Answer, Holder, Visit};
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+use tonic::Request;
+
+pub(crate) struct Exchange<'a, C, K> {
+    pub(crate) crypto: &'a C,
+    pub(crate) keys: &'a K,
+    pub(crate) visit: &'a Visit,
+    pub(crate) holder: &'a Holder,
+    pub(crate) params: Params<'a>,
+    pub(crate) warnings: Vec<String>,
+    request_ids_used: u32,
+}
+
+impl<'a, C, K: KeyService> Exchange<'a, C, K> {
+    pub(crate) fn begin(crypto: &'a C, keys: &'a K, visit: &'a Visit) -> Result<Self> {
+        let holder = visit.holder.as_ref().ok_or(DoorError::Denied)?;
+        if visit.node.is_sealed {
+            return Err(DoorError::Sealed);
+        }
+        Ok(Self {
+            crypto,
+            keys,
+            visit,
+            holder,
+            params: Params::new(Json::parse(&visit.body)?)?,
+            warnings: Vec::new(),
+            request_ids_used: 0,
+        })
+    }
+
+    /// The first id is the id in the answer, so that the caller can find the audit record.
+    pub(crate) fn next_request_id(&mut self) -> Vec<u8> {
+        let (first, number) = (self.visit.request_id, self.request_ids_used);
+        self.request_ids_used += 1;
+        if number == 0 {
+            return first.to_vec();
+        }
+        let hash = Sha256::new_with_prefix(first).chain_update(number.to_be_bytes());
+        hash.finalize()[..first.len()].to_vec()
+    }
+
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        self.visit.caller.request(message)
+    }
+
+    /// A deleted key is not found.
+    pub(crate) async fn key(&mut self, name: &str) -> Result<Key> {
+        let key = self.key_even_if_deleted(name).await?;
+        if key_view::is_deleted(&key) {
+            return Err(DoorError::KeyNotFound);
+        }
+        Ok(key)
+    }
+
+    pub(crate) async fn key_even_if_deleted(&mut self, name: &str) -> Result<Key> {
+        let request = self.request(GetKeyRequest {
+            name: name.to_owned(),
+            ..Default::default()
+        });
+        Ok(self.keys.get_key(request).await?.into_inner())
+    }
+
+    /// For operations whose calls name no keyring, so that the node cannot check the mount.
+    pub(crate) fn check_scope(&self, mount: &str) -> Result<()> {
+        match &self.holder.keyring {
+            Some(keyring) if keyring != mount => Err(DoorError::Denied),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(crate) fn answer(&mut self, data: &impl Serialize) -> Answer {
+        let ignored = self.params.ignored().join(" ");
+        if !ignored.is_empty() {
+            let warning = format!("Endpoint ignored these unrecognized parameters: [{ignored}]");
+            self.warnings.push(warning);
+        }
+        reply::data(self.visit.request_id, data, &self.warnings)
+    }
+}

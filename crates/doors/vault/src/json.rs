@@ -1,0 +1,150 @@
+//! JSON values as slices of the request's body. `serde_json` checks the syntax, but does not decode: it would copy a string with an
+//! escape into a buffer that nobody wipes, and its errors repeat values.
+
+use crate::error::{DoorError, Result};
+use serde::de::IgnoredAny;
+use std::iter;
+use zeroize::Zeroizing;
+
+/// The text of one well-formed value. There is no `Debug`, because it can be a plaintext.
+#[derive(Clone, Copy)]
+pub(crate) struct Json<'a>(&'a str);
+
+impl<'a> Json<'a> {
+    /// An empty body counts as `null`.
+    pub(crate) fn parse(body: &'a [u8]) -> Result<Self> {
+        let text = str::from_utf8(body).map_err(|_| DoorError::Json)?;
+        let text = text.trim_ascii();
+        if text.is_empty() {
+            return Ok(Self("null"));
+        }
+        // This does not recurse, so any depth is safe.
+        serde_json::from_str::<IgnoredAny>(text).map_err(|_| DoorError::Json)?;
+        Ok(Self(text))
+    }
+
+    pub(crate) fn is_null(self) -> bool {
+        self.0 == "null"
+    }
+
+    /// `None` if this is not an array.
+    pub(crate) fn elements(self) -> Option<impl Iterator<Item = Self>> {
+        self.0.strip_prefix('[').map(children)
+    }
+
+    /// Names and values. `None` if this is not an object.
+    pub(crate) fn members(self) -> Option<impl Iterator<Item = (Self, Self)>> {
+        let mut children = children(self.0.strip_prefix('{')?);
+        Some(iter::from_fn(move || children.next().zip(children.next())))
+    }
+
+    /// A string without its escapes, or a number or a boolean as it is written. `null` is empty. `None` for arrays and objects.
+    pub(crate) fn text(self) -> Option<Zeroizing<String>> {
+        match self.0.as_bytes().first()? {
+            b'[' | b'{' => None,
+            b'n' => Some(Zeroizing::default()),
+            b'"' => unescape(self.0.strip_prefix('"')?.strip_suffix('"')?),
+            _ => Some(Zeroizing::new(self.0.to_owned())),
+        }
+    }
+}
+
+/// `rest` begins after the opening bracket.
+fn children(mut rest: &str) -> impl Iterator<Item = Json<'_>> {
+    iter::from_fn(move || {
+        let (child, after) = rest.split_at(child_bytes(rest)?);
+        rest = after.get(1..)?;
+        let child = child.trim_ascii();
+        (!child.is_empty()).then_some(Json(child))
+    })
+}
+
+/// Finds the separator or the closing bracket after the first name or value.
+fn child_bytes(text: &str) -> Option<usize> {
+    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
+    text.bytes().position(|byte| {
+        match (in_string, byte) {
+            _ if is_escaped => is_escaped = false,
+            (true, b'\\') => is_escaped = true,
+            (_, b'"') => in_string = !in_string,
+            (false, b',' | b':' | b']' | b'}') if depth == 0 => return true,
+            (false, b'[' | b'{') => depth += 1,
+            (false, b']' | b'}') => depth -= 1,
+            _ => {}
+        }
+        false
+    })
+}
+
+fn unescape(mut rest: &str) -> Option<Zeroizing<String>> {
+    // The text never outgrows this, so it leaves no copy behind.
+    let mut text = Zeroizing::new(String::with_capacity(rest.len()));
+    while let Some((plain, escaped)) = rest.split_once('\\') {
+        text.push_str(plain);
+        let (letter, after) = escaped.split_at_checked(1)?;
+        rest = after;
+        text.push(match letter {
+            "b" => '\u{8}',
+            "f" => '\u{c}',
+            "n" => '\n',
+            "r" => '\r',
+            "t" => '\t',
+            "u" => code_point(&mut rest)?,
+            _ => letter.chars().next()?,
+        });
+    }
+    text.push_str(rest);
+    Some(text)
+}
+
+/// Reads what follows `\u`: one UTF-16 unit, or a surrogate pair (RFC 8259, section 7).
+fn code_point(rest: &mut &str) -> Option<char> {
+    let first = utf16_unit(rest)?;
+    if let Some(alone) = char::from_u32(first.into()) {
+        return Some(alone);
+    }
+    *rest = rest.strip_prefix("\\u")?;
+    char::decode_utf16([first, utf16_unit(rest)?]).next()?.ok()
+}
+
+fn utf16_unit(rest: &mut &str) -> Option<u16> {
+    let (digits, after) = rest.split_at_checked(4)?;
+    *rest = after;
+    u16::from_str_radix(digits, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(json: &str) -> Option<String> {
+        let text = Json::parse(json.as_bytes()).unwrap().text()?;
+        Some(text.as_str().to_owned())
+    }
+
+    #[test]
+    fn strings_mean_what_they_mean_to_serde() {
+        for json in [
+            r#""""#,
+            r#""a\/b\u003d""#,
+            r#""\\\"\b\f\n\r\t\\""#,
+            r#""é\u00e9\ud83d\ude00""#,
+            r#""\ud83d""#,
+            r#""\ude00\ud83d""#,
+        ] {
+            assert_eq!(text(json), serde_json::from_str(json).ok(), "{json}");
+        }
+    }
+
+    #[test]
+    fn separators_in_strings_and_in_children_do_not_split() {
+        let body = br#" { "a,\"" : [1, {"b": "]}\\"}] , "c":{ }, "d" : -1e9 } "#;
+        let members = Json::parse(body).unwrap().members().unwrap();
+        let members: Vec<_> = members.map(|(name, value)| (name.0, value.0)).collect();
+        let array = r#"[1, {"b": "]}\\"}]"#;
+        let expected = [(r#""a,\"""#, array), (r#""c""#, "{ }"), (r#""d""#, "-1e9")];
+        assert_eq!(members, expected);
+        assert_eq!(Json(array).elements().unwrap().count(), 2);
+        assert_eq!(Json("[ ]").elements().unwrap().count(), 0);
+    }
+}

@@ -1,0 +1,26 @@
+//! The door for Vault's transit engine: translates its HTTP API into `conclave.v1` (docs/doors/vault.md). A node serves it at its
+//! web port.
+
+mod batch;
+mod door;
+mod encryption;
+mod error;
+mod exchange;
+mod hash;
+mod json;
+mod key_config;
+mod key_view;
+mod keys;
+pub mod limits;
+mod params;
+mod random;
+mod reply;
+mod route;
+mod scheme;
+mod signing;
+mod system;
+#[cfg(test)]
+mod tests;
+mod versioned;
+
+pub use door::Door;

@@ -1,0 +1,30 @@
+//! All limits of the door.
+
+/// For requests that can have `batch_input`.
+pub const BATCH_BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// For requests with one input: room for [`INPUT_BYTES_MAX`] in base64.
+pub const SINGLE_BODY_BYTES_MAX: usize = 128 * 1024;
+/// For requests that have only settings.
+pub const SETTINGS_BODY_BYTES_MAX: usize = 4 * 1024;
+pub const PATH_BYTES_MAX: usize = 512;
+/// Members of one JSON object.
+pub const PARAMETERS_MAX: usize = 32;
+/// The node's limit for a plaintext, a message or associated data. The door checks it, so that one item does not fail its batch.
+pub const INPUT_BYTES_MAX: usize = 64 * 1024;
+/// The node's limit for a batch.
+pub const BATCH_ITEMS_MAX: usize = 1_024;
+/// Different pairs of context and key version in one batch. Each pair costs a call.
+pub const BATCH_GROUPS_MAX: usize = 64;
+/// The node's limit for one call.
+pub const RANDOM_CALL_BYTES_MAX: u32 = 1_024;
+pub const RANDOM_BYTES_MAX: u32 = 16 * RANDOM_CALL_BYTES_MAX;
+pub const LIST_PAGE_KEYS: u32 = 200;
+pub const LIST_PAGES_MAX: usize = 100;
+/// Public keys in the description of a key. Each costs a call.
+pub const PUBLIC_KEYS_MAX: usize = 64;
+/// Versions whose state one request changes. Each costs one or two writes.
+pub const VERSION_CHANGES_MAX: usize = 128;
+/// Characters of a parameter's name that a warning repeats.
+pub const NAME_CHARS_MAX: usize = 40;
+/// Characters of the node's text that an error repeats.
+pub const NODE_TEXT_CHARS_MAX: usize = 400;

@@ -1,0 +1,105 @@
+//! How Vault's parameters for a signature become a scheme of the node, and a message or a digest.
+
+use crate::error::{DoorError, Result};
+use crate::hash::Hash;
+use crate::key_view;
+use crate::params::Params;
+use base64::engine::general_purpose::{GeneralPurpose, STANDARD, URL_SAFE_NO_PAD};
+use conclave_proto::v1::{Algorithm, SignatureScheme};
+use std::mem::take;
+
+pub(crate) struct Scheme {
+    pub(crate) of_node: SignatureScheme,
+    pub(crate) base64: &'static GeneralPurpose,
+    /// The length of the digest that the node takes. `None` if it takes the message.
+    digest_bytes: Option<usize>,
+    hash: Hash,
+    is_prehashed: bool,
+}
+
+pub(crate) enum Signed {
+    Message(Vec<u8>),
+    Digest(Vec<u8>),
+}
+
+impl Scheme {
+    pub(crate) fn read(params: &mut Params, algorithm: Algorithm, hash: Hash) -> Result<Self> {
+        use Algorithm::{EcdsaP256, EcdsaP384, Ed25519, MlDsa65, Rsa2048, Rsa3072, Rsa4096};
+        let name = "marshaling_algorithm";
+        let (ecdsa, base64) = match params.text(name)?.as_deref().map(String::as_str) {
+            Some("asn1") | None => (SignatureScheme::EcdsaDer, &STANDARD),
+            Some("jws") => (SignatureScheme::EcdsaRaw, &URL_SAFE_NO_PAD),
+            Some(_) => return Err(DoorError::invalid(name, "choose asn1 or jws")),
+        };
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the others do not sign")]
+        let (of_node, digest_bytes) = match algorithm {
+            Ed25519 | MlDsa65 => (SignatureScheme::Unspecified, None),
+            EcdsaP256 => (ecdsa, Some(32)),
+            EcdsaP384 => (ecdsa, Some(48)),
+            Rsa2048 | Rsa3072 | Rsa4096 => (rsa(params, hash)?, Some(hash.digest_bytes())),
+            other => return Err(key_view::lacks(other, "signing")),
+        };
+        if algorithm == MlDsa65 {
+            params.refuse_flag("prehashed", "prehashed input for ML-DSA")?;
+        }
+        // As in OpenBao, Ed25519 takes the input as it is. The parameter stays unread, so the caller is warned.
+        let is_prehashed = digest_bytes.is_some() && params.flag("prehashed")? == Some(true);
+        Ok(Self {
+            of_node,
+            base64,
+            digest_bytes,
+            hash,
+            is_prehashed,
+        })
+    }
+
+    pub(crate) fn read_input(&self, item: &mut Params) -> Result<Signed> {
+        item.refuse_text("context", "derived keys for signatures")?;
+        let Some(length) = self.digest_bytes else {
+            let mut message = item.bytes("input")?.ok_or(DoorError::Missing("input"))?;
+            return Ok(Signed::Message(take(&mut *message)));
+        };
+        let input = item.long_bytes("input")?;
+        let input = input.ok_or(DoorError::Missing("input"))?;
+        if !self.is_prehashed {
+            return Ok(Signed::Digest(fit(&self.hash.digest(&input), length)));
+        }
+        if input.len() != self.hash.digest_bytes() {
+            let why = "a prehashed input must be as long as a digest of hash_algorithm";
+            return Err(DoorError::invalid("input", why));
+        }
+        Ok(Signed::Digest(fit(&input, length)))
+    }
+}
+
+fn rsa(params: &mut Params, hash: Hash) -> Result<SignatureScheme> {
+    use SignatureScheme as Scheme;
+    let (pss, pkcs1) = match hash {
+        Hash::Sha224 => return Err(DoorError::Hash("RSA keys do not sign with sha2-224")),
+        Hash::Sha256 => (Scheme::RsaPssSha256, Scheme::RsaPkcs1Sha256),
+        Hash::Sha384 => (Scheme::RsaPssSha384, Scheme::RsaPkcs1Sha384),
+        Hash::Sha512 => (Scheme::RsaPssSha512, Scheme::RsaPkcs1Sha512),
+    };
+    let name = "signature_algorithm";
+    match params.text(name)?.as_deref().map(String::as_str) {
+        Some("pss") | None => {}
+        Some("pkcs1v15") => return Ok(pkcs1),
+        Some(_) => return Err(DoorError::invalid(name, "choose pss or pkcs1v15")),
+    }
+    // Go writes `auto` as 0, and `hash` as -1.
+    let fitting = ["auto", "0", "hash", "-1", &hash.digest_bytes().to_string()];
+    match params.text("salt_length")? {
+        Some(salt) if !fitting.iter().any(|it| it.eq_ignore_ascii_case(&salt)) => Err(
+            DoorError::NotOffered("this salt_length: the salt is as long as the hash"),
+        ),
+        Some(_) | None => Ok(pss),
+    }
+}
+
+/// ECDSA reads the leftmost bytes of a digest as a number (FIPS 186-5, section 6.4.1). Cutting the end, or adding zeros in front,
+/// keeps this number. So a curve works with each hash, although the node takes only digests of the curve's length.
+fn fit(digest: &[u8], length: usize) -> Vec<u8> {
+    let mut fitted = vec![0; length.saturating_sub(digest.len())];
+    fitted.extend(digest.iter().take(length));
+    fitted
+}

@@ -1,0 +1,195 @@
+//! The operations `sign`, `hmac` and `verify`. Each reads the key first, because the meaning of Vault's parameters depends on the
+//! algorithm. The calls then use the key's own name, so an alias that moves meanwhile does no harm.
+
+use crate::batch::{Batch, Context, Item, Operation, Output, outcomes};
+use crate::error::{DoorError, Result};
+use crate::exchange::Exchange;
+use crate::hash::Hash;
+use crate::json::Json;
+use crate::key_view;
+use crate::limits::BATCH_ITEMS_MAX;
+use crate::params::Params;
+use crate::scheme::{Scheme, Signed};
+use crate::versioned::{self, Versioned};
+use base64::engine::general_purpose::STANDARD;
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::v1::{
+    self, Algorithm, Key, batch_generate_mac_request, batch_sign_request, batch_verify_mac_request,
+    batch_verify_request,
+};
+use conclave_proto::web::Answer;
+use std::mem::take;
+
+impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
+    pub(crate) async fn sign(&mut self, name: &str, hash: Option<&str>) -> Result<Answer> {
+        use batch_sign_request::item::Input;
+        let hash = Hash::read(&mut self.params, hash)?;
+        let key = self.key(name).await?;
+        let scheme = Scheme::read(&mut self.params, key.algorithm(), hash)?;
+        let version = self.params.number("key_version")?.unwrap_or(0);
+        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Sign, |item| {
+            let version = item.number("key_version")?.unwrap_or(version);
+            let input = Some(match scheme.read_input(item)? {
+                Signed::Message(it) => Input::Message(it),
+                Signed::Digest(it) => Input::Digest(it),
+            });
+            Ok(unbound(version, batch_sign_request::Item { input }))
+        })?;
+        for group in groups {
+            let request = v1::BatchSignRequest {
+                request_id: self.next_request_id(),
+                key: key.name.clone(),
+                version: group.version,
+                scheme: scheme.of_node.into(),
+                items: group.inputs(),
+            };
+            let answer = self.crypto.batch_sign(self.request(request)).await;
+            let outcomes = outcomes!(answer, batch_sign_response, |it| Output::Signature {
+                signature: versioned::write(it.version, &it.signature, scheme.base64),
+                key_version: it.version,
+            });
+            batch.record(&group, outcomes)?;
+        }
+        self.finish(name, batch).await
+    }
+
+    pub(crate) async fn hmac(&mut self, name: &str, hash: Option<&str>) -> Result<Answer> {
+        let hash = Hash::read(&mut self.params, hash)?;
+        let key = self.key(name).await?;
+        check_hmac_key(&key, hash)?;
+        let version = self.params.number("key_version")?.unwrap_or(0);
+        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Sign, |item| {
+            let version = item.number("key_version")?.unwrap_or(version);
+            let message = read_message(item)?;
+            Ok(unbound(
+                version,
+                batch_generate_mac_request::Item { message },
+            ))
+        })?;
+        for group in groups {
+            let request = v1::BatchGenerateMacRequest {
+                request_id: self.next_request_id(),
+                key: key.name.clone(),
+                version: group.version,
+                items: group.inputs(),
+            };
+            let answer = self.crypto.batch_generate_mac(self.request(request)).await;
+            let outcomes = outcomes!(answer, batch_generate_mac_response, |it| Output::Hmac {
+                hmac: versioned::write(it.version, &it.mac, &STANDARD),
+            });
+            batch.record(&group, outcomes)?;
+        }
+        self.finish(name, batch).await
+    }
+
+    pub(crate) async fn verify(&mut self, name: &str, hash: Option<&str>) -> Result<Answer> {
+        let hash = Hash::read(&mut self.params, hash)?;
+        let key = self.key(name).await?;
+        let batch = match proofs(&self.params) {
+            (true, false) => self.verify_signatures(&key, hash).await?,
+            (false, true) => self.verify_hmacs(&key, hash).await?,
+            (false, false) => return Err(DoorError::Missing("'signature' or 'hmac' to verify")),
+            (true, true) => {
+                let why = "give either signatures or HMACs, not both";
+                return Err(DoorError::invalid("request", why));
+            }
+        };
+        self.finish(name, batch).await
+    }
+
+    async fn verify_signatures(&mut self, key: &Key, hash: Hash) -> Result<Batch> {
+        use batch_verify_request::item::Input;
+        let scheme = Scheme::read(&mut self.params, key.algorithm(), hash)?;
+        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Verify, |item| {
+            let Versioned { version, bytes } = Versioned::read(item, "signature", scheme.base64)?;
+            let input = Some(match scheme.read_input(item)? {
+                Signed::Message(it) => Input::Message(it),
+                Signed::Digest(it) => Input::Digest(it),
+            });
+            let signature = bytes;
+            Ok(unbound(
+                version,
+                batch_verify_request::Item { signature, input },
+            ))
+        })?;
+        for group in groups {
+            let request = v1::BatchVerifyRequest {
+                request_id: self.next_request_id(),
+                key: key.name.clone(),
+                version: group.version,
+                scheme: scheme.of_node.into(),
+                items: group.inputs(),
+            };
+            let answer = self.crypto.batch_verify(self.request(request)).await;
+            batch.record(&group, outcomes!(answer, batch_verify_response, valid))?;
+        }
+        Ok(batch)
+    }
+
+    async fn verify_hmacs(&mut self, key: &Key, hash: Hash) -> Result<Batch> {
+        check_hmac_key(key, hash)?;
+        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Verify, |item| {
+            let Versioned { version, bytes } = Versioned::read(item, "hmac", &STANDARD)?;
+            let (message, mac) = (read_message(item)?, bytes);
+            Ok(unbound(
+                version,
+                batch_verify_mac_request::Item { message, mac },
+            ))
+        })?;
+        for group in groups {
+            let request = v1::BatchVerifyMacRequest {
+                request_id: self.next_request_id(),
+                key: key.name.clone(),
+                version: group.version,
+                items: group.inputs(),
+            };
+            let answer = self.crypto.batch_verify_mac(self.request(request)).await;
+            batch.record(&group, outcomes!(answer, batch_verify_mac_response, valid))?;
+        }
+        Ok(batch)
+    }
+}
+
+/// Whether the request has signatures, and whether it has HMACs.
+fn proofs(params: &Params) -> (bool, bool) {
+    let of = |it: &Params| (it.has("signature"), it.has("hmac"));
+    let Some(elements) = params.peek("batch_input").and_then(Json::elements) else {
+        return of(params);
+    };
+    let items = elements.take(BATCH_ITEMS_MAX).flat_map(Params::new);
+    let found = items.map(|it| of(&it));
+    found.fold((false, false), |all, it| (all.0 || it.0, all.1 || it.1))
+}
+
+fn check_hmac_key(key: &Key, hash: Hash) -> Result<()> {
+    match (key.algorithm(), hash) {
+        (Algorithm::HmacSha256, Hash::Sha256)
+        | (Algorithm::HmacSha384, Hash::Sha384)
+        | (Algorithm::HmacSha512, Hash::Sha512) => Ok(()),
+        (Algorithm::HmacSha256, _) => Err(DoorError::Hash("this key has only sha2-256")),
+        (Algorithm::HmacSha384, _) => Err(DoorError::Hash("this key has only sha2-384")),
+        (Algorithm::HmacSha512, _) => Err(DoorError::Hash("this key has only sha2-512")),
+        (other, _) => Err(key_view::lacks(other, "HMAC: create a key of type hmac")),
+    }
+}
+
+fn read_message(item: &mut Params) -> Result<Vec<u8>> {
+    let message = item.bytes("input")?;
+    Ok(take(
+        &mut *message.ok_or(DoorError::Missing("input for HMAC"))?,
+    ))
+}
+
+fn unbound<T>(version: u32, input: T) -> Item<T> {
+    let context = Context::new();
+    Item {
+        version,
+        context,
+        input,
+    }
+}
+
+fn valid<T>(_verified: T) -> Output {
+    Output::Validity { valid: true }
+}

@@ -1,0 +1,158 @@
+//! The life of a key.
+
+use super::{Node, deleted_key, key};
+use conclave_proto::v1::Algorithm::{Aes256Gcm, Ed25519};
+use conclave_proto::v1::KeyState::{Active, Disabled, Suspended};
+use conclave_proto::v1::{self, KeyState};
+use serde_json::json;
+use std::collections::BTreeSet;
+use tonic::Code;
+
+fn aes(states: &[KeyState]) -> v1::Key {
+    key(Aes256Gcm, states)
+}
+
+/// A node that answers so many calls with the same key.
+fn showing(key: &v1::Key, calls: usize) -> Node {
+    (0..calls).fold(Node::default(), |node, _| node.answers(key.clone()))
+}
+
+#[tokio::test]
+async fn creating_a_key_twice_is_no_error_unless_it_was_deleted() {
+    for (found, expected) in [(aes(&[Active]), 200), (deleted_key(), 400)] {
+        let node = Node::default()
+            .refuses(Code::AlreadyExists, "KEY_EXISTS")
+            .answers(found);
+        assert_eq!(node.ask("PUT t/keys/k", "null").await.0, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_key_for_signatures_shows_its_public_keys() {
+    let public = v1::PublicKey {
+        algorithm: Ed25519.into(),
+        der: [vec![9; 12], vec![0; 32]].concat(),
+        ..Default::default()
+    };
+    let node = Node::default()
+        .answers(key(Ed25519, &[Disabled, Active]))
+        .answers(public);
+    let (_, answer) = node.ask("GET t/keys/k", "").await;
+    assert_eq!(answer["data"]["name"], "k");
+    assert_eq!(answer["data"]["min_decryption_version"], 2);
+    assert_eq!(
+        answer["data"]["keys"]["2"]["public_key"],
+        "A".repeat(43) + "="
+    );
+}
+
+#[tokio::test]
+async fn a_deleted_key_is_absent() {
+    let node = showing(&deleted_key(), 1);
+    assert_eq!(
+        node.ask("GET t/keys/k", "").await,
+        (404, json!({"errors": []}))
+    );
+    let node = Node::default()
+        .refuses(Code::FailedPrecondition, "KEY_STATE")
+        .answers(deleted_key());
+    let (_, answer) = node.ask("POST t/encrypt/k", r#"{"plaintext":""}"#).await;
+    assert_eq!(answer["errors"][0], "encryption key not found");
+}
+
+#[tokio::test]
+async fn a_list_has_the_keys_that_a_path_can_name() {
+    let named = |name: &str| v1::Key {
+        name: name.to_owned(),
+        ..aes(&[])
+    };
+    let page = |keys, token: &str| v1::ListKeysResponse {
+        keys,
+        next_page_token: token.to_owned(),
+    };
+    for line in [
+        "LIST t/keys?after=a&limit=2",
+        "GET t/keys/?list=true&after=a&limit=2",
+    ] {
+        let node = Node::default()
+            .answers(page(
+                vec![named("t/a"), named("t/b"), named("t/c/d"), deleted_key()],
+                "on",
+            ))
+            .answers(page(vec![named("t/x"), named("t/y")], "on"));
+        assert_eq!(
+            node.ask(line, "").await.1["data"]["keys"],
+            json!(["b", "x"])
+        );
+        assert_eq!(node.requests::<v1::ListKeysRequest>()[1].page_token, "on");
+    }
+}
+
+#[tokio::test]
+async fn deletion_must_be_allowed_first() {
+    let mut key = aes(&[Active]);
+    assert_eq!(showing(&key, 1).ask("DELETE t/keys/k", "").await.0, 400);
+    let node = showing(&key, 3);
+    node.ask("POST t/keys/k/config", r#"{"deletion_allowed":"true"}"#)
+        .await;
+    key.labels = node.requests::<v1::UpdateKeyLabelsRequest>().remove(0).set;
+    let node = showing(&key, 2);
+    assert_eq!(node.ask("DELETE t/keys/k", "").await.0, 204);
+    assert!(node.requests::<v1::ScheduleKeyDestructionRequest>()[0].force);
+}
+
+#[tokio::test]
+async fn minimum_versions_disable_and_suspend() {
+    let node = showing(&aes(&[Active; 3]), 5);
+    let body = json!({"min_decryption_version": 2, "min_encryption_version": "3"});
+    assert_eq!(node.ask("POST t/keys/k/config", body).await.0, 200);
+    assert_eq!(
+        node.calls()[1..4],
+        ["disable_key", "suspend_key", "update_key_labels"]
+    );
+    let steps = node.requests::<v1::TransitionRequest>();
+    assert_eq!(
+        steps.iter().map(|it| it.version).collect::<Vec<_>>(),
+        [1, 2]
+    );
+    let ids: BTreeSet<_> = steps.iter().map(|it| &it.request_id).collect();
+    assert_eq!(ids.len(), 2);
+}
+
+#[tokio::test]
+async fn lower_minimums_free_only_the_versions_that_they_covered() {
+    let mut before = aes(&[Disabled, Disabled, Active, Suspended, Active]);
+    let label = "vault.min-decryption-version";
+    before.labels.insert(label.to_owned(), "2".to_owned());
+    let enabled = aes(&[Suspended, Disabled, Active, Suspended, Active]);
+    let node = showing(&before, 1)
+        .answers(enabled.clone())
+        .answers(enabled.clone())
+        .answers(enabled)
+        .answers(before);
+    let body = json!({"min_decryption_version": 1, "min_encryption_version": 0});
+    assert_eq!(node.ask("POST t/keys/k/config", body).await.0, 200);
+    assert_eq!(
+        node.calls(),
+        [
+            "get_key",
+            "enable_key",
+            "resume_key",
+            "update_key_labels",
+            "get_key"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_wrong_config_changes_nothing() {
+    for (decryption, encryption) in [(3, 0), (1, 3), (2, 1)] {
+        let body = json!({
+            "deletion_allowed": true,
+            "min_decryption_version": decryption,
+            "min_encryption_version": encryption,
+        });
+        let node = showing(&aes(&[Active; 2]), 1);
+        assert_eq!(node.ask("POST t/keys/k/config", body).await.0, 400);
+    }
+}

@@ -1,0 +1,86 @@
+//! What a node and a door at its web port agree on (docs/adr/0040). The door reads the foreign protocol. The node verifies the
+//! caller's proof, and limits the caller.
+
+use crate::Presented;
+use http::Response;
+use http::request::Parts;
+use std::time::SystemTime;
+use tonic::Status;
+use zeroize::Zeroizing;
+
+/// The node wipes the body after it has sent it.
+pub type Answer = Response<Zeroizing<Vec<u8>>>;
+
+#[tonic::async_trait]
+pub trait WebDoor: Send + Sync + 'static {
+    /// Whether a request is in this door's protocol.
+    fn takes(&self, head: &Parts) -> bool;
+
+    /// Finds the caller's proof in the headers. The error is the answer to headers that can prove nothing.
+    fn proof(&self, head: &Parts, now: SystemTime) -> Result<Proof, Box<Answer>>;
+
+    /// The longest body that the node may read for this request.
+    fn body_bytes_max(&self, head: &Parts) -> usize;
+
+    async fn answer(&self, visit: Visit) -> Answer;
+
+    /// Says in the door's protocol why the node has refused a request before [`Self::answer`].
+    fn refuse(&self, status: &Status, request_id: [u8; 16]) -> Answer;
+}
+
+pub enum Proof {
+    /// The request asks for something that strangers may know. The node does not read its body.
+    Needless,
+    /// A whole credential.
+    Token(Zeroizing<String>),
+    /// The signature covers the body, so the node gives the body to this function.
+    Signed(SignatureOf),
+}
+
+pub type SignatureOf = Box<dyn FnOnce(&[u8]) -> Signature + Send>;
+
+/// A chain of HMAC-SHA-256, as in AWS Signature Version 4. The node computes it, so a door never has a credential's secret.
+#[derive(Debug)]
+pub struct Signature {
+    /// Names the credential.
+    pub access_key: String,
+    /// The first key is this prefix, followed by the credential's secret access key.
+    pub key_prefix: &'static str,
+    /// The HMAC of each message is the key for the next message.
+    pub messages: Vec<String>,
+    /// What the caller says that the last HMAC is.
+    pub claimed: [u8; 32],
+}
+
+/// A request that the node has admitted. There is no `Debug`, because headers and body can be secret.
+pub struct Visit {
+    pub head: Parts,
+    pub body: Zeroizing<Vec<u8>>,
+    /// For each call that the door makes for this request.
+    pub caller: Presented,
+    /// `None` if the proof was needless.
+    pub holder: Option<Holder>,
+    /// Random. It is the request id if the foreign protocol has none.
+    pub request_id: [u8; 16],
+    pub now: SystemTime,
+    pub node: NodeState,
+}
+
+/// Whose credential the caller has proved. Each call decides again whether the credential still counts.
+#[derive(Clone, Debug)]
+pub struct Holder {
+    pub principal: String,
+    /// The id in the credential's rule.
+    pub credential_id: String,
+    /// The keyring of the credential's scope. `None` for the scope `*`.
+    pub keyring: Option<String>,
+    pub expires_at: SystemTime,
+}
+
+/// What anybody may know about the node.
+#[derive(Clone, Copy, Debug)]
+pub struct NodeState {
+    /// Whether the cluster has a root key.
+    pub is_initialized: bool,
+    pub is_sealed: bool,
+}
