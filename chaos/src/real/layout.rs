@@ -207,7 +207,8 @@ impl Layout {
         let pki = self.dir.join("pki");
         write!(
             text,
-            "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[web]\nlisten = \"{web}\"\n[tls]\n\
+            "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[web]\nlisten = \"{web}\"\n\
+             doors = [\"aws\", \"vault\"]\n[tls]\n\
              ca = \"{pki}/ca.pem\"\ncert = \"{pki}/node{id}.pem\"\nkey = \"{pki}/node{id}.key\"\n\
              [raft]\nsnapshot_every_entries = {every}\nkeep_log_bytes = {keep}\n",
             pki = pki.display(),

@@ -86,6 +86,10 @@ impl NodeContext {
     }
 
     pub(crate) fn party<T>(&self, request: &tonic::Request<T>) -> Result<Party, ServiceError> {
+        // Only the web port sets this, for a caller of a door.
+        if let Some(party) = request.extensions().get::<Party>() {
+            return Ok(party.clone());
+        }
         self.party_at(request.extensions().get(), request.metadata().as_ref())
     }
 

@@ -217,7 +217,11 @@ impl Tls {
             Audience::Clients => Arc::new(Callers::principals(files, logins)),
             Audience::Strangers => Arc::new(Callers::strangers()),
         };
-        Arc::new(server_config(provider(), callers, self.own.key.clone()))
+        let mut config = server_config(provider(), callers, self.own.key.clone());
+        if audience == Audience::Strangers {
+            config.alpn_protocols.push(b"http/1.1".to_vec());
+        }
+        Arc::new(config)
     }
 
     /// Whether the files and the set of valid authorities are unchanged.

@@ -1,6 +1,6 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Archive, Hsm, JoinFile, Keys, Log, Port, Raft, Tls, TlsKey, Traces};
+use super::{Archive, Hsm, JoinFile, Keys, Log, Port, Raft, Tls, TlsKey, Traces, Web};
 use conclave_core::limits::VOTERS_MAX;
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
@@ -21,7 +21,7 @@ pub(super) struct File {
     pub(super) raft: Raft,
     #[serde(default)]
     pub(super) keys: Keys,
-    pub(super) web: Option<Port>,
+    pub(super) web: Option<Web>,
     pub(super) metrics: Option<Port>,
     pub(super) traces: Option<Traces>,
     pub(super) archive: Option<Archive>,
@@ -32,8 +32,10 @@ impl File {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         check_raft(&self.raft).map_err(|rule| ("raft", rule))?;
         check_tls_key(&self.tls.key, &self.hsm).map_err(|rule| ("tls.key", rule))?;
-        for (field, port) in [("web.listen", &self.web), ("metrics.listen", &self.metrics)] {
-            if port.as_ref().is_some_and(|it| !is_address(&it.listen)) {
+        let web = self.web.as_ref().map(|it| &it.listen);
+        let metrics = self.metrics.as_ref().map(|it| &it.listen);
+        for (field, address) in [("web.listen", web), ("metrics.listen", metrics)] {
+            if address.is_some_and(|it| !is_address(it)) {
                 return Err((field, "write host:port".to_owned()));
             }
         }

@@ -11,7 +11,7 @@ use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
 use file::File;
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thiserror::Error;
@@ -67,7 +67,7 @@ pub struct Config {
     pub raft: Raft,
     pub keys: Keys,
     /// `None`: the node has no web port.
-    pub web: Option<Port>,
+    pub web: Option<Web>,
     pub metrics: Option<Port>,
     pub traces: Option<Traces>,
     /// `None`: the node keeps its whole audit log.
@@ -88,6 +88,22 @@ pub struct Archive {
 pub struct Port {
     /// `host:port`.
     pub listen: String,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Web {
+    /// `host:port`.
+    pub listen: String,
+    #[serde(default)]
+    pub doors: BTreeSet<DoorName>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DoorName {
+    Aws,
+    Vault,
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -3,7 +3,9 @@
 //! memory for requests, it must arrive in time, and there must be memory for its decoded fields.
 
 mod answers;
+mod arriving;
 mod certified;
+mod doors;
 mod recognise;
 mod strangers;
 #[cfg(test)]
@@ -22,6 +24,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 pub(crate) use certified::{Certified, CertifiedLayer};
 use conclave_core::PrincipalName;
 use conclave_proto::v1::UseRequest;
+pub(crate) use doors::Door;
 use futures::stream::try_unfold;
 use http::{Request, Response};
 use http_body::Frame;

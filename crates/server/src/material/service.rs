@@ -7,6 +7,7 @@ use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::sign::{Input, Scheme, SigningKey};
 use conclave_crypto::{CryptoError, IntegrityKey};
 use conclave_env::Env;
+use conclave_proto::web::Signature;
 use zeroize::Zeroizing;
 
 pub(super) struct Service {
@@ -49,5 +50,10 @@ impl Unsealed {
         credential: &str,
     ) -> Option<(PrincipalName, CredentialId)> {
         self.service.key.verify(credential)
+    }
+
+    pub(crate) fn verify_signature(&self, it: &Signature) -> Option<(PrincipalName, CredentialId)> {
+        let chain = (it.key_prefix, it.messages.as_slice());
+        (self.service.key).verify_signature(&it.access_key, chain, &it.claimed)
     }
 }

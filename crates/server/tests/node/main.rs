@@ -38,6 +38,7 @@ mod sessions;
 mod shared_secrets;
 mod storage;
 mod unsealing;
+mod web_doors;
 mod world;
 
 use conclave_proto::v1 as wire;

@@ -60,7 +60,8 @@ fn config(id: u64, nodes: u64) -> Config {
     };
     let text = format!(
         "[cluster]\nid = \"{}\"\nadmins = [\"admin\"]\n{}[node]\nid = {id}\ndata_dir = \"unused\"\n\
-         [tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n[hsm]\nkind = \"software\"\n",
+         [tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n[hsm]\nkind = \"software\"\n\
+         [web]\nlisten = \"web:{id}\"\ndoors = [\"aws\", \"vault\"]\n",
         ClusterId([7; 16]),
         (1..=nodes).map(member).collect::<String>()
     );
@@ -396,6 +397,12 @@ impl World {
         });
         let endpoint = Endpoint::from_static("http://node").timeout(Duration::from_secs(60));
         endpoint.connect_with_connector_lazy(connect)
+    }
+
+    pub(crate) async fn connect_to_web(&self) -> conclave_env::Io {
+        let stranger = self.network.seen_by(RemoteIdentity::Stranger([].into()));
+        let address = format!("web:{}", self.id);
+        stranger.connect(&address, Expect::AnyNode).await.unwrap()
     }
 
     pub(crate) fn keys(&self, principal: &str) -> KeyServiceClient<Channel> {

@@ -6,7 +6,6 @@ use conclave_core::ClusterId;
 use conclave_env::os::{OsClock, OsEntropy};
 use conclave_env::{Clock as _, Entropy as _};
 use conclave_server::Config;
-use conclave_server::config::Port;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
@@ -115,7 +114,6 @@ impl Files {
     pub(super) fn write_exports(&self) -> Result<(String, String)> {
         let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
         let path = |name| self.path(name).display().to_string();
-        let listen = |it: &Option<Port>| it.as_ref().map(|it| it.listen.clone());
         let list = |of: &dyn Fn(&Config) -> Option<String>| {
             self.configs
                 .iter()
@@ -125,8 +123,11 @@ impl Files {
         };
         let variables = [
             ("ENDPOINTS", list(&|it| Some(it.this_member().api.clone()))),
-            ("WEB", list(&|it| listen(&it.web))),
-            ("METRICS", list(&|it| listen(&it.metrics))),
+            ("WEB", list(&|it| Some(it.web.as_ref()?.listen.clone()))),
+            (
+                "METRICS",
+                list(&|it| Some(it.metrics.as_ref()?.listen.clone())),
+            ),
             ("CA", path("ca.pem")),
             ("CERT", path("admin.pem")),
             ("CERT_KEY", path("admin.key")),
@@ -193,7 +194,7 @@ impl Files {
                 "[cluster]\nid = '{cluster}'\nadmins = ['admin']\n{members}\n\
                  [node]\nid = {id}\ndata_dir = 'node{id}'\nreflection = true\n\n\
                  [tls]\nca = 'ca.pem'\ncert = 'node{id}.pem'\nkey = 'node{id}.key'\n\n\
-                 [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\n\n[metrics]\nlisten = '{metrics}'\n"
+                 [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\ndoors = ['aws', 'vault']\n\n[metrics]\nlisten = '{metrics}'\n"
             );
             self.write(&format!("node{id}.toml"), config)?;
         }

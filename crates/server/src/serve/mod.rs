@@ -1,14 +1,13 @@
 //! The three ports: for clients, for nodes, and the web port for callers without a certificate.
 
 use crate::context::NodeContext;
-use crate::intake::{CertifiedLayer, Intake, Strangers, watched};
+use crate::intake::{CertifiedLayer, Intake, watched};
 use crate::limits::{
     CALLS_PER_CONNECTION_MAX, HEADER_BYTES_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-    LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
-    WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES, WINDOW_BYTES,
+    PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, WINDOW_BYTES,
 };
 use crate::services::{
-    AccessApi, AuditApi, ClusterApi, CryptoApi, CustodyApi, KeyApi, LoginApi, PeerGate, health,
+    AccessApi, AuditApi, ClusterApi, CryptoApi, CustodyApi, KeyApi, PeerGate, health,
 };
 use crate::stopping::stopped;
 use conclave_env::Incoming;
@@ -19,7 +18,6 @@ use conclave_proto::v1::cluster_service_server::ClusterServiceServer;
 use conclave_proto::v1::crypto_service_server::{CryptoService, CryptoServiceServer};
 use conclave_proto::v1::custody_service_server::CustodyServiceServer;
 use conclave_proto::v1::key_service_server::{KeyService, KeyServiceServer};
-use conclave_proto::v1::login_service_server::LoginServiceServer;
 use conclave_raft::limits::PEER_WINDOW_BYTES;
 use conclave_raft::serve_direct;
 use std::sync::Arc;
@@ -61,6 +59,10 @@ macro_rules! bounded {
     };
 }
 
+// After the macro, because it uses it.
+mod web;
+pub(crate) use web::web;
+
 pub(crate) async fn clients(
     context: Arc<NodeContext>,
     doors: Routes,
@@ -98,33 +100,6 @@ pub(crate) async fn clients(
         tracing::error!(%error, "the client port failed");
     }
     watcher.abort();
-}
-
-/// Serves logins, and uses of keys by callers with a credential.
-pub(crate) async fn web(
-    context: Arc<NodeContext>,
-    incoming: Incoming,
-    stopping: watch::Receiver<bool>,
-) {
-    let incoming = watched(context.clone(), incoming);
-    let logins = LoginServiceServer::new(LoginApi::new(context.clone()));
-    let served = server(&context)
-        .max_concurrent_streams(WEB_CALLS_PER_CONNECTION_MAX)
-        .initial_connection_window_size(WEB_WINDOW_BYTES)
-        .initial_stream_window_size(WEB_WINDOW_BYTES)
-        .add_service(Strangers {
-            context: context.clone(),
-            inner: logins.max_decoding_message_size(LOGIN_BYTES_MAX),
-        })
-        .add_service(Intake {
-            context: context.clone(),
-            inner: bounded!(CryptoServiceServer, CryptoApi(context)),
-        })
-        .serve_with_incoming_shutdown(incoming, stopped(stopping))
-        .await;
-    if let Err(error) = served {
-        tracing::error!(%error, "the web port failed");
-    }
 }
 
 /// Serves the other nodes until it is aborted, because their streams never end.

@@ -1,0 +1,82 @@
+//! The body of a request to a door, while it arrives.
+
+use crate::error::ServiceError;
+use crate::limits::{MESSAGE_TIME_MAX, SHORT_BODY_BYTES, SHORT_BODY_TIME};
+use bytes::Bytes;
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
+use std::mem::take;
+use tokio::time::{Instant, timeout, timeout_at};
+use tonic::body::Body;
+use zeroize::Zeroizing;
+
+pub(super) type Wiped = Zeroizing<Vec<u8>>;
+
+pub(super) struct Arriving {
+    body: Body,
+    /// `None` if the headers do not say it.
+    length: Option<usize>,
+    has_ended: bool,
+    bytes: Wiped,
+    /// Has arrived, and is not in `bytes` yet.
+    next: Bytes,
+    due: Instant,
+}
+
+impl Arriving {
+    pub(super) fn new(body: Body) -> Self {
+        let length = body.size_hint().exact();
+        Self {
+            has_ended: body.is_end_stream(),
+            body,
+            length: length.map(|it| usize::try_from(it).unwrap_or(usize::MAX)),
+            bytes: Wiped::default(),
+            next: Bytes::new(),
+            due: Instant::now() + MESSAGE_TIME_MAX,
+        }
+    }
+
+    /// The bytes that the body probably needs, and the bytes that it may need at most.
+    pub(super) fn rooms(&self, bytes_max: usize) -> Result<[usize; 2], ServiceError> {
+        match self.length {
+            Some(length) if length > bytes_max => Err(ServiceError::BodyTooLong { bytes_max }),
+            Some(length) => Ok([length; 2]),
+            None => Ok([bytes_max.min(SHORT_BODY_BYTES), bytes_max]),
+        }
+    }
+
+    /// Reads the rest of a short body that nobody needs. Returns whether the body has ended.
+    pub(super) async fn pass_over(mut self) -> bool {
+        if !self.has_ended
+            && let Ok([room, _]) = self.rooms(SHORT_BODY_BYTES)
+        {
+            drop(timeout(SHORT_BODY_TIME, self.read(room)).await);
+        }
+        self.has_ended
+    }
+
+    /// Returns the whole body, or `None` if it needs more room. A later call goes on where this one has ended or was dropped.
+    pub(super) async fn read(&mut self, room: usize) -> Result<Option<Wiped>, ServiceError> {
+        if self.bytes.capacity() < room {
+            // A vector that grows by itself leaves a copy that nobody wipes.
+            let mut larger = Zeroizing::new(Vec::with_capacity(room));
+            larger.extend_from_slice(&self.bytes);
+            self.bytes = larger;
+        }
+        while self.bytes.len() + self.next.len() <= room {
+            self.bytes.extend_from_slice(&take(&mut self.next));
+            let frame = timeout_at(self.due, self.body.frame()).await.map_err(|_| {
+                let seconds = MESSAGE_TIME_MAX.as_secs();
+                let why = format!("the request took more than {seconds} s to arrive");
+                ServiceError::Deadline { why }
+            })?;
+            let Some(frame) = frame else {
+                self.has_ended = true;
+                return Ok(Some(take(&mut self.bytes)));
+            };
+            let broken = |_| ServiceError::invalid("request", "its body is cut off or malformed");
+            self.next = frame.map_err(broken)?.into_data().unwrap_or_default();
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,259 @@
+//! What a request to a door of the web port passes (docs/adr/0040). The node verifies the caller's proof, and counts the request
+//! against the same shares as a gRPC call. Only then does the door read the request.
+
+use super::arriving::{Arriving, Wiped};
+use super::unread;
+use crate::callers::{Party, Portion, give_way};
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{
+    DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR, SHORT_BODY_BYTES, SHORT_BODY_TIME,
+    SMALL_ANSWER_BYTES_MAX, SMALL_REQUEST_BYTES_MAX, UNPROVED_BYTES_MAX,
+};
+use bytes::Bytes;
+use conclave_core::access::Scope;
+use conclave_core::{Authentication, CredentialId, Ended, PrincipalName, TimeMs};
+use conclave_env::Remote;
+use conclave_proto::Presented;
+use conclave_proto::web::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
+use http::header::CONNECTION;
+use http::request::Parts;
+use http::{HeaderValue, Request, Response, Version};
+use http_body_util::Full;
+use std::time::{Duration, SystemTime};
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+pub(crate) struct Door {
+    /// The `method` in the counter of calls.
+    pub(crate) name: &'static str,
+    pub(crate) protocol: Box<dyn WebDoor>,
+}
+
+/// One request on its way through a door.
+struct Passage<'a> {
+    context: &'a NodeContext,
+    door: &'a dyn WebDoor,
+    request_id: [u8; 16],
+    source: String,
+}
+
+/// A caller who has proved a credential that still counts.
+struct Admitted {
+    party: Party,
+    holder: Holder,
+    open: Portion,
+}
+
+/// The body of an answer. It counts against its caller until it is sent, and is then wiped.
+struct Sent {
+    bytes: Wiped,
+    _shares: [Option<Portion>; 2],
+}
+
+impl AsRef<[u8]> for Sent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Door {
+    pub(crate) async fn pass(
+        &self,
+        context: &NodeContext,
+        request: Request<Body>,
+    ) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let remote: &Remote = head.extensions.get().expect("each connection has one");
+        let mut passage = Passage {
+            context,
+            door: &*self.protocol,
+            request_id: [0; 16],
+            source: remote.address.clone(),
+        };
+        context.env.entropy.fill(&mut passage.request_id);
+        let (version, mut body) = (head.version, Arriving::new(body));
+        let answer = passage.run(head, &mut body).await;
+        let code = answer
+            .as_ref()
+            .map_or_else(ServiceError::code, |_| Code::Ok);
+        context.watch.counters.call(self.name, code);
+        let mut answer = answer.unwrap_or_else(|error| {
+            let refusal = self
+                .protocol
+                .refuse(&Status::from(error), passage.request_id);
+            send(refusal, [None, None])
+        });
+        // In HTTP/1.1, the next request begins behind this body.
+        if version <= Version::HTTP_11 && !body.pass_over().await {
+            answer
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        answer
+    }
+}
+
+impl Passage<'_> {
+    async fn run(&self, head: Parts, body: &mut Arriving) -> Result<Response<Body>, ServiceError> {
+        let now = system_time(self.context.env.clock.now());
+        let bytes_max = self.door.body_bytes_max(&head);
+        let (admitted, body, _for_body) = match self.door.proof(&head, now) {
+            Err(answer) => return Ok(send(*answer, [None, None])),
+            Ok(Proof::Needless) => {
+                let visit = self.visit(head, Wiped::default(), None, now);
+                return Ok(send(self.door.answer(visit).await, [None, None]));
+            }
+            Ok(Proof::Token(token)) => self.admit_token(&token, body, bytes_max).await?,
+            Ok(Proof::Signed(signature)) => self.admit_signed(signature, body, bytes_max).await?,
+        };
+        let principal = admitted.party.principal();
+        give_way(&self.context.reading, principal, body.len()).await;
+        let visit = self.visit(head, body, Some(&admitted), now);
+        let answer = self.door.answer(visit).await;
+        let bytes = answer.body().capacity();
+        let memory = self.context.memory.take(principal, bytes);
+        // Small answers are always sent: they may say what was changed.
+        if memory.is_none() && bytes > SMALL_ANSWER_BYTES_MAX {
+            return Err(unread());
+        }
+        Ok(send(answer, [memory, Some(admitted.open)]))
+    }
+
+    async fn admit_token(
+        &self,
+        token: &str,
+        body: &mut Arriving,
+        bytes_max: usize,
+    ) -> Result<(Admitted, Wiped, Portion), ServiceError> {
+        let proved = self.context.unsealed()?.verify_credential(token);
+        let admitted = self.admit(proved).await?;
+        let principal = admitted.party.principal();
+        for room in body.rooms(bytes_max)? {
+            if room > SMALL_REQUEST_BYTES_MAX {
+                self.context.check_role(principal).await?;
+            }
+            let memory = self.context.memory(principal, room * DOOR_MEMORY_FACTOR)?;
+            if let Some(body) = body.read(room).await? {
+                return Ok((admitted, body, memory));
+            }
+        }
+        Err(ServiceError::BodyTooLong { bytes_max })
+    }
+
+    /// The signature covers the body, so the node must read the body of a stranger.
+    async fn admit_signed(
+        &self,
+        signature_of: SignatureOf,
+        body: &mut Arriving,
+        bytes_max: usize,
+    ) -> Result<(Admitted, Wiped, Portion), ServiceError> {
+        let body = self
+            .read_unproved(body, bytes_max.min(UNPROVED_BYTES_MAX))
+            .await?;
+        let proved = self
+            .context
+            .unsealed()?
+            .verify_signature(&signature_of(&body));
+        let admitted = self.admit(proved).await?;
+        let bytes = body.capacity() * DOOR_MEMORY_FACTOR;
+        let memory = self.context.memory(admitted.party.principal(), bytes)?;
+        Ok((admitted, body, memory))
+    }
+
+    /// Only a stranger's turn lets a request hold much memory, or hold it for long.
+    async fn read_unproved(
+        &self,
+        body: &mut Arriving,
+        bytes_max: usize,
+    ) -> Result<Wiped, ServiceError> {
+        let [first, last] = body.rooms(bytes_max)?;
+        let mut patience = DEADLINE_DEFAULT;
+        if first <= SHORT_BODY_BYTES {
+            if let Ok(read) = timeout(SHORT_BODY_TIME, body.read(first)).await
+                && let Some(whole) = read?
+            {
+                return Ok(whole);
+            }
+            patience = SHORT_BODY_TIME;
+        }
+        let turn = timeout(patience, self.context.strangers_turn(&self.source, false));
+        let what = "slow requests of callers who are not known yet";
+        let _turn = turn
+            .await
+            .map_err(|_| ServiceError::Overloaded { what })??;
+        let whole = body.read(last).await?;
+        whole.ok_or(ServiceError::BodyTooLong { bytes_max })
+    }
+
+    async fn admit(
+        &self,
+        proved: Option<(PrincipalName, CredentialId)>,
+    ) -> Result<Admitted, ServiceError> {
+        let (principal, id) = proved.ok_or(ServiceError::NoCredential)?;
+        let party = Party::new(
+            principal,
+            Authentication::Credential(id),
+            self.source.clone(),
+        );
+        if self.context.has_ended(&party).is_some() {
+            Box::pin(self.context.recognise_late(&party)).await?;
+        }
+        let holder = self.context.replica.get()?.with_state(|state| {
+            let (scope, until) = state.access().credential(party.principal(), id)?;
+            Some(Holder {
+                principal: party.principal().to_string(),
+                credential_id: id.to_string(),
+                keyring: (*scope != Scope::All).then(|| scope.keyring().to_owned()),
+                expires_at: system_time(until),
+            })
+        });
+        self.context.note_bearer(&party);
+        Ok(Admitted {
+            holder: holder.ok_or(Ended::Credential)?,
+            open: self.context.open_call(party.principal())?,
+            party,
+        })
+    }
+
+    fn visit(&self, head: Parts, body: Wiped, by: Option<&Admitted>, now: SystemTime) -> Visit {
+        // The door's calls get no header of the caller but this one: `grpc-timeout` and the like are not part of its protocol.
+        let mut call = tonic::Request::new(());
+        if let Some(parent) = head.headers.get("traceparent") {
+            call.metadata_mut()
+                .as_mut()
+                .insert("traceparent", parent.clone());
+        }
+        if let Some(admitted) = by {
+            call.extensions_mut().insert(admitted.party.clone());
+        }
+        let replica = self.context.replica.any();
+        Visit {
+            head,
+            body,
+            caller: Presented::split(call).0,
+            holder: by.map(|it| it.holder.clone()),
+            request_id: self.request_id,
+            now,
+            node: NodeState {
+                is_initialized: replica
+                    .is_some_and(|it| it.with_state(|state| state.custody().is_some())),
+                is_sealed: self.context.seal.unsealed().is_err(),
+            },
+        }
+    }
+}
+
+fn send(answer: Answer, shares: [Option<Portion>; 2]) -> Response<Body> {
+    answer.map(|bytes| {
+        Body::new(Full::new(Bytes::from_owner(Sent {
+            bytes,
+            _shares: shares,
+        })))
+    })
+}
+
+fn system_time(time: TimeMs) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(time.0)
+}

@@ -1,0 +1,152 @@
+//! The web port, for callers without a certificate: logins, uses of keys with a credential, and the doors. It speaks HTTP/1.1 and
+//! HTTP/2.
+
+use super::Services;
+use crate::config::DoorName;
+use crate::context::NodeContext;
+use crate::intake::{CertifiedLayer, Door, Intake, Strangers, watched};
+use crate::limits::{
+    HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES_MAX, HTTP1_IDLE_MAX, KEEPALIVE_INTERVAL,
+    KEEPALIVE_TIMEOUT, LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
+    WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
+};
+use crate::services::{CryptoApi, LoginApi};
+use crate::stopping::stopped;
+use conclave_env::{Incoming, Io};
+use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
+use conclave_proto::v1::login_service_server::LoginServiceServer;
+use futures::StreamExt as _;
+use http::header::CONTENT_TYPE;
+use http::{Request, Response, StatusCode};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tonic::body::Body;
+use tonic::service::Routes;
+use tower::{Layer as _, ServiceExt as _};
+
+const NOT_FOUND: &str = "This is the web port of a Conclave node. No door that is configured takes this request: see `web.doors` in \
+    the node's configuration.\n";
+
+struct Port {
+    context: Arc<NodeContext>,
+    http: Builder<TokioExecutor>,
+    grpc: Routes,
+    doors: Vec<Door>,
+}
+
+/// Serves until the node stops, and then finishes the requests under way.
+pub(crate) async fn web(
+    context: Arc<NodeContext>,
+    incoming: Incoming,
+    stopping: watch::Receiver<bool>,
+) {
+    let port = Arc::new(Port::new(&context));
+    let mut incoming = Box::pin(watched(context, incoming).take_until(stopped(stopping.clone())));
+    let mut connections = JoinSet::new();
+    while let Some(io) = incoming.next().await {
+        while connections.try_join_next().is_some() {}
+        match io {
+            Ok(io) => drop(connections.spawn(port.clone().serve(io, stopping.clone()))),
+            Err(error) => tracing::debug!(%error, "the web port lost a new connection"),
+        }
+    }
+    drop(incoming);
+    while connections.join_next().await.is_some() {}
+}
+
+fn door(name: DoorName, node: &Services) -> Door {
+    let (crypto, keys) = (node.crypto(), node.keys());
+    let (name, protocol): (_, Box<dyn conclave_proto::web::WebDoor>) = match name {
+        DoorName::Aws => ("aws", Box::new(conclave_door_aws::Door::new(crypto, keys))),
+        DoorName::Vault => (
+            "vault",
+            Box::new(conclave_door_vault::Door::new(crypto, keys)),
+        ),
+    };
+    Door { name, protocol }
+}
+
+impl Port {
+    fn new(context: &Arc<NodeContext>) -> Self {
+        let mut http = Builder::new(TokioExecutor::new());
+        http.http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HTTP1_IDLE_MAX)
+            .max_buf_size(HTTP1_BUFFER_BYTES_MAX);
+        http.http2()
+            .timer(TokioTimer::new())
+            .keep_alive_interval(KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+            .max_header_list_size(HEADER_BYTES_MAX)
+            .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+            .max_concurrent_streams(WEB_CALLS_PER_CONNECTION_MAX)
+            .initial_connection_window_size(WEB_WINDOW_BYTES)
+            .initial_stream_window_size(WEB_WINDOW_BYTES);
+        let logins = LoginServiceServer::new(LoginApi::new(context.clone()));
+        let grpc = Routes::new(Strangers {
+            context: context.clone(),
+            inner: logins.max_decoding_message_size(LOGIN_BYTES_MAX),
+        })
+        .add_service(Intake {
+            context: context.clone(),
+            inner: bounded!(CryptoServiceServer, CryptoApi(context.clone())),
+        });
+        let names = context.config.web.iter().flat_map(|it| &it.doors);
+        let services = Services(context.clone());
+        Self {
+            context: context.clone(),
+            http,
+            grpc: grpc.prepare(),
+            doors: names.map(|it| door(*it, &services)).collect(),
+        }
+    }
+
+    async fn serve(self: Arc<Self>, io: Io, stopping: watch::Receiver<bool>) {
+        let (port, remote) = (self.clone(), io.remote().clone());
+        let has_asked = AtomicBool::new(false);
+        let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
+            has_asked.store(true, Ordering::Relaxed);
+            request.extensions_mut().insert(remote.clone());
+            port.clone().answer(request.map(Body::new))
+        });
+        let mut connection = pin!(self.http.serve_connection(TokioIo::new(io), service));
+        // hyper starts its own timers only when it knows the version of HTTP.
+        let silence = async {
+            sleep(HTTP1_IDLE_MAX).await;
+            !has_asked.load(Ordering::Relaxed)
+        };
+        // Errors are the caller's, and strangers must not fill the node's log.
+        tokio::select! {
+            biased;
+            _ = &mut connection => return,
+            true = silence => return,
+            () = stopped(stopping) => connection.as_mut().graceful_shutdown(),
+        }
+        drop(connection.await);
+    }
+
+    async fn answer(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        let kind = request.headers().get(CONTENT_TYPE);
+        if kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
+            let gate = CertifiedLayer(self.context.env.clock.clone());
+            return gate.layer(self.grpc.clone()).oneshot(request).await;
+        }
+        let (head, body) = request.into_parts();
+        let Some(door) = self.doors.iter().find(|it| it.protocol.takes(&head)) else {
+            let mut answer = Response::new(Body::new(NOT_FOUND.to_owned()));
+            *answer.status_mut() = StatusCode::NOT_FOUND;
+            return Ok(answer);
+        };
+        Ok(door
+            .pass(&self.context, Request::from_parts(head, body))
+            .await)
+    }
+}

@@ -1,0 +1,159 @@
+//! What the node does for all doors of the web port: proofs, limits, and the end of a credential. `crates/doors/tests` has the real
+//! clients.
+
+use crate::world::{World, eventually};
+use conclave_env::Io;
+use conclave_proto::v1 as wire;
+use conclave_server::limits::STRANGERS_EACH;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+const BODY: &str = r#"{"plaintext":"eA=="}"#;
+
+/// Makes a credential of `app`.
+async fn credential(world: &World, scope: &str) -> wire::DrawCredentialResponse {
+    let request = wire::DrawCredentialRequest {
+        principal: "app".to_owned(),
+        scope: scope.to_owned(),
+        expires_at: "2100-01-01T00:00:00Z".parse().ok(),
+    };
+    let mut access = world.access("admin");
+    let drawn = access.draw_credential(request).await.unwrap().into_inner();
+    let add = wire::ChangeRulesRequest {
+        add: vec![drawn.rule.clone()],
+        ..Default::default()
+    };
+    access.change_rules(add).await.unwrap();
+    drawn
+}
+
+fn head(token: &str, framing: &str) -> String {
+    format!(
+        "POST /v1/demo/encrypt/first HTTP/1.1\r\nhost: node\r\nconnection: close\r\nx-vault-token: {token}\r\n{framing}\r\n\r\n"
+    )
+}
+
+async fn send(world: &World, request: &str) -> Io {
+    let mut connection = world.connect_to_web().await;
+    // The node may answer and close before it has read all.
+    drop(connection.write_all(request.as_bytes()).await);
+    connection
+}
+
+async fn answer(mut connection: Io) -> (u16, String) {
+    let mut answer = String::new();
+    connection.read_to_string(&mut answer).await.unwrap();
+    let status = answer.split(' ').nth(1).unwrap().parse().unwrap();
+    (status, answer)
+}
+
+async fn encrypt(world: &World, token: &str) -> (u16, String) {
+    let head = head(token, &format!("content-length: {}", BODY.len()));
+    answer(send(world, &(head + BODY)).await).await
+}
+
+#[tokio::test]
+async fn a_use_through_a_door_is_recorded_under_its_credential_until_it_is_revoked() {
+    let world = World::unsealed().await;
+    let drawn = credential(&world, "demo").await;
+    assert_eq!(encrypt(&world, &drawn.credential).await.0, 200);
+    let record = world.log().await.pop().unwrap();
+    assert_eq!((&*record.principal, &*record.operation), ("app", "Encrypt"));
+    assert!(drawn.rule.contains(&hex::encode(record.credential_id)));
+
+    let elsewhere = credential(&world, "other").await;
+    assert_eq!(encrypt(&world, &elsewhere.credential).await.0, 403);
+
+    let remove = wire::ChangeRulesRequest {
+        remove: vec![drawn.rule],
+        ..Default::default()
+    };
+    world.access("admin").change_rules(remove).await.unwrap();
+    assert_eq!(encrypt(&world, &drawn.credential).await.0, 403);
+}
+
+/// No body follows these headers. So the node answers only if it does not wait for one.
+#[tokio::test(start_paused = true)]
+async fn the_node_reads_no_body_of_a_bad_token_and_none_that_is_too_long() {
+    let world = World::unsealed().await;
+    let token = credential(&world, "demo").await.credential;
+    let forged = head(&token.replace(".app", ".admin"), "content-length: 100");
+    assert_eq!(answer(send(&world, &forged).await).await.0, 403);
+    let huge = head(&token, "content-length: 104857600");
+    assert_eq!(answer(send(&world, &huge).await).await.0, 413);
+}
+
+#[tokio::test]
+async fn a_body_without_a_length_has_the_same_limit() {
+    let world = World::unsealed().await;
+    let token = credential(&world, "demo").await.credential;
+    let chunked = |body: &str| {
+        let head = head(&token, "transfer-encoding: chunked");
+        format!("{head}{:x}\r\n{body}\r\n0\r\n\r\n", body.len())
+    };
+    assert_eq!(answer(send(&world, &chunked(BODY)).await).await.0, 200);
+    let padded = chunked(&format!("{BODY}{}", " ".repeat(100_000)));
+    assert_eq!(answer(send(&world, &padded).await).await.0, 200);
+    let long = chunked(&" ".repeat(3 << 20));
+    assert_eq!(answer(send(&world, &long).await).await.0, 413);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_bodies_take_only_their_callers_share_and_only_for_a_while() {
+    let world = World::unsealed().await;
+    world.grant("other", "demo").await;
+    let token = credential(&world, "demo").await.credential;
+    let mut connections = Vec::new();
+    for _ in 0..12 {
+        connections.push(send(&world, &head(&token, "content-length: 2000000")).await);
+    }
+    eventually("memory is taken", async || world.request_bytes() > 32 << 20).await;
+    world.encrypt("other", "demo/first", b"x").await.unwrap();
+    assert!(world.request_bytes() <= 64 << 20);
+    let mut late = 0;
+    for connection in connections {
+        late += usize::from(answer(connection).await.1.contains("to arrive"));
+    }
+    assert_eq!(late, 4, "the others are refused at once");
+    assert_eq!(world.request_bytes(), 0);
+}
+
+#[tokio::test]
+async fn a_request_that_no_door_takes_is_not_found() {
+    let world = World::start().await;
+    let request = "GET /console HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n";
+    let (status, text) = answer(send(&world, request).await).await;
+    assert!(status == 404 && text.contains("web.doors"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_asks_nothing_is_closed() {
+    let world = World::start().await;
+    for beginning in ["", "P", "GET / HT"] {
+        let mut connection = send(&world, beginning).await;
+        let mut rest = Vec::new();
+        let closed = timeout(Duration::from_secs(200), connection.read_to_end(&mut rest)).await;
+        assert!(closed.is_ok(), "{beginning:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_few_signed_bodies_of_strangers_may_be_slow() {
+    let world = World::unsealed().await;
+    let zeros = "0".repeat(32);
+    let head = format!(
+        "POST / HTTP/1.1\r\nhost: node\r\nx-amz-target: TrentService.Encrypt\r\nx-amz-date: 20270115T080000Z\r\n\
+         authorization: AWS4-HMAC-SHA256 Credential=cvc1.{zeros}.app/20270115/eu/kms/aws4_request, \
+         SignedHeaders=host;x-amz-date;x-amz-target, Signature={zeros}{zeros}\r\ncontent-length: 100\r\n\r\n"
+    );
+    let mut connections = Vec::new();
+    for _ in 0..STRANGERS_EACH + 3 {
+        connections.push(send(&world, &head).await);
+    }
+    let mut refused = 0;
+    for connection in connections {
+        refused += usize::from(answer(connection).await.1.contains("ThrottlingException"));
+    }
+    assert_eq!(refused, 3);
+}
