@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help dev up down status clean build test prerequisites release rolling-upgrade
+.PHONY: help dev up down status clean build test test-clients prerequisites release rolling-upgrade
 
 # Kept across runs and outside the checkout, since RocksDB takes long to compile.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
@@ -60,11 +60,15 @@ rolling-upgrade: prerequisites ## Upgrades three nodes under load to a test vers
 	cargo build $(PROGRAMS) --bin load; \
 	cluster/debian/rolling-upgrade.sh $(CARGO_TARGET_DIR)/release "$$next"
 
+test-clients: prerequisites build ## Runs all unmodified clients of AWS KMS and Vault against the doors. Needs npm.
+	ALL_CLIENTS=yes crates/doors/tests/run
+
 test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	cargo build --release --locked --workspace --bins --examples
 	cargo test --release --locked --workspace --doc --quiet
 	python3 -m unittest discover --quiet benches/versus
 	crates/client/python/tests/run
+	crates/doors/tests/run
 	"$$(dirname "$$(cluster/dev/prerequisites.sh tool kubernetes-validate)")/python" cluster/kubernetes/test.py $(CARGO_TARGET_DIR)/release
 	cluster/debian/test.sh $(CARGO_TARGET_DIR)/release
 	python3 -m unittest discover --quiet cluster/monitoring/tests

@@ -7,6 +7,7 @@
 #   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny or kubernetes-validate
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
+#   prerequisites.sh clients           prints the folder with the clients of the doors, and installs them if needed
 set -euo pipefail
 shopt -s nullglob
 
@@ -64,15 +65,15 @@ find_python() {
     return 1
 }
 
-# Debian's packages are too old for the Python client, so its tests have a virtual environment, beside cargo's output. Sets
-# `venv`. The name changes with the requirements, so checkouts with different requirements do not disturb each other.
+# make_venv FOLDER: Debian's packages are too old for the tests in this folder of crates/, so they have a virtual environment, beside
+# cargo's output. Sets `venv`. The name changes with the requirements, so checkouts with different requirements do not disturb each other.
 make_venv() {
     local python requirements
-    requirements=$(dirname "$0")/../../crates/client/python/tests/requirements.txt
+    requirements=$(dirname "$0")/../../crates/$1/requirements.txt
     venv=${CARGO_TARGET_DIR:-$HOME/.cache/conclave/target}/python-$(cksum <"$requirements" | cut -d' ' -f1)
     [[ -e $venv/complete && -x $venv/bin/python ]] && return
     python=$(find_python ensurepip) || fail "no Python with the module 'ensurepip': run cluster/dev/prerequisites.sh test"
-    echo "conclave: pip will now install what the tests of the Python client need, into $venv" >&2
+    echo "conclave: pip will now install what the tests in crates/$1 need, into $venv" >&2
     "$python" -m venv --clear "$venv" >&2
     "$venv/bin/python" -m pip install --quiet --only-binary :all: --requirement "$requirements" >&2 </dev/null ||
         fail "pip could not install $requirements, which needs Python 3.10 or newer"
@@ -129,6 +130,7 @@ find_missing() {
         has_ip || packages+=(iproute2)
         has ssh-keygen || packages+=(openssh-client)
         [[ $purpose != test ]] || has prometheus || packages+=(prometheus)
+        has curl || packages+=(curl)
         has git || packages+=(git)
         has_softokn || packages+=(libnss3)
         has faketime || packages+=(faketime)
@@ -187,15 +189,23 @@ python)
     exit
     ;;
 venv)
-    make_venv
+    make_venv client/python/tests
     echo "$venv/bin/python"
     exit
     ;;
-*) fail "usage: $0 up|test|packages|tool NAME|python [MODULE]|venv" ;;
+clients)
+    make_venv doors/tests
+    echo "$venv/bin"
+    exit
+    ;;
+*) fail "usage: $0 up|test|packages|tool NAME|python [MODULE]|venv|clients" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
 
 find_missing
 ((${#packages[@]} == 0)) || install_packages
-[[ $purpose != test ]] || make_venv
+if [[ $purpose == test ]]; then
+    make_venv client/python/tests
+    make_venv doors/tests
+fi

@@ -2,7 +2,7 @@
 
 use crate::guide::{Guide, Step};
 use crate::matching::matches;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use conclave_chaos::real::{Cluster, NODES, binary};
 use std::fmt::Write as _;
 use std::fs;
@@ -91,14 +91,19 @@ fn shell(cluster: &Cluster, home: &Path) -> Result<Command> {
     let bin = conclave.parent().context("a program is in a directory")?;
     let path = std::env::var("PATH").unwrap_or_default();
     let endpoints: Vec<&str> = NODES.map(|id| layout.api(id)).collect();
+    let web: Vec<&str> = NODES.map(|id| layout.web(id)).collect();
     let mut shell = Command::new("bash");
     shell
         .env_clear()
-        .env("PATH", format!("{}:{path}", bin.display()))
+        .env(
+            "PATH",
+            format!("{}:{path}:{}", bin.display(), door_clients()?),
+        )
         .env("EXAMPLES", bin.join("examples"))
         .env("HOME", home)
         .env("LC_ALL", "C.UTF-8")
         .env("CONCLAVE_ENDPOINTS", endpoints.join(","))
+        .env("CONCLAVE_WEB", web.join(","))
         .env("CONCLAVE_CA", layout.pki().ca())
         .env("CONCLAVE_CERT", admin.cert)
         .env("CONCLAVE_CERT_KEY", admin.key)
@@ -108,6 +113,15 @@ fn shell(cluster: &Cluster, home: &Path) -> Result<Command> {
         .stderr(Stdio::piped())
         .kill_on_drop(true);
     Ok(shell)
+}
+
+/// The folder with `aws` and `sops`.
+fn door_clients() -> Result<String> {
+    let mut script = std::process::Command::new("../cluster/dev/prerequisites.sh");
+    let found = script.arg("clients").output()?;
+    let said = String::from_utf8_lossy(&found.stderr);
+    ensure!(found.status.success(), "{said}");
+    Ok(String::from_utf8(found.stdout)?.trim().to_owned())
 }
 
 fn write_profiles(cluster: &Cluster, path: &Path) -> Result<()> {
