@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help dev up down status clean build test test-clients prerequisites release rolling-upgrade
+.PHONY: help dev up down status clean build test test-clients prerequisites release rolling-upgrade demo-revoke
 
 # Kept across runs and outside the checkout, since RocksDB takes long to compile.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
@@ -59,6 +59,10 @@ rolling-upgrade: prerequisites ## Upgrades three nodes under load to a test vers
 	cp $(CARGO_TARGET_DIR)/release/{conclaved,conclave} "$$next"; \
 	cargo build $(PROGRAMS) --bin load; \
 	cluster/debian/rolling-upgrade.sh $(CARGO_TARGET_DIR)/release "$$next"
+
+demo-revoke: ## Revokes a token while a node is cut off, in OpenBao and in Conclave (docs/doors/revocation.md).
+	@HSM=pkcs11 cluster/dev/prerequisites.sh up
+	@benches/revoke/run
 
 test-clients: prerequisites build ## Runs all unmodified clients of AWS KMS and Vault against the doors. Needs npm.
 	ALL_CLIENTS=yes crates/doors/tests/run

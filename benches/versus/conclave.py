@@ -4,11 +4,17 @@ from __future__ import annotations
 
 import json
 import subprocess
+import tempfile
+import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import aws
+import wrk
 from load import Outcome, Shape
+from machine import Meter
 from processes import Children, Unmeasured, read_line, tail
 
 START_SECONDS_MAX = 120
@@ -17,7 +23,7 @@ COMMAND_SECONDS_MAX = 240
 SPARE_SECONDS = 60
 # A run by number of requests ends when they are answered, and this bounds it.
 FILL_SECONDS_MAX = 600
-KEYRING = "bench"
+KEYRING = PRINCIPAL = "bench"
 OPERATIONS = {("encrypt", True): "batch-encrypt", ("decrypt", True): "batch-decrypt"}
 
 
@@ -104,8 +110,38 @@ class Conclave:
         """Where each node has its `config.toml` and its `data`."""
         return [Path(self._state["dir"]) / f"node{node['id']}" for node in self._state["nodes"]]
 
+    def config_file(self, node: Node) -> Path:
+        """The node reads this file when it starts."""
+        return Path(self._state["dir"]) / f"node{node.id}" / "config.toml"
+
+    def web_address(self, node: Node) -> str:
+        """`host:port` of the node's doors."""
+        return tomllib.loads(self.config_file(node).read_text())["web"]["listen"]
+
+    def ca_file(self) -> Path:
+        """The authority of the nodes' certificates."""
+        return Path(self._state["ca"])
+
+    def admin(self, nodes: list[Node], *words: str | Path) -> str:
+        """Runs `conclave` as the administrator, on these nodes. Returns what it prints."""
+        cert = self.ca_file().with_name("principal-admin.pem")
+        command = [self._binaries / "conclave", *words, "--ca", self.ca_file()]
+        command += ["--cert", cert, "--cert-key", cert.with_suffix(".key")]
+        command += [word for node in nodes for word in ("--endpoint", node.endpoint)]
+        return self._children.run(command, timeout_seconds=COMMAND_SECONDS_MAX)
+
+    def new_credential(self, principal: str, keyring: str, *options: str) -> Path:
+        """Returns the file with the secret, which is valid for a day."""
+        file = Path(tempfile.mkdtemp(dir=self._children.scratch)) / "credential"
+        until = f"{datetime.now(UTC) + timedelta(days=1):%Y-%m-%dT%H:%M:%SZ}"
+        words = [principal, "--for", keyring, "--until", until, "--out", file, *options]
+        self.admin(self.nodes(), "access", "credential", "create", *words)
+        return file
+
     def put_load(self, shape: Shape, seconds: float, warmup_seconds: float) -> Outcome:
         """Measures for so long."""
+        if shape.door == "aws":
+            return self._load_aws(shape, int(seconds), int(warmup_seconds))
         return self.try_load(shape, seconds, warmup_seconds).checked("Conclave")
 
     def try_load(self, shape: Shape, seconds: float, warmup_seconds: float) -> Outcome:
@@ -155,6 +191,34 @@ class Conclave:
         for node in nodes:
             command += ["--pid", node.pid]
         return _outcome(json.loads(self._children.run(command, timeout_seconds=seconds + SPARE_SECONDS)))
+
+    def _load_aws(self, shape: Shape, seconds: int, warmup_seconds: int) -> Outcome:
+        """Through the leader, with the principal and the key of `load`."""
+        self.answer(Shape(protection=shape.protection), 1, SPARE_SECONDS)  # `load` creates the key
+        credentials = self.new_credential(PRINCIPAL, KEYRING, "--aws").read_text()
+        nodes = self.nodes()
+        host = self.web_address(nodes[0])
+        key = f"alias/versus-{shape.protection}"
+        request = aws.encrypt(host, credentials, key, bytes(shape.payload_bytes), datetime.now(UTC))
+        if warmup_seconds:
+            wrk.run(self._children, f"https://{host}", request, shape.callers, warmup_seconds)
+        meter = Meter(node.pid for node in nodes)
+        seen = wrk.run(self._children, f"https://{host}", request, shape.callers, seconds)
+        usage = meter.end()
+        if seen.failed or not seen.requests:
+            raise Unmeasured(
+                f"the door for AWS KMS answered {seen.requests} requests, and {seen.failed} got no status 200: "
+                "check `web.doors`, and that the load ends within the 5 minutes of its signature"
+            )
+        return Outcome(
+            items_per_second=seen.requests / seen.seconds,
+            p50_ms=seen.p50_ms,
+            p99_ms=seen.p99_ms,
+            server_cpu_us=1e6 * usage.servers_seconds / seen.requests,
+            others_percent=usage.others_percent,
+            requests=seen.requests,
+            failed=0,
+        )
 
     def stop(self) -> None:
         """Ends the nodes; `cluster` deletes their files."""

@@ -21,6 +21,7 @@ class Shape:
     connections: int = 8  # Conclave's; callers are spread over them
     rate: float | None = None  # Conclave's: so many fall due each second, whether the ones before are answered or not
     unary: bool = False  # Conclave's: one gRPC call for each request
+    door: str = ""  # Conclave's: "aws" encrypts through the door for AWS KMS, with a connection for each caller
     through: str = "leader"  # Conclave's: leader or follower
     protection: str = "software"  # Conclave's: software or hsm
 

@@ -86,6 +86,13 @@ def _unary_limit(this: Round) -> Sample:
     return Sample(_rate(ours), limit.calls_per_second, others)
 
 
+def _aws_door(this: Round) -> Sample:
+    grpc, door = this.conclave(UNARY), this.conclave(replace(UNARY, door="aws"))
+    others = max(grpc.others_percent, door.others_percent)
+    note = f"the limit: plain gRPC; server CPU a request: {door.server_cpu_us:.0f} us, gRPC {grpc.server_cpu_us:.0f} us"
+    return Sample(_rate(door), _rate(grpc), others, note)
+
+
 def _p50_limit(this: Round) -> Sample:
     ours = this.conclave(ONE_CALLER)
     sync, echo = this.limit("disk", SYNC), this.limit("echo", ECHO_ALONE)
@@ -191,6 +198,14 @@ MEASURES = (
         "the same, beside bare tonic",
         against="limit",
         take=_unary_limit,
+    ),
+    Measure(
+        "aws-encrypt-32B",
+        "1/s",
+        at_least(0.7),
+        "64 connections through the door for AWS KMS, beside encrypt-32B-unary",
+        against="limit",
+        take=_aws_door,
     ),
     Measure(
         "encrypt-4KiB-64callers",

@@ -35,7 +35,7 @@ ACTIVE, NOT_INITIALISED, SEALED, STANDBY = 200, 501, 503, (429, 473)
 CONFIG = """\
 ui = false
 api_addr = "https://127.0.0.1:{api}"
-cluster_addr = "https://127.0.0.1:{peer}"
+cluster_addr = "https://127.0.0.1:{advertised}"
 storage "raft" {{
   path = "{directory}/data"
   node_id = "n{id}"
@@ -94,9 +94,13 @@ class OpenBao:
 
     name = "openbao"
 
-    def __init__(self, bao: Path, children: Children, directory: Path) -> None:
-        """Starts it with all its files in `directory`, and waits until all three are voters."""
-        need("wrk", "wrk")
+    def __init__(
+        self, bao: Path, children: Children, directory: Path, advertise: Callable[[int], int] = lambda port: port
+    ) -> None:
+        """Starts it with all its files in `directory`, and waits until all three are voters.
+
+        `advertise` returns the port at which the other nodes reach a node's peer port.
+        """
         self._bao = bao
         self._children = children
         self._tls = directory / "tls"
@@ -108,7 +112,7 @@ class OpenBao:
         self._nodes = [Node(id, api, peer, directory / f"n{id}") for id, (api, peer) in zip(NODES, pairs, strict=True)]
         self._make_certificates()
         for node in self._nodes:
-            self._start(node)
+            self._start(node, advertise(node.peer))
         self._form()
 
     def _make_certificates(self) -> None:
@@ -138,13 +142,13 @@ class OpenBao:
             self._children.run([openssl, *words], timeout_seconds=60, cwd=self._tls)
         self._trust = ssl.create_default_context(cafile=str(self._tls / "ca.pem"))
 
-    def _start(self, node: Node) -> None:
+    def _start(self, node: Node, advertised: int) -> None:
         """In a directory of its own, to which the path of its audit file is relative."""
         (node.directory / "data").mkdir(parents=True)
         joins = "".join(JOIN.format(api=other.api, tls=self._tls) for other in self._nodes if other is not node)
         config = node.directory / "config.hcl"
         settings = {"api": node.api, "peer": node.peer, "id": node.id, "directory": node.directory}
-        config.write_text(CONFIG.format(**settings, tls=self._tls, joins=joins))
+        config.write_text(CONFIG.format(**settings, advertised=advertised, tls=self._tls, joins=joins))
         with (node.directory / "log").open("w") as log:
             node.process = self._children.start(
                 [self._bao, "server", f"-config={config}"],
@@ -227,6 +231,21 @@ class OpenBao:
             if self._health(node) == ACTIVE:
                 return node
         raise Unmeasured("OpenBao has no leader")
+
+    def nodes(self) -> list[Node]:
+        """All three, the leader first."""
+        self._until("a leader", lambda: any(self._health(node) == ACTIVE for node in self._nodes))
+        leader = self._leader()
+        return sorted(self._nodes, key=lambda node: node is not leader)
+
+    def ca_file(self) -> Path:
+        """The authority of the nodes' certificate."""
+        return self._tls / "ca.pem"
+
+    def admin(self, nodes: list[Node], path: str, body: dict) -> dict:
+        """Waits until one of these nodes leads, and posts to it with the root token."""
+        self._until("a leader", lambda: any(self._health(node) == ACTIVE for node in nodes))
+        return self._must(next(node for node in nodes if self._health(node) == ACTIVE), "POST", path, body)
 
     def pids(self) -> list[int]:
         """The servers' processes."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from binaries import bao_binary, conclave_binaries
 from conclave import Conclave
 from openbao import OpenBao
-from processes import Children, Unmeasured
+from processes import Children, Unmeasured, need
 
 BEGUN = time.monotonic()
 
@@ -57,6 +57,7 @@ class Systems:
 
     def new_openbao(self) -> OpenBao:
         """A new cluster, which the caller stops."""
+        need("wrk", "wrk")
         bao = self.bao()
         tell("starting OpenBao")
         self._directories += 1

@@ -1,4 +1,4 @@
-"""Load on OpenBao by `wrk`: kept-alive TLS connections, each asking again when it is answered."""
+"""Load over HTTP by `wrk`: kept-alive TLS connections, each asking again when it is answered."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ done = function(summary, latency, requests)
   io.write(string.format(
     '\nFIGURES {"requests":%d,"us":%d,"p50_us":%d,"p99_us":%d,"refused":%d,"broken":%d}\n',
     summary.requests, summary.duration, latency:percentile(50), latency:percentile(99),
-    e.status, e.connect + e.read + e.write + e.timeout))
+    refused and refused() or e.status, e.connect + e.read + e.write + e.timeout))
 end
 """
 
@@ -40,6 +40,17 @@ response = function()
 end
 """
 
+# By itself, wrk counts only statuses from 400 as errors.
+ONLY_200 = """
+others = 0
+response = function(status)
+  if status ~= 200 then others = others + 1 end
+end
+local only_thread
+setup = function(thread) only_thread = thread end
+refused = function() return only_thread:get("others") end
+"""
+
 
 @dataclass(frozen=True)
 class Request:
@@ -49,6 +60,7 @@ class Request:
     body: str
     headers: Mapping[str, str]
     numbered: bool = False
+    only_200: bool = False  # every other status is a failure; not with `answers_max`
 
 
 @dataclass(frozen=True)
@@ -75,6 +87,8 @@ def script(request: Request, answers_max: int | None = None) -> str:
     lines += [f"wrk.headers[{_quoted(name)}] = {_quoted(value)}" for name, value in headers.items()]
     if request.numbered:
         lines.append(NUMBERED % _quoted(request.path))
+    if request.only_200:
+        lines.append(ONLY_200)
     if answers_max is not None:
         lines.append(BOUNDED % answers_max)
     return "\n".join(lines) + DONE
