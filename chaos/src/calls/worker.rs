@@ -56,6 +56,8 @@ pub(crate) struct Now {
     pub(crate) time_ms: u64,
     /// Calls that began earlier are not repeated.
     pub(crate) repeat_from: Duration,
+    /// When all clocks last leapt. Zero if they never did.
+    pub(crate) leap_at: Duration,
     /// The lowest number that names of new keys end with.
     pub(crate) first_key: usize,
 }
@@ -312,7 +314,27 @@ impl Worker {
         } else {
             unknown
         };
-        from.choose(&mut self.rng).map(|(_, found)| found.clone())
+        let (_, (principal, call)) = from.choose(&mut self.rng)?;
+        (!self.may_be_forgotten(*call)).then(|| (principal.clone(), *call))
+    }
+
+    /// A leader that has not heard most clocks since their leap goes on with the old time (docs/adr/0016). So the first writes
+    /// after an outage can have the old time, and the cluster forgets them a moment later.
+    fn may_be_forgotten(&self, call: CallId) -> bool {
+        let (leap, moment) = (self.now.leap_at, Duration::from_secs(1));
+        self.recorder.look(|history| {
+            let since = history
+                .calls
+                .iter()
+                .rev()
+                .take_while(|it| it.begun.at >= leap);
+            let ends = since
+                .filter(|it| it.is_settled())
+                .filter_map(|it| it.ended.as_ref());
+            let served_at = ends.map(|(end, _)| end.at).min();
+            let begun = history.calls[call.0].begun.at;
+            !leap.is_zero() && served_at.is_none_or(|it| it > leap + moment && begun < it + moment)
+        })
     }
 
     /// Keys whose creation was acknowledged, except those of other clients.

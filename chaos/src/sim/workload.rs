@@ -45,6 +45,7 @@ pub(super) fn now(shared: &Shared) -> Now {
     Now {
         time_ms: u64::try_from(time.as_millis()).unwrap_or(0) + EPOCH_MS,
         repeat_from: elapsed.saturating_sub(REPEATED_WITHIN).max(leaps.last_at()),
+        leap_at: leaps.last_at(),
         first_key: 0,
     }
 }

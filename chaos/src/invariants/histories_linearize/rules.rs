@@ -56,9 +56,11 @@ fn expected(step: &Step<'_>, object: &Object) -> Result<Object, &'static str> {
                 *version,
                 Transition::ScheduleDestruction,
             )?;
-            // Only `rules_hold_in_place` knows how the key was used, so this refusal is always accepted.
-            if !force && was_refused(step, "KEY_IN_USE") {
-                return Err("KEY_IN_USE");
+            // Only `rules_hold_in_place` knows a key's uses and data keys, so these refusals are always accepted.
+            for reason in ["KEY_IN_USE", "DATA_KEYS_LEFT"] {
+                if !force && was_refused(step, reason) {
+                    return Err(reason);
+                }
             }
         }
         Asked::Encrypt { version, .. } | Asked::Prove { version, .. } => {

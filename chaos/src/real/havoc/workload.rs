@@ -136,6 +136,7 @@ async fn work(shared: Arc<Shared>, mut worker: Worker) {
             worker.now = Now {
                 time_ms: OsClock.now().0,
                 repeat_from: elapsed().saturating_sub(REPEATED_WITHIN),
+                leap_at: Duration::ZERO,
                 first_key: calls / CALLS_PER_NUMBER,
             };
             worker.work().await;
