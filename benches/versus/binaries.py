@@ -36,7 +36,7 @@ def _build() -> Path:
     cargo = need("cargo", "cargo")
     environment = {key: value for key, value in os.environ.items() if key not in OTHER_FLAGS}
     target = Path(environment.setdefault("CARGO_TARGET_DIR", str(CACHE / "target")))
-    command = [cargo, "build", "--release", "--locked", "--workspace", "--bins"]
+    command = [cargo, "build", "--release", "--locked", "--workspace", "--bins", "--examples"]
     built = subprocess.run(command, cwd=REPOSITORY, env=environment, stdout=sys.stderr, check=False)
     if built.returncode != 0:
         raise Unmeasured("cargo build failed; what it needs is in `make prerequisites`")
