@@ -201,6 +201,9 @@ class Races(RawCase):
         for _ in range(revocations):
             file = self.credential(self.principal, self.keyring)
             self.race(lambda: conclave("access", "credential", "revoke", file), file.read_text(), 403)
+            # A node soon closes each connection that has shown a revoked credential.
+            for connection in self.connections:
+                connection.close()
 
     def race(self, stop: Callable[[], object], token: str, refusal: int) -> None:
         all_have_decrypted, acknowledged = threading.Barrier(4, timeout=PATIENCE_S), threading.Event()
