@@ -288,7 +288,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Ignores case. Otherwise whoever creates a key could choose a spelling that a denial does not match.
+    /// Ignores case. Otherwise the creator of a key could avoid a `deny` rule by another spelling of the name.
     fn is_key(self, name: &KeyName) -> bool {
         self.key.is_some_and(|it| it.is_like(name))
     }
