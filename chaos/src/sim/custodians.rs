@@ -322,7 +322,9 @@ impl Custodians {
         self.desk.0.lock().to_deafen = Some((node, DEAF));
         let client = self.client(custodian, node);
         let cancelling = client.cancel_unseal(v1::CancelRequest::default());
-        let _ = tokio::join!(cancelling, sleep(DEAF + 2 * PATIENCE));
+        // The node hears again when all faults end. A longer pause would count as time in which the cluster does not serve.
+        let faults_left = self.shared.plan.healing_from().saturating_sub(elapsed());
+        let _ = tokio::join!(cancelling, sleep(faults_left.min(DEAF + 2 * PATIENCE)));
     }
 
     async fn seal(&mut self, node: u64) {
