@@ -103,6 +103,9 @@ impl Custodians {
         for node in self.shared.seated().into_keys() {
             let asked = {
                 let mut papers = self.desk.0.lock();
+                if papers.switched_off.contains(&node) {
+                    continue;
+                }
                 let place = papers.seals.iter().position(|it| *it == node);
                 place.map(|place| papers.seals.remove(place))
             };

@@ -72,6 +72,8 @@ struct Inner {
     level: Level,
     is_formatted: bool,
     is_up: bool,
+    /// The machine has power, but no process of a node.
+    is_empty: bool,
     /// How far the clock is ahead; negative if it is behind.
     skew_ms: i64,
     running: Option<Running>,
@@ -191,6 +193,10 @@ impl Machine {
 
     /// Runs the node from power-on to power failure. If the node refuses to start, it is started again after a pause.
     pub(crate) async fn live(self) {
+        if self.inner.lock().is_empty {
+            // A host of turmoil refuses connections only while something runs on it.
+            return std::future::pending().await;
+        }
         while self.is_in_use() {
             let life = self.begin_life();
             match self.start(life).await {
@@ -199,6 +205,11 @@ impl Machine {
             }
             sleep(RESTART_PAUSE).await;
         }
+    }
+
+    /// Decides whether the machine starts without a node.
+    pub(crate) fn set_empty(&self, is_empty: bool) {
+        self.inner.lock().is_empty = is_empty;
     }
 
     fn begin_life(&self) -> u64 {

@@ -2,6 +2,7 @@
 //! believed. Certificates belong to the real network (`env/src/os/tls.rs`), and TLS would make the lengths of messages
 //! random. The rules for who is admitted are the real ones.
 
+use super::plan::Plan;
 use async_trait::async_trait;
 use conclave_core::{Authentication, NodeId, PrincipalName};
 use conclave_env::os::subject_of;
@@ -13,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
@@ -24,6 +25,8 @@ use turmoil::net::{TcpListener, TcpStream};
 
 /// How long it may take to open a connection, including the introductions.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
+/// TCP sends the first packet of a connection again after this time (RFC 6298).
+const SYN_PAUSE: Duration = Duration::from_secs(1);
 const INTRODUCTION_BYTES_MAX: usize = 128;
 /// Introductions that are under way at once on one listener.
 const INTRODUCTIONS_MAX: usize = 64;
@@ -39,6 +42,9 @@ pub(crate) struct Wires(Arc<Mutex<Inner>>);
 struct Inner {
     /// Whether the hash includes the bytes, or only their number.
     is_exact: bool,
+    cut_links_refuse: bool,
+    refused_by_ports: u64,
+    unanswered: u64,
     opened: u64,
     open: BTreeMap<u64, Arc<Line>>,
     bytes: u64,
@@ -58,9 +64,10 @@ struct Line {
 
 impl Wires {
     /// Unless `is_exact`, the digest covers only the lengths and times of messages.
-    pub(crate) fn new(is_exact: bool) -> Self {
+    pub(crate) fn new(plan: &Plan, is_exact: bool) -> Self {
         let inner = Inner {
             is_exact,
+            cut_links_refuse: plan.cut_links_refuse(),
             ..Inner::default()
         };
         Self(Arc::new(Mutex::new(inner)))
@@ -97,8 +104,34 @@ impl Wires {
         (inner.bytes, inner.hash.clone().finalize().into())
     }
 
-    pub(crate) fn greetings(&self) -> u64 {
-        self.0.lock().greetings
+    /// Counts for the report.
+    pub(crate) fn seen(&self) -> [(&'static str, u64); 3] {
+        let inner = self.0.lock();
+        [
+            ("greeting on a direct connection", inner.greetings),
+            (
+                "connection refused by a closed port",
+                inner.refused_by_ports,
+            ),
+            ("connection without an answer", inner.unanswered),
+        ]
+    }
+
+    /// turmoil refuses a connection at once if its link is cut. On most real networks, the caller hears nothing.
+    async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        loop {
+            let mut connecting = pin!(TcpStream::connect(address));
+            match futures::poll!(&mut connecting) {
+                Poll::Pending => {
+                    let connected = connecting.await;
+                    self.0.lock().refused_by_ports += u64::from(connected.is_err());
+                    return connected;
+                }
+                Poll::Ready(refused) if self.0.lock().cut_links_refuse => return refused,
+                Poll::Ready(_) => self.0.lock().unanswered += 1,
+            }
+            sleep(SYN_PAUSE).await;
+        }
     }
 
     fn open(&self) -> (u64, Arc<Line>) {
@@ -153,7 +186,7 @@ impl SimNetwork {
     }
 
     async fn introduce(&self, address: &str, expect: Expect) -> io::Result<Io> {
-        let mut wire = self.wrap(TcpStream::connect(address).await?);
+        let mut wire = self.wrap(self.wires.connect(address).await?);
         say(&mut wire, self).await?;
         let owner = hear(&mut wire, address.to_owned()).await?;
         let admitted = wire.read_u8().await? == 1;

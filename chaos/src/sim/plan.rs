@@ -249,6 +249,11 @@ impl Plan {
         self.seed % 10 == 5 && !self.faults.is_empty()
     }
 
+    /// Whether a cut link refuses connections, as some firewalls do. Followers then end the lease of a leader that still runs.
+    pub fn cut_links_refuse(&self) -> bool {
+        self.seed % 3 == 1
+    }
+
     pub fn healing_from(&self) -> Duration {
         self.length.saturating_sub(HEALING)
     }

@@ -123,7 +123,7 @@ impl Run {
         let scratch = (plan.disks == Disks::RocksDb)
             .then(|| Scratch::make().expect("a directory for the real disks"));
         // RocksDB gives its databases random names, which are in the files of a checkpoint.
-        let wires = Wires::new(scratch.is_none());
+        let wires = Wires::new(plan, scratch.is_none());
         let desk = Desk::default();
         let machines: Vec<Machine> = (1..=plan.nodes)
             .map(|id| Machine::new(plan, id, &wires, scratch.as_ref()))
@@ -236,7 +236,8 @@ impl Run {
         };
         if self.healing_since.is_none() && at >= self.plan.healing_from() {
             self.healing_since = Some(at);
-            self.desk.hurry();
+            let damaged = self.machines.iter().filter(|it| it.is_damaged());
+            self.desk.hurry(damaged.map(|it| it.id).collect());
             self.nemesis.heal(&mut field);
         }
         self.nemesis.step(&mut field);
@@ -391,8 +392,8 @@ impl Run {
                 .sum(),
         );
         seen.insert("leap of all clocks".to_owned(), leaps);
-        let greetings = self.shared.wires.greetings();
-        seen.insert("greeting on a direct connection".to_owned(), greetings);
+        let on_wires = self.shared.wires.seen();
+        seen.extend(on_wires.map(|(what, count)| (what.to_owned(), count)));
         seen.insert(
             "lie of a peer refused".to_owned(),
             self.shared.lies.refused(),

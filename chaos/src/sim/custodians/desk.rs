@@ -19,6 +19,7 @@ pub(super) struct Papers {
     pub(super) secrets: Vec<(&'static str, Vec<u8>)>,
     seen: BTreeMap<&'static str, u64>,
     pub(super) is_hurried: bool,
+    pub(super) switched_off: Vec<u64>,
     pub(super) shares: Vec<v1::SubmitShareRequest>,
 }
 
@@ -46,9 +47,10 @@ impl Desk {
         self.0.lock().seen.clone()
     }
 
-    /// From now on custodians make only short pauses.
-    pub(crate) fn hurry(&self) {
-        self.0.lock().is_hurried = true;
+    /// From now on custodians make only short pauses. They do not wait for the machines that the operator has switched off.
+    pub(crate) fn hurry(&self, switched_off: Vec<u64>) {
+        let mut papers = self.0.lock();
+        (papers.is_hurried, papers.switched_off) = (true, switched_off);
     }
 
     pub(crate) fn shares_of(&self, set: &[u8]) -> Vec<v1::SubmitShareRequest> {

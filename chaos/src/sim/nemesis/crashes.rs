@@ -45,6 +45,10 @@ impl Nemesis {
         // Otherwise only the process ends, and the machine keeps its power.
         let is_power = kind == FaultKind::CrashAll || self.rng.random_ratio(3, 4);
         let lost = self.power_off(field, node, is_power);
+        if !is_power {
+            self.machine(field, node).set_empty(true);
+            field.sim.bounce(host(node).as_str());
+        }
         let until = field.at + down;
         self.down.insert(
             node,
@@ -199,6 +203,7 @@ impl Nemesis {
             self.down.remove(&node);
             let place = usize::try_from(node - 1).expect("ids are small");
             self.links.set_dark(field.sim, place, false);
+            machine.set_empty(false);
             field.sim.bounce(host(node).as_str());
             self.trace.line(field.at, &format!("node {node} starts"));
         }
