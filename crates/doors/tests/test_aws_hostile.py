@@ -187,6 +187,12 @@ class Keyrings(AwsCase):
         kms = self.client(self.credential(self.principal, f"{self.keyring}/one", "--aws"))
         kms.encrypt(KeyId="alias/one", Plaintext=SECRET)
         self.assertEqual(len(kms.list_keys()["Keys"]), 1)
-        for kms in [kms, self.client(self.credential(self.principal, "*", "--aws"))]:
+        with self.assertRaisesRegex(AssertionError, "refuses a credential for all keyrings"):
+            self.credential(self.principal, "*", "--aws")
+        # The command line refuses to write this file, but anybody can make it from the token.
+        file = self.credential(self.principal, "*")
+        prefix, name, secret, principal = file.read_text().strip().split(".")
+        file.write_text(f"[default]\naws_access_key_id = {prefix}.{name}.{principal}\naws_secret_access_key = {secret}\n")
+        for kms in [kms, self.client(file)]:
             with self.refused("AccessDeniedException"):
                 kms.encrypt(KeyId=self.key, Plaintext=SECRET)

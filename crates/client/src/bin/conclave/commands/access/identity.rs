@@ -73,7 +73,7 @@ Example:
         after_help = "Example:\n  conclave access credential revoke 8f14e45fceea167a5a36dedd4bea2543"
     )]
     Revoke {
-        /// The id in its rule and in audit records; or a file with the secret, - for standard input
+        /// The id in its rule and in audit records; or a file with the secret or the access key id, - for standard input
         credential: String,
     },
 }
@@ -205,6 +205,13 @@ pub(super) async fn credential(
                 return Err(CliError::Usage {
                     problem: "the secret goes only into a file".to_owned(),
                     remedy: "give the name of a new file with --out",
+                });
+            }
+            if aws && scope == "*" {
+                return Err(CliError::Usage {
+                    problem: "the door for AWS KMS refuses a credential for all keyrings"
+                        .to_owned(),
+                    remedy: "name one keyring or one key with --for",
                 });
             }
             let expires_at = Some(until);
