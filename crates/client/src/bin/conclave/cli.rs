@@ -150,6 +150,7 @@ mod tests {
         "conclave key export a/b --version 2 --to-key a/c --context x=y --out g",
         "conclave key set-rewrap a/b --rewrap-by-hand",
         "conclave reencrypt --in f --out g --to a/c",
+        "conclave migrate a/b --in f --out g --from alias/old",
         "conclave mac a/b --in f",
         "conclave sign a/b --in f --out s",
         "conclave sign a/b --digest 00ff --scheme ecdsa-raw --version 2",

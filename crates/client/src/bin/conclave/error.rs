@@ -59,6 +59,15 @@ pub(crate) enum CliError {
     /// An issuer of tokens failed or refused.
     #[error("{0}")]
     Issuer(String),
+    /// AWS KMS failed or refused.
+    #[error("{problem}")]
+    Aws {
+        problem: String,
+        remedy: &'static str,
+    },
+    /// One line of a list failed.
+    #[error("line {number}: {source}")]
+    Line { number: u64, source: Box<Self> },
     /// Bytes would go to a terminal.
     #[error("the result is binary and standard output is a terminal")]
     Terminal,
@@ -134,6 +143,8 @@ impl CliError {
             Self::Settings { .. } => "BAD_SETTINGS",
             Self::Tls { .. } => "TLS_FAILED",
             Self::Issuer(_) => "ISSUER_FAILED",
+            Self::Aws { .. } => "AWS_FAILED",
+            Self::Line { source, .. } => source.reason(),
             Self::Terminal => "TERMINAL",
             Self::Refused(_) | Self::No => "PERMISSION_DENIED",
             Self::Usage { .. } => "USAGE",
@@ -161,6 +172,7 @@ impl CliError {
             Self::Settings { remedy, .. }
             | Self::Usage { remedy, .. }
             | Self::Witness { remedy, .. }
+            | Self::Aws { remedy, .. }
             | Self::Nodes { remedy, .. }
             | Self::NothingDone { remedy, .. } => remedy,
             Self::Tls { .. } => {
@@ -180,6 +192,7 @@ impl CliError {
                 "do not rely on this backup until the command succeeds; see docs/backup.md"
             }
             Self::Archive(error) => archive_remedy(error),
+            Self::Line { source, .. } => source.remedy(),
             Self::Interrupted => "run it again",
         }
     }
@@ -212,6 +225,8 @@ impl CliError {
             | Self::Refused(_)
             | Self::No
             | Self::Issuer(_)
+            | Self::Aws { .. }
+            | Self::Line { .. }
             | Self::Interrupted => 1,
         }
     }

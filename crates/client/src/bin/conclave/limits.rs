@@ -75,3 +75,20 @@ pub(crate) const WITNESS_PROOF_HASHES_MAX: usize = 63;
 /// A witness remembers this many refused checkpoints, so that it reports each of them only once.
 pub(crate) const WITNESS_REPORTS_MAX: usize = 10_000;
 pub(crate) const WITNESS_STATE_BYTES_MAX: usize = 128 * 1024;
+/// Data keys that `migrate` moves at the same time.
+pub(crate) const MIGRATIONS_AT_ONCE: usize = 16;
+pub(crate) const MIGRATIONS_PER_NOTE: u64 = 10_000;
+pub(crate) const MIGRATION_LINE_BYTES_MAX: usize = 64 * 1024;
+/// For one request to AWS KMS.
+pub(crate) const AWS_DEADLINE: Duration = Duration::from_secs(10);
+/// The pause before each retry.
+pub(crate) const AWS_PAUSES: [Duration; 5] = [
+    Duration::from_millis(200),
+    Duration::from_millis(500),
+    Duration::from_secs(1),
+    Duration::from_secs(2),
+    Duration::from_secs(4),
+];
+/// A plaintext of AWS KMS has at most 4 KiB.
+pub(crate) const AWS_ANSWER_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const AWS_CA_BUNDLE_BYTES_MAX: usize = 1024 * 1024;

@@ -19,6 +19,7 @@ pub(crate) mod key;
 mod login;
 pub(crate) mod mac;
 mod members;
+mod migrate;
 pub(crate) mod random;
 pub(crate) mod receive;
 pub(crate) mod reencrypt;
@@ -58,6 +59,8 @@ pub(crate) enum Command {
     Datakey(datakey::DatakeyCommand),
     /// Encrypt a ciphertext again, under the newest version or another key, inside the cluster
     Reencrypt(reencrypt::ReencryptArgs),
+    /// Move a list of data keys from AWS KMS to a key of this cluster
+    Migrate(migrate::MigrateArgs),
     /// Make or verify a message authentication code
     Mac(mac::MacArgs),
     /// Sign a message, or a digest of it
@@ -116,6 +119,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Decrypt(args) => crypt::decrypt(args, session).await,
         Command::Datakey(command) => datakey::run(command, session).await,
         Command::Reencrypt(args) => reencrypt::run(args, session).await,
+        Command::Migrate(args) => migrate::run(args, session).await,
         Command::Mac(args) => mac::run(args, session).await,
         Command::Sign(args) => sign::sign(args, session).await,
         Command::Verify(args) => sign::verify(args, session).await,
