@@ -44,6 +44,13 @@ impl BareTls {
             config: Arc::new(config),
         })
     }
+
+    /// Asks for this protocol instead of HTTP/2.
+    #[must_use]
+    pub fn with_protocol(mut self, name: &[u8]) -> Self {
+        Arc::make_mut(&mut self.config).alpn_protocols = vec![name.to_vec()];
+        self
+    }
 }
 
 #[async_trait]

@@ -1,7 +1,9 @@
 //! Tests that a node without a quorum gives nothing out, and that what one node acknowledged holds on all nodes.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use conclave_chaos::real::{Cluster, NODES, Options, Refusal, audit_log, records_of, requests};
+use conclave_chaos::real::{
+    Bearer, Cluster, Door, NODES, Options, Refusal, WebConnection, audit_log, records_of, requests,
+};
 use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::{Client, v1};
 use futures::future::try_join_all;
@@ -82,6 +84,37 @@ async fn refuses_alone(cluster: &mut Cluster, alone: u64, ciphertext: &[u8]) -> 
         ensure!(records_of(&log, request_id).count() <= 1, "recorded twice");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let admin = cluster.client("admin")?;
+    admin.create_key(requests::create_key("demo/cut")).await?;
+    let bearer = Bearer::draw(&cluster, "app", "demo").await?;
+    let alone = cluster.leader().await?;
+    let layout = cluster.layout();
+    let (ca, web) = (layout.pki().ca(), layout.web(alone).to_owned());
+    let ask = async |door| {
+        let mut connection = WebConnection::open(&ca, &web).await?;
+        connection
+            .ask(&bearer.encrypt(door, "demo/cut", b"x"))
+            .await
+    };
+    for answer in try_join_all(Door::ALL.map(ask)).await? {
+        ensure!(answer.status == 200, "{answer:?}");
+    }
+    for id in Cluster::others(alone) {
+        cluster.node(id).freeze()?;
+    }
+    // The other nodes could have revoked the credential. A status from 500 on tells clients to try again.
+    for answer in try_join_all(Door::ALL.map(ask)).await? {
+        ensure!(answer.status >= 500, "{answer:?}");
+    }
+    for id in Cluster::others(alone) {
+        cluster.node(id).thaw()?;
+    }
+    cluster.finish()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! The ways to attack, and what each attack must reach to count as one.
 
 use super::attacker::{DONE, OPEN, PERMISSION_DENIED, UNREAD};
+use super::web::{NOT_PROVED, OVERLOADED, TOO_LONG};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -15,10 +16,24 @@ pub enum Attack {
     SilentConnections,
     /// The same on the port for nodes.
     SilentPeers,
+    /// The same on the web port.
+    SilentWeb,
     /// Half a TLS greeting, and then silence.
     HalfTls,
     /// A valid certificate, half an HTTP/2 header, and then silence.
     HalfHttp2,
+    /// At the web port: long headers of HTTP/1.1, and then silence.
+    HalfHttp1,
+    /// At the door of AWS: long bodies with a wrong signature, and without their last byte.
+    HalfSignedBodies,
+    /// At both doors: the good client's access key with a wrong secret.
+    ForgedProofs,
+    /// At Vault's door: another tenant's largest batches, without their last byte.
+    HalfWebBatches,
+    /// At Vault's door: another tenant sends whole batches, and reads only the first line of each answer.
+    UnreadWebBatches,
+    /// At Vault's door: another tenant's bodies of 100 MiB.
+    HugeWebBodies,
     /// Streams that are reset as soon as they are opened.
     RapidResets,
     /// Headers without an end.
@@ -79,9 +94,17 @@ impl Attack {
     pub(super) fn goal(self) -> Goal {
         let (attempts, outcome, times) = match self {
             Self::None => (0, DONE, 0),
-            Self::SilentConnections | Self::SilentPeers | Self::HalfTls | Self::HalfHttp2 => {
-                (300, OPEN, 300)
-            }
+            Self::SilentConnections
+            | Self::SilentPeers
+            | Self::SilentWeb
+            | Self::HalfTls
+            | Self::HalfHttp2
+            | Self::HalfHttp1 => (300, OPEN, 300),
+            Self::HalfSignedBodies => (300, OPEN, 32),
+            Self::ForgedProofs => (1_000, NOT_PROVED, 1_000),
+            Self::HalfWebBatches => (48, OVERLOADED, 1),
+            Self::UnreadWebBatches => (24, UNREAD, 1),
+            Self::HugeWebBodies => (12, TOO_LONG, 6),
             Self::RapidResets | Self::Continuations => (1_000, DONE, 1_000),
             Self::IdleStreams => (32_768, OPEN, 256),
             Self::SlowReaders | Self::HeavyLists => (256, UNREAD, 1),

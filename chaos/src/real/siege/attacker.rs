@@ -1,7 +1,7 @@
 //! The attacker's process, which attacks and counts the outcomes.
 
 use super::budget::Budget;
-use super::{Attack, Target, calls, certificates, frames, heavy, peers, streams};
+use super::{Attack, Target, calls, certificates, frames, heavy, peers, streams, web};
 use crate::real::Refusal;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -114,8 +114,15 @@ pub async fn attack(target: &Target, attack: Attack, length: Duration) -> Result
         Attack::None => burn(it).await?,
         Attack::SilentConnections => frames::hold(it, &target.api, b"").await?,
         Attack::SilentPeers => frames::hold(it, &target.peer, b"").await?,
+        Attack::SilentWeb => frames::hold(it, &target.web, b"").await?,
         Attack::HalfTls => frames::hold(it, &target.api, frames::HALF_GREETING).await?,
         Attack::HalfHttp2 => frames::half_header(it).await?,
+        Attack::HalfHttp1 => web::half_headers(it).await?,
+        Attack::HalfSignedBodies => web::half_signed_bodies(it).await?,
+        Attack::ForgedProofs => web::forged_proofs(it).await?,
+        Attack::HalfWebBatches => web::half_batches(it).await?,
+        Attack::UnreadWebBatches => web::unread_batches(it).await?,
+        Attack::HugeWebBodies => web::huge_bodies(it).await?,
         Attack::RapidResets => streams::rapid_resets(it).await?,
         Attack::Continuations => frames::continuations(it).await?,
         Attack::IdleStreams => streams::idle_streams(it).await?,

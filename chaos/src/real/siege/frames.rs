@@ -16,7 +16,7 @@ pub(super) const HALF_GREETING: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]
 /// The pause between two silent connections: 200 a second.
 pub(super) const CONNECT_PACE: Duration = Duration::from_millis(5);
 /// Connections that are held at once. Older ones are closed.
-const HELD_MAX: usize = 800;
+pub(super) const HELD_MAX: usize = 800;
 pub(super) const STEP_MAX: Duration = Duration::from_secs(5);
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

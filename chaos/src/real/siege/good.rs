@@ -1,14 +1,15 @@
 //! The good client. It encrypts at a steady pace, even if earlier answers have not come. Meanwhile, newcomers open new
-//! connections.
+//! connections: to the port for clients, and to each door.
 
-use crate::real::{BareTls, Cluster, channel, requests};
-use anyhow::{Context as _, Result};
+use crate::real::{BareTls, Bearer, Cluster, Door, WebConnection, channel, requests};
+use anyhow::{Context as _, Result, ensure};
 use conclave_client::Client;
 use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -52,16 +53,22 @@ pub(super) struct GoodClient {
 }
 
 impl GoodClient {
-    pub(super) fn start(cluster: &Cluster) -> Result<Self> {
+    pub(super) fn start(cluster: &Cluster, bearer: &Bearer) -> Result<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let client = cluster.client("app")?;
-        let credentials = cluster.layout().principal("app")?;
-        let network = BareTls::new(&cluster.layout().pki().ca(), Some(&credentials))?;
-        let address = cluster.layout().api(1).to_owned();
+        let layout = cluster.layout();
+        let (ca, credentials) = (layout.pki().ca(), layout.principal("app")?);
+        let newcomer = Newcomer {
+            network: Arc::new(BareTls::new(&ca, Some(&credentials))?),
+            api: layout.api(1).to_owned(),
+            ca,
+            web: layout.web(1).to_owned(),
+            bearer: bearer.clone(),
+        };
         Ok(Self {
             begun: Instant::now(),
             calls: tokio::spawn(call(client, is_over.clone())),
-            newcomers: tokio::spawn(knock(Arc::new(network), address, is_over.clone())),
+            newcomers: tokio::spawn(newcomer.knock(is_over.clone())),
             is_over,
         })
     }
@@ -117,28 +124,47 @@ async fn call(client: Client, is_over: Arc<AtomicBool>) -> Calls {
     }
 }
 
-/// Newcomers with a valid certificate, each on a new connection.
-async fn knock(
+/// Has a valid certificate and a valid credential, and opens a new connection for each call.
+struct Newcomer {
     network: Arc<BareTls>,
-    address: String,
-    is_over: Arc<AtomicBool>,
-) -> (u64, Failures) {
-    let (mut came_in, mut turned_away) = (0, BTreeMap::new());
-    while !is_over.load(Ordering::Relaxed) {
-        let attempt = async {
-            let mut client = CryptoServiceClient::new(channel(network.clone(), &address)?);
-            client.encrypt(requests::encrypt(KEY, b"x")).await?;
-            anyhow::Ok(())
-        };
-        match timeout(NEWCOMER_PATIENCE, attempt).await {
-            Ok(Ok(())) => came_in += 1,
-            Ok(Err(error)) => *turned_away.entry(error.to_string()).or_default() += 1,
-            Err(_) => {
-                let text = "no answer in time".to_owned();
-                *turned_away.entry(text).or_default() += 1;
+    api: String,
+    ca: PathBuf,
+    web: String,
+    bearer: Bearer,
+}
+
+impl Newcomer {
+    async fn knock(self, is_over: Arc<AtomicBool>) -> (u64, Failures) {
+        let (mut came_in, mut turned_away) = (0, BTreeMap::new());
+        while !is_over.load(Ordering::Relaxed) {
+            let attempt = async {
+                tokio::try_join!(self.call(), self.pass(Door::Aws), self.pass(Door::Vault))
+            };
+            match timeout(NEWCOMER_PATIENCE, attempt).await {
+                Ok(Ok(_)) => came_in += 1,
+                Ok(Err(error)) => *turned_away.entry(error.to_string()).or_default() += 1,
+                Err(_) => {
+                    let text = "no answer in time".to_owned();
+                    *turned_away.entry(text).or_default() += 1;
+                }
             }
+            sleep(NEWCOMER_PACE).await;
         }
-        sleep(NEWCOMER_PACE).await;
+        (came_in, turned_away)
     }
-    (came_in, turned_away)
+
+    async fn call(&self) -> Result<()> {
+        let mut client = CryptoServiceClient::new(channel(self.network.clone(), &self.api)?);
+        client.encrypt(requests::encrypt(KEY, b"x")).await?;
+        Ok(())
+    }
+
+    async fn pass(&self, door: Door) -> Result<()> {
+        let mut connection = WebConnection::open(&self.ca, &self.web).await?;
+        let answer = connection
+            .ask(&self.bearer.encrypt(door, KEY, b"x"))
+            .await?;
+        ensure!(answer.status == 200, "{door:?}: {answer:?}");
+        Ok(())
+    }
 }

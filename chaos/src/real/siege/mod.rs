@@ -16,6 +16,7 @@ mod peers;
 mod report;
 mod streams;
 mod target;
+mod web;
 
 pub use attack::Attack;
 pub use attacker::{Tally, attack};
@@ -74,7 +75,7 @@ async fn measure(
     length: Duration,
 ) -> Result<Measured> {
     let watch = Watch::begin(cluster)?;
-    let good = GoodClient::start(cluster)?;
+    let good = GoodClient::start(cluster, &target.good_bearer)?;
     let mut broken = Vec::new();
     let tally = run_attacker(target, attack, length).await;
     let tally = tally.unwrap_or_else(|error| {

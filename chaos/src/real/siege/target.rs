@@ -4,7 +4,7 @@ use super::certificates::Bad;
 use super::peers::THIEF;
 use super::{good, heavy};
 use crate::real::every_call;
-use crate::real::{Cluster, Credentials, NODES, Options, requests};
+use crate::real::{Bearer, Cluster, Credentials, NODES, Options, requests};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,6 +16,8 @@ pub struct Target {
     pub api: Vec<String>,
     /// The nodes' addresses for other nodes.
     pub peer: Vec<String>,
+    /// The nodes' addresses for doors.
+    pub web: Vec<String>,
     pub cluster_id: [u8; 16],
     /// The authority's certificate.
     pub ca: PathBuf,
@@ -23,6 +25,10 @@ pub struct Target {
     pub stranger: Credentials,
     /// The certificate of an administrator of the keyring `eve`.
     pub tenant: Credentials,
+    /// The same administrator's credential.
+    pub(super) tenants_bearer: Bearer,
+    /// The good client's credential. The attacker uses it only with a wrong secret.
+    pub(super) good_bearer: Bearer,
     /// The certificate of node 3.
     pub node: Credentials,
     /// Examples of requests that name what belongs to the good client.
@@ -58,10 +64,13 @@ impl Target {
         let target = Self {
             api: NODES.map(|id| layout.api(id).to_owned()).collect(),
             peer: NODES.map(|id| layout.peer(id).to_owned()).collect(),
+            web: NODES.map(|id| layout.web(id).to_owned()).collect(),
             cluster_id: layout.cluster_id(),
             ca: layout.pki().ca(),
             stranger: layout.principal("stranger")?,
             tenant: layout.principal("eve")?,
+            tenants_bearer: Bearer::draw(&cluster, "eve", "eve").await?,
+            good_bearer: Bearer::draw(&cluster, "app", "demo").await?,
             node: Credentials {
                 key: node.with_extension("key"),
                 cert: node,
