@@ -116,7 +116,7 @@ def _hsm_share(this: Round) -> Sample:
 def _batch_share(this: Round) -> Sample:
     shape = replace(ONE_CALLER, batch=BATCH_ITEMS)
     items = this.items_max(shape)
-    ours, limit = this.conclave(replace(shape, batch=items)), this.limit("seal", MESSAGE)
+    ours, limit = this.conclave(replace(shape, batch=items)), this.limit("encrypt", MESSAGE)
     note = "" if items == BATCH_ITEMS else f"{items} items a call, since the API takes no {BATCH_ITEMS}"
     return Sample(_rate(ours), limit.calls_per_second, max(ours.others_percent, limit.others_percent), note)
 
