@@ -283,6 +283,7 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::ImportJobExpired { .. } => It::ImportJobUsed(id),
         It::ImportJobUsed(_) => It::Loan(LoanRefusal::NotLent(name)),
         It::Loan(LoanRefusal::NotLent(_)) => It::Loan(LoanRefusal::OtherMaterial(name)),
+        It::Loan(LoanRefusal::OtherMaterial(_)) => It::Loan(LoanRefusal::Guarded(name)),
         It::Loan(_) => It::ImportJobElsewhere {
             id,
             keyring: KeyringName::new("orders").expect("it is one"),

@@ -88,6 +88,7 @@ fn of_imports(reason: &str) -> Option<&'static str> {
             "make another import job and wrap the key with its public key, or let `conclave key import --material` do both"
         }
         "KEY_ORIGIN" => "`conclave key get` shows the origin of the key, which never changes",
+        "LOAN_GUARDED" => "keep the date, or ask for `conclave key remove-material`",
         "MATERIAL_MISMATCH" => "import the same material as in this key's first import",
         "IMPORT_JOB_PROTECTION" => {
             "give the same --protection to `conclave key import` and to `conclave import-job create`"

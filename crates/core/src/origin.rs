@@ -65,6 +65,10 @@ pub enum LoanRefusal {
         "key {0} had other material before: import the same material again, or create another key"
     )]
     OtherMaterial(KeyName),
+    #[error(
+        "an earlier date would remove the material of key {0} without the approvals that a removal needs"
+    )]
+    Guarded(KeyName),
 }
 
 impl Origin {
@@ -83,6 +87,7 @@ impl LoanRefusal {
         match self {
             Self::NotLent(_) | Self::Rotation(_) => "KEY_ORIGIN",
             Self::OtherMaterial(_) => "MATERIAL_MISMATCH",
+            Self::Guarded(_) => "LOAN_GUARDED",
         }
     }
 }

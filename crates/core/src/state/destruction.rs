@@ -5,7 +5,7 @@ use super::keys::{describe, life_of};
 use super::writes::Answer;
 use super::{Place, State};
 use crate::access::Act;
-use crate::change::Change;
+use crate::change::{Change, ImportTarget};
 use crate::destruction::{Destroyed, Destruction};
 use crate::ids::{AuditSequence, NodeId, Revision, TimeMs, VersionNumber};
 use crate::key::Key;
@@ -67,8 +67,7 @@ impl State {
         };
         let needs_state = matches!(change, Change::RemoveMaterial { .. })
             || matches!(change, Change::ScheduleDestruction { name, version, .. } if is_in_service(name, *version));
-        let shortens =
-            matches!(change, Change::Import { target, .. } if self.shortens_loan(target));
+        let shortens = matches!(change, Change::Import { target: ImportTarget::Loan { name, loan, .. }, .. } if self.shortens_loan(name, loan));
         let destroy = shortens.then_some(Act::DestroyKey);
         destroy
             .into_iter()

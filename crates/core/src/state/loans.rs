@@ -6,7 +6,7 @@ use super::{Place, State};
 use crate::access::hexadecimal;
 use crate::audit::AuditRecord;
 use crate::backup::Replayed;
-use crate::change::{ImportTarget, REMOVE_MATERIAL};
+use crate::change::{Change, REMOVE_MATERIAL};
 use crate::ids::{AuditSequence, KeyId, TimeMs};
 use crate::key::{Key, KeyVersion, Material};
 use crate::lifecycle::KeyState;
@@ -35,14 +35,16 @@ impl State {
         if loan.until.is_some_and(|until| until <= now) {
             return Err(Refusal::Malformed(Malformation::LoanEnd));
         }
+        // An import has material, so it cannot wait as a proposal.
+        let removal = Change::RemoveMaterial { name: name.clone() };
+        if self.shortens_loan(name, loan) && !self.requirements(&removal).is_empty() {
+            return Err(LoanRefusal::Guarded(name.clone()).into());
+        }
         Ok(key)
     }
 
     /// Whether the key would lose its material earlier than without this import.
-    pub(super) fn shortens_loan(&self, target: &ImportTarget) -> bool {
-        let ImportTarget::Loan { name, loan, .. } = target else {
-            return false;
-        };
+    pub(super) fn shortens_loan(&self, name: &KeyName, loan: &Loan) -> bool {
         let key = self.key(name).filter(|it| has_material(it));
         let known = key.and_then(|it| it.info.fields().loan.as_deref());
         let end = |it: &Loan| it.until.unwrap_or(TimeMs(u64::MAX));

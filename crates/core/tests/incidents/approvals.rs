@@ -23,7 +23,7 @@ fn suspend() -> Change {
 }
 
 impl Cluster {
-    fn guarded() -> Self {
+    pub(crate) fn guarded() -> Self {
         let mut it = Self::with_rules(&[
             "allow lead admin,user on a",
             "allow dev user on a when label.env = dev",

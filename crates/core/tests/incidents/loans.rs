@@ -14,7 +14,7 @@ const NAME: &str = "a/lent";
 const HOUR_MS: u64 = 3_600_000;
 
 fn create_lent() -> Change {
-    let mut change = create(NAME, 1, None);
+    let mut change = create(NAME, 9, None);
     if let Change::CreateKey { spec, material, .. } = &mut change {
         spec.later.0.origin = Origin::Lent;
         **material = Wrapped::nothing().into();
@@ -64,7 +64,7 @@ impl Cluster {
             protection: Protection::Software,
             later: Later::default(),
         };
-        self.must("root", Change::CreateImportJob(Box::new(new)));
+        self.must(by, Change::CreateImportJob(Box::new(new)));
         let loan = Loan {
             fingerprint: [material; 32],
             until: until.map(TimeMs),
@@ -72,7 +72,7 @@ impl Cluster {
         };
         let target = ImportTarget::Loan {
             name: key(NAME),
-            id: KeyId([1; 16]),
+            id: KeyId([9; 16]),
             loan,
         };
         self.refusal(
@@ -215,6 +215,19 @@ fn an_earlier_date_needs_the_acts_of_a_removal() {
         assert_eq!(cluster.lend_as("ann", 7, until), refusal, "{until:?}");
     }
     assert_eq!(cluster.lend(7, Some(5_000)), None);
+}
+
+#[test]
+fn an_earlier_date_is_no_way_round_the_approvals_for_a_removal() {
+    let mut cluster = Cluster::guarded();
+    cluster.must("lead", create_lent());
+    assert_eq!(cluster.lend_as("lead", 7, Some(9_000)), None);
+    assert_eq!(cluster.refusal("lead", remove()), Some("APPROVAL_NEEDED"));
+    assert_eq!(
+        cluster.lend_as("lead", 7, Some(8_999)),
+        Some("LOAN_GUARDED")
+    );
+    assert_eq!(cluster.lend_as("lead", 7, None), None);
 }
 
 #[test]
