@@ -436,10 +436,7 @@ impl NodeContext {
         if matches!(write.change, Change::CreateKey { .. })
             && self.replica.get()?.with_state(State::level) >= Level::SECOND
         {
-            match self.pipeline.create_key(&asker, write.clone()).await {
-                Err(ServiceError::Refused(Refusal::Conflict)) => {}
-                answer => return answer,
-            }
+            return self.pipeline.create_key(&asker, write).await;
         }
         let command = Command::new(self.config.node, Body::Write(write));
         let turn = self.pipeline.turn_to_write(&asker, &command).await?;

@@ -129,8 +129,6 @@ struct Place {
     /// The command's random bytes.
     seed: [u8; 32],
     verify: Verify,
-    /// Whether other writes may have the same revision.
-    is_shared: bool,
 }
 
 impl State {
@@ -149,7 +147,6 @@ impl State {
             clock: command.time,
             seed: command.seed,
             verify,
-            is_shared: false,
         };
         let outcome = match command.body {
             Body::Form { cluster, admins } => self.form(place, cluster, admins, Level::FIRST),
@@ -184,7 +181,6 @@ impl State {
             clock: self.time,
             seed: [0; 32],
             verify: no_signatures,
-            is_shared: false,
         }
     }
 

@@ -100,10 +100,6 @@ impl State {
         let Some(rule) = rules.first().map(|it| Box::new((*it).clone())) else {
             return Ok(());
         };
-        if place.is_shared {
-            // The id of a proposal is its revision.
-            return Err(Refusal::Conflict);
-        }
         if let Some((id, earlier)) = self.find_proposal(requester, &write.change) {
             note.proposal = id.0;
             // The approvals may be enough by now, because a rule was removed.

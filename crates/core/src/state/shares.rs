@@ -262,7 +262,6 @@ mod tests {
                 time: TimeMs(1),
                 clock: TimeMs(1),
                 seed: [0; 32],
-                is_shared: false,
             };
             let write = Write {
                 request: RequestId([7; 16]),

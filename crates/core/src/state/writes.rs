@@ -81,10 +81,7 @@ impl State {
         if writes.len() > NEW_KEYS_PER_COMMAND_MAX || self.level < Level::SECOND {
             return Outcome::BatchRefused;
         }
-        let place = Place {
-            is_shared: true,
-            ..place
-        };
+        // A proposal is named by its revision, but `create` never needs approval.
         let create = |write: &Write| {
             if !matches!(write.change, Change::CreateKey { .. }) {
                 return Err(Refusal::Conflict);

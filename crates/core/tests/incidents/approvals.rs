@@ -3,7 +3,8 @@
 use crate::cluster::{Cluster, create, destroy, key, transition, who};
 use crate::new_keys::share;
 use crate::rules::{add, label, remove};
-use conclave_core::approval::{ApprovalRefusal as No, ApprovalStep, Export, Signature};
+use conclave_core::access::Act;
+use conclave_core::approval::{ACTS, ApprovalRefusal as No, ApprovalStep, Export, Signature};
 use conclave_core::members::{Member, Membership};
 use conclave_core::{
     Body, Change, KeyState, LogIndex, NodeId, Operation, ProposalId, Refusal, Transition,
@@ -104,6 +105,7 @@ fn a_shared_entry_is_no_way_round_the_approvals() {
         (98, "lead", create("a/new", 99, None)),
         (99, "lead", suspend()),
     ];
+    assert!(!ACTS.contains(&Act::CreateKey));
     assert_eq!(share(&mut cluster, writes), ["", "CONFLICT"]);
     assert_eq!(cluster.key_state("a/k"), KeyState::Active);
 }
