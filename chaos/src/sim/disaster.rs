@@ -170,7 +170,7 @@ impl Run {
             Some(
                 it.context()?
                     .seal
-                    .unsealed()
+                    .keys()
                     .ok()?
                     .checkpoint(old.audit().size(), &old.audit().root()),
             )

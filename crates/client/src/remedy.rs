@@ -105,7 +105,9 @@ fn of_imports(reason: &str) -> Option<&'static str> {
 /// Reasons about nodes and custodians.
 fn of_nodes(reason: &str) -> Option<&'static str> {
     Some(match reason {
-        "NODE_SEALED" => "have custodians run `conclave custody unseal`, or name another node",
+        "NODE_SEALED" => {
+            "name another node. If `conclave status` shows this one as sealed, have custodians run `conclave custody unseal`"
+        }
         "STATE_DIFFERS" => {
             "use another node; keep this one's disk for examination, and treat the node as lost (docs/operations.md)"
         }

@@ -297,8 +297,11 @@ impl NodeContext {
 
     /// The error says so if this node will never have keys.
     pub(crate) fn unsealed(&self) -> Result<Arc<Unsealed>, ServiceError> {
-        let keys = self.seal.unsealed();
-        keys.map_err(|sealed| self.check_takes_keys().err().unwrap_or(sealed))
+        self.seal.keys().or_else(|reason| {
+            self.check_takes_keys()?;
+            let node = self.config.node;
+            Err(ServiceError::Sealed { node, reason })
+        })
     }
 
     pub(crate) fn seal_state(&self, has_custody: bool) -> SealState {
@@ -314,7 +317,7 @@ impl NodeContext {
         replica: &Replica,
         deadline: Instant,
     ) -> Result<Arc<Unsealed>, ServiceError> {
-        let unsealed = self.seal.unsealed()?;
+        let unsealed = self.unsealed()?;
         self.check_state(replica, deadline).await?;
         self.check_root_key(replica, &unsealed)?;
         Ok(unsealed)

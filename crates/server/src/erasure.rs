@@ -47,7 +47,7 @@ pub(crate) async fn erase_destroyed(
 
 /// Removes versions without material from memory and from the HSM.
 fn forget(context: &NodeContext, replica: &Replica) {
-    let Ok(unsealed) = context.seal.unsealed() else {
+    let Ok(unsealed) = context.unsealed() else {
         return;
     };
     let forgotten = replica.with_state(|state| {

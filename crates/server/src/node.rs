@@ -176,7 +176,7 @@ impl NodeContext {
         stopping: watch::Receiver<bool>,
     ) -> Self {
         Self {
-            seal: Seal::new(config.node),
+            seal: Seal::new(),
             watch: Watch::new(&env, &config),
             refusals: Refusals::new(pipeline.clone(), slot.clone(), config.node),
             pipeline,
@@ -215,7 +215,7 @@ impl NodeContext {
 
     /// An unsealed node derives the key itself. A sealed one reads it in the state.
     fn login_authority(&self) -> Option<[u8; 32]> {
-        let own = self.seal.unsealed().ok().map(|it| it.login_authority());
+        let own = self.unsealed().ok().map(|it| it.login_authority());
         own.or_else(|| self.replica.any()?.with_state(State::login_authority))
     }
 

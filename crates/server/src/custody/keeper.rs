@@ -36,7 +36,6 @@ pub(crate) async fn submit(
     let custody = replica.with_state(|state| state.custody().cloned());
     let custody = custody.expect("the caller is one of its custodians");
     if context
-        .seal
         .unsealed()
         .is_ok_and(|keys| keys.generation() >= custody.generation)
     {
@@ -276,7 +275,7 @@ pub(super) async fn open(
         return Ok(());
     }
     clear_hsm(context).await;
-    context.seal.unsealed().map(drop)
+    context.unsealed().map(drop)
 }
 
 /// Unseals the node with the KEKs that are still on the token after a restart, if residency is `token`. Destroys these

@@ -258,7 +258,7 @@ impl Passage<'_> {
             node: NodeState {
                 is_initialized: replica
                     .is_some_and(|it| it.with_state(|state| state.custody().is_some())),
-                is_sealed: self.context.seal.unsealed().is_err(),
+                is_sealed: self.context.unsealed().is_err(),
             },
         }
     }

@@ -125,7 +125,7 @@ async fn seal_if_lost(context: &NodeContext) {
     let Ok(_turn) = context.seal.turn.try_lock() else {
         return;
     };
-    let (Ok(keys), Ok(replica)) = (context.seal.unsealed(), context.replica.get()) else {
+    let (Ok(keys), Ok(replica)) = (context.unsealed(), context.replica.get()) else {
         return;
     };
     let (set, health) = (keys.set(), keys.check_hsm().await);

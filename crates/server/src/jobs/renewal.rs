@@ -61,7 +61,7 @@ async fn follow(context: &NodeContext, replica: &Replica) -> Result<(), ServiceE
     let Some((custody, wrapping, is_awaited)) = replica.with_state(look) else {
         return Ok(());
     };
-    match context.seal.unsealed() {
+    match context.unsealed() {
         Ok(keys) if keys.generation() == custody.generation => {
             keys.follow(&custody, wrapping).await?;
         }
@@ -125,7 +125,7 @@ impl Job {
         if self.seen != renewal {
             (self.seen, self.since) = (renewal, Instant::now());
         }
-        let (Some(_), Some(kek), Ok(keys)) = (&self.seen, kek, context.seal.unsealed()) else {
+        let (Some(_), Some(kek), Ok(keys)) = (&self.seen, kek, context.unsealed()) else {
             (self.works, self.after, self.has_failed) = (false, None, false);
             return Ok(TICK_INTERVAL);
         };

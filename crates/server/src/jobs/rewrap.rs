@@ -78,7 +78,7 @@ fn weight(data_key: &DataKey) -> usize {
 impl Job {
     /// Does a part of the work, and returns how long to rest.
     async fn turn(&mut self, context: &NodeContext) -> Duration {
-        let (Ok(replica), Ok(_)) = (context.replica.get(), context.seal.unsealed()) else {
+        let (Ok(replica), Ok(_)) = (context.replica.get(), context.unsealed()) else {
             return TICK_INTERVAL;
         };
         let left = replica.with_state(State::all_rewraps_left);
@@ -126,7 +126,7 @@ impl Job {
     }
 
     async fn rewrap(&mut self, context: &NodeContext, batch: Batch) -> Result<(), ServiceError> {
-        let unsealed = context.seal.unsealed()?;
+        let unsealed = context.unsealed()?;
         let (entropy, versions) = (&*context.env.entropy, (&batch.from, &batch.to));
         let mut items = Vec::with_capacity(batch.data_keys.len());
         for (id, data_key) in &batch.data_keys {

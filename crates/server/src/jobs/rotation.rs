@@ -50,7 +50,7 @@ impl NextVersion {
             algorithm,
             protection,
         } = self;
-        let unsealed = context.seal.unsealed()?;
+        let unsealed = context.unsealed()?;
         let material = unsealed
             .generate(&context.env, (id, version), algorithm, protection, asker)
             .await?;
@@ -83,7 +83,7 @@ pub(crate) async fn rotate_due_keys(
     mut stopping: watch::Receiver<bool>,
 ) {
     while pause(&mut stopping, TICK_INTERVAL).await {
-        let (Ok(replica), Ok(_)) = (context.replica.get(), context.seal.unsealed()) else {
+        let (Ok(replica), Ok(_)) = (context.replica.get(), context.unsealed()) else {
             continue;
         };
         for next in due_now(&replica, of_primes) {

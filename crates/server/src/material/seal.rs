@@ -2,8 +2,6 @@
 
 use super::Unsealed;
 use super::attempt::Attempt;
-use crate::error::ServiceError;
-use conclave_core::NodeId;
 use conclave_env::HsmError;
 use conclave_proto::v1::SealState;
 use parking_lot::{Mutex, RwLock};
@@ -20,7 +18,6 @@ enum State {
 pub(crate) struct Closings(pub(crate) u64);
 
 pub struct Seal {
-    node: NodeId,
     state: RwLock<State>,
     pub(crate) attempt: Mutex<Option<Attempt>>,
     /// The shares that approve a handover. They never count for an unseal.
@@ -36,12 +33,11 @@ pub struct Seal {
 }
 
 impl Seal {
-    pub fn new(node: NodeId) -> Self {
+    pub(crate) fn new() -> Self {
         let state = State::Sealed {
             reason: "the node was started".to_owned(),
         };
         Self {
-            node,
             state: RwLock::new(state),
             attempt: Mutex::new(None),
             approvals: Mutex::new(None),
@@ -57,15 +53,12 @@ impl Seal {
         *self.closings.lock().await
     }
 
-    /// The keys of an unsealed node. Whoever holds them when the node is sealed may finish the current work, but the
-    /// HSM handles no longer work.
-    pub fn unsealed(&self) -> Result<Arc<Unsealed>, ServiceError> {
+    /// The keys of an unsealed node, or why the node is sealed. Whoever holds the keys when the node is sealed may finish the
+    /// current work, but the HSM handles no longer work.
+    pub fn keys(&self) -> Result<Arc<Unsealed>, String> {
         match &*self.state.read() {
             State::Unsealed(keys) => Ok(keys.clone()),
-            State::Sealed { reason } => Err(ServiceError::Sealed {
-                node: self.node,
-                reason: reason.clone(),
-            }),
+            State::Sealed { reason } => Err(reason.clone()),
         }
     }
 

@@ -25,7 +25,6 @@ pub(super) fn status(context: &NodeContext, caller: &PrincipalName) -> wire::Cus
         cluster_id: context.config.cluster.as_bytes().to_vec(),
         seal_reason: reason.unwrap_or_default(),
         needs_new_shares: context
-            .seal
             .unsealed()
             .is_ok_and(|keys| keys.generation().0 < replicated.generation),
         ..replicated

@@ -93,7 +93,7 @@ impl KeyApi {
         let mut id = [0; 16];
         context.env.entropy.fill(&mut id);
         let id = ImportJobId(id);
-        let unsealed = context.seal.unsealed()?;
+        let unsealed = context.unsealed()?;
         let [best, ..] = ImportMethod::ALL;
         let method = unsealed.import_method(method, protection);
         let mut new = NewImportJob {
@@ -224,10 +224,7 @@ impl KeyApi {
             let material = self.material(caller, job, &place, (&wrapped, has_aes_key));
             let material = material.await?;
             if let ImportTarget::Loan { loan, .. } = &mut place.target {
-                loan.fingerprint = context
-                    .seal
-                    .unsealed()?
-                    .fingerprint(place.bound, &material)?;
+                loan.fingerprint = context.unsealed()?.fingerprint(place.bound, &material)?;
             }
             match context.write(caller, change(place.target, material)).await {
                 Err(ServiceError::Refused(Refusal::Conflict)) => {}
@@ -256,7 +253,7 @@ impl KeyApi {
             Asked::Key(spec) => {
                 let mut id = [0; 16];
                 context.env.entropy.fill(&mut id);
-                let set = context.seal.unsealed()?.set();
+                let set = context.unsealed()?.set();
                 let (id, spec) = (KeyId(id), (**spec).clone());
                 let bound = ImportPlace {
                     id,
@@ -331,7 +328,7 @@ impl KeyApi {
         let Some((job, private)) = job.and_then(|job| Some((job.clone(), job.wrapped?))) else {
             return Ok(Wrapped::nothing().into());
         };
-        let unsealed = context.seal.unsealed()?;
+        let unsealed = context.unsealed()?;
         let (asker, private) = (&caller.asker(), &private);
         if job.protection == Protection::Hsm {
             let material =

@@ -27,7 +27,7 @@ impl KeyApi {
         let mut id = [0; 16];
         context.env.entropy.fill(&mut id);
         let id = KeyId(id);
-        let unsealed = context.seal.unsealed()?;
+        let unsealed = context.unsealed()?;
         let (algorithm, protection) = (spec.algorithm, spec.protection);
         let with = |material: Material| Change::CreateKey {
             spec: spec.clone(),
