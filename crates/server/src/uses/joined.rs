@@ -15,7 +15,7 @@ use conclave_core::Verdict;
 pub(crate) type Joined<A> = Vec<Option<Result<A, ServiceError>>>;
 
 impl NodeContext {
-    /// `it` has one item for each caller. Its operation must exist since the first level. `None` if all uses must run alone.
+    /// `it` has one item for each caller. `None` if all uses must run alone.
     pub(crate) async fn run_joined<U: Use, A>(
         &self,
         callers: &[&Caller],
@@ -24,9 +24,8 @@ impl NodeContext {
     ) -> Option<Joined<A>> {
         let first = *callers.first()?;
         let mut stopwatch = self.watch.begin_joined(callers)?;
-        let (unsealed, replica) = (self.unsealed().ok()?, self.replica.get().ok()?);
-        self.check_state(&replica, first.deadline).await.ok()?;
-        let (mut record, permit) = self.decide(&replica, first, &it, 0);
+        let (unsealed, replica) = self.get_ready(it.operation(), first).await.ok()?;
+        let (mut record, permit) = self.decide((&unsealed, &replica), first, &it, 0).ok()?;
         let permit = permit.ok()?;
         stopwatch.note_key(&record);
         stopwatch.lap(Stage::Decide);

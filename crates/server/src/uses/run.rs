@@ -16,6 +16,7 @@ use conclave_core::{
 use conclave_env::Env;
 use conclave_raft::Replica;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// One result for each item, in order.
 pub(crate) type Results<T> = Vec<Result<T, ServiceError>>;
@@ -138,6 +139,9 @@ fn count(items: usize) -> u32 {
     u32::try_from(items).unwrap_or(u32::MAX)
 }
 
+/// The record of a decision, and the permit or the refusal.
+type Decision<P> = (Box<UseRecord>, Result<P, ServiceError>);
+
 impl NodeContext {
     /// Runs the valid items of a call. Items of the same group become one use. `answer` turns a result into the answer for
     /// the caller.
@@ -215,21 +219,11 @@ impl NodeContext {
         mut it: U,
         stopwatch: &mut Stopwatch<'_>,
     ) -> Result<(Results<U::Made>, U::Permit), ServiceError> {
-        let needs = it.operation().since();
-        if needs > Level::FIRST {
-            self.replica
-                .get()?
-                .with_state(|state| state.check_level(needs))?;
-        }
         let mut has_caught_up = false;
         for round in 0..DECISIONS_MAX {
             self.step_in(caller)?;
-            let unsealed = self.unsealed()?;
-            let replica = self.replica.get()?;
-            self.check_state(&replica, caller.deadline).await?;
-            let (mut record, decided) = self.decide(&replica, caller, &it, round);
-            // After the decision: a state that has the key also has its ceremony.
-            self.check_root_key(&replica, &unsealed)?;
+            let (unsealed, replica) = self.get_ready(it.operation(), caller).await?;
+            let (mut record, decided) = self.decide((&unsealed, &replica), caller, &it, round)?;
             stopwatch.note_key(&record);
             stopwatch.lap(Stage::Decide);
             if let Err(unknown @ (ServiceError::UnknownKeyId | ServiceError::UnknownDataKey(_))) =
@@ -265,14 +259,29 @@ impl NodeContext {
         Err(ServiceError::Contended)
     }
 
-    /// Decides on this node's state. The record says what the decision has read.
+    /// Checks that this node may serve the operation at all.
+    pub(super) async fn get_ready(
+        &self,
+        operation: Operation,
+        caller: &Caller,
+    ) -> Result<(Arc<Unsealed>, Replica), ServiceError> {
+        if operation.since() > Level::FIRST {
+            let replica = self.replica.get()?;
+            replica.with_state(|state| state.check_level(operation.since()))?;
+        }
+        let (unsealed, replica) = (self.unsealed()?, self.replica.get()?);
+        self.check_state(&replica, caller.deadline).await?;
+        Ok((unsealed, replica))
+    }
+
+    /// Decides on this node's state. The record says what the decision has read. The outer error is a failure of this node.
     pub(super) fn decide<U: Use>(
         &self,
-        replica: &Replica,
+        (unsealed, replica): (&Unsealed, &Replica),
         caller: &Caller,
         it: &U,
         round: u32,
-    ) -> (Box<UseRecord>, Result<U::Permit, ServiceError>) {
+    ) -> Result<Decision<U::Permit>, ServiceError> {
         let mut record = blank_record(caller, it.operation());
         record.count = count(it.count());
         let decided = replica.with_state(|state| {
@@ -289,7 +298,9 @@ impl NodeContext {
             })?;
             Ok(permit)
         });
-        (record, decided)
+        // After the decision: a state that has the key also has its ceremony.
+        self.check_root_key(replica, unsealed)?;
+        Ok((record, decided))
     }
 
     /// Items that succeeded share one record, and items that were refused share another. Returns false if the use must
