@@ -304,6 +304,11 @@ impl NodeContext {
         })
     }
 
+    /// The level of the cluster, as far as this node knows.
+    pub(crate) fn level(&self) -> Result<Level, ServiceError> {
+        Ok(self.replica.get()?.with_state(State::level))
+    }
+
     pub(crate) fn seal_state(&self, has_custody: bool) -> SealState {
         if self.seal.reason().is_some() && self.why_keyless().is_some() {
             return SealState::Keyless;
@@ -436,9 +441,7 @@ impl NodeContext {
             principal,
             deadline,
         };
-        if matches!(write.change, Change::CreateKey { .. })
-            && self.replica.get()?.with_state(State::level) >= Level::SECOND
-        {
+        if matches!(write.change, Change::CreateKey { .. }) && self.level()? >= Level::SECOND {
             return self.pipeline.create_key(&asker, write).await;
         }
         let command = Command::new(self.config.node, Body::Write(write));

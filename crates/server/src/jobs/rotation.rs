@@ -7,33 +7,24 @@ use crate::limits::{
     MATERIAL_PATIENCE, ROTATION_GRACE, ROTATION_PATIENCE, ROTATIONS_EXAMINED_MAX,
     ROTATIONS_PER_TURN_MAX, TICK_INTERVAL,
 };
-use crate::material::is_made_of_primes;
+use crate::material::{VersionPlace, is_made_of_primes};
 use crate::stopping::pause;
-use conclave_core::{
-    Algorithm, Change, Key, KeyId, KeyName, Protection, Refusal, TimeMs, VersionNumber, Wrapped,
-};
+use conclave_core::{Change, Key, KeyId, KeyName, Level, Refusal, TimeMs, VersionNumber, Wrapped};
 use conclave_raft::{Replica, Role};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The fields that the material of a key's next version is bound to.
 pub(crate) struct NextVersion {
     name: KeyName,
-    id: KeyId,
-    version: VersionNumber,
-    algorithm: Algorithm,
-    protection: Protection,
+    place: VersionPlace,
 }
 
 impl NextVersion {
-    pub(crate) fn of(key: &Key) -> Self {
+    pub(crate) fn of(key: &Key, level: Level) -> Self {
         Self {
             name: key.info.name.clone(),
-            id: key.info.id,
-            version: key.next_version(),
-            algorithm: key.info.algorithm,
-            protection: key.info.protection,
+            place: VersionPlace::next(key, level),
         }
     }
 
@@ -43,21 +34,13 @@ impl NextVersion {
         context: &NodeContext,
         asker: &Asker,
     ) -> Result<Change, ServiceError> {
-        let Self {
-            name,
-            id,
-            version,
-            algorithm,
-            protection,
-        } = self;
+        let Self { name, place } = self;
         let unsealed = context.unsealed()?;
-        let material = unsealed
-            .generate(&context.env, (id, version), algorithm, protection, asker)
-            .await?;
+        let material = unsealed.generate(&context.env, place, asker).await?;
         Ok(Change::RotateKey {
             name,
-            id,
-            version,
+            id: place.id,
+            version: place.version,
             material: Box::new(material),
         })
     }
@@ -117,7 +100,7 @@ fn due_now(replica: &Replica, of_primes: bool) -> Vec<NextVersion> {
         let due = state.due_rotations(at).take(ROTATIONS_EXAMINED_MAX);
         due.filter(|key| is_made_of_primes(key.info.algorithm) == of_primes)
             .take(ROTATIONS_PER_TURN_MAX)
-            .map(NextVersion::of)
+            .map(|key| NextVersion::of(key, state.level()))
             .collect()
     })
 }

@@ -1,12 +1,12 @@
 //! Makes the material of new key versions.
 
 use super::pairs::PairKind;
-use super::{Unsealed, pair_inside, random};
+use super::{Unsealed, VersionPlace, pair_inside, random};
 use crate::callers::parallel::turn_at_primes;
 use crate::callers::{Asker, Turn};
 use crate::error::ServiceError;
 use crate::limits::HSM_PLACES_LONG;
-use conclave_core::{Algorithm, KeyId, Later, Material, Protection, VersionNumber};
+use conclave_core::{Algorithm, Later, Material, Protection};
 use conclave_crypto::KeyMaterial;
 use conclave_env::Env;
 
@@ -33,13 +33,12 @@ impl Unsealed {
     pub(crate) async fn generate(
         &self,
         env: &Env,
-        (id, number): (KeyId, VersionNumber),
-        algorithm: Algorithm,
-        protection: Protection,
+        place: VersionPlace,
         asker: &Asker,
     ) -> Result<Material, ServiceError> {
+        let (algorithm, protection) = (place.algorithm, place.protection);
         let turn = self.turn_to_draw(algorithm, asker).await?;
-        let binding = self.binding(id, number, algorithm, protection);
+        let binding = self.new_binding(place);
         let entropy = &*env.entropy;
         let mut public = None;
         let wrapped = match (protection, PairKind::of(algorithm)) {

@@ -2,7 +2,7 @@
 
 use super::receiving::{self, receiving_kind};
 use super::signing::{failed, signing_kind};
-use super::{ImportPlace, Unsealed, VersionRef, random};
+use super::{Unsealed, VersionPlace, VersionRef, random};
 use crate::callers::Asker;
 use crate::callers::parallel::{self, turn_at_primes};
 use crate::error::ServiceError;
@@ -108,7 +108,7 @@ impl Unsealed {
     /// The same for all imports of the same material into this place, and useless without the integrity key.
     pub(crate) fn fingerprint(
         &self,
-        place: ImportPlace,
+        place: VersionPlace,
         material: &Material,
     ) -> Result<[u8; 32], ServiceError> {
         let binding = self.binding(place.id, place.version, place.algorithm, place.protection);
@@ -128,18 +128,18 @@ impl Unsealed {
     }
 
     /// Converts and wraps imported material for a version.
-    pub fn take_in(
+    pub(crate) fn take_in(
         &self,
         env: &Env,
-        (id, number): (KeyId, VersionNumber),
-        algorithm: Algorithm,
+        place: VersionPlace,
         key: &PrivateMaterial,
     ) -> Result<Material, ServiceError> {
+        let algorithm = place.algorithm;
         let invalid = || ServiceError::WrappedKeyInvalid {
             algorithm: algorithm.as_str(),
             takes: takes(algorithm, Protection::Software),
         };
-        let binding = self.binding(id, number, algorithm, Protection::Software);
+        let binding = self.new_binding(place);
         let pair = if let Some(kind) = signing_kind(algorithm) {
             Some(signing_pair(kind, key))
         } else {
@@ -173,7 +173,8 @@ impl Unsealed {
         wrapped.map_err(|error| ServiceError::invalid("public_key", error))
     }
 
-    /// The material of a version at protection SOFTWARE, in the form that other systems read.
+    /// The material of a version at protection SOFTWARE, in the form that other systems read. Material that is locked in
+    /// counts as tampered with, because somebody must have changed its key's row.
     pub fn give_out(&self, version: VersionRef<'_>) -> Result<PrivateMaterial, ServiceError> {
         let tampered = || ServiceError::Tampered {
             key: version.name.to_string(),
@@ -182,7 +183,7 @@ impl Unsealed {
         let (id, number, algorithm) = (version.id, version.number, version.algorithm);
         let binding = self.binding(id, number, algorithm, Protection::Software);
         let stored = self
-            .unwrap(&binding, version.wrapped)?
+            .unwrap_exactly(&binding, version.wrapped)?
             .ok_or_else(tampered)?;
         let encoded = match (signing_kind(algorithm), receiving_kind(algorithm)) {
             (Some(kind), _) => Some(kind),

@@ -1,29 +1,17 @@
 //! Imports key material straight into the HSM. No node ever has this material in clear.
 
 use super::imports::takes;
-use super::{Unsealed, finish, pair_inside};
+use super::{Unsealed, VersionPlace, finish, pair_inside};
 use crate::callers::{Asker, Turn};
 use crate::error::ServiceError;
 use crate::limits::HSM_PLACES_LONG;
-use conclave_core::{
-    Algorithm, ImportJob, ImportJobId, ImportMethod, KeyId, Later, Material, Protection,
-    VersionNumber, Wrapped,
-};
+use conclave_core::{ImportJob, ImportJobId, ImportMethod, Later, Material, Protection, Wrapped};
 use conclave_env::{Env, HsmError, HsmKeyKind};
 
 /// The kind of HSM key that unwraps with a method.
 fn transport(method: ImportMethod) -> HsmKeyKind {
     let (size, hash) = method.rsa();
     HsmKeyKind::RsaUnwrap(size, hash)
-}
-
-/// The place that imported material is bound to.
-#[derive(Clone, Copy)]
-pub(crate) struct ImportPlace {
-    pub id: KeyId,
-    pub version: VersionNumber,
-    pub algorithm: Algorithm,
-    pub protection: Protection,
 }
 
 impl Unsealed {
@@ -82,7 +70,7 @@ impl Unsealed {
         (id, job): (ImportJobId, &ImportJob),
         private: &Wrapped,
         wrapped: &[u8],
-        place: ImportPlace,
+        place: VersionPlace,
         asker: &Asker,
     ) -> Result<Material, ServiceError> {
         let algorithm = place.algorithm;
@@ -122,7 +110,7 @@ impl Unsealed {
             takes: takes(algorithm, Protection::Hsm),
         };
         let imported = imported.map_err(|e| if is_refused(&e) { invalid() } else { e.into() })?;
-        let binding = self.binding(place.id, place.version, algorithm, Protection::Hsm);
+        let binding = self.new_binding(place);
         Ok(Material {
             wrapped: self.wrap_inside(
                 &*env.entropy,

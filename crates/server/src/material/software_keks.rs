@@ -2,6 +2,7 @@
 //! its keys, but a node can replace this outer layer. While the KEK is rotated, a node has two (docs/adr/0027).
 
 use super::keks::unwrap_checked;
+use super::place::locked_in;
 use super::{SOFTWARE_KEK, Unsealed, bind_public, keep_from_swap, signing};
 use crate::error::ServiceError;
 use conclave_core::{Custody, KekNumber, KeyInfo, VersionNumber, Wrapped};
@@ -69,8 +70,30 @@ impl Unsealed {
         })
     }
 
-    /// `None` if somebody has changed the material or its place.
+    /// `None` if somebody has changed the material, or moved it to another key or version.
     pub(super) fn unwrap(
+        &self,
+        binding: &Binding<'_>,
+        wrapped: &Wrapped,
+    ) -> Result<Option<PrivateMaterial>, ServiceError> {
+        Ok(self.unwrap_either(binding, wrapped)?.map(|(_, it)| it))
+    }
+
+    /// Unwraps material whether it is locked in or not, and says which binding it has.
+    fn unwrap_either<'a>(
+        &self,
+        binding: &Binding<'a>,
+        wrapped: &Wrapped,
+    ) -> Result<Option<(Binding<'a>, PrivateMaterial)>, ServiceError> {
+        for binding in locked_in(binding).into_iter().chain([*binding]) {
+            if let Some(material) = self.unwrap_exactly(&binding, wrapped)? {
+                return Ok(Some((binding, material)));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn unwrap_exactly(
         &self,
         binding: &Binding<'_>,
         wrapped: &Wrapped,
@@ -119,10 +142,10 @@ impl Unsealed {
             version: number.0,
         };
         let binding = self.binding(key.id, number, key.algorithm, key.protection);
-        let material = self.unwrap(&binding, old)?.ok_or_else(tampered)?;
+        let (binding, material) = self.unwrap_either(&binding, old)?.ok_or_else(tampered)?;
         let new = self.wrap(entropy, &binding, material.expose())?;
         // The new blob replaces the only copy of the key.
-        self.unwrap(&binding, &new)?.ok_or_else(tampered)?;
+        self.unwrap_exactly(&binding, &new)?.ok_or_else(tampered)?;
         Ok(Wrapped {
             tag: old.tag.clone(),
             ..new

@@ -5,7 +5,7 @@ use super::key::KeyApi;
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
 use crate::limits::{IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX};
-use crate::material::ImportPlace;
+use crate::material::VersionPlace;
 use crate::time::timestamp;
 use conclave_core::{
     Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
@@ -77,7 +77,7 @@ enum Asked {
 /// The place that material is bound to.
 struct Place {
     target: ImportTarget,
-    bound: ImportPlace,
+    bound: VersionPlace,
 }
 
 impl KeyApi {
@@ -255,12 +255,7 @@ impl KeyApi {
                 context.env.entropy.fill(&mut id);
                 let set = context.unsealed()?.set();
                 let (id, spec) = (KeyId(id), (**spec).clone());
-                let bound = ImportPlace {
-                    id,
-                    version: VersionNumber(1),
-                    algorithm: spec.algorithm,
-                    protection: spec.protection,
-                };
+                let bound = VersionPlace::first(id, &spec, context.level()?);
                 let target = ImportTarget::Key { spec, id, set };
                 Ok(Place { target, bound })
             }
@@ -271,7 +266,7 @@ impl KeyApi {
                 Ok(Place { target, bound })
             }
             Asked::Loan(name, until) => {
-                let bound = ImportPlace {
+                let bound = VersionPlace {
                     version: VersionNumber(1),
                     ..self.next_version(name)?
                 };
@@ -286,21 +281,16 @@ impl KeyApi {
         }
     }
 
-    fn next_version(&self, name: &KeyName) -> Result<ImportPlace, ServiceError> {
-        let found = self.0.replica.get()?.with_state(|state| {
-            state.key(name).map(|key| ImportPlace {
-                id: key.info.id,
-                version: key.next_version(),
-                algorithm: key.info.algorithm,
-                protection: key.info.protection,
-            })
-        });
+    fn next_version(&self, name: &KeyName) -> Result<VersionPlace, ServiceError> {
+        let next = |state: &State| Some(VersionPlace::next(state.key(name)?, state.level()));
+        let found = self.0.replica.get()?.with_state(next);
         // A caller without permission must not learn whether the key exists, so `apply` decides.
-        Ok(found.unwrap_or(ImportPlace {
+        Ok(found.unwrap_or(VersionPlace {
             id: KeyId::default(),
             version: VersionNumber(1),
             algorithm: Algorithm::Aes256Gcm,
             protection: Protection::Software,
+            is_locked_in: false,
         }))
     }
 
@@ -341,7 +331,6 @@ impl KeyApi {
             algorithm: bound.algorithm.as_str(),
             takes: crate::material::takes(bound.algorithm, bound.protection),
         })?;
-        let (algorithm, bound) = (bound.algorithm, (bound.id, bound.version));
-        unsealed.take_in(&context.env, bound, algorithm, &opened)
+        unsealed.take_in(&context.env, bound, &opened)
     }
 }

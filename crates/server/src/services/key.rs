@@ -6,9 +6,9 @@ use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
+use crate::material::VersionPlace;
 use conclave_core::{
-    Act, Change, Denial, KeyId, Material, Origin, Refusal, Transition, VersionNumber, Wrapped,
-    Written,
+    Act, Change, Denial, KeyId, Material, Origin, Refusal, Transition, Wrapped, Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -28,7 +28,6 @@ impl KeyApi {
         context.env.entropy.fill(&mut id);
         let id = KeyId(id);
         let unsealed = context.unsealed()?;
-        let (algorithm, protection) = (spec.algorithm, spec.protection);
         let with = |material: Material| Change::CreateKey {
             spec: spec.clone(),
             id,
@@ -42,9 +41,12 @@ impl KeyApi {
         let change = if spec.later.0.origin == Origin::Lent {
             asked
         } else {
-            let (place, by) = ((id, VersionNumber(1)), &caller.asker());
-            let material = unsealed.generate(&context.env, place, algorithm, protection, by);
-            with(material.await?)
+            let place = VersionPlace::first(id, &spec, context.level()?);
+            with(
+                unsealed
+                    .generate(&context.env, place, &caller.asker())
+                    .await?,
+            )
         };
         match context.write(caller, change).await {
             Err(ServiceError::Refused(Refusal::Conflict)) => Err(context.root_key_replaced()),
@@ -67,7 +69,8 @@ impl KeyApi {
         }
         for _ in 0..WRITE_CONFLICTS_MAX {
             let replica = context.replica.get()?;
-            let next = replica.with_state(|state| state.key(&name).map(NextVersion::of));
+            let next =
+                replica.with_state(|state| Some(NextVersion::of(state.key(&name)?, state.level())));
             let change = match next {
                 Some(next) => next.make(context, &caller.asker()).await?,
                 // `apply` answers that there is no such key, or a conflict if only this node does not know it yet.

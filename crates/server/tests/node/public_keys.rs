@@ -6,6 +6,22 @@ use conclave_proto::v1::{self as wire, sign_request};
 use std::ops::Bound::Unbounded;
 use tonic::{Code, Status};
 
+const STATE: Database = Database {
+    name: "state",
+    tables: &["versions", "imports", "keys"],
+};
+
+/// The table, the key and the value of the first row of a stopped node that contains these bytes.
+pub(crate) fn row_with(world: &World, part: &[u8]) -> (&'static str, Vec<u8>, Vec<u8>) {
+    let state = world.storage.open(STATE).unwrap();
+    let mut rows = STATE.tables.iter().flat_map(|table| {
+        let rows = state.scan(table, Unbounded, Unbounded, 100).unwrap();
+        rows.into_iter().map(move |(key, row)| (*table, key, row))
+    });
+    rows.find(|(.., row)| row.windows(part.len()).any(|it| it == part))
+        .unwrap()
+}
+
 async fn sign(world: &World, name: &str) -> Result<Vec<u8>, Status> {
     let request = wire::SignRequest {
         key: name.to_owned(),
@@ -22,19 +38,9 @@ async fn sign(world: &World, name: &str) -> Result<Vec<u8>, Status> {
 
 /// Puts one public key in the place of another in the node's storage.
 pub(crate) fn replace(world: &World, old: &[u8], new: &[u8]) {
-    let tables = &["versions", "imports"];
-    let state = world.storage.open(Database {
-        name: "state",
-        tables,
-    });
-    let state = state.unwrap();
-    let rows = tables.iter().flat_map(|table| {
-        let rows = state.scan(table, Unbounded, Unbounded, 100).unwrap();
-        rows.into_iter().map(move |(key, row)| (*table, key, row))
-    });
-    let place = |row: &[u8]| row.windows(old.len()).position(|window| window == old);
-    let mut found = rows.filter_map(|(table, key, row)| Some((table, key, place(&row)?, row)));
-    let (table, key, at, mut row) = found.next().unwrap();
+    let (table, key, mut row) = row_with(world, old);
+    let at = row.windows(old.len()).position(|it| it == old).unwrap();
+    let state = world.storage.open(STATE).unwrap();
     row[at..][..new.len()].copy_from_slice(new);
     let mut batch = Batch::new();
     batch.put(table, key, row);

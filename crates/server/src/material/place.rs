@@ -1,0 +1,54 @@
+//! What the material of a new version is bound to (docs/format/wrap.md).
+
+use super::Unsealed;
+use conclave_core::{Algorithm, Key, KeyId, KeySpec, Level, Protection, VersionNumber};
+use conclave_crypto::Binding;
+
+#[derive(Clone, Copy)]
+pub(crate) struct VersionPlace {
+    pub id: KeyId,
+    pub version: VersionNumber,
+    pub algorithm: Algorithm,
+    pub protection: Protection,
+    /// Whether the binding forbids an export. Nodes before level 2 cannot unwrap such material.
+    pub is_locked_in: bool,
+}
+
+impl VersionPlace {
+    pub(crate) fn first(id: KeyId, spec: &KeySpec, level: Level) -> Self {
+        Self {
+            id,
+            version: VersionNumber(1),
+            algorithm: spec.algorithm,
+            protection: spec.protection,
+            is_locked_in: !spec.exportable && level >= Level::SECOND,
+        }
+    }
+
+    pub(crate) fn next(key: &Key, level: Level) -> Self {
+        Self {
+            id: key.info.id,
+            version: key.next_version(),
+            algorithm: key.info.algorithm,
+            protection: key.info.protection,
+            is_locked_in: !key.info.exportable && level >= Level::SECOND,
+        }
+    }
+}
+
+/// The binding of material that no node exports, whatever a disk says about its key. An HSM locks its keys in itself.
+pub(super) fn locked_in<'a>(binding: &Binding<'a>) -> Option<Binding<'a>> {
+    (binding.protection == Protection::Software.as_str()).then_some(Binding {
+        protection: "SOFTWARE-NOT-EXPORTABLE",
+        ..*binding
+    })
+}
+
+impl Unsealed {
+    pub(super) fn new_binding(&self, place: VersionPlace) -> Binding<'static> {
+        let binding = self.binding(place.id, place.version, place.algorithm, place.protection);
+        locked_in(&binding)
+            .filter(|_| place.is_locked_in)
+            .unwrap_or(binding)
+    }
+}
