@@ -31,5 +31,4 @@ pub use config::{Config, ConfigError};
 pub use context::NodeContext;
 pub use error::{LoginProblem, PageTokenError, ServiceError, ShareProblem};
 pub use node::{Node, StartError};
-pub use serve::Services;
 pub use watch::RecentWarnings;

@@ -11,7 +11,7 @@ use crate::limits::{
 use crate::material::Seal;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
-use crate::serve::{self, Services};
+use crate::serve;
 use crate::watch::Watch;
 use conclave_core::State;
 use conclave_env::{Audience, Env, Turns};
@@ -22,7 +22,6 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout};
-use tonic::service::Routes;
 
 #[derive(Debug, Error)]
 pub enum StartError {
@@ -70,15 +69,6 @@ pub(crate) fn draw(env: &Env) -> u64 {
 impl Node {
     /// Starts a node. It is sealed, unless its HSM kept the KEKs. After an error, nothing is left running.
     pub async fn start(env: Env, config: Config) -> Result<Self, StartError> {
-        Self::start_with_doors(env, config, |_| Routes::default()).await
-    }
-
-    /// Also serves doors on the port for clients, behind the same checks and limits as the node's own services.
-    pub async fn start_with_doors(
-        env: Env,
-        config: Config,
-        doors: fn(&Services) -> Routes,
-    ) -> Result<Self, StartError> {
         let (api, peer) = (
             config.this_member().api.clone(),
             config.this_member().peer.clone(),
@@ -114,13 +104,7 @@ impl Node {
             // The committer is not joined: it ends with the last handle to the pipeline, which may outlive this node.
             drop(committer);
         });
-        let doors = doors(&Services(context.clone()));
-        tasks.spawn(serve::clients(
-            context.clone(),
-            doors,
-            clients,
-            stopping.clone(),
-        ));
+        tasks.spawn(serve::clients(context.clone(), clients, stopping.clone()));
         if let Some(web) = web {
             tasks.spawn(serve::web(context.clone(), web, stopping.clone()));
         }

@@ -15,31 +15,16 @@ use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
 use conclave_proto::v1::access_service_server::AccessServiceServer;
 use conclave_proto::v1::audit_service_server::AuditServiceServer;
 use conclave_proto::v1::cluster_service_server::ClusterServiceServer;
-use conclave_proto::v1::crypto_service_server::{CryptoService, CryptoServiceServer};
+use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
 use conclave_proto::v1::custody_service_server::CustodyServiceServer;
-use conclave_proto::v1::key_service_server::{KeyService, KeyServiceServer};
+use conclave_proto::v1::key_service_server::KeyServiceServer;
 use conclave_raft::limits::PEER_WINDOW_BYTES;
 use conclave_raft::serve_direct;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tonic::service::Routes;
 use tonic::transport::Server;
 use tower::layer::layer_fn;
 use tower::layer::util::{Identity, Stack};
-
-/// The services that a door inside the node calls (docs/adr/0023). They name the principal themselves, from what the caller
-/// presented.
-pub struct Services(pub(crate) Arc<NodeContext>);
-
-impl Services {
-    pub fn crypto(&self) -> impl CryptoService + use<> {
-        CryptoApi::new(self.0.clone())
-    }
-
-    pub fn keys(&self) -> impl KeyService + use<> {
-        KeyApi(self.0.clone())
-    }
-}
 
 fn server(context: &NodeContext) -> Server<Stack<CertifiedLayer, Identity>> {
     Server::builder()
@@ -65,7 +50,6 @@ pub(crate) use web::web;
 
 pub(crate) async fn clients(
     context: Arc<NodeContext>,
-    doors: Routes,
     incoming: Incoming,
     stopping: watch::Receiver<bool>,
 ) {
@@ -85,7 +69,6 @@ pub(crate) async fn clients(
             context: intake.clone(),
             inner,
         }))
-        .add_routes(doors)
         .add_service(health)
         .add_optional_service(reflection)
         .add_service(bounded!(AccessServiceServer, AccessApi(context.clone())))

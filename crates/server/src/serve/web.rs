@@ -1,7 +1,6 @@
 //! The web port, for callers without a certificate: logins, uses of keys with a credential, and the doors. It speaks HTTP/1.1 and
 //! HTTP/2.
 
-use super::Services;
 use crate::config::DoorName;
 use crate::context::NodeContext;
 use crate::intake::{CertifiedLayer, Door, Intake, Strangers, watched};
@@ -10,7 +9,7 @@ use crate::limits::{
     KEEPALIVE_TIMEOUT, LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
     WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
 };
-use crate::services::{CryptoApi, LoginApi};
+use crate::services::{CryptoApi, KeyApi, LoginApi};
 use crate::stopping::stopped;
 use conclave_door_aws as aws;
 use conclave_door_azure as azure;
@@ -65,8 +64,8 @@ pub(crate) async fn web(
     while connections.join_next().await.is_some() {}
 }
 
-fn door(name: DoorName, node: &Services) -> Door {
-    let (crypto, keys) = (node.crypto(), node.keys());
+fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
+    let (crypto, keys) = (CryptoApi::new(node.clone()), KeyApi(node.clone()));
     let (name, protocol): (_, Box<dyn conclave_proto::web::WebDoor>) = match name {
         DoorName::Aws => ("aws", Box::new(aws::Door::new(crypto, keys))),
         DoorName::Xks => ("xks", Box::new(aws::XksDoor::new(crypto, keys))),
@@ -102,12 +101,11 @@ impl Port {
             inner: bounded!(CryptoServiceServer, CryptoApi::new(context.clone())),
         });
         let names = context.config.web.iter().flat_map(|it| &it.doors);
-        let services = Services(context.clone());
         Self {
             context: context.clone(),
             http,
             grpc: grpc.prepare(),
-            doors: names.map(|it| door(*it, &services)).collect(),
+            doors: names.map(|it| door(*it, context)).collect(),
         }
     }
 

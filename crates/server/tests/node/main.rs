@@ -14,7 +14,6 @@ mod custodians;
 mod data_key_pairs;
 mod data_keys;
 mod destruction;
-mod doors;
 mod finding;
 mod history;
 mod imports;

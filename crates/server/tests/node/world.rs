@@ -154,7 +154,7 @@ impl World {
             storage: Arc::new(self.storage.clone()),
             hsm: self.front.clone(),
         };
-        let node = Node::start_with_doors(env, config(self.id, self.nodes), crate::doors::doors);
+        let node = Node::start(env, config(self.id, self.nodes));
         self.node = Some(node.await.unwrap());
         let mut custody = self.custody("admin");
         eventually("the cluster is formed", async || {
