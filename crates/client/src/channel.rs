@@ -20,6 +20,7 @@ pub(crate) struct Networks {
 /// A node and its connections.
 pub(crate) struct Node {
     address: String,
+    expect: Expect,
     endpoint: Endpoint,
     networks: Arc<Networks>,
     connections: Vec<Mutex<Option<Connection>>>,
@@ -53,7 +54,7 @@ impl Networks {
 impl Node {
     /// With `connections` of them, at least one.
     pub(crate) fn new(
-        address: &str,
+        (address, expect): (&str, Expect),
         networks: Arc<Networks>,
         connections: usize,
     ) -> Result<Self, ClientError> {
@@ -69,6 +70,7 @@ impl Node {
             .keep_alive_while_idle(true);
         Ok(Self {
             address: address.to_owned(),
+            expect,
             endpoint,
             networks,
             connections: (0..connections.max(1)).map(|_| Mutex::default()).collect(),
@@ -109,16 +111,17 @@ impl Node {
 
     fn open(&self) -> Channel {
         let (network, address) = (self.networks.current.lock().clone(), self.address.clone());
+        let expect = self.expect;
         let connector = tower::service_fn(move |_: Uri| {
             let (network, address) = (Arc::clone(&network), address.clone());
-            async move { connect(&*network, &address).await.map(TokioIo::new) }
+            async move { connect(&*network, &address, expect).await.map(TokioIo::new) }
         });
         self.endpoint.connect_with_connector_lazy(connector)
     }
 }
 
-async fn connect(network: &dyn Network, address: &str) -> io::Result<Io> {
-    let connecting = network.connect(address, Expect::AnyNode);
+async fn connect(network: &dyn Network, address: &str, expect: Expect) -> io::Result<Io> {
+    let connecting = network.connect(address, expect);
     tokio::time::timeout(CONNECT_MAX, connecting)
         .await
         .unwrap_or_else(|_| {

@@ -9,7 +9,8 @@ use crate::limits::{ATTEMPTS_MAX, SESSION_REQUEST_BYTES_MAX};
 use crate::pool::Pool;
 use crate::renewal::Renewal;
 use crate::retry::{Verdict, is_about_certificate, judge, leaves_open, pause};
-use conclave_env::Entropy;
+use conclave_core::NodeId;
+use conclave_env::{Entropy, Expect};
 use std::error::Error as _;
 use std::future::Future;
 use std::sync::Arc;
@@ -60,8 +61,14 @@ impl Client {
             learns_members,
             ..
         } = config;
-        let open =
-            |address: &String| Node::new(address, Arc::clone(&networks), connections).map(Arc::new);
+        let open = |address: &String| {
+            Node::new(
+                (address, Expect::AnyNode),
+                Arc::clone(&networks),
+                connections,
+            )
+            .map(Arc::new)
+        };
         let nodes = endpoints.iter().map(open).collect::<Result<_, _>>()?;
         let given = Arc::new(Pool::new(nodes));
         Ok(Self {
@@ -105,6 +112,16 @@ impl Client {
         Ok(self.only(Arc::new(Pool::new(vec![self.open(address)?]))))
     }
 
+    /// Like [`Client::node`], but the node at this address must prove by its certificate that it has this id.
+    ///
+    /// # Errors
+    /// [`ClientError::Endpoint`] if that is not an address.
+    pub fn member(&self, id: u64, address: &str) -> Result<Self, ClientError> {
+        let target = (address, Expect::Node(NodeId(id)));
+        let node = Node::new(target, Arc::clone(&self.networks), self.connections)?;
+        Ok(self.only(Arc::new(Pool::new(vec![Arc::new(node)]))))
+    }
+
     pub(crate) fn only(&self, given: Arc<Pool>) -> Self {
         Self {
             given,
@@ -116,7 +133,12 @@ impl Client {
     pub(crate) fn open(&self, address: &str) -> Result<Arc<Node>, ClientError> {
         match self.given.find(address) {
             Some(node) => Ok(node),
-            None => Node::new(address, Arc::clone(&self.networks), self.connections).map(Arc::new),
+            None => Node::new(
+                (address, Expect::AnyNode),
+                Arc::clone(&self.networks),
+                self.connections,
+            )
+            .map(Arc::new),
         }
     }
 

@@ -84,6 +84,19 @@ async fn moves_on_under_the_same_request_id_and_stays_there() {
     assert_eq!(attempts(&good), ["3", "0"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_member_must_prove_its_id() {
+    let mut cluster = TestCluster::default();
+    let node = cluster.serving([]);
+    let client = cluster.client(LONG);
+    let address = client.endpoints().next().unwrap();
+    encrypt(&client.member(2, address).unwrap())
+        .await
+        .unwrap_err();
+    assert!(attempts(&node).is_empty());
+    encrypt(&client.member(1, address).unwrap()).await.unwrap();
+}
+
 #[tokio::test]
 async fn keeps_the_request_id_that_it_is_given() {
     let mut cluster = TestCluster::default();

@@ -49,7 +49,9 @@ fn io(stream: tokio::io::DuplexStream) -> Io {
 #[async_trait]
 impl Network for TestNetwork {
     async fn connect(&self, address: &str, expect: Expect) -> io::Result<Io> {
-        assert_eq!(expect, Expect::AnyNode);
+        if !expect.accepts(&RemoteIdentity::Node(NodeId(1))) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
         match &self.doors[address] {
             Door::Open(node) => node

@@ -31,9 +31,9 @@ pub(crate) enum HandoverCommand {
         /// The digest of the handover, as `conclave custody status` shows it
         #[arg(value_parser = hex_bytes)]
         digest: Bytes,
-        /// The node that gets the shares [default: the voter with the lowest id that answers]
-        #[arg(long, value_name = "NAME")]
-        node: Option<String>,
+        /// The id of the node that gets the shares [default: the voter with the lowest id that answers]
+        #[arg(long, value_name = "ID")]
+        node: Option<u64>,
         #[command(flatten)]
         share: ShareArgs,
     },
@@ -186,8 +186,9 @@ async fn propose(
 async fn under_way(
     client: &Client,
 ) -> Result<Vec<(fleet::Node, v1::CustodyStatus, v1::Handover)>, CliError> {
-    let mut voters = fleet::discover(client).await;
-    voters.retain(|node| node.votes && !node.is_tiebreaker);
+    let mut voters = fleet::key_holders(client).await?;
+    voters.retain(|node| node.votes && node.id != 0);
+    voters.sort_by_key(|node| node.id);
     let answers = nodes::ask_all(client, voters).await;
     fleet::someone_answered(&answers)?;
     let known = answers.into_iter().filter_map(|(node, it)| {
@@ -203,19 +204,16 @@ async fn under_way(
         })
 }
 
-/// The choice of the node that gets the shares does not trust a node's claims about itself.
+/// Chooses the node by its id, because its certificate proves the id, but not the name.
 async fn approve(
     session: &Session,
     client: &Client,
     digest: &[u8],
-    chosen: Option<String>,
+    chosen: Option<u64>,
     share: &ShareFile,
 ) -> Result<v1::CustodyStatus, CliError> {
-    let found = under_way(client).await?.into_iter().find(|(node, ..)| {
-        chosen
-            .as_ref()
-            .is_none_or(|it| *it == node.name || *it == node.id.to_string())
-    });
+    let mut voters = under_way(client).await?.into_iter();
+    let found = voters.find(|(node, ..)| chosen.is_none_or(|id| id == node.id));
     let (node, status, handover) = found.ok_or_else(|| CliError::NothingDone {
         problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
         remedy: "agree with the other custodians on another --node",
@@ -240,11 +238,11 @@ async fn approve(
         ..submission(share)
     };
     session.output.note(&format!(
-        "your share goes to {}; all approvals must go to the same node",
-        node.name
+        "your share goes to node {}; all approvals must go to the same node",
+        node.id
     ));
-    Ok(client
-        .node(&node.address)?
+    Ok(node
+        .client(client)?
         .submit_share(request)
         .await?
         .status

@@ -37,9 +37,7 @@ enum Progress {
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
     let share = args.share.open()?;
     let client = session.custody_client()?;
-    let mut nodes = fleet::discover(&client).await;
-    // Whatever a tiebreaker says about its seal, it gets no share.
-    nodes.retain(|node| !node.is_tiebreaker);
+    let nodes = fleet::key_holders(&client).await?;
     let turn = Mutex::new(());
     let answers = fleet::ask_each(&client, nodes, |node| give(node, &share, &turn)).await;
     session.output.print(|| text(&answers), || json(&answers))?;
