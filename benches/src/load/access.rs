@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where the cluster is, and who calls it. As for `conclave`.
+/// The cluster's addresses and the caller's certificate. The options are the same as those of `conclave`.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub struct Access {

@@ -61,7 +61,7 @@ impl Renewal {
         wait(attempt, end).await.map(|()| self.networks.round())
     }
 
-    /// Replaces the certificate of this round, which the cluster has refused.
+    /// Gets a new certificate after the cluster has refused one. Does nothing if the certificate was replaced since `round`.
     pub(crate) async fn replace(
         self: &Arc<Self>,
         round: u64,

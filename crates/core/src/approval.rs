@@ -127,7 +127,7 @@ pub enum ApprovalRefusal {
         "an admin on `*` could get round the rule `{0}`: close the keyring, or require approvals for `access` on `*`"
     )]
     Open(Box<Rule>),
-    #[error("the proposal has expired")]
+    #[error("the proposal has expired: ask for the change again")]
     Expired,
     #[error("the key or the rules have changed since the proposal was made")]
     Outdated,

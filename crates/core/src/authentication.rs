@@ -34,7 +34,7 @@ pub enum Ended {
     Certificate,
     #[error("the login has ended")]
     Login,
-    #[error("the credential has expired, or no rule names it")]
+    #[error("the credential has expired or is revoked")]
     Credential,
 }
 

@@ -263,7 +263,9 @@ impl HandoverStep {
 pub enum HandoverRefusal {
     #[error("handover {0} is under way: finish it, or run `conclave custody abandon`")]
     UnderWay(SetId),
-    #[error("the keys are still moving to the new KEK of the last handover: wait for this")]
+    #[error(
+        "the last handover is still re-wrapping the keys: wait until `conclave custody status` shows that it has ended"
+    )]
     Renewing,
     #[error("there is no such handover: it has changed, has taken effect, or was abandoned")]
     NotFound,
@@ -282,7 +284,9 @@ pub enum HandoverRefusal {
         "set {0} is not an old set, or you have no share of it: do not destroy a share that is still needed"
     )]
     NoOldShare(SetId),
-    #[error("a cluster can replace its shares {OLD_SETS_MAX} times")]
+    #[error(
+        "this cluster has replaced its shares {OLD_SETS_MAX} times, and cannot replace them again"
+    )]
     TooMany,
     #[error(
         "the root key is being rotated, and a backup from now would let the new shares open older backups: finish the \

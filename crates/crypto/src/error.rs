@@ -180,7 +180,7 @@ pub enum CryptoError {
 pub enum ShareError {
     #[error("a share has 113 bytes, this one has {actual}")]
     Length { actual: usize },
-    #[error("a share with x = 0 is forged: it would dictate the root key")]
+    #[error("this share is forged: no real share has x = 0")]
     Forged,
     #[error("the share has number {x}, and the set has only {count}")]
     Beyond { x: u8, count: u8 },

@@ -105,7 +105,7 @@ impl AgreedTime {
         })
     }
 
-    /// Compares the clocks of the voters regularly. The answers also have news for the roster.
+    /// Compares the clocks of the voters regularly. Also gives the roster what each member reports about itself.
     pub(crate) async fn keep(self: Arc<Self>, dialer: Arc<Dialer>, roster: Arc<Roster>) {
         let mut was_wrong = false;
         loop {

@@ -295,7 +295,7 @@ impl NodeContext {
             .map_or(Ok(()), |why| Err(ServiceError::Keyless { node, why }))
     }
 
-    /// The error says so if this node will never have keys.
+    /// The keys of this node. On a tiebreaker or a leaving node, the error says that the node is never unsealed.
     pub(crate) fn unsealed(&self) -> Result<Arc<Unsealed>, ServiceError> {
         self.seal.keys().or_else(|reason| {
             self.check_takes_keys()?;

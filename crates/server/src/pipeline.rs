@@ -45,7 +45,7 @@ struct Waiter {
 pub(crate) struct Request {
     id: RequestId,
     attempt: u32,
-    /// `None` if it is that of the common record.
+    /// The caller's address. `None` if the common record has the same address.
     source: Option<String>,
     _place: Option<Place>,
 }
@@ -209,7 +209,7 @@ async fn outcome<T>(
     Err(ServiceError::Unknown { why })
 }
 
-/// The places at the log that a record or a write of this length takes.
+/// How much a record or a write of this length counts against its principal's limit. Large ones count several times.
 fn weighed(bytes: usize) -> usize {
     bytes.saturating_mul(if bytes > LARGE_BYTES { LARGE_WEIGHT } else { 1 })
 }

@@ -1,4 +1,4 @@
-//! Encrypts streams.
+//! Encrypts a stream of any length under one data key (docs/format/stream.md).
 
 use super::chunks::{ChunkReader, fill};
 use super::{Context, StreamSummary, bytes, reading, writing};

@@ -64,7 +64,7 @@ impl fmt::Display for PrivateKey {
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum TlsError {
-    #[error("{path} cannot be read ({detail}): check the tls section of the configuration")]
+    #[error("{path} cannot be read ({detail}): check the path, and who may read the file")]
     Unreadable { path: PathBuf, detail: String },
     #[error("{path} contains no usable {expected}: replace it with a PEM file that contains one")]
     Broken {

@@ -53,8 +53,8 @@ impl Marks {
         })
     }
 
-    /// Forgets the entries from `index` on, and those between the last remaining mark and `index`. [`Marks::resume`] must count the
-    /// latter again.
+    /// Forgets all entries after the last mark before `index`. [`Marks::resume`] must then count the entries between this mark
+    /// and `index` again.
     pub(super) fn truncate(&mut self, index: u64) {
         while self.noted.back().is_some_and(|mark| mark.index >= index) {
             self.noted.pop_back();

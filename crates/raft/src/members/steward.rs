@@ -1,5 +1,5 @@
-//! [`Steward`]: while this node leads, takes the steps towards the goals of the members, and hands leadership on if another
-//! node should lead.
+//! The [`Steward`] runs on the leader. It adds, promotes, demotes and removes members until each has reached its goal. It also
+//! transfers leadership if another node should lead.
 
 use super::{Roster, membership};
 use crate::limits::{CAUGHT_UP_LOOKS, FAREWELL, HEARD_WITHIN, MEMBERS_STEP_MAX, STEWARD_INTERVAL};

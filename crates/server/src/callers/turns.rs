@@ -37,7 +37,7 @@ impl Turns {
         self.places.each()
     }
 
-    /// Waits for places. Takes all places of the principal if `places` is more than that.
+    /// Waits until `places` places are free. If `places` is above the principal's limit, waits for the whole limit.
     pub(crate) async fn take(&self, asker: &Asker, places: usize) -> Result<Turn, ServiceError> {
         let turn = self.places.take(asker.principal.clone(), places);
         let turn = timeout_at(asker.deadline, turn).await;
@@ -47,8 +47,8 @@ impl Turns {
     }
 }
 
-/// Waits for a turn at reading this many bytes of a request. Hundreds of requests may have come at once: the node reads
-/// a few of them, and then runs all other tasks that are ready.
+/// Waits until the node may read `bytes` of a request. If hundreds of requests come at once, the node reads only a few of
+/// them before it runs its other tasks.
 pub(crate) async fn give_way(
     reading: &Arc<conclave_env::Turns<PrincipalName>>,
     principal: &PrincipalName,

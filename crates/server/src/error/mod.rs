@@ -75,8 +75,8 @@ pub enum ServiceError {
     /// could decrypt with this knowledge (a padding oracle).
     #[error(
         "the ciphertext does not open under version {version} of key {key}: the ciphertext was \
-         changed, has another label, or was made with another public key or under another version \
-         (then name that version)"
+         changed, has another label, or was made with another public key. If it was made under \
+         another version, name that version"
     )]
     DoesNotOpen { key: String, version: u32 },
     #[error("peer_public_key: {0}")]
@@ -123,7 +123,9 @@ pub enum ServiceError {
     NotSealed { node: NodeId },
     #[error("node {node} is never unsealed ({why}): choose another node")]
     Keyless { node: NodeId, why: &'static str },
-    #[error("node {0} has not become the leader: it may be down, or lag behind")]
+    #[error(
+        "node {0} has not become the leader: it may be down, or lag behind. See `conclave status`"
+    )]
     NotLeading(NodeId),
     #[error(
         "the software KEK is being rotated, and this node does not have KEK {0} at the moment: try again"

@@ -1,5 +1,5 @@
-//! What a request to a door of the web port passes (docs/adr/0040). The node verifies the caller's proof, and counts the request
-//! against the same shares as a gRPC call. Only then does the door read the request.
+//! Admits requests to the doors of the web port (docs/adr/0040). The node verifies the caller's proof, and counts the request
+//! against the same limits as a gRPC call. Only then does the door read the request.
 
 use super::arriving::{Arriving, Wiped};
 use super::unread;
@@ -166,7 +166,7 @@ impl Passage<'_> {
             signature.access_key = long;
         }
         let proved = self.context.unsealed()?.verify_signature(&signature);
-        let wrong = "the signature is wrong, or the access key is not from this cluster: check the secret access key";
+        let wrong = "the signature is wrong, or the access key is unknown or revoked: check the secret access key, and look for the credential with `conclave access list`";
         let party = self.party(proved.ok_or(ServiceError::NoProof(wrong))?);
         let admitted = self.admit(party).await?;
         let bytes = body.capacity() * DOOR_MEMORY_FACTOR;
@@ -174,7 +174,7 @@ impl Passage<'_> {
         Ok((admitted, body, memory))
     }
 
-    /// Only a stranger's turn lets a request hold much memory, or hold it for long.
+    /// Reads a body before the caller is known. A long or slow body must first wait in the queue for strangers.
     async fn read_unproved(
         &self,
         body: &mut Arriving,

@@ -105,7 +105,10 @@ pub(super) fn rewrap_policy(it: wire::RewrapPolicy) -> RewrapPolicy {
 }
 
 pub(super) fn unknown(field: &'static str) -> ServiceError {
-    ServiceError::invalid(field, "this version does not know the value")
+    ServiceError::invalid(
+        field,
+        "this node does not know the value: choose another value, or upgrade the node",
+    )
 }
 
 pub(super) fn algorithm(value: i32) -> Result<Algorithm, ServiceError> {

@@ -76,7 +76,7 @@ impl KeyApi {
         if asked.set.is_empty() && asked.remove.is_empty() {
             return Err(ServiceError::invalid(
                 "set",
-                "give labels to set or to remove",
+                "give at least one label in `set` or in `remove`",
             ));
         }
         let remove = removed(asked.remove)?;

@@ -202,7 +202,12 @@ impl KeyApi {
                     until.map_err(|_| ServiceError::invalid("expires_at", "must be after 1970"));
                 Asked::Loan(self.0.key_name(caller, &loan.name).await?, until?)
             }
-            None => return Err(ServiceError::invalid("target", "must be given")),
+            None => {
+                return Err(ServiceError::invalid(
+                    "target",
+                    "give `key`, `version_of` or `loan`",
+                ));
+            }
         };
         let digest = sha256(&wrapped);
         let context = &self.0;

@@ -61,7 +61,7 @@ pub(crate) trait Use: Send {
     }
 }
 
-/// What the audit log says of results.
+/// How many items the audit log records as done, and how many as refused.
 struct Tally {
     done: usize,
     /// Without invalid input, which is not recorded.

@@ -108,7 +108,7 @@ async fn bad_labels_change_nothing() {
     let both = label(&world, "admin", name, &[("a", "")], &["a"]).await;
     let other = async |who, name| label(&world, who, name, &[("a", "")], &[]).await;
     let cases = [
-        (set(&[]).await, "INVALID_REQUEST", "set or to remove"),
+        (set(&[]).await, "INVALID_REQUEST", "at least one label"),
         (both, "INVALID_REQUEST", "only one of the two"),
         (set(&[("", "a")]).await, "INVALID_REQUEST", "empty name"),
         (

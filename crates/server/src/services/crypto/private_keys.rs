@@ -99,7 +99,12 @@ impl CryptoApi {
     ) -> Result<wire::ExportKeyResponse, ServiceError> {
         let context = convert::context(asked.context)?;
         let recipient = match asked.to {
-            None => return Err(ServiceError::invalid("to", "must be given")),
+            None => {
+                return Err(ServiceError::invalid(
+                    "to",
+                    "give `public_key` or `wrapping_key`",
+                ));
+            }
             Some(To::WrappingKey(name)) => Recipient::Key(self.0.key_name(caller, &name).await?),
             Some(To::PublicKey(_)) if !context.is_empty() => {
                 let rule = "can be used only with `wrapping_key`: RSA cannot bind a context";

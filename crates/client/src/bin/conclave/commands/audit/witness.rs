@@ -61,7 +61,8 @@ struct Witness {
     logs: Vec<String>,
     seed: AuditSigningSeed,
     output: Output,
-    /// For each refused checkpoint that was reported: the hash of its text, which names the log, and whether it proved two histories.
+    /// Refused checkpoints that are reported already. Each entry has the hash of the checkpoint, and `true` if the checkpoint
+    /// proved two histories.
     reported: BTreeSet<(Hash, bool)>,
     _lock: File,
 }
