@@ -3,6 +3,8 @@
 use crate::error::ServiceError;
 use crate::limits::{MESSAGE_TIME_MAX, SHORT_BODY_BYTES, SHORT_BODY_TIME};
 use bytes::Bytes;
+use http::header::CONNECTION;
+use http::{HeaderValue, Response, Version};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use std::mem::take;
@@ -12,7 +14,7 @@ use zeroize::Zeroizing;
 
 pub(super) type Wiped = Zeroizing<Vec<u8>>;
 
-pub(super) struct Arriving {
+pub(crate) struct Arriving {
     body: Body,
     /// `None` if the headers do not say it.
     length: Option<usize>,
@@ -24,7 +26,7 @@ pub(super) struct Arriving {
 }
 
 impl Arriving {
-    pub(super) fn new(body: Body) -> Self {
+    pub(crate) fn new(body: Body) -> Self {
         let length = body.size_hint().exact();
         Self {
             has_ended: body.is_end_stream(),
@@ -45,14 +47,23 @@ impl Arriving {
         }
     }
 
-    /// Reads the rest of a short body that nobody needs. Returns whether the body has ended.
-    pub(super) async fn pass_over(mut self) -> bool {
+    /// Reads the rest of a short body that nobody needs, and then returns the answer. In HTTP/1.1, the next request begins behind
+    /// this body. In HTTP/2, some clients lose an answer that comes before its end.
+    pub(crate) async fn end(
+        mut self,
+        version: Version,
+        mut answer: Response<Body>,
+    ) -> Response<Body> {
         if !self.has_ended
             && let Ok([room, _]) = self.rooms(SHORT_BODY_BYTES)
         {
             drop(timeout(SHORT_BODY_TIME, self.read(room)).await);
         }
-        self.has_ended
+        if !self.has_ended && version <= Version::HTTP_11 {
+            let close = HeaderValue::from_static("close");
+            answer.headers_mut().insert(CONNECTION, close);
+        }
+        answer
     }
 
     /// Returns the whole body, or `None` if it needs more room. A later call goes on where this one has ended or was dropped.

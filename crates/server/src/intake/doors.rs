@@ -17,9 +17,8 @@ use conclave_crypto::credential::long_access_key;
 use conclave_env::Remote;
 use conclave_proto::Presented;
 use conclave_proto::web::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
-use http::header::CONNECTION;
 use http::request::Parts;
-use http::{HeaderValue, Request, Response, Version};
+use http::{Request, Response};
 use http_body_util::Full;
 use std::time::{Duration, SystemTime};
 use tokio::time::timeout;
@@ -80,19 +79,13 @@ impl Door {
             .as_ref()
             .map_or_else(ServiceError::code, |_| Code::Ok);
         context.watch.counters.call(self.name, code);
-        let mut answer = answer.unwrap_or_else(|error| {
+        let answer = answer.unwrap_or_else(|error| {
             let refusal = self
                 .protocol
                 .refuse(&Status::from(error), passage.request_id);
             send(refusal, [None, None])
         });
-        // In HTTP/1.1, the next request begins behind this body. In HTTP/2, some clients lose an answer that comes before its end.
-        if !body.pass_over().await && version <= Version::HTTP_11 {
-            answer
-                .headers_mut()
-                .insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        answer
+        body.end(version, answer).await
     }
 }
 

@@ -21,6 +21,7 @@ use crate::limits::{
 };
 use answers::counted;
 pub(crate) use answers::unread;
+pub(crate) use arriving::Arriving;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 pub(crate) use certified::{Certified, CertifiedLayer};
 use conclave_core::PrincipalName;

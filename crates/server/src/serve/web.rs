@@ -3,7 +3,7 @@
 
 use crate::config::DoorName;
 use crate::context::NodeContext;
-use crate::intake::{CertifiedLayer, Door, Intake, Strangers, watched};
+use crate::intake::{Arriving, CertifiedLayer, Door, Intake, Strangers, watched};
 use crate::limits::{
     HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES_MAX, HTTP1_IDLE_MAX, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
@@ -34,8 +34,8 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Layer as _, ServiceExt as _};
 
-const NOT_FOUND: &str = "This is the web port of a Conclave node. No door that is configured takes this request: see `web.doors` in \
-    the node's configuration.\n";
+const NOT_FOUND: &str = "This is the web port of a Conclave node. No door takes this request. Paths for Vault begin with /v1/, \
+    and calls for Azure need ?api-version=. Also check `web.doors` in the node's configuration.\n";
 
 struct Port {
     context: Arc<NodeContext>,
@@ -143,7 +143,7 @@ impl Port {
         let Some(door) = self.doors.iter().find(|it| it.protocol.takes(&head)) else {
             let mut answer = Response::new(Body::new(NOT_FOUND.to_owned()));
             *answer.status_mut() = StatusCode::NOT_FOUND;
-            return Ok(answer);
+            return Ok(Arriving::new(body).end(head.version, answer).await);
         };
         Ok(door
             .pass(&self.context, Request::from_parts(head, body))

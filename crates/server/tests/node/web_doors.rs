@@ -127,6 +127,19 @@ async fn a_request_that_no_door_takes_is_not_found() {
     assert!(status == 404 && text.contains("web.doors"), "{text}");
 }
 
+/// curl loses an answer in HTTP/2 that comes while it still sends.
+#[tokio::test(start_paused = true)]
+async fn not_found_waits_for_a_short_body() {
+    let world = World::start().await;
+    let request =
+        "POST /console HTTP/1.1\r\nhost: node\r\nconnection: close\r\ncontent-length: 2\r\n\r\n";
+    let mut connection = send(&world, request).await;
+    let early = timeout(Duration::from_millis(100), connection.read_u8()).await;
+    assert!(early.is_err(), "{early:?}");
+    connection.write_all(b"{}").await.unwrap();
+    assert_eq!(answer(connection).await.0, 404);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_asks_nothing_is_closed() {
     let world = World::start().await;
