@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub(crate) fn documents(dir: &Path) -> Result<Vec<PathBuf>> {
+/// All files whose names end like this.
+pub(crate) fn files(dir: &Path, ending: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();
@@ -14,8 +15,8 @@ pub(crate) fn documents(dir: &Path) -> Result<Vec<PathBuf>> {
             continue;
         }
         if path.is_dir() {
-            found.extend(documents(&path)?);
-        } else if name.strip_suffix(".md").is_some() {
+            found.extend(files(&path, ending)?);
+        } else if name.ends_with(ending) {
             found.push(path);
         }
     }

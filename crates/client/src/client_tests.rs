@@ -7,7 +7,8 @@ use futures::future::join_all;
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
@@ -165,7 +166,7 @@ async fn when_every_handshake_is_refused_it_says_so_at_once() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn gives_up_at_the_deadline_whatever_hangs() {
     let mut cluster = TestCluster::default();
     cluster.frozen();
