@@ -48,10 +48,12 @@ pub enum FaultKind {
     NarrowLinks,
     /// While a snapshot arrives, connections are reset or one of the two nodes loses its power.
     BreakTransfer,
+    /// Nobody can open a connection to the leader, but it can open connections to all others.
+    WallLeader,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::CrashShort,
         Self::CrashLong,
         Self::CrashAll,
@@ -83,5 +85,6 @@ impl FaultKind {
         Self::Seal,
         Self::NarrowLinks,
         Self::BreakTransfer,
+        Self::WallLeader,
     ];
 }

@@ -51,15 +51,31 @@ struct Inner {
     greetings: u64,
     /// How many bytes a second each connection carries; `None`: no limit.
     rate: Option<u64>,
+    /// The host to which nobody can open a connection.
+    walled: Option<String>,
     hash: Sha256,
 }
 
 /// One end of an open connection.
 #[derive(Default)]
 struct Line {
+    /// The host that this end has called. `None` at the end that was called.
+    called: Option<String>,
     is_reset: AtomicBool,
     reader: AtomicWaker,
     writer: AtomicWaker,
+}
+
+impl Line {
+    fn reset(&self) {
+        self.is_reset.store(true, Ordering::Relaxed);
+        self.reader.wake();
+        self.writer.wake();
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    address.split_once(':').map_or(address, |(host, _)| host)
 }
 
 impl Wires {
@@ -77,13 +93,21 @@ impl Wires {
     pub(crate) fn reset(&self, mut picks: impl FnMut() -> bool) -> usize {
         let inner = self.0.lock();
         let lines = inner.open.values().filter(|_| picks());
+        lines.inspect(|line| line.reset()).count()
+    }
+
+    /// Ends the connections that others have opened to a host, and leaves new ones without an answer. `None` ends this.
+    pub(crate) fn wall(&self, host: Option<String>) {
+        let mut inner = self.0.lock();
+        let lines = inner.open.values();
         lines
-            .inspect(|line| {
-                line.is_reset.store(true, Ordering::Relaxed);
-                line.reader.wake();
-                line.writer.wake();
-            })
-            .count()
+            .filter(|it| host.is_some() && it.called == host)
+            .for_each(|it| it.reset());
+        inner.walled = host;
+    }
+
+    fn is_walled(&self, address: &str) -> bool {
+        self.0.lock().walled.as_deref() == Some(host_of(address))
     }
 
     /// Limits the rate of each connection; `None`: no limit.
@@ -120,12 +144,17 @@ impl Wires {
     /// turmoil refuses a connection at once if its link is cut. On most real networks, the caller hears nothing.
     async fn connect(&self, address: &str) -> io::Result<TcpStream> {
         loop {
+            while self.is_walled(address) {
+                sleep(SYN_PAUSE).await;
+            }
             let mut connecting = pin!(TcpStream::connect(address));
             match futures::poll!(&mut connecting) {
                 Poll::Pending => {
                     let connected = connecting.await;
                     self.0.lock().refused_by_ports += u64::from(connected.is_err());
-                    return connected;
+                    if !self.is_walled(address) {
+                        return connected;
+                    }
                 }
                 Poll::Ready(refused) if self.0.lock().cut_links_refuse => return refused,
                 Poll::Ready(_) => self.0.lock().unanswered += 1,
@@ -134,10 +163,17 @@ impl Wires {
         }
     }
 
-    fn open(&self) -> (u64, Arc<Line>) {
+    fn open(&self, called: Option<&str>) -> (u64, Arc<Line>) {
         let mut inner = self.0.lock();
         inner.opened += 1;
-        let (id, line) = (inner.opened, Arc::<Line>::default());
+        let called = called.map(|it| host_of(it).to_owned());
+        let (id, line) = (
+            inner.opened,
+            Arc::new(Line {
+                called,
+                ..Line::default()
+            }),
+        );
         inner.open.insert(id, Arc::clone(&line));
         (id, line)
     }
@@ -174,8 +210,8 @@ impl SimNetwork {
         }
     }
 
-    fn wrap(&self, stream: TcpStream) -> Wire {
-        let (id, line) = self.wires.open();
+    fn wrap(&self, stream: TcpStream, called: Option<&str>) -> Wire {
+        let (id, line) = self.wires.open(called);
         Wire {
             stream,
             id,
@@ -186,7 +222,7 @@ impl SimNetwork {
     }
 
     async fn introduce(&self, address: &str, expect: Expect) -> io::Result<Io> {
-        let mut wire = self.wrap(self.wires.connect(address).await?);
+        let mut wire = self.wrap(self.wires.connect(address).await?, Some(address));
         say(&mut wire, self).await?;
         let owner = hear(&mut wire, address.to_owned()).await?;
         let admitted = wire.read_u8().await? == 1;
@@ -239,7 +275,7 @@ async fn welcome(
     address: String,
     audience: Audience,
 ) -> io::Result<Io> {
-    let mut wire = network.wrap(stream);
+    let mut wire = network.wrap(stream, None);
     let remote = hear(&mut wire, address).await?;
     say(&mut wire, &network).await?;
     let admitted = audience.admits(&remote.identity);

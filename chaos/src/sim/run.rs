@@ -240,7 +240,7 @@ impl Run {
             self.desk.hurry(damaged.map(|it| it.id).collect());
             self.nemesis.heal(&mut field);
         }
-        self.nemesis.step(&mut field);
+        self.nemesis.step(&mut field)?;
         #[cfg(feature = "next-level")]
         self.note_keys(at);
         if let Err(error) = sim.step() {

@@ -133,6 +133,8 @@ pub const CLOCK_ANSWER_MAX: Duration = Duration::from_millis(500);
 pub const STEWARD_INTERVAL: Duration = Duration::from_millis(100);
 /// A node has caught up if it has the entries that the leader had applied this many checks ago.
 pub const CAUGHT_UP_LOOKS: usize = 10;
+/// A leader hands leadership on if most voters cannot call it for this long.
+pub const UNREACHABLE_MAX: Duration = Duration::from_secs(3);
 /// A node counts for the majority of new voters if the leader has heard from it within this time.
 pub const HEARD_WITHIN: Duration = Duration::from_secs(1);
 /// How long a leader waits for one step of a change of the members, before it looks again.

@@ -4,6 +4,7 @@ mod crashes;
 mod partitions;
 mod parts;
 mod transfers;
+mod wall;
 
 pub(crate) use parts::CLOCK_JUMP;
 
@@ -15,6 +16,7 @@ use super::network::Wires;
 use super::plan::{Plan, Stream, rng};
 use super::trace::Trace;
 use super::watch::{Watch, leader};
+use crate::invariants::Violation;
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
@@ -42,6 +44,7 @@ enum Undo {
     Hsm(u64),
     Plug(u64),
     Narrow,
+    Wall,
 }
 
 struct Active {
@@ -71,6 +74,7 @@ pub(crate) struct Nemesis {
     /// Set while the nemesis waits for a transfer to break: how many bytes of snapshots each node had received when the
     /// wait began.
     waits_for_transfer: Option<BTreeMap<u64, u64>>,
+    walled: Option<wall::Walled>,
     links: Links,
     wires: Wires,
     desk: Desk,
@@ -103,6 +107,7 @@ impl Nemesis {
             armed: BTreeMap::new(),
             waits_for_ceremony: false,
             waits_for_transfer: None,
+            walled: None,
             wires,
             desk,
             trace,
@@ -112,14 +117,15 @@ impl Nemesis {
         }
     }
 
-    pub(crate) fn step(&mut self, field: &mut Field<'_, '_>) {
+    pub(crate) fn step(&mut self, field: &mut Field<'_, '_>) -> Result<(), Violation> {
         self.switch_on(field);
         self.end_what_is_over(field, false);
         self.notice_cuts(field);
         self.restart(field, false);
         self.upgrade(field);
+        self.check_wall(field)?;
         if self.is_over {
-            return;
+            return Ok(());
         }
         if self.waits_for_ceremony
             && let Some(node) = self.desk.busy().first().copied()
@@ -130,13 +136,14 @@ impl Nemesis {
         }
         self.break_transfer(field);
         self.deafen(field);
-        if field.at >= self.next && !self.plan.faults.is_empty() {
+        if field.at >= self.next && self.walled.is_none() && !self.plan.faults.is_empty() {
             let mean = self.plan.fault_every.as_secs_f64();
             let pause = -mean * (1.0 - self.rng.random::<f64>()).ln();
             self.next = field.at + Duration::from_secs_f64(pause.clamp(0.05, mean * 3.0));
             let kind = self.draw_kind();
             self.begin(field, kind);
         }
+        Ok(())
     }
 
     /// Ends all faults. Nodes whose bytes at rest were changed are switched off, as an operator would do: a node that
@@ -228,6 +235,7 @@ impl Nemesis {
             F::FailingHsm | F::LostSession | F::UnpluggedHsm => self.begin_hsm(field, kind),
             F::NarrowLinks => self.begin_narrow_links(field),
             F::BreakTransfer => self.wait_for_transfer(field),
+            F::WallLeader => self.wall_leader(field),
             F::TransferLeader => {
                 if let Some(node) = leader(field.machines)
                     && self.machine(field, node).order(Order::Transfer)
@@ -277,6 +285,7 @@ impl Nemesis {
                 let usual = self.plan.sync_delay;
                 self.machine(field, *node).disk.set_sync_delay(usual);
             }
+            Undo::Wall => self.wires.wall(None),
             Undo::Narrow => self.wires.narrow(None),
             Undo::Hsm(node) => self.machine(field, *node).hsm.fail(None),
             Undo::Plug(node) => self.machine(field, *node).hsm.set_connected(true),

@@ -74,6 +74,24 @@ impl Roster {
         Level::new(self.answers.lock().get(&node)?.level)
     }
 
+    /// The ids of the members that did not answer in the last round.
+    pub(crate) fn silent(&self) -> Vec<u64> {
+        let (others, answers) = (self.others(), self.answers.lock());
+        let silent = others.iter().filter(|(id, _)| !answers.contains_key(id));
+        silent.map(|(id, _)| id.0).collect()
+    }
+
+    /// Whether most voters say that a node does not answer them. These voters can elect a leader without that node.
+    pub(super) fn is_unreachable(&self, node: NodeId) -> bool {
+        let (voters, answers) = (self.members().those(|seat| seat.votes), self.answers.lock());
+        let complains = |id: &&NodeId| {
+            answers
+                .get(id)
+                .is_some_and(|it| it.silent.contains(&node.0))
+        };
+        voters.iter().filter(complains).count() * 2 > voters.len()
+    }
+
     pub(super) fn refuse(&self, why: String) {
         self.refusal.get_or_init(|| why);
     }

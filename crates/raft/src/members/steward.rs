@@ -2,7 +2,9 @@
 //! transfers leadership if another node should lead.
 
 use super::{Roster, membership};
-use crate::limits::{CAUGHT_UP_LOOKS, FAREWELL, HEARD_WITHIN, MEMBERS_STEP_MAX, STEWARD_INTERVAL};
+use crate::limits::{
+    CAUGHT_UP_LOOKS, FAREWELL, HEARD_WITHIN, MEMBERS_STEP_MAX, STEWARD_INTERVAL, UNREACHABLE_MAX,
+};
 use crate::types::{Raft, Types};
 use conclave_core::members::{Members, Step};
 use conclave_core::{NodeId, Revision};
@@ -24,6 +26,8 @@ pub(crate) struct Steward {
     seen: Option<(Revision, NodeId)>,
     /// Members that are about to be dismissed, and since when.
     leaving: Option<(BTreeSet<NodeId>, Instant)>,
+    /// When most voters last could call this node, or when it began to lead.
+    reached: Instant,
 }
 
 impl Steward {
@@ -35,6 +39,7 @@ impl Steward {
             applied: VecDeque::new(),
             seen,
             leaving: None,
+            reached: Instant::now(),
         }
     }
 
@@ -105,6 +110,12 @@ impl Steward {
             fit = &fit & next;
         }
         let (own, wanted) = (NodeId(metrics.id), members.wanted_leader());
+        // Heartbeats go over the leader's connections, but proposals over those of the followers. So no election would help.
+        if !self.roster.is_unreachable(own) {
+            self.reached = Instant::now();
+        } else if self.reached.elapsed() > UNREACHABLE_MAX {
+            fit.retain(|it| !self.roster.is_unreachable(*it));
+        }
         if std::mem::replace(&mut self.seen, wanted) != wanted {
             let to = wanted
                 .map(|(_, to)| to)

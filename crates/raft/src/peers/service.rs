@@ -299,6 +299,7 @@ impl PeerService for PeerApi {
             time_ms,
             level,
             caller_is_removed,
+            silent: self.0.roster.silent(),
         }))
     }
 

@@ -48,3 +48,23 @@ async fn one_follower_that_is_refused_deposes_no_leader() {
     let mut nodes = cluster.nodes.values();
     assert!(nodes.all(|it| it.replica.status().term == term));
 }
+
+/// Such a leader goes on sending heartbeats, so its lease never ends.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_nobody_can_call_hands_leadership_on() {
+    for size in [3, 5] {
+        let cluster = Cluster::start(size).await;
+        cluster.converge().await;
+        let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+        cluster.wires.wall(NodeId(leader));
+        if let [_, _, _, neighbour] = *followers {
+            cluster.wires.wall(NodeId(neighbour));
+        }
+        sleep(Duration::from_secs(8)).await;
+        let outcome = cluster.propose(followers[0], grant(1)).await;
+        assert!(is_done(&outcome.unwrap()));
+        let term = cluster.replica(followers[0]).status().term;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(cluster.replica(followers[0]).status().term, term);
+    }
+}

@@ -30,6 +30,7 @@ struct Switchboard {
     listeners: BTreeMap<String, (NodeId, mpsc::Sender<Io>)>,
     cut: BTreeSet<NodeId>,
     barred: Option<[NodeId; 2]>,
+    walled: BTreeSet<NodeId>,
     /// How often each node was cut off. Connections from before a cut stay broken.
     cuts: BTreeMap<NodeId, usize>,
     /// How many connections each node has tried to open.
@@ -85,6 +86,16 @@ impl Wires {
     /// These two nodes cannot reach each other, but all others.
     pub(crate) fn bar(&self, pair: Option<[NodeId; 2]>) {
         self.0.lock().barred = pair;
+    }
+
+    /// Only nodes behind the wall can call this node, but it can call all others.
+    pub(crate) fn wall(&self, node: NodeId) {
+        self.0.lock().walled.insert(node);
+    }
+
+    fn are_walled(&self, [from, to]: [NodeId; 2]) -> bool {
+        let walled = &self.0.lock().walled;
+        walled.contains(&to) && !walled.contains(&from)
     }
 
     fn are_barred(&self, ends: [NodeId; 2]) -> bool {
@@ -163,7 +174,9 @@ impl Drop for Wire {
 
 impl Wire {
     fn is_broken(&self) -> bool {
-        self.wires.cuts(self.ends) != self.cuts || self.wires.are_barred(self.ends)
+        self.wires.cuts(self.ends) != self.cuts
+            || self.wires.are_barred(self.ends)
+            || self.wires.are_walled(self.ends)
     }
 }
 
@@ -235,6 +248,9 @@ impl Network for TestNetwork {
         let listener = self.wires.0.lock().listeners.get(address).cloned();
         let (node, accept) = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
         let ends = [self.node, node];
+        if self.wires.are_walled(ends) {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         if self.wires.are_cut(ends) || self.wires.are_barred(ends) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
