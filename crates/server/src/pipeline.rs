@@ -73,7 +73,7 @@ impl Request {
 struct Committer {
     replica: ReplicaSlot,
     node: NodeId,
-    incarnation: u64,
+    incarnation: AtomicU64,
     batches: Arc<Mutex<(u64, u64)>>,
 }
 
@@ -95,7 +95,7 @@ impl UsePipeline {
         let committer = Arc::new(Committer {
             replica,
             node,
-            incarnation,
+            incarnation: incarnation.into(),
             batches: Arc::default(),
         });
         let batches = committer.batches.clone();
@@ -257,13 +257,17 @@ impl Committer {
         deadline: Instant,
     ) -> Result<Vec<Verdict>, ServiceError> {
         let id = BatchId {
-            incarnation: self.incarnation,
+            incarnation: self.incarnation.load(Ordering::Relaxed),
             sequence,
         };
         let command = Command::new(self.node, Body::Uses(UseBatch::new(id, records)));
         match commit(&self.replica, command, true, deadline).await? {
             Outcome::Verdicts(verdicts) => Ok(verdicts),
             Outcome::BatchRefused => {
+                // A late batch of this node's previous process may have ended the incarnation. Later batches get a new one.
+                let (ended, order) = (id.incarnation, Ordering::Relaxed);
+                let _ =
+                    (self.incarnation).compare_exchange(ended, ended.wrapping_add(1), order, order);
                 let why = "the batch came too late".to_owned();
                 Err(ServiceError::Unknown { why })
             }

@@ -20,6 +20,7 @@ mod imports;
 mod imports_inside;
 mod key_ids;
 mod keys;
+mod late_batches;
 mod level;
 mod long_data_keys;
 mod pages;

@@ -40,7 +40,7 @@ pub(crate) struct World {
     network: MemNetwork,
     pub(crate) clock: Arc<MemClock>,
     starts: u64,
-    node: Option<Node>,
+    pub(crate) node: Option<Node>,
 }
 
 fn api(node: u64) -> String {
