@@ -74,7 +74,7 @@ pub(super) fn open(
 ) -> Result<DB, StoreError> {
     let path = generation_dir(dir, generation);
     // RocksDB reads logs up to the first gap. The watermark knows whether something synced is behind the gap.
-    let options = database_options(work, DBRecoveryMode::PointInTime);
+    let mut options = database_options(work, DBRecoveryMode::PointInTime);
     let mut tables: BTreeSet<String> = database
         .tables
         .iter()
@@ -83,6 +83,8 @@ pub(super) fn open(
     tables.insert(DEFAULT_TABLE.to_owned());
     let failed = |error| rocks_error(&path, error);
     let exists = path.join("CURRENT").exists();
+    // RocksDB's own look can fail where ours does not. It would then overwrite CURRENT.
+    options.create_if_missing(!exists);
     if exists {
         end_logs(&path).map_err(|error| io_error(&path, &error))?;
         let there = DB::list_cf(&options, &path).map_err(failed);

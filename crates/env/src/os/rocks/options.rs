@@ -9,7 +9,6 @@ use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLe
 /// `recovery` says how the write-ahead logs are read.
 pub(super) fn database_options(work: Work, recovery: DBRecoveryMode) -> Options {
     let mut options = Options::default();
-    options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_wal_recovery_mode(recovery);
     options.set_track_and_verify_wals_in_manifest(true);
