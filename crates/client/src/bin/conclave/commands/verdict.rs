@@ -46,8 +46,13 @@ impl Verdict {
             verdict.add(Urgency::Now, format!("{error}: {}", error.remedy()));
         }
         verdict.seals(&known, serving.is_empty());
+        let is_cut_off = |(name, it): &(&str, &NodeStatus)| !it.led || !serving.contains(name);
+        if !serving.is_empty() && known.iter().all(is_cut_off) {
+            let text = "no unsealed node has contact with a quorum, so nobody can use a key: check the network between the peer ports";
+            verdict.add(Urgency::Now, text.to_owned());
+        }
         for (node, _) in answers.iter().filter(|(_, it)| it.is_err()) {
-            verdict.add(Urgency::Soon, format!("{} sent no status, and its row says why: start the node, or repair its network", node.name));
+            verdict.add(Urgency::Soon, format!("{} sent no status, and its row says why: start the node, or check its network, its certificate and its log", node.name));
         }
         if answers.iter().any(|(node, it)| node.id == 0 && it.is_ok()) {
             verdict.add(
@@ -237,6 +242,15 @@ mod tests {
             )
         };
         Verdict::of(&[1, 2, 3].map(answer)).line()
+    }
+
+    #[test]
+    fn two_faults_that_can_wait_may_be_an_outage_together() {
+        let line = line(|id, it| match id {
+            3 => it.led = false,
+            _ => it.set_seal(SealState::Sealed),
+        });
+        assert!(line.starts_with("Act now: no unsealed node has"), "{line}");
     }
 
     #[test]
