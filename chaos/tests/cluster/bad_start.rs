@@ -48,6 +48,10 @@ async fn a_data_directory_belongs_to_one_node_of_one_cluster() -> Result<()> {
     cluster.layout().edit_config(1, &id, other_id)?;
     let exit = cluster.node(1).run_to_its_end().await?;
     must_say(&exit, 1, &[&id, other_id, "correct the configuration"])?;
+
+    fs::create_dir_all(cluster.layout().data_dir(3).join("state"))?;
+    let exit = cluster.node(3).run_task("format").await?;
+    must_say(&exit, 1, &["its log is gone", "lost"])?;
     cluster.finish()
 }
 

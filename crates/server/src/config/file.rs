@@ -147,7 +147,8 @@ pub(super) fn check_place(
         None if listed.is_empty() => {
             return wrong(
                 "cluster.members",
-                "list the first members of a new cluster, or run `conclaved join` first",
+                "list the first members of a new cluster, or run `conclaved join` first. If this node was a member, its data \
+                 directory is gone or cannot be read: see \"A node is lost\" in docs/operations.md",
             );
         }
         None => JoinFile {

@@ -263,6 +263,12 @@ async fn format(config: &Config) -> anyhow::Result<()> {
         "only the first nodes of a cluster are formatted: use `conclaved join` for this node"
     );
     let storage = RocksStorage::new(&config.data_dir);
+    // Without its log, a member has forgotten its vote and what it has acknowledged.
+    anyhow::ensure!(
+        !config.data_dir.join("state").exists() || conclave_raft::identity(&storage)?.is_some(),
+        "{} has a state, but its log is gone: treat this node as lost (docs/operations.md)",
+        config.data_dir.display()
+    );
     conclave_raft::format(&storage, config.cluster, config.node).await?;
     tracing::info!(node = %config.node, data_dir = %config.data_dir.display(), "formatted");
     Ok(())
