@@ -103,7 +103,8 @@ class Cluster:
         self.run("decrypt", stdin=self.run("encrypt", KEY, stdin=b"hello"))
 
     def be_refused(self):
-        """Asks for a use that no rule allows."""
+        """Asks for a use and a read that no rule allows. A refused use travels in a call that succeeds."""
+        self.run("--profile", "alice", "key", "get", KEY, fails=True)
         self.run("--profile", "alice", "encrypt", KEY, stdin=b"hello", fails=True)
 
 
