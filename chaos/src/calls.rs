@@ -86,16 +86,11 @@ impl Caller {
     /// Sends a write again under its request id. If the first outcome was unknown, this answer settles it. Otherwise
     /// the answer must equal the first one.
     pub async fn repeat(&self, call: CallId) {
-        let (request, asked, was_settled) = self.recorder.look(|history| {
+        let (request, asked) = self.recorder.look(|history| {
             let call = &history.calls[call.0];
-            (call.request.clone(), call.asked.clone(), call.is_settled())
+            (call.request.clone(), call.asked.clone())
         });
-        let Ok(answer) = self.answer(&request, &asked).await else {
-            return;
-        };
-        if was_settled {
-            self.recorder.repeated(call, answer);
-        } else {
+        if let Ok(answer) = self.answer(&request, &asked).await {
             self.recorder.end((self.now)(), call, answer);
         }
     }

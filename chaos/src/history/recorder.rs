@@ -57,8 +57,13 @@ impl Recorder {
         id
     }
 
+    /// The first definite answer to a call stays. Later answers are those of repeats.
     pub fn end(&self, at: Duration, call: CallId, answer: Answer) {
         let mut history = self.history.lock();
+        if history.calls[call.0].is_settled() {
+            history.repeats.push((call, answer));
+            return;
+        }
         let moment = history.moment(at);
         self.tell(at, || format!("call {} ends: {}", call.0, answer.brief()));
         history.calls[call.0].ended = Some((moment, answer));
@@ -98,11 +103,6 @@ impl Recorder {
         history.data_keys.push(given);
         self.tell(at, || format!("call {} ends: {}", call.0, answer.brief()));
         history.calls[call.0].ended = Some((moment, answer));
-    }
-
-    /// Records a second answer to a call that was acknowledged before.
-    pub fn repeated(&self, call: CallId, answer: Answer) {
-        self.history.lock().repeats.push((call, answer));
     }
 
     pub fn look<R>(&self, look: impl FnOnce(&History) -> R) -> R {
