@@ -8,6 +8,7 @@ use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::{Client, v1};
 use futures::future::try_join_all;
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::{Code, Request};
 
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -56,6 +57,7 @@ async fn refuses_alone(cluster: &mut Cluster, alone: u64, ciphertext: &[u8]) -> 
         asked.push(message.request_id.clone());
         let mut request = Request::new(message);
         request.set_timeout(DEADLINE);
+        let begun = Instant::now();
         let mut stub = CryptoServiceClient::new(cluster.channel("app", alone)?);
         let Err(status) = stub.decrypt(request).await else {
             bail!("node {alone} decrypted")
@@ -64,6 +66,11 @@ async fn refuses_alone(cluster: &mut Cluster, alone: u64, ciphertext: &[u8]) -> 
         ensure!(refused.code == Code::Unavailable, "{refused:?}");
         let known = ["NO_QUORUM", "OUTCOME_UNKNOWN"].contains(&refused.reason.as_str());
         ensure!(known && !refused.message.is_empty(), "{refused:?}");
+        ensure!(
+            begun.elapsed() <= DEADLINE,
+            "it took {} ms",
+            begun.elapsed().as_millis()
+        );
     }
     for id in Cluster::others(alone) {
         cluster.node(id).thaw()?;
