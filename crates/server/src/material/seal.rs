@@ -53,8 +53,8 @@ impl Seal {
         *self.closings.lock().await
     }
 
-    /// The keys of an unsealed node, or why the node is sealed. Whoever holds the keys when the node is sealed may finish the
-    /// current work, but the HSM handles no longer work.
+    /// The keys of an unsealed node, or why the node is sealed. A caller who has the keys may finish its work after a seal.
+    /// Its calls to the HSM then fail.
     pub fn keys(&self) -> Result<Arc<Unsealed>, String> {
         match &*self.state.read() {
             State::Unsealed(keys) => Ok(keys.clone()),
