@@ -413,10 +413,8 @@ impl NodeContext {
         change: Change,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        let mut request = [0; 16];
-        self.env.entropy.fill(&mut request);
         let write = Write {
-            request: RequestId(request),
+            request: RequestId(self.env.entropy.draw()),
             attempt: 0,
             actor,
             source: source.to_owned(),

@@ -61,9 +61,7 @@ pub(crate) fn replica_config(config: &Config, seed: u64) -> ReplicaConfig {
 
 /// A number that differs at each start of a node.
 pub(crate) fn draw(env: &Env) -> u64 {
-    let mut bytes = [0; 8];
-    env.entropy.fill(&mut bytes);
-    u64::from_be_bytes(bytes)
+    u64::from_be_bytes(env.entropy.draw())
 }
 
 impl Node {

@@ -101,8 +101,7 @@ impl Restore {
         }
 
         let (state, node) = replay.finish(self.first.clone())?;
-        let mut incarnation = ClusterId::default();
-        entropy.fill(&mut incarnation.0);
+        let incarnation = ClusterId(entropy.draw());
         restoring.finish(state, incarnation).await?;
         Ok((
             JoinFile {

@@ -213,9 +213,7 @@ impl Caller {
 
 fn parse_request_id(bytes: &[u8], entropy: &dyn Entropy) -> Result<RequestId, ServiceError> {
     if bytes.is_empty() {
-        let mut id = [0; 16];
-        entropy.fill(&mut id);
-        return Ok(RequestId(id));
+        return Ok(RequestId(entropy.draw()));
     }
     let rule = || {
         let length = bytes.len();

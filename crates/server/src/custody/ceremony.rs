@@ -62,8 +62,7 @@ async fn draw(
     threshold: u8,
 ) -> Result<(Drawn, Keks), ServiceError> {
     let (env, cluster, generation) = (&context.env, context.config.cluster, Generation(1));
-    let mut set = SetId::default();
-    env.entropy.fill(&mut set.0);
+    let set = SetId(env.entropy.draw());
     let root_key = new_root_key(env).await?;
     let (wrapped, audit_verifier_key) =
         material::create(env, cluster, generation, &root_key).await?;

@@ -135,11 +135,7 @@ fn attempt_for(context: &NodeContext, set: SetId) -> AttemptId {
     let slot = context.seal.attempt.lock();
     let current = slot.as_ref().filter(|attempt| attempt.is_current(set));
     current.map_or_else(
-        || {
-            let mut id = [0; 16];
-            context.env.entropy.fill(&mut id);
-            AttemptId(id)
-        },
+        || AttemptId(context.env.entropy.draw()),
         |attempt| attempt.id,
     )
 }
@@ -223,9 +219,7 @@ async fn leave_old_root(context: &NodeContext, custody: &Custody) -> Result<(), 
 /// The same caller with a new request id, and with enough time. Use this to record what the node has done already. Otherwise the
 /// caller could prevent the record with an id that `apply` has seen, or with a short deadline.
 fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
-    let mut id = [0; 16];
-    context.env.entropy.fill(&mut id);
-    let mut next = caller.with_request(conclave_core::RequestId(id));
+    let mut next = caller.with_request(conclave_core::RequestId(context.env.entropy.draw()));
     next.deadline = next.deadline.max(Instant::now() + SEAL_RECORD_MAX);
     next
 }

@@ -66,13 +66,12 @@ impl Door {
     ) -> Response<Body> {
         let (head, body) = request.into_parts();
         let remote: &Remote = head.extensions.get().expect("each connection has one");
-        let mut passage = Passage {
+        let passage = Passage {
             context,
             door: &*self.protocol,
-            request_id: [0; 16],
+            request_id: context.env.entropy.draw(),
             remote: remote.clone(),
         };
-        context.env.entropy.fill(&mut passage.request_id);
         let (version, mut body) = (head.version, Arriving::new(body));
         let answer = passage.run(head, &mut body).await;
         let code = answer

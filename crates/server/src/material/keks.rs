@@ -116,8 +116,7 @@ impl UnderRoot<'_> {
             let half = KeyMaterial::from_fn(|key| key.copy_from_slice(half));
             wraps.extend(kwp::wrap(&half, &known)?);
         }
-        let mut nonce = [0; 12];
-        env.entropy.fill(&mut nonce);
+        let nonce = env.entropy.draw();
         let place = binding((self.cluster, self.generation, HSM_KEK), FIRST_KEK);
         Ok(RootWrapped {
             hsm_kek: Wrapped {

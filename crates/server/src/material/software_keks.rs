@@ -59,8 +59,7 @@ impl Unsealed {
         material: &[u8],
     ) -> Result<Wrapped, ServiceError> {
         let material = PrivateMaterial::from_slice(material).map_err(signing::failed)?;
-        let mut nonce = [0; 12];
-        entropy.fill(&mut nonce);
+        let nonce = entropy.draw();
         let keks = self.software.read();
         let blob = wrap::wrap_private(keks.get(keks.wrapping)?, nonce, binding, &material);
         Ok(Wrapped {

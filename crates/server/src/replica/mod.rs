@@ -33,9 +33,7 @@ impl ReplicaSlot {
 
     /// A new [`Command::seed`](conclave_core::Command::seed).
     pub(crate) fn seed(&self) -> [u8; 32] {
-        let mut seed = [0; 32];
-        self.entropy.fill(&mut seed);
-        seed
+        self.entropy.draw()
     }
 
     pub fn get(&self) -> Result<Replica, ServiceError> {

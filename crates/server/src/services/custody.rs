@@ -195,8 +195,7 @@ impl CustodyService for CustodyApi {
             )
             .into());
         }
-        let mut id = SetId::default();
-        self.0.env.entropy.fill(&mut id.0);
+        let id = SetId(self.0.env.entropy.draw());
         self.step(
             &caller,
             HandoverStep::Propose {

@@ -90,9 +90,7 @@ impl KeyApi {
         let (keyring, method) = (keyring(&asked.keyring)?, method(asked.method)?);
         let protection = convert::protection(asked.protection)?;
         let lives = lifetime(asked.lifetime)?;
-        let mut id = [0; 16];
-        context.env.entropy.fill(&mut id);
-        let id = ImportJobId(id);
+        let id = ImportJobId(context.env.entropy.draw());
         let unsealed = context.unsealed()?;
         let [best, ..] = ImportMethod::ALL;
         let method = unsealed.import_method(method, protection);
@@ -256,10 +254,9 @@ impl KeyApi {
         let context = &self.0;
         match asked {
             Asked::Key(spec) => {
-                let mut id = [0; 16];
-                context.env.entropy.fill(&mut id);
+                let id = KeyId(context.env.entropy.draw());
                 let set = context.unsealed()?.set();
-                let (id, spec) = (KeyId(id), (**spec).clone());
+                let spec = (**spec).clone();
                 let bound = VersionPlace::first(id, &spec, context.level()?);
                 let target = ImportTarget::Key { spec, id, set };
                 Ok(Place { target, bound })

@@ -24,9 +24,7 @@ impl KeyApi {
     ) -> Result<wire::Key, ServiceError> {
         let spec = convert::key_spec(asked)?;
         let context = &self.0;
-        let mut id = [0; 16];
-        context.env.entropy.fill(&mut id);
-        let id = KeyId(id);
+        let id = KeyId(context.env.entropy.draw());
         let unsealed = context.unsealed()?;
         let with = |material: Material| Change::CreateKey {
             spec: spec.clone(),
