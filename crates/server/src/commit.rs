@@ -43,6 +43,18 @@ pub(crate) async fn commit(
     }
 }
 
+/// Finishes work that commits something, even if the caller goes away.
+pub(crate) fn to_its_end<T: Send + 'static>(
+    work: impl Future<Output = Result<T, ServiceError>> + Send + 'static,
+) -> impl Future<Output = Result<T, ServiceError>> {
+    let task = tokio::spawn(work);
+    // The text of a panic is not for callers. The panic hook has printed it.
+    let lost = |_| ServiceError::Unknown {
+        why: "the node's work on the request ended early".to_owned(),
+    };
+    async move { task.await.map_err(lost)? }
+}
+
 /// The error when the last proposal did not reach a log. An earlier proposal whose answer was lost may still be in the
 /// log.
 fn not_proposed(why: String, lost: Option<String>) -> ServiceError {

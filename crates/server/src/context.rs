@@ -1,7 +1,7 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
 use crate::callers::{Asker, Caller, Party, Place, Pool, Portion, Terms};
-use crate::commit::commit;
+use crate::commit::{commit, to_its_end};
 use crate::config::Config;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DECISIONS_MAX};
@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tokio::task::JoinError;
 use tokio::time::Instant;
 
 /// The reason that a node gives when it seals itself after a ceremony on another node.
@@ -446,15 +445,12 @@ impl NodeContext {
         let turn = self.pipeline.turn_to_write(&asker, &command).await?;
         // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
         let replica = self.replica.clone();
-        let committing = tokio::spawn(async move {
+        let committing = to_its_end(async move {
             let outcome = commit(&replica, command, repeatable, deadline).await;
             drop(turn);
             outcome
         });
-        let lost = |error: JoinError| ServiceError::Unknown {
-            why: error.to_string(),
-        };
-        let Outcome::Written(answer) = committing.await.map_err(lost)?? else {
+        let Outcome::Written(answer) = committing.await? else {
             return Err(ServiceError::Outdated);
         };
         Ok(answer?)

@@ -1,7 +1,9 @@
-//! `CustodyService`: ceremony, unseal, seal.
+//! `CustodyService`: ceremony, unseal, seal. This work goes on if the caller goes away. Otherwise a node could be sealed without a
+//! record. Or the log could say that the node is unsealed, and its HSM could hold the KEKs, while the node is sealed.
 
 use super::custody_status::status;
 use crate::callers::Caller;
+use crate::commit::to_its_end;
 use crate::context::NodeContext;
 use crate::custody::{self, SubmittedShare};
 use crate::error::ServiceError;
@@ -12,7 +14,6 @@ use conclave_crypto::Share;
 use conclave_proto::v1::{self as wire, custody_service_server::CustodyService};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::task::JoinError;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroize as _;
 
@@ -56,17 +57,6 @@ fn take_share(asked: &mut wire::SubmitShareRequest) -> SubmittedShare {
         generation: asked.generation,
         share,
     }
-}
-
-/// Finishes the work even if the caller goes away. Otherwise a node could be sealed without a record. Or the log could
-/// say that the node is unsealed, and its HSM could hold the KEKs, while the node is sealed.
-async fn to_its_end<T: Send + 'static>(
-    work: impl Future<Output = Result<T, ServiceError>> + Send + 'static,
-) -> Result<T, ServiceError> {
-    let lost = |error: JoinError| ServiceError::Unknown {
-        why: error.to_string(),
-    };
-    tokio::spawn(work).await.map_err(lost)?
 }
 
 #[tonic::async_trait]
