@@ -18,7 +18,7 @@ use conclave_proto::v1::cluster_service_server::ClusterServiceServer;
 use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
 use conclave_proto::v1::custody_service_server::CustodyServiceServer;
 use conclave_proto::v1::key_service_server::KeyServiceServer;
-use conclave_raft::limits::PEER_WINDOW_BYTES;
+use conclave_raft::limits::{MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES};
 use conclave_raft::serve_direct;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -94,8 +94,8 @@ pub(crate) async fn peers(context: Arc<NodeContext>, incoming: Incoming) {
     let node = context.clone();
     let incoming = serve_direct(incoming, move || Some(node.replica.get().ok()?.peer_api()));
     let service = PeerServiceServer::new(PeerGate(context))
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .max_encoding_message_size(RESPONSE_BYTES_MAX);
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let served = port.add_service(service).serve_with_incoming(incoming);
     if let Err(error) = served.await {
         tracing::error!(%error, "the peer port failed");
