@@ -13,8 +13,6 @@ use ring::{aead, hmac};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// For material of 32 bytes.
-pub const WRAPPED_BYTES: usize = WRAP_OVERHEAD_BYTES + 32;
 /// Format, nonce, tag.
 pub const WRAP_OVERHEAD_BYTES: usize = 1 + aead::NONCE_LEN + 16;
 pub const PRIVATE_WRAPPED_BYTES_MAX: usize = WRAP_OVERHEAD_BYTES + PRIVATE_MATERIAL_BYTES_MAX;

@@ -71,7 +71,7 @@ fn other_bindings() -> Vec<Binding<'static>> {
 #[test]
 fn unwraps_in_its_place_only() {
     let blob = wrapped();
-    assert_eq!(blob.len(), WRAPPED_BYTES);
+    assert_eq!(blob.len(), WRAP_OVERHEAD_BYTES + 32);
     let material = unwrap_private(&kek(9), &BINDING, &blob).ok().unwrap();
     assert_eq!(material.expose(), &[5; 32]);
     for other in other_bindings() {
