@@ -2,8 +2,6 @@
 
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fmt;
-use std::ops::{Deref, DerefMut};
-use zeroize::Zeroize;
 
 /// What [`harden_process`] could not do, for the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,57 +63,6 @@ pub fn lock_for_life(secret: &[u8]) -> bool {
     locked.map(std::mem::forget).is_ok()
 }
 
-/// A buffer that begins its own page, so that unlocking it unlocks nobody else's secret.
-#[repr(align(4096))]
-struct Pages<const N: usize>([u8; N]);
-
-/// `N` secret bytes that are not swapped out, and are wiped before their memory is given back.
-pub struct LockedBuf<const N: usize> {
-    // Keep this order: `drop` wipes the bytes, then they are unlocked, then freed.
-    lock: Option<region::LockGuard>,
-    pages: Box<Pages<N>>,
-}
-
-impl<const N: usize> Default for LockedBuf<N> {
-    fn default() -> Self {
-        Self::zeroed()
-    }
-}
-
-impl<const N: usize> LockedBuf<N> {
-    /// `N` zero bytes, locked if the system allows.
-    pub fn zeroed() -> Self {
-        let pages = Box::new(Pages([0; N]));
-        let lock = region::lock(pages.0.as_ptr(), size_of::<Pages<N>>()).ok();
-        Self { lock, pages }
-    }
-
-    /// Whether the bytes are locked. If not, the limit of locked memory (`RLIMIT_MEMLOCK`) is too low.
-    pub fn is_locked(&self) -> bool {
-        self.lock.is_some()
-    }
-}
-
-impl<const N: usize> Deref for LockedBuf<N> {
-    type Target = [u8; N];
-
-    fn deref(&self) -> &[u8; N] {
-        &self.pages.0
-    }
-}
-
-impl<const N: usize> DerefMut for LockedBuf<N> {
-    fn deref_mut(&mut self) -> &mut [u8; N] {
-        &mut self.pages.0
-    }
-}
-
-impl<const N: usize> Drop for LockedBuf<N> {
-    fn drop(&mut self) {
-        self.pages.0.zeroize();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,21 +74,6 @@ mod tests {
             .find(|line| line.starts_with("VmLck:"))
             .unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
-    }
-
-    #[test]
-    fn locks_while_it_lives_and_only_its_own_pages() {
-        let before = locked_kib();
-        let mut one = LockedBuf::<64>::zeroed();
-        let two = LockedBuf::<64>::zeroed();
-        assert!(one.is_locked() && two.is_locked());
-        one[0] = 7;
-        assert_eq!(one[..2], [7, 0]);
-        assert!(locked_kib() >= before + 8);
-        drop(two);
-        assert!(locked_kib() >= before + 4);
-        drop(one);
-        assert_eq!(locked_kib(), before);
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub use entropy::OsEntropy;
 pub use http::{HttpAnswer, HttpRequest, serve_http};
 pub use identity::{Subject, common_name_of, subject_of, uri_of_principal};
 pub use logins::{is_authority, spiffe_id, verify_chain};
-pub use memory::{Hardening, LockedBuf, harden_process, lock_for_life};
+pub use memory::{Hardening, harden_process, lock_for_life};
 pub use network::TlsNetwork;
 #[cfg(feature = "pkcs11")]
 pub use pkcs11::{Escape, Import, Pin, Pkcs11Config, Pkcs11Hsm, Residency};
