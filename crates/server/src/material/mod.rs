@@ -54,7 +54,6 @@ use signing::signing_kind;
 use software_keks::SoftwareKeks;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use tokio::task::JoinError;
 use zeroize::Zeroizing;
 
 /// Only the software KEK is ever replaced.
@@ -349,11 +348,11 @@ impl Unsealed {
 async fn finish<T: Send + 'static>(
     work: impl Future<Output = Result<T, HsmError>> + Send + 'static,
 ) -> Result<T, HsmError> {
-    let lost = |error: JoinError| HsmError::Lost {
-        detail: error.to_string(),
+    // The text of a panic is not for callers. The panic hook has printed it.
+    let lost = |_| HsmError::Lost {
+        detail: "the node's work with it ended early".to_owned(),
     };
-    let done = tokio::spawn(work).await;
-    done.unwrap_or_else(|error| Err(lost(error)))
+    tokio::spawn(work).await.map_err(lost)?
 }
 
 /// The turn ends when the HSM is done, even if the caller has gone.
