@@ -1,18 +1,18 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
-use crate::callers::{Asker, Caller, Party, Place, Pool, Portion, Terms};
-use crate::commit::{commit, to_its_end};
+mod writes;
+
+use crate::callers::{Caller, Party, Place, Pool, Portion, Terms};
 use crate::config::Config;
 use crate::error::ServiceError;
-use crate::limits::{DEADLINE_DEFAULT, DECISIONS_MAX};
+use crate::limits::DEADLINE_DEFAULT;
 use crate::material::{Seal, Unsealed};
-use crate::pipeline::{Judged, Refusals, Refused, UsePipeline};
+use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
-use crate::watch::{Stage, Watch};
+use crate::watch::Watch;
 use conclave_core::access::Effect;
 use conclave_core::{
-    Actor, Authentication, Body, Change, Command, CredentialId, Custody, Later, Level, LogIndex,
-    Outcome, PrincipalName, Refusal, RequestId, State, Write, Written,
+    Authentication, CredentialId, Custody, Level, LogIndex, PrincipalName, Refusal, State,
 };
 use conclave_env::{Env, Remote, RemoteIdentity, Turns};
 use conclave_proto::ApiRequest;
@@ -228,20 +228,6 @@ impl NodeContext {
         Ok(replica)
     }
 
-    /// Commits a change, and waits until this node has applied it. Once the change is committed, no error says that
-    /// nothing was done.
-    pub(crate) async fn write_here(
-        &self,
-        caller: &Caller,
-        change: Change,
-    ) -> Result<Written, ServiceError> {
-        let replica = self.replica.get()?;
-        let written = self.write(caller, change).await?;
-        let caught_up = self.catch_up(&replica, caller.deadline).await;
-        caught_up.map_err(ServiceError::after_commit)?;
-        Ok(written)
-    }
-
     /// Waits until this node has applied all that was acknowledged before the call. Fails with [`Refusal::NotFormed`]
     /// in the first moments of a cluster.
     pub async fn catch_up(
@@ -348,111 +334,5 @@ impl NodeContext {
             node: self.config.node,
             reason: "its root key or its KEK was replaced a moment ago".to_owned(),
         }
-    }
-
-    /// Refuses a change that the caller may not make, before the node does any work for it. The refusal is recorded
-    /// first. `apply` decides again later.
-    ///
-    /// If the request was already carried out, returns the earlier answer.
-    pub async fn authorise(
-        &self,
-        caller: &Caller,
-        change: &Change,
-    ) -> Result<Option<Written>, ServiceError> {
-        for _ in 0..DECISIONS_MAX {
-            self.step_in(caller)?;
-            let replica = self.replica.get()?;
-            // Without an audit record, because some nodes may not be able to read the change.
-            replica.with_state(|state| state.check_level(change.since()))?;
-            let checked = replica
-                .with_state(|state| state.check_write(&caller.call(state), caller.request, change));
-            let refusal = match checked {
-                Ok(earlier) => return Ok(earlier),
-                Err(refusal) => refusal,
-            };
-            let refused = Refused::Write(Box::new(caller.write(change.clone())));
-            match self.refusals.record(caller, refused).await? {
-                Judged::Right => return Err(refusal.into()),
-                Judged::Outdated => {
-                    self.catch_up(&replica, caller.deadline).await?;
-                }
-            }
-        }
-        Err(ServiceError::Contended)
-    }
-
-    /// Commits a caller's write. If the answer is lost, proposes the write again under the same request id.
-    pub async fn write(&self, caller: &Caller, change: Change) -> Result<Written, ServiceError> {
-        if let Some(earlier) = self.authorise(caller, &change).await? {
-            return Ok(earlier);
-        }
-        let (mut stopwatch, operation) = (self.watch.begin(caller), change.operation());
-        let written = self
-            .propose_write(caller.write(change), caller.deadline)
-            .await;
-        stopwatch.lap(Stage::Write);
-        stopwatch.end(operation, written.as_ref().err());
-        written
-    }
-
-    /// Commits an event of the node itself, for example that it was sealed.
-    pub async fn write_as_node(
-        &self,
-        change: Change,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        self.write_as(Actor::Node, "", change, deadline).await
-    }
-
-    /// Commits a write that has no request id of a caller.
-    pub(crate) async fn write_as(
-        &self,
-        actor: Actor,
-        source: &str,
-        change: Change,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        let write = Write {
-            request: RequestId(self.env.entropy.draw()),
-            attempt: 0,
-            actor,
-            source: source.to_owned(),
-            change,
-            later: Later::default(),
-        };
-        self.propose_write(write, deadline).await
-    }
-
-    async fn propose_write(
-        &self,
-        write: Write,
-        deadline: Instant,
-    ) -> Result<Written, ServiceError> {
-        // If `apply` does not recognise a repeated write, the write counts twice.
-        let repeatable = write.actor != Actor::Node && write.change.is_remembered();
-        let principal = match &write.actor {
-            Actor::Principal(principal, _) => Some(principal.clone()),
-            Actor::Node => None,
-        };
-        let asker = Asker {
-            principal,
-            deadline,
-        };
-        if matches!(write.change, Change::CreateKey { .. }) && self.level()? >= Level::SECOND {
-            return self.pipeline.create_key(&asker, write).await;
-        }
-        let command = Command::new(self.config.node, Body::Write(write));
-        let turn = self.pipeline.turn_to_write(&asker, &command).await?;
-        // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
-        let replica = self.replica.clone();
-        let committing = to_its_end(async move {
-            let outcome = commit(&replica, command, repeatable, deadline).await;
-            drop(turn);
-            outcome
-        });
-        let Outcome::Written(answer) = committing.await? else {
-            return Err(ServiceError::Outdated);
-        };
-        Ok(answer?)
     }
 }
