@@ -3,7 +3,7 @@
 //!
 //! age draws its file keys and identities from the operating system.
 
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::{IDENTITY_FILE_BYTES_MAX, SHARE_FILE_BYTES_MAX};
 use crate::secret::SecretBytes;
 use age::secrecy::ExposeSecret;
@@ -14,7 +14,7 @@ pub use age::stream::StreamWriter;
 
 /// `recipient` has the form `age1…`. The result is armored.
 pub fn encrypt_to(recipient: &str, plaintext: &[u8]) -> Result<Vec<u8>, CryptoError> {
-    check_size("share file", plaintext, SHARE_FILE_BYTES_MAX)?;
+    check_size("share file", plaintext.len(), SHARE_FILE_BYTES_MAX)?;
     let recipient = parse_recipient(recipient)?;
     let armored = age::encrypt_and_armor(&recipient, plaintext);
     Ok(armored.expect("a vector takes all").into_bytes())
@@ -64,7 +64,7 @@ pub fn decrypt_with(identity_file: &str, age_file: &[u8]) -> Result<SecretBytes,
     // An encrypted and armored file has less than twice the bytes of the plaintext.
     check_size(
         "encrypted share file",
-        age_file,
+        age_file.len(),
         SHARE_FILE_BYTES_MAX.saturating_mul(2),
     )?;
     let decryptor =
@@ -99,7 +99,7 @@ pub fn generate_identity() -> (SecretBytes, String) {
 }
 
 fn read_identities(text: &str) -> Result<Vec<x25519::Identity>, CryptoError> {
-    check_size("identity file", text.as_bytes(), IDENTITY_FILE_BYTES_MAX)?;
+    check_size("identity file", text.len(), IDENTITY_FILE_BYTES_MAX)?;
     let identities = text
         .lines()
         .zip(1..)
@@ -119,15 +119,6 @@ fn refusal(error: &DecryptError) -> CryptoError {
         CryptoError::AgeOtherRecipient
     } else {
         CryptoError::AgeDamaged
-    }
-}
-
-fn check_size(what: &'static str, bytes: &[u8], max: usize) -> Result<(), CryptoError> {
-    let actual = bytes.len();
-    if actual > max {
-        Err(CryptoError::TooLarge { what, max, actual })
-    } else {
-        Ok(())
     }
 }
 

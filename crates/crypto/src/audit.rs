@@ -10,7 +10,7 @@
 //! ```
 
 use crate::context::sha256;
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::{NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
 use crate::secret::AuditSigningSeed;
 use base64::Engine as _;
@@ -103,14 +103,7 @@ fn key_text(seed: &AuditSigningSeed, name: &str, kind: u8) -> Result<String, Cry
 
 /// Returns the log's size and root. Ignores other signatures and extension lines.
 pub fn verify_checkpoint(verifier_key: &str, note: &str) -> Result<(u64, [u8; 32]), CryptoError> {
-    if note.len() > NOTE_BYTES_MAX {
-        let (max, actual) = (NOTE_BYTES_MAX, note.len());
-        return Err(CryptoError::TooLarge {
-            what: "checkpoint",
-            max,
-            actual,
-        });
-    }
+    check_size("checkpoint", note.len(), NOTE_BYTES_MAX)?;
     let verifier = Verifier::parse(verifier_key, LOG)?;
     let (text, _) = verifier.verify(note)?;
     let mut lines = text.split_terminator('\n');

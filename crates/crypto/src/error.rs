@@ -219,3 +219,10 @@ pub enum ShareError {
     )]
     Layout,
 }
+
+pub(crate) fn check_size(what: &'static str, actual: usize, max: usize) -> Result<(), CryptoError> {
+    if actual > max {
+        return Err(CryptoError::TooLarge { what, max, actual });
+    }
+    Ok(())
+}

@@ -1,7 +1,7 @@
 //! AES key wrap with padding (RFC 5649, NIST SP 800-38F: KWP) under a 256-bit key. HSMs and other systems can unwrap
 //! this format. It does not bind a key to its place; [`crate::wrap`] does.
 
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use crate::secret::{KeyMaterial, PrivateMaterial, SecretBytes};
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded as _};
@@ -26,12 +26,8 @@ pub fn wrap(kek: &KeyMaterial, material: &PrivateMaterial) -> Result<Vec<u8>, Cr
 }
 
 pub fn unwrap(kek: &KeyMaterial, wrapped: &[u8]) -> Result<PrivateMaterial, CryptoError> {
-    let (max, actual) = (WRAPPED_BYTES_MAX, wrapped.len());
-    if actual > max {
-        let what = "wrapped key";
-        return Err(CryptoError::TooLarge { what, max, actual });
-    }
-    let mut material = SecretBytes::from_vec(vec![0; actual]);
+    check_size("wrapped key", wrapped.len(), WRAPPED_BYTES_MAX)?;
+    let mut material = SecretBytes::from_vec(vec![0; wrapped.len()]);
     let len = aes(kek)
         .ok_or(CryptoError::WrappedKey)?
         .unwrap_with_padding(wrapped, material.expose_mut())

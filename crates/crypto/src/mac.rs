@@ -1,7 +1,7 @@
 //! Message authentication codes under a key version: HMAC (RFC 2104) over the plain message. Everybody who has the same
 //! key can verify a code with any tool.
 
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::PLAINTEXT_BYTES_MAX;
 use crate::secret::KeyMaterial;
 use conclave_core::algorithm::Hash;
@@ -12,7 +12,7 @@ pub fn generate(
     material: &KeyMaterial,
     message: &[u8],
 ) -> Result<Vec<u8>, CryptoError> {
-    check_size(message)?;
+    check_size("message", message.len(), PLAINTEXT_BYTES_MAX)?;
     Ok(hmac::sign(&key(hash, material), message).as_ref().to_vec())
 }
 
@@ -23,7 +23,7 @@ pub fn verify(
     message: &[u8],
     mac: &[u8],
 ) -> Result<(), CryptoError> {
-    check_size(message)?;
+    check_size("message", message.len(), PLAINTEXT_BYTES_MAX)?;
     hmac::verify(&key(hash, material), message, mac).map_err(|_| CryptoError::WrongMac)
 }
 
@@ -43,15 +43,6 @@ fn key(hash: Hash, material: &KeyMaterial) -> hmac::Key {
         Hash::Sha512 => hmac::HMAC_SHA512,
     };
     hmac::Key::new(algorithm, material.expose())
-}
-
-fn check_size(message: &[u8]) -> Result<(), CryptoError> {
-    let (max, actual) = (PLAINTEXT_BYTES_MAX, message.len());
-    if actual > max {
-        let what = "message";
-        return Err(CryptoError::TooLarge { what, max, actual });
-    }
-    Ok(())
 }
 
 #[cfg(test)]

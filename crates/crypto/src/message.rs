@@ -5,7 +5,7 @@
 
 use crate::context;
 use crate::encoding::put_field;
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::hkdf;
 use crate::limits::{AAD_BYTES_MAX, PLAINTEXT_BYTES_MAX};
 use crate::secret::{KeyMaterial, MessagePrk, Secret, SecretBytes};
@@ -320,14 +320,6 @@ fn bound_data(header: &[u8], context: &[u8; 32], aad: &[u8]) -> Vec<u8> {
     put_field(&mut out, context);
     put_field(&mut out, aad);
     out
-}
-
-fn check_size(what: &'static str, actual: usize, max: usize) -> Result<(), CryptoError> {
-    if actual > max {
-        Err(CryptoError::TooLarge { what, max, actual })
-    } else {
-        Ok(())
-    }
 }
 
 /// Cannot fail, because all lengths are constants.

@@ -6,7 +6,7 @@
 //! Private keys are stored like those for signatures ([`crate::sign`]). Encryption draws random bytes inside the
 //! library, so each call gives another ciphertext.
 
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::public_key::PublicKey;
 use crate::rsa;
 use crate::secret::{PrivateMaterial, SecretBytes};
@@ -136,11 +136,11 @@ impl EncryptingKey {
 
     /// Encrypts up to [`plaintext_bytes_max`] bytes. Decryption needs the same label.
     pub fn encrypt_labelled(&self, plaintext: &[u8], label: &[u8]) -> Result<Vec<u8>, CryptoError> {
-        let (max, actual) = (plaintext_bytes_max(self.size, self.hash), plaintext.len());
-        if actual > max {
-            let what = "plaintext under RSA-OAEP";
-            return Err(CryptoError::TooLarge { what, max, actual });
-        }
+        check_size(
+            "plaintext under RSA-OAEP",
+            plaintext.len(),
+            plaintext_bytes_max(self.size, self.hash),
+        )?;
         let mut ciphertext = vec![0; self.key.ciphertext_size()];
         self.key
             .encrypt(

@@ -2,7 +2,7 @@
 //! dropped. They have no `Debug`, `Clone`, `PartialEq` or `Serialize`, so that nobody reveals a
 //! secret by accident.
 
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use std::array::TryFromSliceError;
 use zeroize::Zeroizing;
@@ -79,11 +79,11 @@ pub struct PrivateMaterial(SecretBytes);
 impl PrivateMaterial {
     /// The bytes are wiped even after an error.
     pub fn new(bytes: SecretBytes) -> Result<Self, CryptoError> {
-        let (max, actual) = (PRIVATE_MATERIAL_BYTES_MAX, bytes.len());
-        if actual > max {
-            let what = "private key material";
-            return Err(CryptoError::TooLarge { what, max, actual });
-        }
+        check_size(
+            "private key material",
+            bytes.len(),
+            PRIVATE_MATERIAL_BYTES_MAX,
+        )?;
         if bytes.is_empty() {
             return Err(CryptoError::Truncated { have: 0, need: 1 });
         }

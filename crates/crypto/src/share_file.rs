@@ -2,7 +2,7 @@
 //!
 //! Only one spelling is accepted: eight lines, in order, each ended by a line feed.
 
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::SHARE_FILE_BYTES_MAX;
 use crate::secret::{Secret, SecretBytes};
 use crate::share::{SHARE_BYTES, Share, ShareSet};
@@ -52,14 +52,7 @@ impl ShareFile {
 
     /// Reads a decrypted share file.
     pub fn parse(bytes: &[u8]) -> Result<Self, CryptoError> {
-        if bytes.len() > SHARE_FILE_BYTES_MAX {
-            let (max, actual) = (SHARE_FILE_BYTES_MAX, bytes.len());
-            return Err(CryptoError::TooLarge {
-                what: "share file",
-                max,
-                actual,
-            });
-        }
+        check_size("share file", bytes.len(), SHARE_FILE_BYTES_MAX)?;
         let mut lines = Lines::new(bytes)?;
         lines.title()?;
         let cluster = ClusterId(lines.id("cluster: ", "expected 'cluster: ' and 32 hex digits")?);

@@ -6,7 +6,7 @@
 //! last. So nobody can move, repeat, drop, append or cut off chunks.
 
 use crate::context::sha256;
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::hkdf;
 use crate::limits::{STREAM_CHUNKS_MAX, WRAPPED_DATA_KEY_BYTES_MAX};
 use crate::secret::{DataKey, Secret, SecretBytes};
@@ -244,15 +244,7 @@ impl Chunks {
 }
 
 fn check_wrapped(actual: usize) -> Result<(), CryptoError> {
-    let max = WRAPPED_DATA_KEY_BYTES_MAX;
-    if actual > max {
-        return Err(CryptoError::TooLarge {
-            what: "wrapped data key",
-            max,
-            actual,
-        });
-    }
-    Ok(())
+    check_size("wrapped data key", actual, WRAPPED_DATA_KEY_BYTES_MAX)
 }
 
 #[cfg(test)]

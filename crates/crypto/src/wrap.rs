@@ -4,7 +4,7 @@
 //! the integrity key does this.
 
 use crate::encoding::fields;
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use crate::root;
 use crate::secret::{IntegrityKey, PrivateMaterial, RootKey, Secret, SecretBytes, SoftwareKek};
@@ -99,11 +99,11 @@ pub fn unwrap_private(
     binding: &Binding<'_>,
     wrapped: &[u8],
 ) -> Result<PrivateMaterial, CryptoError> {
-    let (max, actual) = (PRIVATE_WRAPPED_BYTES_MAX, wrapped.len());
-    if actual > max {
-        let what = "wrapped private key";
-        return Err(CryptoError::TooLarge { what, max, actual });
-    }
+    check_size(
+        "wrapped private key",
+        wrapped.len(),
+        PRIVATE_WRAPPED_BYTES_MAX,
+    )?;
     let material = open(kek.expose(), &binding.wrapping(), wrapped)?;
     PrivateMaterial::new(material).map_err(|_| CryptoError::TamperedWrap)
 }

@@ -1,7 +1,7 @@
 //! Signature schemes. The kind of key decides which schemes the caller can choose.
 
 use super::family::Family;
-use crate::error::CryptoError;
+use crate::error::{CryptoError, check_size};
 use crate::limits::SIGNED_MESSAGE_BYTES_MAX;
 use aws_lc_rs::digest;
 use conclave_core::algorithm::{Hash, SigningKind};
@@ -102,10 +102,10 @@ impl<'a> Input<'a> {
 }
 
 fn checked(message: &[u8]) -> Result<&[u8], CryptoError> {
-    let (max, actual) = (SIGNED_MESSAGE_BYTES_MAX, message.len());
-    if actual > max {
-        let what = "message to be signed or verified";
-        return Err(CryptoError::TooLarge { what, max, actual });
-    }
+    check_size(
+        "message to be signed or verified",
+        message.len(),
+        SIGNED_MESSAGE_BYTES_MAX,
+    )?;
     Ok(message)
 }
