@@ -5,17 +5,13 @@ use crate::limits::{PURGE_PATIENCE, SNAPSHOT_ASKED_EVERY, SNAPSHOT_PATIENCE};
 use crate::log::ENTRIES;
 use crate::replica::Replica;
 use crate::status::Role;
-use crate::types::{LogId, Types};
+use crate::types::{Types, index};
 use conclave_core::{LogIndex, Revision};
 use conclave_env::StoreError;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-
-fn index(log_id: Option<LogId>) -> u64 {
-    log_id.map_or(0, |id| id.index)
-}
 
 fn unfinished(why: &str) -> EraseError {
     EraseError::Unfinished {

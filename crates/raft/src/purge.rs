@@ -5,16 +5,12 @@ use crate::limits::{
 };
 use crate::log::LogStore;
 use crate::machine::StateMachine;
-use crate::types::{LogId, Raft, Types};
+use crate::types::{Raft, Types, index};
 use conclave_core::{LogIndex, NodeId};
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Instant, sleep};
-
-fn index(log_id: Option<LogId>) -> u64 {
-    log_id.map_or(0, |id| id.index)
-}
 
 pub(crate) struct Purger {
     raft: Raft,

@@ -2,7 +2,7 @@
 
 use crate::fault::Fault;
 use crate::limits::STATUS_PAUSE;
-use crate::types::{LogId, Types};
+use crate::types::{Types, index};
 use conclave_core::NodeId;
 use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver;
@@ -42,10 +42,6 @@ pub struct ReplicaStatus {
     pub fault: Option<String>,
 }
 
-fn index(log_id: Option<&LogId>) -> u64 {
-    log_id.map_or(0, |id| id.index)
-}
-
 impl ReplicaStatus {
     pub(crate) fn of(metrics: &RaftMetrics<Types>, fault: Option<String>) -> Self {
         let has_stopped = fault.is_some() || metrics.running_state.is_err();
@@ -62,10 +58,10 @@ impl ReplicaStatus {
             term: metrics.current_term,
             leader: metrics.current_leader.filter(|_| !has_stopped).map(NodeId),
             last_log: metrics.last_log_index.unwrap_or(0),
-            committed: index(metrics.local_committed.as_ref()),
-            applied: index(metrics.last_applied.as_ref()),
-            snapshot: index(metrics.snapshot.as_ref()),
-            purged: index(metrics.purged.as_ref()),
+            committed: index(metrics.local_committed),
+            applied: index(metrics.last_applied),
+            snapshot: index(metrics.snapshot),
+            purged: index(metrics.purged),
             fault,
         }
     }

@@ -32,6 +32,11 @@ pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
+/// The index of an entry, or 0 if there is no entry.
+pub(crate) fn index(log_id: Option<LogId>) -> u64 {
+    log_id.map_or(0, |id| id.index)
+}
+
 /// Bytes that this crate does not decode. Cheap to clone; `Debug` shows only their length.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Opaque(pub(crate) Bytes);
