@@ -51,16 +51,10 @@ pub(crate) async fn approve(
     if handover.drawn.is_some() {
         return Ok(());
     }
-    let complete = {
-        let mut slot = context.seal.approvals.lock();
-        let known = slot
-            .take()
-            .filter(|it| it.is_current(id) && it.approves == digest);
-        let attempt = slot.insert(known.unwrap_or_else(|| Attempt::new(AttemptId(id.0), id)));
-        attempt.approves = digest.to_vec();
-        attempt.shares.insert(caller.principal.clone(), share);
-        slot.take_if(|it| it.shares.len() >= custody.threshold.into())
-    };
+    let mut attempt = Attempt::new(AttemptId(id.0), id);
+    attempt.approves = digest.to_vec();
+    let slot = &context.seal.approvals;
+    let complete = attempt.count(slot, custody.threshold, &caller.principal, share);
     let Some(root_key) = complete
         .map(|it| rebuild(context, &custody, &it))
         .transpose()?

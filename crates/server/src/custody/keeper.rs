@@ -11,7 +11,7 @@ use conclave_core::{
     Act, AttemptId, Change, Custody, CustodyEvent, Forbidden, PrincipalName, Refusal, SetId,
     Standing, Target,
 };
-use conclave_crypto::{RootKey, Share, ShareSet, root, share};
+use conclave_crypto::{RootKey, ShareSet, root, share};
 use conclave_env::HsmError;
 use conclave_raft::Replica;
 use std::time::Duration;
@@ -65,7 +65,9 @@ pub(crate) async fn submit(
         attempt,
     };
     context.write(caller, Change::Custody(event)).await?;
-    match count(context, &custody, attempt, name.clone(), share) {
+    keep_from_swap(share.expose());
+    let attempt = Attempt::new(attempt, custody.set);
+    match attempt.count(&context.seal.attempt, custody.threshold, name, share) {
         Some(complete) => unseal(context, caller, &custody, complete, closings).await,
         None => Ok(()),
     }
@@ -138,25 +140,6 @@ fn attempt_for(context: &NodeContext, set: SetId) -> AttemptId {
         || AttemptId(context.env.entropy.draw()),
         |attempt| attempt.id,
     )
-}
-
-/// Adds a share to the attempt that its audit record names. If that attempt has ended meanwhile, it begins again with this
-/// share. Once it has enough shares, ends the attempt and returns it.
-fn count(
-    context: &NodeContext,
-    custody: &Custody,
-    id: AttemptId,
-    name: PrincipalName,
-    share: Share,
-) -> Option<Attempt> {
-    let mut slot = context.seal.attempt.lock();
-    let current = slot
-        .take()
-        .filter(|attempt| attempt.id == id && attempt.is_current(custody.set));
-    let attempt = slot.insert(current.unwrap_or_else(|| Attempt::new(id, custody.set)));
-    keep_from_swap(share.expose());
-    attempt.shares.insert(name, share);
-    slot.take_if(|attempt| attempt.shares.len() >= usize::from(custody.threshold))
 }
 
 /// Rebuilds the root key from the attempt's shares and unseals the node, unless it was sealed again since `closings`.

@@ -4,6 +4,7 @@
 use crate::limits::UNSEAL_ATTEMPT_LIFE;
 use conclave_core::{AttemptId, PrincipalName, SetId};
 use conclave_crypto::Share;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -25,6 +26,25 @@ impl Attempt {
             began: Instant::now(),
             shares: BTreeMap::new(),
         }
+    }
+
+    /// Adds a share to this attempt, which `slot` keeps between shares. If the attempt has ended meanwhile, it begins again
+    /// with this share. Once it has `threshold` shares, ends the attempt and returns it.
+    pub(crate) fn count(
+        self,
+        slot: &Mutex<Option<Self>>,
+        threshold: u8,
+        name: &PrincipalName,
+        share: Share,
+    ) -> Option<Self> {
+        let mut slot = slot.lock();
+        let is_same = |it: &Self| it.id == self.id && it.approves == self.approves;
+        let kept = slot
+            .take()
+            .filter(|it| is_same(it) && it.is_current(self.set));
+        let attempt = slot.insert(kept.unwrap_or(self));
+        attempt.shares.insert(name.clone(), share);
+        slot.take_if(|it| it.shares.len() >= usize::from(threshold))
     }
 
     pub(crate) fn expires_at(&self) -> Instant {
