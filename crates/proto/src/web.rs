@@ -1,11 +1,15 @@
 //! What a node and a door at its web port agree on (docs/adr/0040). The door reads the foreign protocol. The node verifies the
-//! caller's proof, and limits the caller.
+//! caller's proof, and limits the caller. Code that several doors need is here too.
+
+pub mod json;
+pub mod uuid;
 
 use crate::Presented;
 use http::Response;
 use http::request::Parts;
 use std::time::SystemTime;
 use tonic::Status;
+use tonic_types::StatusExt as _;
 use zeroize::Zeroizing;
 
 /// The node wipes the body after it has sent it.
@@ -85,4 +89,11 @@ pub struct NodeState {
     /// Whether the cluster has a root key.
     pub is_initialized: bool,
     pub is_sealed: bool,
+}
+
+/// Whether the node refused a call for this reason.
+pub fn has_reason(status: &Status, reason: &str) -> bool {
+    status
+        .get_details_error_info()
+        .is_some_and(|it| it.reason == reason)
 }

@@ -3,14 +3,14 @@
 use crate::account::Account;
 use crate::call::Call;
 use crate::error::DoorError;
+use crate::exception;
 use crate::json::{Json, object};
 use crate::limits::BODY_BYTES_MAX;
 use crate::parameters::Parameter;
 use crate::signature::{ALGORITHM, Authorization, KMS, TARGET, single_header};
-use crate::{exception, uuid};
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
-use conclave_proto::web::{Answer, Proof, Visit, WebDoor};
+use conclave_proto::web::{Answer, Proof, Visit, WebDoor, json, uuid};
 use http::request::Parts;
 use http::{Method, Response};
 use std::time::SystemTime;
@@ -104,12 +104,13 @@ fn respond(result: Result<Json, DoorError>, request_id: [u8; 16]) -> Answer {
         .header("cache-control", "no-store")
         .header("x-amzn-requestid", uuid::format(&request_id));
     let answer = match result {
-        Ok(body) => head.body(body.encode()),
+        Ok(body) => head.body(json::encode(&body)),
         Err(error) => {
             let name = exception::name(&error);
             let body = object! { "__type": name, "message": error.to_string() };
             let head = head.status(exception::http_status(name));
-            head.header("x-amzn-errortype", name).body(body.encode())
+            head.header("x-amzn-errortype", name)
+                .body(json::encode(&body))
         }
     };
     answer.expect("the headers are ASCII")

@@ -4,10 +4,10 @@ use crate::limits::{
     LABELS_MAX, NAME_BYTES_MAX, NAME_SEGMENTS_MAX, QUOTED_CHARS_MAX, SEGMENT_BYTES_MAX,
 };
 use conclave_proto::v1::KeyState;
+use conclave_proto::web;
 use std::fmt;
 use thiserror::Error;
 use tonic::Status;
-use tonic_types::StatusExt as _;
 
 /// A caller's text gets into an error only as [`Quoted`].
 #[derive(Debug, Error)]
@@ -135,12 +135,7 @@ pub(crate) enum DoorError {
 impl DoorError {
     /// Whether the node refused a call for this reason.
     pub(crate) fn has_reason(&self, reason: &str) -> bool {
-        let Self::Node(status) = self else {
-            return false;
-        };
-        status
-            .get_details_error_info()
-            .is_some_and(|it| it.reason == reason)
+        matches!(self, Self::Node(status) if web::has_reason(status, reason))
     }
 }
 

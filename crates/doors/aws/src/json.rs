@@ -7,8 +7,8 @@ use prost_types::Timestamp;
 use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
-use std::{fmt, io};
 use zeroize::Zeroizing;
 
 /// There is no `Debug`, because texts can be secret.
@@ -56,15 +56,6 @@ impl Json {
             members.extend(others);
         }
         self
-    }
-
-    /// Counts the bytes first, because a buffer that grows leaves copies behind.
-    pub(crate) fn encode(&self) -> Zeroizing<Vec<u8>> {
-        let mut count = ByteCount(0);
-        serde_json::to_writer(&mut count, self).expect("counting does not fail");
-        let mut bytes = Zeroizing::new(Vec::with_capacity(count.0));
-        serde_json::to_writer(&mut *bytes, self).expect("writing to memory does not fail");
-        bytes
     }
 }
 
@@ -183,19 +174,6 @@ impl<'de> Visitor<'de> for JsonVisitor {
             }
         }
         Ok(Json::Object(members))
-    }
-}
-
-struct ByteCount(usize);
-
-impl io::Write for ByteCount {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

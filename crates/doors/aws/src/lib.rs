@@ -15,7 +15,6 @@ mod signature;
 mod specs;
 #[cfg(test)]
 mod tests;
-mod uuid;
 mod xks;
 
 pub use door::Door;

@@ -1,15 +1,15 @@
 //! The four calls of Managed HSM.
 
-use crate::error::{DoorError, has_reason};
+use crate::error::DoorError;
 use crate::limits::{BODY_BYTES_MAX, VERSIONS_TRIED_MAX};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Algorithm, KeyState};
-use conclave_proto::web::{Answer, Proof, Visit, WebDoor};
+use conclave_proto::web::{Answer, Proof, Visit, WebDoor, has_reason, json};
 use http::request::Parts;
-use http::{Method, Response, StatusCode};
+use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::mem::take;
@@ -104,7 +104,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
         };
         self.keys.list_keys(visit.caller.request(request)).await?;
         let product = concat!("Conclave ", env!("CARGO_PKG_VERSION"));
-        Ok(text_of(&json!({
+        Ok(json::encode(&json!({
             "api_version": API_VERSION,
             "proxy_vendor": "Conclave", "proxy_name": product,
             "ekm_vendor": "Conclave", "ekm_product": product,
@@ -146,7 +146,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
             .await?;
         let jwk: Value =
             serde_json::from_str(&public.get_ref().jwk).map_err(|_| DoorError::Purpose)?;
-        Ok(text_of(&json!({
+        Ok(json::encode(&json!({
             "key_type": "RSA", "key_size": wrapper.bits, "key_ops": ["wrapKey", "unwrapKey"],
             "n": jwk["n"], "e": jwk["e"],
         })))
@@ -263,10 +263,6 @@ fn api_version(head: &Parts) -> Option<&str> {
     pairs.find_map(|it| it.strip_prefix("api-version="))
 }
 
-fn text_of(public: &Value) -> Bytes {
-    public.to_string().into_bytes().into()
-}
-
 /// `concat` allocates once, so it leaves no copy behind.
 fn with_value(bytes: &[u8]) -> Bytes {
     let text = Zeroizing::new(URL_SAFE_NO_PAD.encode(bytes));
@@ -276,19 +272,12 @@ fn with_value(bytes: &[u8]) -> Bytes {
 }
 
 fn respond(result: Result<Bytes, DoorError>) -> Answer {
-    let (status, body) = match result {
-        Ok(body) => (StatusCode::OK, body),
+    match result {
+        Ok(body) => json::answer(StatusCode::OK, body),
         Err(error) => {
             let (status, code) = error.status_and_code();
-            (
-                status,
-                text_of(&json!({ "code": code, "message": error.to_string() })),
-            )
+            let body = json!({ "code": code, "message": error.to_string() });
+            json::answer(status, json::encode(&body))
         }
-    };
-    let head = Response::builder()
-        .status(status)
-        .header("content-type", "application/json")
-        .header("cache-control", "no-store");
-    head.body(body).expect("the headers are ASCII")
+    }
 }

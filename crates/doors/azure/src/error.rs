@@ -1,9 +1,9 @@
 //! Why a request fails, and how the protocol says so. No text holds a value of the request.
 
+use conclave_proto::web::has_reason;
 use http::StatusCode;
 use thiserror::Error;
 use tonic::{Code, Status};
-use tonic_types::StatusExt as _;
 
 #[derive(Debug, Error)]
 pub(crate) enum DoorError {
@@ -46,12 +46,6 @@ impl DoorError {
             Self::Version | Self::Body | Self::Value => (StatusCode::BAD_REQUEST, "BadRequest"),
         }
     }
-}
-
-pub(crate) fn has_reason(status: &Status, reason: &str) -> bool {
-    status
-        .get_details_error_info()
-        .is_some_and(|it| it.reason == reason)
 }
 
 #[rustfmt::skip]

@@ -4,25 +4,22 @@ use crate::error::DoorError;
 use crate::exception;
 use crate::json::{Json, object};
 use crate::limits::XKS_MESSAGE_CHARS_MAX;
-use conclave_proto::web::Answer;
-use http::Response;
+use conclave_proto::web::{Answer, json};
+use http::StatusCode;
 
 pub(super) fn respond(result: Result<Json, DoorError>) -> Answer {
-    let head = Response::builder()
-        .header("content-type", "application/json")
-        .header("cache-control", "no-store");
-    let answer = match result {
-        Ok(body) => head.body(body.encode()),
+    match result {
+        Ok(body) => json::answer(StatusCode::OK, json::encode(&body)),
         Err(error) => {
             let (status, name) = status_and_name(&error);
             let text = error.to_string();
             let printable = text.chars().filter(|it| matches!(it, ' '..='~'));
             let text: String = printable.take(XKS_MESSAGE_CHARS_MAX).collect();
             let body = object! { "errorName": name, "errorMessage": text };
-            head.status(status).body(body.encode())
+            let status = StatusCode::from_u16(status).expect("the table has valid statuses");
+            json::answer(status, json::encode(&body))
         }
-    };
-    answer.expect("the headers are ASCII")
+    }
 }
 
 #[rustfmt::skip]

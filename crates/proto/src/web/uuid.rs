@@ -1,15 +1,15 @@
-//! Ids of 16 bytes as text (RFC 9562). AWS writes the ids of keys and of requests like this.
+//! Ids of 16 bytes as text (RFC 9562). Foreign protocols write the ids of keys and of requests like this.
 
 const GROUP_DIGITS: [usize; 5] = [8, 4, 4, 4, 12];
 
-pub(crate) fn format(id: &[u8]) -> String {
+pub fn format(id: &[u8]) -> String {
     let digits = hex::encode(id);
     let mut digits = digits.chars();
     let groups = GROUP_DIGITS.map(|count| digits.by_ref().take(count).collect::<String>());
     groups.join("-")
 }
 
-pub(crate) fn parse(text: &str) -> Option<[u8; 16]> {
+pub fn parse(text: &str) -> Option<[u8; 16]> {
     if !text.split('-').map(str::len).eq(GROUP_DIGITS) {
         return None;
     }
