@@ -56,6 +56,15 @@ class Azure(AzureCase):
         conclave("key", "disable", self.name, "--version", "1")
         self.assertEqual(self.unwrap(inside), (400, "BadRequest"))
 
+    def test_a_value_may_have_json_escapes(self):
+        key, url = b"\xfb\xff\xbf" + os.urandom(29), f"{self.urls[0]}/{self.name}/wrapkey?api-version=0.1-preview"
+        for value in [b64(key) + r"\u003d", "".join(rf"\u{ord(it):04X}" for it in b64(key))]:
+            with self.subTest(value):
+                body = '{"request_context": {}, "alg": "RSA-OAEP-256", "value": "%s"}' % value
+                answer = self.sessions[0].post(url, data=body, timeout=PATIENCE_S)
+                self.assertEqual(answer.status_code, 200, answer.text)
+                self.assertEqual(self.unwrap(answer.json()), {"value": b64(key)})
+
     def test_only_the_configured_certificate_counts(self):
         own = self.directory / "own"
         run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=app", "-out", f"{own}.pem", "-keyout", f"{own}.key")

@@ -3,6 +3,7 @@
 use crate::error::DoorError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_proto::web::json::unescape_base64;
 use prost_types::Timestamp;
 use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -174,24 +175,5 @@ impl<'de> Visitor<'de> for JsonVisitor {
             }
         }
         Ok(Json::Object(members))
-    }
-}
-
-/// Some SDKs escape the `/`, `+` and `=` of base64. `serde_json` copies a text with escapes into a buffer that nobody wipes, so
-/// we remove these escapes first. Outside of a text, these three characters cannot begin a value.
-fn unescape_base64(mut rest: &[u8]) -> Zeroizing<Vec<u8>> {
-    let mut plain = Zeroizing::new(Vec::with_capacity(rest.len()));
-    loop {
-        let (bytes, after): (&[u8], _) = match rest {
-            [] => return plain,
-            [b'\\', b'\\', after @ ..] => (b"\\\\", after),
-            [b'\\', b'/', after @ ..]
-            | [b'\\', b'u', b'0', b'0', b'2', b'f' | b'F', after @ ..] => (b"/", after),
-            [b'\\', b'u', b'0', b'0', b'2', b'b' | b'B', after @ ..] => (b"+", after),
-            [b'\\', b'u', b'0', b'0', b'3', b'd' | b'D', after @ ..] => (b"=", after),
-            _ => rest.split_at(1),
-        };
-        plain.extend_from_slice(bytes);
-        rest = after;
     }
 }

@@ -38,7 +38,7 @@ pub struct Door<C, K> {
     keys: K,
 }
 
-/// `value` stays in the request's body, which the node wipes.
+/// `value` borrows from a buffer that is wiped.
 #[derive(Deserialize)]
 struct Asked<'a> {
     request_context: About,
@@ -72,8 +72,9 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
         if visit.node.is_sealed {
             return Err(DoorError::Sealed);
         }
+        let body = json::unescape_base64(&visit.body);
         // The error is dropped, because serde's texts can quote the input.
-        let asked: Asked = serde_json::from_slice(&visit.body).map_err(|_| DoorError::Body)?;
+        let asked: Asked = serde_json::from_slice(&body).map_err(|_| DoorError::Body)?;
         let (name, operation) = visit.head.uri.path().rsplit_once('/').unwrap_or_default();
         let name = name.strip_prefix('/').unwrap_or(name);
         match operation {

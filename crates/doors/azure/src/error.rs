@@ -18,7 +18,7 @@ pub(crate) enum DoorError {
     )]
     Path,
     #[error(
-        "the body must be a JSON object with request_context, and `alg` and `value` must be strings without JSON escapes"
+        "the body must be a JSON object with request_context; `alg` must name an algorithm, and `value` must be a string of base64url"
     )]
     Body,
     #[error("`value` must be base64url, and not empty")]
