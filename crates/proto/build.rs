@@ -39,8 +39,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     )?;
     let files = pool.files().filter(|it| it.package_name() == API);
     let wiping: String = files.map(|it| wipe(it.messages(), "v1")).collect();
-    let lists = list("for_each_request", &requests(&pool)) + &list("for_each_use", &uses(&pool));
-    fs::write(out.join("derived.rs"), wiping + &lists)?;
+    let lists = [
+        list("for_each_request", &requests(&pool)),
+        list("for_each_key_call", &key_calls(&pool)),
+        list("for_each_use", &uses(&pool)),
+    ];
+    fs::write(out.join("derived.rs"), wiping + &lists.concat())?;
     let builder = tonic_prost_build::configure()
         .bytes(".conclave.peer.v1")
         .btree_map(".");
@@ -126,6 +130,17 @@ fn requests(pool: &DescriptorPool) -> BTreeSet<String> {
         }
     }
     rows
+}
+
+/// `get_key(GetKeyRequest) -> Key;`
+fn key_calls(pool: &DescriptorPool) -> BTreeSet<String> {
+    let service = pool.get_service_by_name("conclave.v1.KeyService");
+    let service = service.expect("the API has it");
+    let rows = service.methods().map(|it| {
+        let (call, request, answer) = (it.name().to_snake_case(), it.input(), it.output());
+        format!("{call}({}) -> {};", request.name(), answer.name())
+    });
+    rows.collect()
 }
 
 /// `sign: Sign(SignRequest) -> SignResponse;`

@@ -2,6 +2,7 @@
 //! calls use it. A new call needs no line here if its fields have the names of earlier ones.
 
 mod calling;
+mod node;
 
 use crate::DESCRIPTORS;
 use prost_reflect::bytes::Bytes;
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
 pub use calling::{Failed, make};
+pub use node::Node;
 pub use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
 
 /// The values of fields, by name. `AddMemberRequest.name` is the field `name` of one message only. Numbers are written in

@@ -10,8 +10,6 @@
 )]
 #![allow(unused_qualifications, reason = "generated code")]
 
-#[cfg(any(test, feature = "examples"))]
-pub mod examples;
 mod presented;
 #[cfg(test)]
 mod tests;
@@ -36,11 +34,14 @@ pub mod store {
     }
 }
 
-// `Zeroize` for the messages of `v1`, which wipes the fields with the option `debug_redact`, and two lists:
-// `for_each_request!(m)` and `for_each_use!(m)` call the macro `m` with all requests, and with what a session carries.
+// `Zeroize` for the messages of `v1`, which wipes the fields with the option `debug_redact`, and three lists:
+// `for_each_request!(m)`, `for_each_key_call!(m)` and `for_each_use!(m)` call the macro `m` with all requests, with the calls of
+// `KeyService`, and with what a session carries.
 include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
-// After the lists, because it uses one.
+// After the lists, because they use them.
+#[cfg(any(test, feature = "examples"))]
+pub mod examples;
 mod request;
 pub use request::ApiRequest;
 

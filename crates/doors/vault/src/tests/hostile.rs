@@ -1,7 +1,8 @@
 //! What the door refuses without a call, what it tells strangers, and how it words the node's refusals.
 
-use super::{Node, ciphertext, head, read, status, visit};
+use super::{Ask as _, ciphertext, head, read, status, visit};
 use crate::limits::{BATCH_GROUPS_MAX, BATCH_ITEMS_MAX, PARAMETERS_MAX, SETTINGS_BODY_BYTES_MAX};
+use conclave_proto::examples::Node;
 use conclave_proto::web::{Proof, WebDoor as _};
 use serde_json::{Value, json};
 use std::time::UNIX_EPOCH;

@@ -7,132 +7,40 @@ mod uses;
 use crate::Door;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::examples::Node;
 use conclave_proto::v1::{self, Algorithm, KeyState};
 use conclave_proto::web::{Answer, Holder, NodeState, Visit, WebDoor as _};
 use conclave_proto::{ERROR_DOMAIN, Presented};
 use http::request::Parts;
 use serde_json::Value;
-use std::any::Any;
-use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
-use tonic::codegen::BoxStream;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 const KEY_ID: [u8; 16] = [7; 16];
 
-type Message = Box<dyn Any + Send>;
-
-#[derive(Clone, Default)]
-struct Node {
-    script: Arc<Mutex<VecDeque<Result<Message, Status>>>>,
-    seen: Arc<Mutex<Vec<(&'static str, Message)>>>,
+/// Puts the door in front of a node.
+trait Ask: Sized {
+    fn refuses(self, code: Code, reason: &str) -> Self;
+    fn door(&self) -> Door<Self, Self>;
+    /// `line` is a method and a path below `/v1/`.
+    async fn ask(&self, line: &str, body: impl ToString) -> (u16, Value);
 }
 
-impl Node {
-    fn answers(self, message: impl Any + Send) -> Self {
-        self.script.lock().unwrap().push_back(Ok(Box::new(message)));
-        self
-    }
-
+impl Ask for Node {
     fn refuses(self, code: Code, reason: &str) -> Self {
-        self.script
-            .lock()
-            .unwrap()
-            .push_back(Err(status(code, reason)));
-        self
-    }
-
-    fn call<A: Any>(&self, call: &'static str, asked: Message) -> Result<Response<A>, Status> {
-        self.seen.lock().unwrap().push((call, asked));
-        let answer = self.script.lock().unwrap().pop_front().expect(call)?;
-        Ok(Response::new(*answer.downcast().expect(call)))
-    }
-
-    fn calls(&self) -> Vec<&'static str> {
-        self.seen.lock().unwrap().iter().map(|it| it.0).collect()
-    }
-
-    fn requests<R: Any + Clone>(&self) -> Vec<R> {
-        let seen = self.seen.lock().unwrap();
-        seen.iter()
-            .filter_map(|it| it.1.downcast_ref().cloned())
-            .collect()
+        self.fails(status(code, reason))
     }
 
     fn door(&self) -> Door<Self, Self> {
         Door::new(self.clone(), self.clone())
     }
 
-    /// `line` is a method and a path below `/v1/`.
     async fn ask(&self, line: &str, body: impl ToString) -> (u16, Value) {
         read(&self.door().answer(visit(line, &body.to_string())).await)
     }
 }
-
-macro_rules! service {
-    ($Service:ident { $($call:ident($Request:ident) -> $Response:ident;)+ } $($rest:tt)*) => {
-        #[tonic::async_trait]
-        impl $Service for Node {
-            $(async fn $call(&self, it: Request<v1::$Request>) -> Result<Response<v1::$Response>, Status> {
-                self.call(stringify!($call), Box::new(it.into_inner()))
-            })+
-            $($rest)*
-        }
-    };
-}
-
-macro_rules! uses {
-    ($($call:ident: $Call:ident($Request:ident) -> $Response:ident;)+) => {
-        service! {
-            CryptoService { $($call($Request) -> $Response;)+ }
-            type SessionStream = BoxStream<v1::UseReply>;
-            async fn session(&self, _: Request<Streaming<v1::UseRequest>>) -> Result<Response<Self::SessionStream>, Status> {
-                panic!("the door opens no session");
-            }
-        }
-    };
-}
-
-conclave_proto::for_each_use!(uses);
-
-service!(KeyService {
-    create_key(CreateKeyRequest) -> Key;
-    get_key(GetKeyRequest) -> Key;
-    list_keys(ListKeysRequest) -> ListKeysResponse;
-    get_public_key(GetPublicKeyRequest) -> PublicKey;
-    rotate_key(RotateKeyRequest) -> Key;
-    activate_key(TransitionRequest) -> Key;
-    suspend_key(TransitionRequest) -> Key;
-    resume_key(TransitionRequest) -> Key;
-    disable_key(TransitionRequest) -> Key;
-    enable_key(TransitionRequest) -> Key;
-    deactivate_key(TransitionRequest) -> Key;
-    mark_key_compromised(TransitionRequest) -> Key;
-    set_key_rotation(SetKeyRotationRequest) -> Key;
-    schedule_key_destruction(ScheduleKeyDestructionRequest) -> Key;
-    cancel_key_destruction(TransitionRequest) -> Key;
-    set_rewrap_policy(SetRewrapPolicyRequest) -> Key;
-    request_rewrap(RequestRewrapRequest) -> Key;
-    get_data_key(GetDataKeyRequest) -> DataKey;
-    list_data_keys(ListDataKeysRequest) -> ListDataKeysResponse;
-    delete_data_key(DeleteDataKeyRequest) -> DeleteDataKeyResponse;
-    update_key_labels(UpdateKeyLabelsRequest) -> Key;
-    create_alias(CreateAliasRequest) -> Alias;
-    update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
-    delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
-    list_aliases(ListAliasesRequest) -> ListAliasesResponse;
-    get_key_history(GetKeyHistoryRequest) -> GetKeyHistoryResponse;
-    get_destruction_certificate(GetDestructionCertificateRequest) -> DestructionCertificate;
-    create_import_job(CreateImportJobRequest) -> ImportJob;
-    get_import_job(GetImportJobRequest) -> ImportJob;
-    list_import_jobs(ListImportJobsRequest) -> ListImportJobsResponse;
-    import_key(ImportKeyRequest) -> Key;
-    remove_key_material(RemoveKeyMaterialRequest) -> Key;
-});
 
 fn status(code: Code, reason: &str) -> Status {
     let details = ErrorDetails::with_error_info(reason, ERROR_DOMAIN, HashMap::new());
