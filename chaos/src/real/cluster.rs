@@ -7,7 +7,6 @@ use super::network;
 use super::node::Node;
 use super::poll::until;
 use super::ports::free_address;
-use super::requests;
 use anyhow::{Context as _, Result, bail, ensure};
 use conclave_client::v1::{ClusterStatusRequest, NodeStatus, RaftRole, SealState};
 use conclave_client::{Client, ClientConfig};
@@ -95,11 +94,7 @@ impl Cluster {
         for id in NODES.skip(1) {
             self.unseal(id).await?;
         }
-        let admin = self.client("admin")?;
-        admin
-            .change_rules(requests::grant("app", "demo", "user"))
-            .await?;
-        Ok(())
+        self.grant("app", "demo", "user").await
     }
 
     /// The oldest first.
@@ -335,13 +330,8 @@ impl Cluster {
     pub async fn catches_up(&self, id: u64) -> Result<NodeStatus> {
         let leader = self.leader().await?;
         let goal = self.status(leader).await?.committed_index;
-        until(&format!("node {id} at entry {goal}"), async || {
-            self.status(id)
-                .await
-                .ok()
-                .filter(|status| status.applied_index >= goal)
-        })
-        .await
+        let what = format!("is at entry {goal}");
+        self.until(id, &what, |it| it.applied_index >= goal).await
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {

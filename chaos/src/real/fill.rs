@@ -1,6 +1,6 @@
 //! Makes a long audit log quickly: proposes whole batches of use records with the certificate of a follower.
 
-use super::{BareTls, Cluster, Credentials, channel, requests};
+use super::{BareTls, Cluster, Credentials, channel};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1;
 use conclave_core::limits::RECORDS_PER_BATCH_MAX;
@@ -70,9 +70,7 @@ impl Cluster {
 
     async fn record_like_a_use(&self, key: &str) -> Result<UseRecord> {
         let leader = self.leader().await?;
-        self.client_at("app", leader)?
-            .encrypt(requests::encrypt(key, b"x"))
-            .await?;
+        self.encrypt_at(leader, key, b"x").await?;
         let request = v1::ListAuditRequest {
             newest: true,
             ..Default::default()

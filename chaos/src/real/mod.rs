@@ -23,6 +23,7 @@ mod refusal;
 mod relay;
 pub mod requests;
 pub mod siege;
+mod steps;
 mod token;
 
 pub use audit::{audit_log, merkle_root, records_of};

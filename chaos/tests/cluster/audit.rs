@@ -1,9 +1,7 @@
 //! Tests that the audit log has exactly one record for each acknowledged use, and is the same on every node.
 
-use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{
-    Cluster, NODES, Options, audit_log, merkle_root, records_of, requests, until,
-};
+use anyhow::{Result, ensure};
+use conclave_chaos::real::{Cluster, NODES, Options, audit_log, merkle_root, records_of, requests};
 use conclave_client::v1::{self, AuditEntry, AuditRootRequest};
 use conclave_client::{Client, store::v1::Outcome};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -26,25 +24,17 @@ async fn each_use_has_one_record_before_and_after_a_snapshot() -> Result<()> {
         ..Options::default()
     };
     let mut cluster = Cluster::start(options).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/audited"))
-        .await?;
+    cluster.create_key("demo/audited").await?;
     let mut uses = every_kind_of_use(&cluster).await?;
     must_agree(&cluster, &uses).await?;
 
-    let away = Cluster::others(cluster.leader().await?)
-        .next()
-        .context("there are two")?;
+    let away = cluster.follower().await?;
     let before = cluster.status(away).await?.last_log_index;
     cluster.node(away).kill()?;
     uses.extend(many_uses(&cluster, away).await?);
     for id in Cluster::others(away) {
-        let is_purged = async || {
-            let status = cluster.status(id).await.ok()?;
-            (status.purged_index > before).then_some(())
-        };
-        until("the log no longer has what the node lacks", is_purged).await?;
+        let is_purged = |it: &v1::NodeStatus| it.purged_index > before;
+        cluster.until(id, "has purged its log", is_purged).await?;
     }
     cluster.boot(away).await?;
     let status = cluster.catches_up(away).await?;
@@ -268,10 +258,7 @@ fn each_once(log: &[AuditEntry], uses: &[Use]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_use_is_recorded_and_names_why() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/refused"))
-        .await?;
+    cluster.create_key("demo/refused").await?;
     let stranger = cluster.client("stranger")?;
     let request_id = stranger.request_id().to_vec();
     let request = v1::EncryptRequest {

@@ -12,12 +12,6 @@ use std::fs;
 use tokio::process::Command;
 use tokio::time::Instant;
 
-async fn run(cluster: &Cluster, line: &str) -> Result<String> {
-    Ok(String::from_utf8(
-        cluster.run("admin", line).await?.must_succeed()?.stdout,
-    )?)
-}
-
 /// The cluster's directory, and the option that names its verifier key.
 async fn papers(cluster: &Cluster) -> Result<(String, String)> {
     let root = cluster
@@ -36,13 +30,7 @@ async fn message(cluster: &Cluster, key: &str) -> Result<v1::DecryptRequest> {
         .client("admin")?
         .create_key(requests::create_key_with(key, Protection::Hsm))
         .await?;
-    Ok(requests::decrypt(
-        &cluster
-            .client("app")?
-            .encrypt(requests::encrypt(key, b"x"))
-            .await?
-            .ciphertext,
-    ))
+    Ok(requests::decrypt(&cluster.encrypt(key, b"x").await?))
 }
 
 async fn must_refuse(cluster: &mut Cluster, line: &str, hints: &[&str]) -> Result<()> {
@@ -69,7 +57,7 @@ async fn end_things(cluster: &Cluster) -> Result<()> {
         "key suspend demo/stays",
         "audit forget 3",
     ] {
-        run(cluster, line).await?;
+        cluster.admin(line).await?;
     }
     admin
         .change_rules(requests::revoke("former", "demo", "user"))
@@ -136,33 +124,31 @@ async fn what_was_destroyed_stays_destroyed() -> Result<()> {
         message(&cluster, "demo/gone").await?,
         message(&cluster, "demo/stays").await?,
     );
-    admin
-        .change_rules(requests::grant("former", "demo", "user"))
+    cluster.grant("former", "demo", "user").await?;
+    cluster
+        .admin(&format!("cluster backup --out {dir}/old"))
         .await?;
-    run(&cluster, &format!("cluster backup --out {dir}/old")).await?;
-    run(&cluster, &format!("backup verify {dir}/old {key}")).await?;
+    cluster
+        .admin(&format!("backup verify {dir}/old {key}"))
+        .await?;
 
     end_things(&cluster).await?;
     fs::write(
         format!("{dir}/checkpoint"),
-        run(&cluster, "audit root").await?,
+        cluster.admin("audit root").await?,
     )?;
     fs::write(
         format!("{dir}/records"),
-        run(
-            &cluster,
-            "audit list --local --start 0 --limit 9999 --output json",
-        )
-        .await?,
+        cluster
+            .admin("audit list --local --start 0 --limit 9999 --output json")
+            .await?,
     )?;
     let (old_log, drill) = (
         audit_log(&admin).await?,
-        run(&cluster, &format!("cluster drill {dir}/old")).await?,
+        cluster.admin(&format!("cluster drill {dir}/old")).await?,
     );
     ensure!(drill.contains("DestroyKey demo/gone"), "{drill}");
-    NODES
-        .into_iter()
-        .try_for_each(|id| cluster.node(id).kill())?;
+    cluster.kill_all()?;
 
     restore_with_records(&mut cluster, &dir, &key).await?;
     let (admin, app) = (cluster.client("admin")?, cluster.client("app")?);
@@ -184,13 +170,14 @@ async fn what_was_destroyed_stays_destroyed() -> Result<()> {
             == KeyState::Suspended
     );
     ensure!(audit_log(&admin).await?.starts_with(&old_log));
-    run(
-        &cluster,
-        &format!("key certificate demo/gone --out {dir}/certificate"),
-    )
-    .await?;
+    cluster
+        .admin(&format!(
+            "key certificate demo/gone --out {dir}/certificate"
+        ))
+        .await?;
     ensure!(
-        run(&cluster, &format!("audit verify {dir}/certificate {key}"))
+        cluster
+            .admin(&format!("audit verify {dir}/certificate {key}"))
             .await?
             .contains("destroyed: demo/gone")
     );
@@ -219,13 +206,11 @@ async fn new_machines_take_over_and_the_old_ones_stay_out() -> Result<()> {
         format!("cluster backup --to {dir}/backups --keep 1 --checkpoint-out {dir}/checkpoint");
     eprintln!(
         "{}took {:.2?}\n{}",
-        run(&cluster, &line).await?,
+        cluster.admin(&line).await?,
         begun.elapsed(),
-        run(&cluster, &line).await?
+        cluster.admin(&line).await?
     );
-    NODES
-        .into_iter()
-        .try_for_each(|id| cluster.node(id).kill())?;
+    cluster.kill_all()?;
 
     let line = format!("--file {dir}/backups {key} --checkpoint {dir}/checkpoint");
     must_refuse(&mut cluster, &line, &["none that is newer than the backup"]).await?;
@@ -246,7 +231,7 @@ async fn new_machines_take_over_and_the_old_ones_stay_out() -> Result<()> {
         let id = cluster.add(&format!("add --learner --name {name}")).await?;
         cluster.unseal(id).await?;
     }
-    run(&cluster, "cluster promote second third").await?;
+    cluster.admin("cluster promote second third").await?;
     eprintln!("to three voters: {:.2?}", begun.elapsed());
     cluster.node(first).kill()?;
     cluster.client("app")?.decrypt(sealed).await?;
@@ -263,12 +248,12 @@ async fn a_learner_outlives_all_voters() -> Result<()> {
     let sealed = message(&cluster, "demo/late").await?;
     fs::write(
         format!("{dir}/checkpoint"),
-        run(&cluster, "audit root --output json").await?,
+        cluster.admin("audit root --output json").await?,
     )?;
     cluster.catches_up(learner).await?;
-    NODES
-        .into_iter()
-        .try_for_each(|id| cluster.node(id).kill())?;
+    for id in NODES {
+        cluster.node(id).kill()?;
+    }
     let read = cluster
         .cli("admin", &[learner])?
         .run(&["audit", "list", "--local"])
@@ -335,7 +320,7 @@ async fn a_schedule_keeps_the_later_records_in_s3() -> Result<()> {
             has_later(1).await
         })
         .await?;
-        run(&cluster, "key rotate demo/one").await?;
+        cluster.admin("key rotate demo/one").await?;
         until("the record", async || has_later(2).await).await
     };
     let schedule = format!(
@@ -350,16 +335,14 @@ async fn a_schedule_keeps_the_later_records_in_s3() -> Result<()> {
     fs::write(format!("{dir}/stall"), "")?;
     let work = async {
         until("the record of the backup", async || has_later(3).await).await?;
-        run(&cluster, "key label demo/one a=b").await?;
+        cluster.admin("key label demo/one a=b").await?;
         until("a record during the backup", async || has_later(4).await).await
     };
     tokio::select! {
         ended = with_s3(schedule) => bail!("{ended:?}"),
         done = work => done?,
     }
-    NODES
-        .into_iter()
-        .try_for_each(|id| cluster.node(id).kill())?;
+    cluster.kill_all()?;
 
     restore_without_the_rotation(cluster, &dir, &key, sealed).await
 }
@@ -377,7 +360,7 @@ async fn restore_without_the_rotation(
     let id = cluster.restore(&format!("{line} --accept-loss")).await?;
     cluster.unseal(id).await?;
     cluster.client("app")?.decrypt(sealed).await?;
-    run(&cluster, "key rotate demo/one").await?;
+    cluster.admin("key rotate demo/one").await?;
     ensure!(
         cluster
             .client("app")?
@@ -403,10 +386,12 @@ fn variables(address: &str) -> [(&'static str, String); 4] {
 async fn a_restore_that_loses_records_costs_no_evidence() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let (dir, key) = papers(&cluster).await?;
-    run(&cluster, &format!("cluster backup --out {dir}/old")).await?;
+    cluster
+        .admin(&format!("cluster backup --out {dir}/old"))
+        .await?;
     let line =
         format!("cluster backup --to {dir}/backups --keep 1 --checkpoint-out {dir}/checkpoint");
-    run(&cluster, &line).await?;
+    cluster.admin(&line).await?;
     let checkpoint = fs::read(format!("{dir}/checkpoint"))?;
 
     let id = cluster

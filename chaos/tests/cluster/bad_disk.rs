@@ -2,18 +2,14 @@
 
 use anyhow::{Result, ensure};
 use conclave_chaos::real::{
-    Cluster, History, LoopDisk, MemoryDisk, NODES, Options, can_mount, requests, until,
+    Cluster, History, LoopDisk, MemoryDisk, NODES, Options, can_mount, until,
 };
 use conclave_client::v1::{self, RaftRole};
-use futures::future::join_all;
-use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const DISK_MIB: u64 = 64;
-/// Concurrent calls that fill a disk.
-const WRITERS: usize = 32;
 /// How long the others may take until they serve.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
@@ -32,10 +28,7 @@ async fn a_full_disk_takes_its_node_out_until_there_is_room() -> Result<()> {
     }
     cluster.boot_all().await?;
     cluster.found().await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/work"))
-        .await?;
+    cluster.create_key("demo/work").await?;
 
     let leader = cluster.leader().await?;
     for disk in &disks {
@@ -46,28 +39,17 @@ async fn a_full_disk_takes_its_node_out_until_there_is_room() -> Result<()> {
     let history = History::begin(&cluster, "demo/work", "full")?;
     history.reaches(20).await?;
     disk.fill()?;
-    write_until_it_fails(&cluster, leader).await?;
+    cluster.use_up_disk(leader, "demo/work").await?;
     out_of_the_cluster(&cluster, &history, leader).await?;
     disk.make_room().await?;
-    let what = format!("node {leader} takes part again");
-    until(&what, async || {
-        cluster
-            .status(leader)
-            .await
-            .ok()
-            .filter(|status| status.storage_fault.is_empty())
-    })
-    .await?;
+    let is_well = |it: &v1::NodeStatus| it.storage_fault.is_empty();
+    cluster.until(leader, "takes part again", is_well).await?;
     let done = history.end().await?;
     cluster.catches_up(leader).await?;
     done.must_hold(&cluster).await?;
     // The node was not restarted, so it needs no custodians.
     let (_, plaintext, ciphertext) = done.messages.last().expect("some were encrypted");
-    let opened = cluster
-        .client_at("app", leader)?
-        .decrypt(requests::decrypt(ciphertext))
-        .await?;
-    ensure!(opened.plaintext.expose() == plaintext);
+    cluster.must_open_at(leader, ciphertext, plaintext).await?;
     drop(disks);
     cluster.finish()
 }
@@ -90,10 +72,7 @@ async fn a_disk_that_goes_read_only_takes_its_node_out() -> Result<()> {
     }
     cluster.boot_all().await?;
     cluster.found().await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/work"))
-        .await?;
+    cluster.create_key("demo/work").await?;
 
     let leader = cluster.leader().await?;
     let history = History::begin(&cluster, "demo/work", "read-only")?;
@@ -117,40 +96,16 @@ async fn a_disk_that_goes_read_only_takes_its_node_out() -> Result<()> {
         "{repair:?}"
     );
     disks.push(LoopDisk::mount(&path, DISK_MIB * 2)?);
-    cluster.boot(leader).await?;
-    cluster.catches_up(leader).await?;
-    cluster.unseal(leader).await?;
+    cluster.rejoin(leader).await?;
     done.must_hold(&cluster).await?;
     drop(disks);
     cluster.finish()
 }
 
-/// A database has room in reserve. Records with the largest allowed context use it up.
-async fn write_until_it_fails(cluster: &Cluster, node: u64) -> Result<()> {
-    let app = cluster.client("app")?;
-    let context = BTreeMap::from([("k".to_owned(), "x".repeat((8 << 10) - 16))]);
-    let what = format!("the storage of node {node} fails");
-    until(&what, async || {
-        let request = || v1::EncryptRequest {
-            context: context.clone(),
-            ..requests::encrypt("demo/work", b"x")
-        };
-        // Some calls fail with the node. That is what they are for.
-        drop(join_all((0..WRITERS).map(|_| app.encrypt(request()))).await);
-        let status = cluster.status(node).await.ok()?;
-        (!status.storage_fault.is_empty()).then_some(())
-    })
-    .await
-}
-
 /// The node must say what is wrong, and must neither lead nor try to. The others must serve.
 async fn out_of_the_cluster(cluster: &Cluster, history: &History, node: u64) -> Result<()> {
-    let what = format!("node {node} says that its storage failed");
-    let fault = until(&what, async || {
-        let status = cluster.status(node).await.ok()?;
-        (!status.storage_fault.is_empty()).then_some(status)
-    })
-    .await?;
+    let has_failed = |it: &v1::NodeStatus| !it.storage_fault.is_empty();
+    let fault = cluster.until(node, "reports a fault", has_failed).await?;
     ensure!(
         fault.role() == RaftRole::Stopped,
         "node {node} is {:?}",

@@ -149,10 +149,7 @@ async fn cut_short(app: &Client, blob: &[u8]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_context_and_the_aad_must_be_those_of_the_encryption() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/bound"))
-        .await?;
+    cluster.create_key("demo/bound").await?;
     let app = cluster.client("app")?;
     let pairs = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
         pairs
@@ -238,10 +235,7 @@ async fn a_name_that_breaks_the_grammar_is_refused_at_the_door() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_large_is_refused_and_the_node_goes_on() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/size"))
-        .await?;
+    cluster.create_key("demo/size").await?;
     let before = traces(&cluster).await?;
     let app = cluster.client_at("app", 1)?;
     let refused = refusal(

@@ -164,10 +164,7 @@ async fn each_bad_share_is_refused_by_name_and_the_attempt_goes_on() -> Result<(
     let cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client_at("admin", NODE)?;
     admin.create_key(requests::create_key("demo/kept")).await?;
-    let sealed = cluster
-        .client("app")?
-        .encrypt(requests::encrypt("demo/kept", b"kept"))
-        .await?;
+    let sealed = cluster.encrypt("demo/kept", b"kept").await?;
     let seal = v1::SealRequest {
         reason: "a test".to_owned(),
         ..v1::SealRequest::default()
@@ -188,9 +185,7 @@ async fn each_bad_share_is_refused_by_name_and_the_attempt_goes_on() -> Result<(
         .await?;
     let state = done.status.context("an answer has the status")?.state();
     ensure!(state == SealState::Unsealed, "the node is {state:?}");
-    let request = requests::decrypt(&sealed.ciphertext);
-    let opened = cluster.client_at("app", NODE)?.decrypt(request).await?;
-    ensure!(opened.plaintext.expose() == b"kept");
+    cluster.must_open_at(NODE, &sealed, b"kept").await?;
     let refused = refusal(
         cluster
             .client_at("dave", NODE)?

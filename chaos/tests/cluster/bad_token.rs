@@ -1,8 +1,8 @@
 //! Tests in which a node's HSM token is missing, while the node runs or when it starts.
 
 use anyhow::{Result, ensure};
-use conclave_chaos::real::{Cluster, NODES, Options, Refusal, requests, until};
-use conclave_client::v1::{Protection, SealState};
+use conclave_chaos::real::{Cluster, NODES, Options, Refusal, requests};
+use conclave_client::v1::{NodeStatus, Protection, SealState};
 use std::fs;
 use tonic::Code;
 
@@ -12,13 +12,8 @@ async fn a_token_pulled_out_gives_no_wrong_result_and_no_panic() -> Result<()> {
     let key = "demo/hard";
     let request = requests::create_key_with(key, Protection::Hsm);
     cluster.client("admin")?.create_key(request).await?;
-    let sealed = cluster
-        .client("app")?
-        .encrypt(requests::encrypt(key, b"in clear"))
-        .await?;
-    let pulled = Cluster::others(cluster.leader().await?)
-        .next()
-        .expect("there are two");
+    let sealed = cluster.encrypt(key, b"in clear").await?;
+    let pulled = cluster.follower().await?;
 
     let objects = cluster.layout().token(pulled).objects.clone();
     let aside = objects.with_extension("aside");
@@ -27,7 +22,7 @@ async fn a_token_pulled_out_gives_no_wrong_result_and_no_panic() -> Result<()> {
     let admin = cluster.client_at("admin", pulled)?;
     for number in 0..30 {
         // In some modules, session objects may outlive their token. Then the answers must be right.
-        match app.decrypt(requests::decrypt(&sealed.ciphertext)).await {
+        match app.decrypt(requests::decrypt(&sealed)).await {
             Ok(opened) => ensure!(opened.plaintext.expose() == b"in clear", "opened wrongly"),
             Err(error) => refused_for_the_hsm(&Refusal::try_from(&error)?)?,
         }
@@ -38,11 +33,7 @@ async fn a_token_pulled_out_gives_no_wrong_result_and_no_panic() -> Result<()> {
         }
     }
     for id in Cluster::others(pulled) {
-        let opened = cluster
-            .client_at("app", id)?
-            .decrypt(requests::decrypt(&sealed.ciphertext))
-            .await?;
-        ensure!(opened.plaintext.expose() == b"in clear");
+        cluster.must_open_at(id, &sealed, b"in clear").await?;
     }
 
     // After the token is put back, the node serves again, at the latest after a restart and an unseal.
@@ -51,15 +42,9 @@ async fn a_token_pulled_out_gives_no_wrong_result_and_no_panic() -> Result<()> {
     }
     fs::rename(&aside, &objects)?;
     cluster.node(pulled).terminate().await?;
-    cluster.boot(pulled).await?;
-    cluster.catches_up(pulled).await?;
-    cluster.unseal(pulled).await?;
+    cluster.rejoin(pulled).await?;
     for id in NODES {
-        let opened = cluster
-            .client_at("app", id)?
-            .decrypt(requests::decrypt(&sealed.ciphertext))
-            .await?;
-        ensure!(opened.plaintext.expose() == b"in clear");
+        cluster.must_open_at(id, &sealed, b"in clear").await?;
     }
     cluster.finish()
 }
@@ -67,10 +52,7 @@ async fn a_token_pulled_out_gives_no_wrong_result_and_no_panic() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_finds_no_token_does_not_start_and_the_others_go_on() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/x"))
-        .await?;
+    cluster.create_key("demo/x").await?;
     cluster.node(3).terminate().await?;
     let objects = cluster.layout().token(3).objects.clone();
     let aside = objects.with_extension("aside");
@@ -84,20 +66,12 @@ async fn a_node_that_finds_no_token_does_not_start_and_the_others_go_on() -> Res
         exit.code,
         exit.log
     );
-    cluster
-        .client("app")?
-        .encrypt(requests::encrypt("demo/x", b"x"))
-        .await?;
+    cluster.encrypt("demo/x", b"x").await?;
     fs::remove_dir(&objects)?;
     fs::rename(&aside, &objects)?;
-    cluster.boot(3).await?;
-    cluster.catches_up(3).await?;
-    cluster.unseal(3).await?;
-    until("node 3 is unsealed", async || {
-        let status = cluster.status(3).await.ok()?;
-        (status.seal() == SealState::Unsealed).then_some(())
-    })
-    .await?;
+    cluster.rejoin(3).await?;
+    let is_unsealed = |it: &NodeStatus| it.seal() == SealState::Unsealed;
+    cluster.until(3, "is unsealed", is_unsealed).await?;
     cluster.finish()
 }
 

@@ -20,14 +20,8 @@ const AT_ONCE: usize = 10;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_quorum_refuses_to_decrypt() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/cut"))
-        .await?;
-    let sealed = cluster
-        .client("app")?
-        .encrypt(requests::encrypt("demo/cut", b"hidden"))
-        .await?;
+    cluster.create_key("demo/cut").await?;
+    let sealed = cluster.encrypt("demo/cut", b"hidden").await?;
     // Once the isolated node leads, and once it follows.
     for leads in [true, false] {
         let leader = cluster.leader().await?;
@@ -37,7 +31,7 @@ async fn a_node_without_a_quorum_refuses_to_decrypt() -> Result<()> {
             Cluster::others(leader).next().context("two")?
         };
         cluster.catches_up(alone).await?;
-        refuses_alone(&mut cluster, alone, &sealed.ciphertext).await?;
+        refuses_alone(&mut cluster, alone, &sealed).await?;
     }
     cluster.finish()
 }
@@ -120,10 +114,7 @@ async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_suspend_is_acknowledged_no_encrypt_succeeds_anywhere() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .change_rules(requests::grant("racer", "demo", "user"))
-        .await?;
+    cluster.grant("racer", "demo", "user").await?;
     let clients = Clients::of(&cluster)?;
     let tracks = (0..AT_ONCE).map(|track| races(&clients, track));
     let raced: Vec<usize> = try_join_all(tracks).await?;
@@ -208,10 +199,7 @@ async fn races(clients: &Clients, track: usize) -> Result<usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_is_usable_through_another_node_at_once() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .change_rules(requests::grant("racer", "demo", "user"))
-        .await?;
+    cluster.grant("racer", "demo", "user").await?;
     let clients = Clients::of(&cluster)?;
     let tracks = (0..AT_ONCE).map(|track| {
         let clients = &clients;

@@ -197,8 +197,7 @@ fn python(path: &str, key: &str) -> Result<Option<String>> {
 async fn what_was_destroyed_is_on_no_disk() -> Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     let sealed = prepare(&mut cluster).await?;
-    let leader = cluster.leader().await?;
-    let away = Cluster::others(leader).next().context("there are three")?;
+    let away = cluster.follower().await?;
     let job = bring(&mut cluster, away).await?;
     cluster.catches_up(away).await?;
     cluster.node(away).terminate().await?;

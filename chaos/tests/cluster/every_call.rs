@@ -137,10 +137,7 @@ async fn a_tenant_rules_its_own(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_is_answered_without_good_credentials() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/target"))
-        .await?;
+    cluster.create_key("demo/target").await?;
     let target = prepare(&cluster, "demo/target").await?;
     let before = state(&cluster).await?;
     let layout = cluster.layout();

@@ -1,7 +1,7 @@
 //! Replaces the custodians, the root key and the KEK of a real cluster, with the commands that people type (P8).
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{Cluster, History, NODES, Options, refusal, requests, until, until_in};
+use conclave_chaos::real::{Cluster, History, NODES, Options, refusal, requests, until_in};
 use conclave_client::v1::{self, Protection, SealState};
 use std::fs;
 use std::time::Duration;
@@ -47,12 +47,8 @@ impl World {
                 .client("admin")?
                 .create_key(requests::create_key_with(key, protection))
                 .await?;
-            let made = world
-                .cluster
-                .client("app")?
-                .encrypt(requests::encrypt(key, b"old"))
-                .await?;
-            world.ciphertexts.push(made.ciphertext);
+            let made = world.cluster.encrypt(key, b"old").await?;
+            world.ciphertexts.push(made);
         }
         for hand in &world.cluster.ceremony().hands {
             fs::write(world.file(&hand.name, "old.key"), &hand.identity)?;
@@ -104,9 +100,7 @@ impl World {
     }
 
     async fn restart(&mut self) -> Result<()> {
-        for id in NODES {
-            self.cluster.node(id).kill()?;
-        }
+        self.cluster.kill_all()?;
         for id in NODES {
             self.cluster.boot(id).await?;
         }
@@ -124,12 +118,7 @@ impl World {
         }
         for id in NODES {
             for ciphertext in &self.ciphertexts {
-                let opened = self
-                    .cluster
-                    .client_at("app", id)?
-                    .decrypt(requests::decrypt(ciphertext))
-                    .await?;
-                ensure!(opened.plaintext.expose() == b"old");
+                self.cluster.must_open_at(id, ciphertext, b"old").await?;
             }
         }
         Ok(())
@@ -230,15 +219,11 @@ async fn no_call_fails_while_the_root_key_and_the_kek_change() -> Result<()> {
     // The tokens have the keys of the new root key, so a restart needs no custodians.
     world.restart().await?;
     for id in NODES {
-        let is_unsealed = async || {
-            world
-                .cluster
-                .status(id)
-                .await
-                .ok()
-                .filter(|it| it.seal() == SealState::Unsealed)
-        };
-        until("a node that unseals itself", is_unsealed).await?;
+        let is_unsealed = |it: &v1::NodeStatus| it.seal() == SealState::Unsealed;
+        world
+            .cluster
+            .until(id, "unseals itself", is_unsealed)
+            .await?;
     }
     done.must_hold(&world.cluster).await?;
     let app = world.cluster.client("app")?;

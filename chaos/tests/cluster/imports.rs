@@ -1,7 +1,7 @@
 //! Tests the import and export of keys in a real cluster, by the command line and by Python's `cryptography`.
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{Canary, Cli, Cluster, Options, Ran, requests};
+use conclave_chaos::real::{Canary, Cli, Cluster, Options, Ran};
 use conclave_crypto::{Hash, KeyMaterial, mac};
 use serde_json::Value;
 use std::fs;
@@ -63,10 +63,7 @@ impl Hand<'_> {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_come_from_elsewhere_and_go_there() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    let admin = cluster.client("admin")?;
-    admin
-        .change_rules(requests::grant("admin", "demo", "user"))
-        .await?;
+    cluster.grant("admin", "demo", "user").await?;
     let cli = cluster.cli("admin", &[1, 2, 3])?;
     let dir = tempfile::tempdir()?;
     let hand = Hand {
@@ -159,10 +156,7 @@ const KEY: &[u8; 32] = b"thirty-two bytes of own material";
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_come_into_the_hsm() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    let admin = cluster.client("admin")?;
-    admin
-        .change_rules(requests::grant("admin", "demo", "user"))
-        .await?;
+    cluster.grant("admin", "demo", "user").await?;
     let clis = [1, 2, 3].map(|id| cluster.cli("admin", &[id]));
     let [one, two, three] = clis;
     let (one, two, three) = (one?, two?, three?);

@@ -1,7 +1,7 @@
 //! Kills the leader again and again while clients work. Nothing that was acknowledged may be lost.
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{Acknowledged, Cluster, History, Options, requests};
+use conclave_chaos::real::{Acknowledged, Cluster, History, Options};
 use conclave_client::v1::SealState;
 use std::env;
 use std::time::Duration;
@@ -15,10 +15,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/work"))
-        .await?;
+    cluster.create_key("demo/work").await?;
     let rounds = env::var(ROUNDS).map_or(Ok(20), |text| text.parse::<u32>())?;
     let mut all = Acknowledged::default();
     let mut outages = Vec::new();
@@ -76,11 +73,6 @@ async fn one_round(cluster: &mut Cluster, round: u32) -> Result<(Acknowledged, D
     );
     cluster.unseal(leader).await?;
     let (_, plaintext, ciphertext) = done.messages.last().context("there is one")?;
-    let client = cluster.client_at("app", leader)?;
-    let opened = client.decrypt(requests::decrypt(ciphertext)).await?;
-    ensure!(
-        opened.plaintext.expose() == plaintext,
-        "the restarted node opens it wrongly"
-    );
+    cluster.must_open_at(leader, ciphertext, plaintext).await?;
     Ok((done, outage))
 }

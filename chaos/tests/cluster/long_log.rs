@@ -5,14 +5,10 @@ use conclave_chaos::real::{Cluster, NODES, Options, binary, refusal, requests, u
 use conclave_client::v1;
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 const SEGMENT: u64 = 1 << 16;
 const KEY: &str = "demo/old";
-
-async fn run(cluster: &Cluster, line: &str) -> Result<String> {
-    let ran = cluster.run("admin", line).await?.must_succeed()?;
-    Ok(String::from_utf8(ran.stdout)?)
-}
 
 fn has_segment(cluster: &Cluster, id: u64, number: u64) -> bool {
     let name = format!("state/segments/{number:010}");
@@ -40,41 +36,33 @@ async fn has_dropped(cluster: &Cluster, number: u64) -> Result<()> {
     Ok(())
 }
 
-/// Makes all nodes take a snapshot and purge their logs. So the leaves are in segments, and a new node needs the snapshot.
-async fn purge(cluster: &Cluster) -> Result<()> {
-    run(cluster, "audit forget 1").await?;
-    until("the erasure", async || {
-        let said = run(cluster, "audit list --limit 9").await.ok()?;
-        (said.matches("EraseKeyMaterial").count() == 3).then_some(())
-    })
-    .await
-}
-
 async fn reads_through(cluster: &Cluster, dir: &str, key: &str) -> Result<()> {
-    let said = run(cluster, "audit list --start 65530 --limit 10").await?;
+    let said = cluster.admin("audit list --start 65530 --limit 10").await?;
     ensure!(
         said.matches("personal data (expired)").count() == 10,
         "{said}"
     );
     ensure!(
-        run(cluster, &format!("key history {KEY} --output json"))
+        cluster
+            .admin(&format!("key history {KEY} --output json"))
             .await?
             .contains("CreateKey")
     );
     drop(fs::remove_file(format!("{dir}/proof")));
-    run(
-        cluster,
-        &format!("audit prove 0 70000 131100 --out {dir}/proof"),
-    )
-    .await?;
-    run(cluster, &format!("audit verify {dir}/proof {key}"))
+    cluster
+        .admin(&format!("audit prove 0 70000 131100 --out {dir}/proof"))
+        .await?;
+    cluster
+        .admin(&format!("audit verify {dir}/proof {key}"))
         .await
         .map(drop)
 }
 
 /// The archive begins with two changed files in segment 1. Returns the last entry of the Raft log before they are mended.
 async fn drops_only_good_segments(cluster: &Cluster, dir: &str) -> Result<u64> {
-    run(cluster, &format!("audit archive --to {dir}/draft")).await?;
+    cluster
+        .admin(&format!("audit archive --to {dir}/draft"))
+        .await?;
     let flip = |path: String| {
         let mut bytes = fs::read(&path)?;
         *bytes.last_mut().context("a byte")? ^= 1;
@@ -114,7 +102,9 @@ async fn goes_on_without_archive(cluster: &mut Cluster, dir: &str) -> Result<()>
         "{}",
         refused.message
     );
-    let said = run(cluster, &format!("cluster backup --to {dir}/backups")).await?;
+    let said = cluster
+        .admin(&format!("cluster backup --to {dir}/backups"))
+        .await?;
     let names = fs::read_dir(format!("{dir}/backups"))?.count();
     ensure!(
         said.contains("archived:      131072") && names == 1,
@@ -122,10 +112,7 @@ async fn goes_on_without_archive(cluster: &mut Cluster, dir: &str) -> Result<()>
     );
     let new = cluster.add("add --learner --name late").await?;
     cluster.unseal(new).await?;
-    cluster
-        .client_at("app", new)?
-        .encrypt(requests::encrypt(KEY, b"x"))
-        .await?;
+    cluster.encrypt_at(new, KEY, b"x").await?;
     Ok(fs::rename(format!("{dir}/away"), format!("{dir}/archive"))?)
 }
 
@@ -159,14 +146,13 @@ async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Res
     let root = admin.audit_root(v1::AuditRootRequest::default()).await?;
     let key = format!("--verifier-key {}", root.verifier_key);
     admin.create_key(requests::create_key(KEY)).await?;
-    fs::write(format!("{dir}/early"), run(&cluster, "audit root").await?)?;
-    run(
-        &cluster,
-        &format!("cluster backup --to {dir}/early-backups"),
-    )
-    .await?;
+    fs::write(format!("{dir}/early"), cluster.admin("audit root").await?)?;
+    cluster
+        .admin(&format!("cluster backup --to {dir}/early-backups"))
+        .await?;
     cluster.fill(KEY, 2 * SEGMENT + 300).await?;
-    purge(&cluster).await?;
+    // Afterwards the leaves are in segments, and a new node needs the snapshot.
+    cluster.purge_logs(Duration::from_secs(20)).await?;
     ensure!(NODES.into_iter().all(|id| has_segment(&cluster, id, 0)));
 
     let (archive, before) = (
@@ -176,24 +162,16 @@ async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Res
     reads_through(&cluster, &dir, &key).await?;
 
     for id in NODES {
-        let has_taken = async || {
-            cluster
-                .status(id)
-                .await
-                .ok()
-                .filter(|it| it.snapshot_index > before)
-        };
-        until("a snapshot without the segments", has_taken).await?;
+        let is_new = |it: &v1::NodeStatus| it.snapshot_index > before;
+        cluster.until(id, "has a new snapshot", is_new).await?;
     }
     goes_on_without_archive(&mut cluster, &dir).await?;
     the_archive_joins_two_backups(&dir, &key)?;
 
     // Only the archive has the record of this suspension.
-    run(&cluster, &format!("key suspend {KEY}")).await?;
-    run(&cluster, &archive).await?;
-    for id in cluster.members() {
-        cluster.node(id).kill()?;
-    }
+    cluster.admin(&format!("key suspend {KEY}")).await?;
+    cluster.admin(&archive).await?;
+    cluster.kill_all()?;
     let line = format!("--file {dir}/backups {key} --checkpoint {dir}/archive/checkpoint");
     let old = format!("{line} --checkpoint {dir}/early --accept-loss");
     for (line, why) in [(&line, "are missing"), (&old, "cannot be compared")] {
@@ -205,12 +183,15 @@ async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Res
         .await?;
     cluster.unseal(id).await?;
     ensure!(
-        run(&cluster, &format!("key get {KEY}"))
+        cluster
+            .admin(&format!("key get {KEY}"))
             .await?
             .contains("SUSPENDED")
     );
     reads_through(&cluster, &dir, &key).await?;
-    run(&cluster, &archive).await?;
-    run(&cluster, &format!("audit verify {dir}/archive {key}")).await?;
+    cluster.admin(&archive).await?;
+    cluster
+        .admin(&format!("audit verify {dir}/archive {key}"))
+        .await?;
     cluster.finish()
 }

@@ -83,10 +83,7 @@ async fn every_operation_works_on_another_node_than_the_one_before() -> Result<(
     for (protection, name) in PROTECTIONS {
         let request = requests::create_key_with(name, protection);
         cluster.client_at("admin", 1)?.create_key(request).await?;
-        let first = cluster
-            .client_at("app", 2)?
-            .encrypt(requests::encrypt(name, b"one"))
-            .await?;
+        let first = cluster.encrypt_at(2, name, b"one").await?;
         let rotated = cluster
             .client_at("admin", 3)?
             .rotate_key(requests::rotate_key(name))
@@ -96,18 +93,14 @@ async fn every_operation_works_on_another_node_than_the_one_before() -> Result<(
             "the rotation made {}",
             rotated.primary_version
         );
-        let request = requests::re_encrypt(&first.ciphertext);
+        let request = requests::re_encrypt(&first);
         let second = cluster.client_at("app", 1)?.re_encrypt(request).await?;
         ensure!(
             (second.source_version, second.version) == (1, 2),
             "{second:?}"
         );
-        for ciphertext in [&first.ciphertext, &second.ciphertext] {
-            let opened = cluster
-                .client_at("app", 2)?
-                .decrypt(requests::decrypt(ciphertext))
-                .await?;
-            ensure!(opened.plaintext.expose() == b"one");
+        for ciphertext in [&first, &second.ciphertext] {
+            cluster.must_open_at(2, ciphertext, b"one").await?;
         }
         let drawn = cluster
             .client_at("app", 3)?

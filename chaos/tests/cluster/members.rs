@@ -15,10 +15,7 @@ async fn start() -> Result<Cluster> {
         ..Options::default()
     })
     .await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key(KEY))
-        .await?;
+    cluster.create_key(KEY).await?;
     Ok(cluster)
 }
 
@@ -39,10 +36,7 @@ async fn every_node_is_exchanged_twice_and_no_call_fails() -> Result<()> {
     let five = cluster.add("add --learner --name five").await?;
     for learner in [four, five] {
         cluster.unseal(learner).await?;
-        cluster
-            .client_at("app", learner)?
-            .encrypt(requests::encrypt(KEY, b"x"))
-            .await?;
+        cluster.encrypt_at(learner, KEY, b"x").await?;
     }
     let even = cluster.run("admin", "cluster promote four").await?;
     ensure!(
@@ -54,10 +48,7 @@ async fn every_node_is_exchanged_twice_and_no_call_fails() -> Result<()> {
         "transfer-leader five",
         "remove new3 five",
     ] {
-        cluster
-            .run("admin", &format!("cluster {line}"))
-            .await?
-            .must_succeed()?;
+        cluster.admin(&format!("cluster {line}")).await?;
     }
     for gone in [cluster.members()[0], five] {
         cluster.leaves(gone).await?;
@@ -90,10 +81,7 @@ async fn a_lost_node_is_replaced_and_no_id_comes_back() -> Result<()> {
     let mut cluster = start().await?;
     cluster.node(3).kill()?;
     let new = cluster.add("replace node3 --with new").await?;
-    cluster
-        .run("admin", "cluster replace 3 --with new")
-        .await?
-        .must_succeed()?;
+    cluster.admin("cluster replace 3 --with new").await?;
     cluster.node(3).spawn()?;
     cluster.leaves(3).await?;
     let again = cluster.node(3).run_to_its_end().await?;
@@ -109,10 +97,7 @@ async fn a_lost_node_is_replaced_and_no_id_comes_back() -> Result<()> {
         "{}",
         twin.log
     );
-    cluster
-        .client("app")?
-        .encrypt(requests::encrypt(KEY, b"x"))
-        .await?;
+    cluster.encrypt(KEY, b"x").await?;
     cluster.finish()
 }
 

@@ -163,9 +163,7 @@ async fn none_is_lost_and_none_left_behind() -> Result<()> {
         left.push(left_at_most(&admin, max).await?);
         let leader = cluster.leader().await?;
         cluster.node(leader).kill()?;
-        cluster.boot(leader).await?;
-        cluster.catches_up(leader).await?;
-        cluster.unseal(leader).await?;
+        cluster.rejoin(leader).await?;
     }
     ensure!(
         left.iter().all(|left| *left > 0),

@@ -225,10 +225,7 @@ async fn written_on_purpose(cluster: &Cluster) -> Result<Canary> {
     let mut control = Canary::default();
     let value = hex::encode(draw(&mut control, "a context"));
     let context = BTreeMap::from([("control".to_owned(), value)]);
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/control"))
-        .await?;
+    cluster.create_key("demo/control").await?;
     let request = v1::EncryptRequest {
         context,
         ..requests::encrypt("demo/control", b"x")

@@ -2,7 +2,7 @@
 //! lost.
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{Cluster, History, NODES, Options, requests};
+use conclave_chaos::real::{Cluster, History, NODES, Options};
 use std::time::Duration;
 
 const STOP_MAX: Duration = Duration::from_secs(10);
@@ -12,10 +12,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_stops_in_order_under_load() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/work"))
-        .await?;
+    cluster.create_key("demo/work").await?;
     let leader = cluster.leader().await?;
     let follower = Cluster::others(leader).next().context("there are two")?;
     for id in [follower, leader] {
@@ -57,10 +54,7 @@ async fn each_node_stops_in_order_under_load() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_whole_cluster_stops_under_load_and_nothing_is_lost() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/work"))
-        .await?;
+    cluster.create_key("demo/work").await?;
     let history = History::begin(&cluster, "demo/work", "all")?;
     history.reaches(50).await?;
     for id in NODES {
@@ -92,15 +86,10 @@ async fn the_whole_cluster_stops_under_load_and_nothing_is_lost() -> Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn power_fails_everywhere_and_nothing_acknowledged_is_lost() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key("demo/work"))
-        .await?;
+    cluster.create_key("demo/work").await?;
     let history = History::begin(&cluster, "demo/work", "power")?;
     history.reaches(50).await?;
-    for id in NODES {
-        cluster.node(id).kill()?;
-    }
+    cluster.kill_all()?;
     for id in NODES {
         cluster.node(id).spawn()?;
     }

@@ -62,9 +62,7 @@ pub(crate) async fn lose_leader(world: &mut World, way: Way) -> Result<Value> {
 
 /// Kills, starts and unseals all nodes. Times count from the first start.
 pub(crate) async fn cold_start(world: &mut World) -> Result<Value> {
-    for id in NODES {
-        world.cluster.node(id).kill()?;
-    }
+    world.cluster.kill_all()?;
     let prefix = world.next_prefix();
     let begun = Instant::now();
     let now_ms = || begun.elapsed().as_secs_f64() * 1e3;

@@ -3,7 +3,7 @@
 use crate::command::Command;
 use crate::trial;
 use anyhow::Result;
-use conclave_chaos::real::{Cluster, HsmKind, NODES, Options, requests};
+use conclave_chaos::real::{Cluster, HsmKind, NODES, Options};
 use serde_json::{Value, json};
 
 /// The principal that puts on load. It may use and create keys, but only in the keyring of the same name.
@@ -23,13 +23,10 @@ impl World {
             ..Options::default()
         };
         let cluster = Cluster::start(options).await?;
-        let admin = cluster.client("admin")?;
         for role in ["user", "admin"] {
-            admin
-                .change_rules(requests::grant(PRINCIPAL, PRINCIPAL, role))
-                .await?;
+            cluster.grant(PRINCIPAL, PRINCIPAL, role).await?;
         }
-        admin.create_key(requests::create_key(KEY)).await?;
+        cluster.create_key(KEY).await?;
         Ok(Self { cluster, trials: 0 })
     }
 

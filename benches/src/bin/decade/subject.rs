@@ -1,9 +1,7 @@
 //! A cluster with an archive, and what is measured on it.
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_chaos::real::{
-    Cluster, NODES, Options, binary, free_address, requests, until, until_in,
-};
+use conclave_chaos::real::{Cluster, NODES, Options, binary, free_address, until, until_in};
 use conclave_client::v1;
 use std::collections::BTreeMap;
 use std::fs;
@@ -33,10 +31,7 @@ impl Subject {
             ..Options::default()
         };
         let cluster = Cluster::start(options).await?;
-        cluster
-            .client("admin")?
-            .create_key(requests::create_key(KEY))
-            .await?;
+        cluster.create_key(KEY).await?;
         let mut archiver = command(&cluster, "conclave", "admin")?;
         archiver
             .args(["audit", "archive", "--every", "5s", "--to"])
@@ -66,18 +61,9 @@ impl Subject {
             it.cluster.node(id).terminate().await?;
             it.cluster.boot(id).await?;
             it.cluster.unseal(id).await?;
-            it.cluster
-                .client_at("app", id)?
-                .encrypt(requests::encrypt(KEY, b"x"))
-                .await?;
+            it.cluster.encrypt_at(id, KEY, b"x").await?;
         }
-        // An erasure makes each node take a snapshot and purge its log.
-        it.run("audit forget 1").await?;
-        until_in(PATIENCE, "the erasure", async || {
-            let said = it.run("audit list --limit 9").await.ok()?;
-            (said.matches("EraseKeyMaterial").count() == 3).then_some(())
-        })
-        .await?;
+        it.cluster.purge_logs(PATIENCE).await?;
         Ok(it)
     }
 
@@ -85,11 +71,6 @@ impl Subject {
     pub(crate) fn finish(self) -> Result<()> {
         drop(self.archiver);
         self.cluster.finish()
-    }
-
-    async fn run(&self, line: &str) -> Result<String> {
-        let ran = self.cluster.run("admin", line).await?.must_succeed()?;
-        Ok(String::from_utf8(ran.stdout)?)
     }
 
     /// Waits until the nodes have dropped the full segments of a log with this size.
@@ -156,9 +137,7 @@ impl Subject {
     }
 
     pub(crate) async fn restart(&mut self) -> Result<[f64; 1]> {
-        let id = Cluster::others(self.cluster.leader().await?)
-            .next()
-            .context("a follower")?;
+        let id = self.cluster.follower().await?;
         self.cluster.node(id).terminate().await?;
         self.start(id).await
     }
@@ -167,7 +146,9 @@ impl Subject {
         let line = format!("add --learner --name new{round}");
         let id = self.cluster.join(&line, free_address()?).await?;
         let time = self.start(id).await?;
-        self.run(&format!("cluster remove new{round}")).await?;
+        self.cluster
+            .admin(&format!("cluster remove new{round}"))
+            .await?;
         self.cluster.leaves(id).await?;
         Ok(time)
     }
@@ -177,10 +158,7 @@ impl Subject {
         let began = Instant::now();
         self.cluster.boot(id).await?;
         until("the unseal", async || self.cluster.unseal(id).await.ok()).await?;
-        self.cluster
-            .client_at("app", id)?
-            .encrypt(requests::encrypt(KEY, b"x"))
-            .await?;
+        self.cluster.encrypt_at(id, KEY, b"x").await?;
         Ok([milliseconds(began)])
     }
 

@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
-use conclave_chaos::real::{Cluster, Options, Relay, free_address, requests, until};
+use conclave_chaos::real::{Cluster, Options, Relay, free_address, requests};
 use conclave_client::Client;
 use conclave_client::v1::{NodeStatus, RaftRole};
 use conclave_server::config::JoinFile;
@@ -201,10 +201,7 @@ async fn run(arguments: Arguments) -> Result<()> {
         ..Options::default()
     };
     let mut cluster = Cluster::start(options).await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key(KEY))
-        .await?;
+    cluster.create_key(KEY).await?;
     cluster.node(LOST).terminate().await?;
     grow(&cluster, arguments.state_mib << 20).await?;
     let size = state_bytes(&cluster, 1);
@@ -224,14 +221,8 @@ async fn run(arguments: Arguments) -> Result<()> {
 
     relay.limit(0);
     cluster.catches_up(new).await?;
-    until("the new node's vote", async || {
-        cluster
-            .status(new)
-            .await
-            .ok()
-            .filter(|it| it.role() != RaftRole::Learner)
-    })
-    .await?;
+    let votes = |it: &NodeStatus| it.role() != RaftRole::Learner;
+    cluster.until(new, "has a vote", votes).await?;
     let after = cluster.status(1).await?;
     println!(
         "a state of {} MiB, {} MiB sent at {} KiB/s with {} breaks: {} s. Meanwhile {} uses, the slowest in {} ms, and {} \

@@ -5,20 +5,14 @@ use super::arena::Arena;
 use super::draws::Draws;
 use super::report::Report;
 use super::{Kind, Settings, trials};
-use crate::real::{Cluster, MemoryDisk, NODES, Options, can_mount, requests, until};
+use crate::real::{Cluster, MemoryDisk, NODES, Options, can_mount, until};
 use anyhow::{Context as _, Result, ensure};
-use conclave_client::v1::{EncryptRequest, RaftRole};
-use futures::future::join_all;
-use std::collections::BTreeMap;
+use conclave_client::v1::{NodeStatus, RaftRole};
 use tokio::time::sleep;
 
 const DISK_BYTES: u64 = 64 << 20;
 /// For disks that must not become full.
 const LARGE_DISK_BYTES: u64 = 2 << 30;
-/// Concurrent calls that fill a disk.
-const WRITERS: usize = 32;
-/// The largest context that a record may have. Large records are needed because a database has room in reserve.
-const CONTEXT_BYTES: usize = (8 << 10) - 16;
 /// Calls that must be answered while the node is out.
 const SERVED: usize = 20;
 const FILLER: &str = "demo/filler";
@@ -38,10 +32,7 @@ pub(super) async fn run(settings: Settings) -> Result<Report> {
     }
     cluster.boot_all().await?;
     cluster.found().await?;
-    cluster
-        .client("admin")?
-        .create_key(requests::create_key(FILLER))
-        .await?;
+    cluster.create_key(FILLER).await?;
     let arena = Arena::with(cluster, settings.seed).await?;
     let disks = &mut disks;
     let trial = async |arena: &mut Arena, draws: &mut Draws, report: &mut Report| {
@@ -73,7 +64,7 @@ async fn one(
     sleep(draws.millis(100..=1_000)).await;
     disk.resize(used_bytes(&arena.cluster, victim)? + DISK_BYTES)?;
     disk.fill()?;
-    let fault = write_until_it_fails(&arena.cluster, victim).await;
+    let fault = arena.cluster.use_up_disk(victim, FILLER).await;
     let served = match fault {
         Ok(()) => out_of_the_cluster(arena, victim).await,
         Err(error) => Err(error),
@@ -81,11 +72,8 @@ async fn one(
     disk.make_room().await?;
     disk.resize(LARGE_DISK_BYTES)?;
     served?;
-    until(&format!("node {victim} takes part again"), async || {
-        let status = arena.cluster.status(victim).await.ok()?;
-        status.storage_fault.is_empty().then_some(())
-    })
-    .await?;
+    let is_well = |it: &NodeStatus| it.storage_fault.is_empty();
+    arena.cluster.until(victim, "is back", is_well).await?;
     arena.rest().await;
     arena.cluster.catches_up(victim).await?;
     // The node did not restart, so it needs no custodians. If its keys were gone, that would be wrong.
@@ -96,22 +84,6 @@ async fn one(
 fn used_bytes(cluster: &Cluster, id: u64) -> Result<u64> {
     let stat = rustix::fs::statvfs(cluster.layout().data_dir(id))?;
     Ok((stat.f_blocks - stat.f_bfree) * stat.f_frsize)
-}
-
-async fn write_until_it_fails(cluster: &Cluster, node: u64) -> Result<()> {
-    let app = cluster.client("app")?;
-    let context = BTreeMap::from([("k".to_owned(), "x".repeat(CONTEXT_BYTES))]);
-    until(&format!("the storage of node {node} fails"), async || {
-        let request = || EncryptRequest {
-            context: context.clone(),
-            ..requests::encrypt(FILLER, b"x")
-        };
-        // Some calls fail with the node. That is what they are for.
-        drop(join_all((0..WRITERS).map(|_| app.encrypt(request()))).await);
-        let status = cluster.status(node).await.ok()?;
-        (!status.storage_fault.is_empty()).then_some(())
-    })
-    .await
 }
 
 /// The node must say what is wrong and take no part. The others must have a leader and serve.

@@ -4,7 +4,7 @@ use super::certificates::Bad;
 use super::peers::THIEF;
 use super::{good, heavy};
 use crate::real::every_call;
-use crate::real::{Bearer, Cluster, Credentials, NODES, Options, requests};
+use crate::real::{Bearer, Cluster, Credentials, NODES, Options};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -49,14 +49,9 @@ impl Target {
         }
         cluster.boot_all().await?;
         cluster.found().await?;
-        let admin = cluster.client("admin")?;
-        admin.create_key(requests::create_key(good::KEY)).await?;
-        admin
-            .change_rules(requests::grant("eve", "eve", "admin"))
-            .await?;
-        admin
-            .change_rules(requests::grant("eve", "eve", "user"))
-            .await?;
+        cluster.create_key(good::KEY).await?;
+        cluster.grant("eve", "eve", "admin").await?;
+        cluster.grant("eve", "eve", "user").await?;
         heavy::prepare(&cluster).await?;
         let of_others = every_call::prepare(&cluster, good::KEY).await?.0;
         let layout = cluster.layout();
