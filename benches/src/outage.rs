@@ -3,7 +3,8 @@
 //! A [`Probe`] is one client that makes one request after the other, at most one every 5 ms. The client library moves
 //! on to another node if it must.
 
-use conclave_client::{Client, ClientError, v1};
+use conclave_chaos::real::requests;
+use conclave_client::{Client, ClientError};
 use serde::Serialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,20 +27,11 @@ impl Ask {
     async fn once(&self, client: &Client, turn: u64) -> Result<(), ClientError> {
         match self {
             Self::Encrypt(key) => {
-                let (key, plaintext) = (key.clone(), vec![7; 32]);
-                let request = v1::EncryptRequest {
-                    key,
-                    plaintext,
-                    ..Default::default()
-                };
+                let request = requests::encrypt(key, &[7; 32]);
                 client.encrypt(request).await.map(drop)
             }
             Self::CreateKey(prefix) => {
-                let name = format!("{prefix}-{turn}");
-                let request = v1::CreateKeyRequest {
-                    name,
-                    ..Default::default()
-                };
+                let request = requests::create_key(&format!("{prefix}-{turn}"));
                 client.create_key(request).await.map(drop)
             }
         }

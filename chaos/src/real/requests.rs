@@ -17,6 +17,25 @@ pub fn create_key_with(name: &str, protection: v1::Protection) -> v1::CreateKeyR
     }
 }
 
+pub fn create_key_as(
+    name: &str,
+    algorithm: v1::Algorithm,
+    protection: v1::Protection,
+) -> v1::CreateKeyRequest {
+    v1::CreateKeyRequest {
+        algorithm: algorithm.into(),
+        ..create_key_with(name, protection)
+    }
+}
+
+pub fn get_public_key(name: &str, version: u32) -> v1::GetPublicKeyRequest {
+    v1::GetPublicKeyRequest {
+        name: name.to_owned(),
+        version,
+        ..v1::GetPublicKeyRequest::default()
+    }
+}
+
 pub fn get_key(name: &str) -> v1::GetKeyRequest {
     v1::GetKeyRequest {
         name: name.to_owned(),
@@ -67,6 +86,20 @@ pub fn data_key(key: &str) -> v1::GenerateDataKeyRequest {
     v1::GenerateDataKeyRequest {
         key: key.to_owned(),
         ..v1::GenerateDataKeyRequest::default()
+    }
+}
+
+pub fn random(length: u32) -> v1::GenerateRandomRequest {
+    v1::GenerateRandomRequest {
+        length,
+        ..v1::GenerateRandomRequest::default()
+    }
+}
+
+pub fn seal() -> v1::SealRequest {
+    v1::SealRequest {
+        reason: "a test".to_owned(),
+        ..v1::SealRequest::default()
     }
 }
 

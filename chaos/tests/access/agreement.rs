@@ -239,14 +239,7 @@ async fn answers(
                 })
                 .await,
         ),
-        "random" => reason(
-            client
-                .generate_random(v1::GenerateRandomRequest {
-                    length: 1,
-                    ..Default::default()
-                })
-                .await,
-        ),
+        "random" => reason(client.generate_random(requests::random(1)).await),
         "read" => reason(client.get_key(requests::get_key(&key)).await),
         _ => reason(client.resume_key(requests::transition(&key)).await),
     };

@@ -123,20 +123,13 @@ async fn create(
     algorithm: Algorithm,
     protection: Protection,
 ) -> Result<()> {
-    let request = v1::CreateKeyRequest {
-        algorithm: algorithm.into(),
-        ..requests::create_key_with(key, protection)
-    };
+    let request = requests::create_key_as(key, algorithm, protection);
     client.create_key(request).await?;
     Ok(())
 }
 
 async fn public_key(client: &Client, key: &str, version: u32) -> Result<v1::PublicKey> {
-    let request = v1::GetPublicKeyRequest {
-        name: key.to_owned(),
-        version,
-        ..v1::GetPublicKeyRequest::default()
-    };
+    let request = requests::get_public_key(key, version);
     Ok(client.get_public_key(request).await?)
 }
 
@@ -343,10 +336,7 @@ async fn what_openssl_encrypts_with_sha_1_is_opened_inside_the_hsm() -> Result<(
         }
         fs::write(files.path(&key[5..]), by_sha1)?;
     }
-    let inside = v1::CreateKeyRequest {
-        algorithm: Algorithm::RsaOaep2048.into(),
-        ..requests::create_key_with("demo/none", Hsm)
-    };
+    let inside = requests::create_key_as("demo/none", Algorithm::RsaOaep2048, Hsm);
     let refused = refusal(admin.create_key(inside).await)?;
     refused.must_be(Code::FailedPrecondition, "HSM_NOT_OFFERED", "SOFTWARE")?;
 

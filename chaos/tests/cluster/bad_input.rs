@@ -268,10 +268,7 @@ async fn what_is_too_large_is_refused_and_the_node_goes_on() -> Result<()> {
         "1024",
     )?;
     for length in [0, 1_025, u32::MAX] {
-        let request = v1::GenerateRandomRequest {
-            length,
-            ..Default::default()
-        };
+        let request = requests::random(length);
         let refused = refusal(app.generate_random(request).await)?;
         refused.must_be(Code::InvalidArgument, "INVALID_REQUEST", "1024")?;
     }

@@ -165,11 +165,7 @@ async fn each_bad_share_is_refused_by_name_and_the_attempt_goes_on() -> Result<(
     let admin = cluster.client_at("admin", NODE)?;
     admin.create_key(requests::create_key("demo/kept")).await?;
     let sealed = cluster.encrypt("demo/kept", b"kept").await?;
-    let seal = v1::SealRequest {
-        reason: "a test".to_owned(),
-        ..v1::SealRequest::default()
-    };
-    admin.seal(seal).await?;
+    admin.seal(requests::seal()).await?;
     let ceremony = cluster.ceremony();
     for place in [0, 1] {
         let hand = &ceremony.hands[place];
@@ -206,11 +202,10 @@ async fn shares_of_a_ceremony_that_was_repeated_are_void() -> Result<()> {
     let admin = cluster.client_at("admin", 1)?;
     let first = Ceremony::hold(&cluster, 1).await?;
     cluster.found().await?;
-    let seal = v1::SealRequest {
-        reason: "a test".to_owned(),
-        ..v1::SealRequest::default()
-    };
-    cluster.client_at("admin", NODE)?.seal(seal).await?;
+    cluster
+        .client_at("admin", NODE)?
+        .seal(requests::seal())
+        .await?;
     let alice = cluster.client_at("alice", NODE)?;
     let refused = refusal(alice.submit_share(first.share(0)).await)?;
     refused.must_be(Code::InvalidArgument, "SHARE_SET_REPLACED", "alice")?;
@@ -269,11 +264,7 @@ async fn a_node_whose_root_key_was_replaced_seals_itself_and_makes_no_key() -> R
 async fn a_cancelled_attempt_begins_anew() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client_at("admin", NODE)?;
-    let seal = v1::SealRequest {
-        reason: "a test".to_owned(),
-        ..v1::SealRequest::default()
-    };
-    admin.seal(seal).await?;
+    admin.seal(requests::seal()).await?;
     let ceremony = cluster.ceremony();
     let alice = cluster.client_at("alice", NODE)?;
     alice.submit_share(ceremony.share(0)).await?;

@@ -122,10 +122,9 @@ async fn bring(cluster: &mut Cluster, away: u64) -> Result<Vec<u8>> {
     let import = v1::ImportKeyRequest {
         import_job_id: job.import_job_id,
         wrapped_key: conclave_crypto::rsa_aes::wrap(&wrapping, &ephemeral, &material)?,
-        target: Some(v1::import_key_request::Target::Key(v1::CreateKeyRequest {
-            algorithm: v1::Algorithm::Aes256Gcm.into(),
-            ..requests::create_key_with(BROUGHT, Protection::Software)
-        })),
+        target: Some(v1::import_key_request::Target::Key(
+            requests::create_key_as(BROUGHT, v1::Algorithm::Aes256Gcm, Protection::Software),
+        )),
         ..v1::ImportKeyRequest::default()
     };
     admin.import_key(import).await?;

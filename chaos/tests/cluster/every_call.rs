@@ -52,11 +52,10 @@ async fn nobody_does_what_was_not_granted() -> Result<()> {
     }
     let mine = requests::create_key("other/mine");
     cluster.client("tenant")?.create_key(mine).await?;
-    let seal = v1::SealRequest {
-        reason: "a test".to_owned(),
-        ..v1::SealRequest::default()
-    };
-    cluster.client_at("admin", 2)?.seal(seal).await?;
+    cluster
+        .client_at("admin", 2)?
+        .seal(requests::seal())
+        .await?;
     let custodian = &cluster.ceremony().hands[0];
     cluster
         .client_at(&custodian.name, 2)?
@@ -97,10 +96,7 @@ async fn nobody_does_what_was_not_granted() -> Result<()> {
 }
 
 async fn a_stranger_draws_nothing(cluster: &Cluster) -> Result<()> {
-    let random = v1::GenerateRandomRequest {
-        length: 16,
-        ..v1::GenerateRandomRequest::default()
-    };
+    let random = requests::random(16);
     let answer = cluster.client("stranger")?.generate_random(random).await;
     let name = "GenerateRandom".to_owned();
     all_refused("stranger", vec![(name, Must::Deny, Err(refusal(answer)?))])

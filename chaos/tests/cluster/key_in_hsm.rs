@@ -1,8 +1,7 @@
 //! Tests nodes whose certificate keys are in their HSMs: no file on their disks lets anybody pose as them.
 
 use anyhow::{Result, ensure};
-use conclave_chaos::real::{Cluster, NODES, Options};
-use conclave_client::v1::SealRequest;
+use conclave_chaos::real::{Cluster, NODES, Options, requests};
 use std::fs;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,11 +28,10 @@ async fn a_cluster_runs_without_key_files_of_nodes() -> Result<()> {
     cluster.found().await?;
 
     // Other nodes must connect to a sealed node, which has cleared its HSM, and to a node that was killed.
-    let seal = SealRequest {
-        reason: "a test".to_owned(),
-        ..SealRequest::default()
-    };
-    cluster.client_at("admin", 2)?.seal(seal).await?;
+    cluster
+        .client_at("admin", 2)?
+        .seal(requests::seal())
+        .await?;
     cluster.node(3).kill()?;
     cluster.boot(3).await?;
     for id in [2, 3] {

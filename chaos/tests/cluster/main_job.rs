@@ -112,10 +112,7 @@ async fn every_operation_works_on_another_node_than_the_one_before() -> Result<(
         ensure!(opened.plaintext.expose() == drawn.plaintext.expose());
     }
     let random = |id| {
-        let request = v1::GenerateRandomRequest {
-            length: 64,
-            ..Default::default()
-        };
+        let request = requests::random(64);
         let client = cluster.client_at("app", id);
         async move { anyhow::Ok(client?.generate_random(request).await?.random) }
     };
@@ -253,10 +250,7 @@ async fn codes_are_verified_under_their_own_version() -> Result<()> {
     ];
     for (place, (algorithm, protection, bytes)) in kinds.into_iter().enumerate() {
         let key = &format!("demo/mac-{place}");
-        let create = v1::CreateKeyRequest {
-            algorithm: algorithm.into(),
-            ..requests::create_key_with(key, protection)
-        };
+        let create = requests::create_key_as(key, algorithm, protection);
         admin.create_key(create).await?;
         let request = v1::GenerateMacRequest {
             key: key.clone(),
@@ -290,10 +284,7 @@ async fn codes_are_verified_under_their_own_version() -> Result<()> {
     admin.create_key(requests::create_key("demo/first")).await?;
     let refused = refusal(app.generate_mac(request).await)?;
     refused.must_be(Code::FailedPrecondition, "KEY_PURPOSE", "ENCRYPT")?;
-    let create = v1::CreateKeyRequest {
-        algorithm: Algorithm::Chacha20Poly1305.into(),
-        ..requests::create_key_with("demo/none", Protection::Hsm)
-    };
+    let create = requests::create_key_as("demo/none", Algorithm::Chacha20Poly1305, Protection::Hsm);
     let refused = refusal(admin.create_key(create).await)?;
     refused.must_be(Code::FailedPrecondition, "HSM_NOT_OFFERED", "SOFTWARE")?;
     cluster.finish()

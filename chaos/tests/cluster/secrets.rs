@@ -149,10 +149,7 @@ async fn all_operations(app: &Client, key: &str, canary: &mut Canary) -> Result<
     let drawn = app.generate_data_key(requests::data_key(key)).await?;
     canary.add("a data key", drawn.plaintext.expose());
     app.decrypt(requests::decrypt(&drawn.ciphertext)).await?;
-    let request = v1::GenerateRandomRequest {
-        length: 32,
-        ..v1::GenerateRandomRequest::default()
-    };
+    let request = requests::random(32);
     canary.add("random bytes", &app.generate_random(request).await?.random);
     let items = ["the first of a batch", "the second of a batch"].map(|what| {
         v1::batch_encrypt_request::Item {
@@ -238,11 +235,7 @@ async fn written_on_purpose(cluster: &Cluster) -> Result<Canary> {
 async fn fill_the_log(cluster: &Cluster) -> Result<()> {
     let app = cluster.client("app")?;
     for _ in 0..120 {
-        app.generate_random(v1::GenerateRandomRequest {
-            length: 16,
-            ..Default::default()
-        })
-        .await?;
+        app.generate_random(requests::random(16)).await?;
     }
     Ok(())
 }

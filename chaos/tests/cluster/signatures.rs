@@ -46,28 +46,12 @@ fn verify(made: &v1::SignResponse, version: u32, message: &[u8]) -> v1::VerifyRe
 }
 
 async fn public_key(client: &Client, key: &str, version: u32) -> Result<v1::PublicKey> {
-    let request = v1::GetPublicKeyRequest {
-        name: key.to_owned(),
-        version,
-        ..v1::GetPublicKeyRequest::default()
-    };
+    let request = requests::get_public_key(key, version);
     Ok(client.get_public_key(request).await?)
 }
 
 async fn create(client: &Client, key: &str, algorithm: Algorithm) -> Result<()> {
-    create_with(client, key, algorithm, Protection::Software).await
-}
-
-async fn create_with(
-    client: &Client,
-    key: &str,
-    algorithm: Algorithm,
-    protection: Protection,
-) -> Result<()> {
-    let request = v1::CreateKeyRequest {
-        algorithm: algorithm.into(),
-        ..requests::create_key_with(key, protection)
-    };
+    let request = requests::create_key_as(key, algorithm, Protection::Software);
     client.create_key(request).await?;
     Ok(())
 }
@@ -190,7 +174,8 @@ async fn signatures_are_verified_by_anybody() -> Result<()> {
     ];
     for (place, (algorithm, protection, scheme, kty)) in kinds.into_iter().enumerate() {
         let key = &format!("demo/sign-{place}");
-        create_with(&clients.admin, key, algorithm, protection).await?;
+        let request = requests::create_key_as(key, algorithm, protection);
+        clients.admin.create_key(request).await?;
         let checked = clients.check(key, scheme, kty).await;
         checked.with_context(|| format!("{algorithm:?} at {protection:?} by {scheme:?}"))?;
     }
@@ -279,31 +264,14 @@ async fn purposes_and_states_must_fit() -> Result<()> {
             .await,
     )?;
     refused.must_be(Code::FailedPrecondition, "KEY_PURPOSE", "ENCRYPT")?;
-    let request = v1::GetPublicKeyRequest {
-        name: "demo/aes".to_owned(),
-        ..v1::GetPublicKeyRequest::default()
-    };
+    let request = requests::get_public_key("demo/aes", 0);
     let refused = refusal(app.get_public_key(request).await)?;
     refused.must_be(Code::FailedPrecondition, "KEY_PURPOSE", "no public key")?;
     // The rules refuse what no HSM has. The node refuses what its own HSM lacks.
-    for (algorithm, code, reason) in [
-        (
-            Algorithm::MlDsa65,
-            Code::FailedPrecondition,
-            "HSM_NOT_OFFERED",
-        ),
-        (
-            Algorithm::Ed25519,
-            Code::FailedPrecondition,
-            "HSM_NOT_OFFERED",
-        ),
-    ] {
-        let inside = v1::CreateKeyRequest {
-            algorithm: algorithm.into(),
-            ..requests::create_key_with("demo/none", Protection::Hsm)
-        };
+    for algorithm in [Algorithm::MlDsa65, Algorithm::Ed25519] {
+        let inside = requests::create_key_as("demo/none", algorithm, Protection::Hsm);
         let refused = refusal(admin.create_key(inside).await)?;
-        refused.must_be(code, reason, "SOFTWARE")?;
+        refused.must_be(Code::FailedPrecondition, "HSM_NOT_OFFERED", "SOFTWARE")?;
     }
 
     let made = app

@@ -42,10 +42,7 @@ pub(super) async fn prepare(cluster: &Cluster) -> Result<()> {
         (SOFTWARE_KEY, v1::Protection::Software),
         (HSM_KEY, v1::Protection::Hsm),
     ] {
-        let key = v1::CreateKeyRequest {
-            algorithm: v1::Algorithm::Rsa4096.into(),
-            ..requests::create_key_with(name, protection)
-        };
+        let key = requests::create_key_as(name, v1::Algorithm::Rsa4096, protection);
         tenant.create_key(key).await?;
     }
     tenant.create_key(requests::create_key(DATA_KEY)).await?;
