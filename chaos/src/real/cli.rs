@@ -1,10 +1,9 @@
 //! Runs the command line program `conclave`, and measures its memory.
 
 use super::binaries::binary;
-use super::pki::Credentials;
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
@@ -38,22 +37,17 @@ impl Ran {
         );
         Ok(self)
     }
+
+    /// Checks the exit code, and that the error contains `hint`.
+    pub fn must_fail(&self, code: i32, hint: &str) -> Result<()> {
+        let is_expected = self.code == Some(code) && self.stderr.contains(hint);
+        ensure!(is_expected, "expected {code} with {hint:?}: {self:?}");
+        Ok(())
+    }
 }
 
 impl Cli {
-    pub(super) fn new(
-        endpoints: &[&str],
-        ca: &Path,
-        credentials: &Credentials,
-        home: PathBuf,
-    ) -> Self {
-        let text = |path: &Path| path.display().to_string();
-        let environment = vec![
-            ("CONCLAVE_ENDPOINTS", endpoints.join(",")),
-            ("CONCLAVE_CA", text(ca)),
-            ("CONCLAVE_CERT", text(&credentials.cert)),
-            ("CONCLAVE_CERT_KEY", text(&credentials.key)),
-        ];
+    pub(super) fn new(environment: Vec<(&'static str, String)>, home: PathBuf) -> Self {
         Self { environment, home }
     }
 

@@ -224,15 +224,8 @@ impl Cluster {
     }
 
     pub fn cli(&self, principal: &str, nodes: &[u64]) -> Result<Cli> {
-        let endpoints: Vec<&str> = nodes.iter().map(|id| self.layout.api(*id)).collect();
-        let home = self.layout.dir().to_owned();
-        let credentials = self.layout.principal(principal)?;
-        Ok(Cli::new(
-            &endpoints,
-            &self.layout.pki().ca(),
-            &credentials,
-            home,
-        ))
+        let environment = self.layout.environment(principal, nodes)?;
+        Ok(Cli::new(environment, self.layout.dir().to_owned()))
     }
 
     fn connect(&self, principal: &str, endpoints: Vec<String>) -> Result<Client> {

@@ -114,6 +114,22 @@ impl Layout {
         Ok(fs::write(self.config_path(id), config)?)
     }
 
+    /// The variables that let a program call these nodes as `principal`.
+    pub fn environment(
+        &self,
+        principal: &str,
+        nodes: &[u64],
+    ) -> Result<Vec<(&'static str, String)>> {
+        let endpoints: Vec<&str> = nodes.iter().map(|id| self.api(*id)).collect();
+        let Credentials { cert, key } = self.principal(principal)?;
+        Ok(vec![
+            ("CONCLAVE_ENDPOINTS", endpoints.join(",")),
+            ("CONCLAVE_CA", self.pki.ca().display().to_string()),
+            ("CONCLAVE_CERT", cert.display().to_string()),
+            ("CONCLAVE_CERT_KEY", key.display().to_string()),
+        ])
+    }
+
     pub fn dir(&self) -> &Path {
         &self.dir
     }

@@ -50,10 +50,7 @@ async fn a_person_and_a_workflow_log_in() -> Result<()> {
         .cluster
         .run("timer", &format!("access issuer refresh {url}"))
         .await?;
-    ensure!(
-        untrusting.code == Some(1) && untrusting.stderr.contains("SSL_CERT_FILE"),
-        "{untrusting:?}"
-    );
+    untrusting.must_fail(1, "SSL_CERT_FILE")?;
 
     let cli = world.cluster.cli("admin", &[1, 2, 3])?.with(&[
         trust,

@@ -386,10 +386,7 @@ async fn the_command_line_opens_and_agrees() -> Result<()> {
         .must_succeed()?;
     ensure!(fs::read(&out)? == MESSAGE);
     let refused = app.run(&open[..4]).await?;
-    ensure!(
-        refused.code == Some(1) && refused.stderr.contains("OAEP label"),
-        "{refused:?}"
-    );
+    refused.must_fail(1, "OAEP label")?;
 
     let (private, theirs) = files.peer("theirs", "P-256")?;
     let der = files.write("theirs.der", &theirs)?;
@@ -402,10 +399,7 @@ async fn the_command_line_opens_and_agrees() -> Result<()> {
         ensure!(said.must_succeed()?.stdout == secret);
     }
     let refused = app.run(&["agree", "demo/line", "--peer", &blob]).await?;
-    ensure!(
-        refused.code == Some(2) && refused.stderr.contains("holds no public key"),
-        "{refused:?}"
-    );
+    refused.must_fail(2, "holds no public key")?;
 
     let kem = files.write("kem", [7; 1_088])?;
     let said = app.run(&["decapsulate", "demo/kem", "--in", &kem]).await?;

@@ -399,10 +399,7 @@ async fn a_restore_that_loses_records_costs_no_evidence() -> Result<()> {
         .await?;
     cluster.unseal(id).await?;
     let said = cluster.run("admin", &line).await?;
-    ensure!(
-        said.code == Some(1) && said.stderr.contains("does not begin with"),
-        "{said:?}"
-    );
+    said.must_fail(1, "does not begin with")?;
     ensure!(fs::read(format!("{dir}/checkpoint"))? == checkpoint);
     ensure!(fs::read_dir(format!("{dir}/backups"))?.count() == 2);
     cluster.finish()

@@ -168,7 +168,7 @@ async fn certificates_hold(cluster: &Cluster, admin: &Client) -> Result<()> {
         lines.swap(3, 4);
         fs::write(&file, lines.join("\n") + "\n")?;
         let refused = cli.run(&verify).await?;
-        ensure!(refused.code == Some(1) && refused.stderr.contains("was changed"));
+        refused.must_fail(1, "was changed")?;
         ensure!(python(path, key)?.is_none(), "Python finds it good");
     }
     Ok(())

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use conclave_chaos::real::{
-    Cluster, NODES, Options, audit_log, binary, records_of, refusal, requests, until, until_in,
+    Cluster, Options, audit_log, binary, records_of, refusal, requests, until, until_in,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -39,18 +39,12 @@ struct Encrypted {
 }
 
 fn command(cluster: &Cluster, socket: &PathBuf) -> Result<Command> {
-    let layout = cluster.layout();
-    let app = layout.principal("app")?;
-    let endpoints: Vec<&str> = NODES.map(|id| layout.api(id)).collect();
     let mut command = Command::new(binary("conclave-kms-plugin")?);
     command
         .args(["--key", KEY, "--socket"])
         .arg(socket)
         .env_clear()
-        .env("CONCLAVE_ENDPOINTS", endpoints.join(","))
-        .env("CONCLAVE_CA", layout.pki().ca())
-        .env("CONCLAVE_CERT", app.cert)
-        .env("CONCLAVE_CERT_KEY", app.key)
+        .envs(cluster.layout().environment("app", &cluster.members())?)
         .stdin(Stdio::null())
         .kill_on_drop(true);
     Ok(command)

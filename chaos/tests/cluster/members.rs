@@ -39,10 +39,7 @@ async fn every_node_is_exchanged_twice_and_no_call_fails() -> Result<()> {
         cluster.encrypt_at(learner, KEY, b"x").await?;
     }
     let even = cluster.run("admin", "cluster promote four").await?;
-    ensure!(
-        even.code == Some(1) && even.stderr.contains("4 voters"),
-        "{even:?}"
-    );
+    even.must_fail(1, "4 voters")?;
     for line in [
         "promote four five",
         "transfer-leader five",

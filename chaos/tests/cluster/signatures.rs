@@ -326,9 +326,6 @@ async fn a_file_is_signed_from_the_command_line() -> Result<()> {
     ensure!(String::from_utf8(said.stdout)?.contains("signed under version 1"));
     fs::write(&notes, b"changed")?;
     let refused = app.run(&verify).await?;
-    ensure!(
-        refused.code == Some(1) && refused.stderr.contains("does not match this message"),
-        "{refused:?}"
-    );
+    refused.must_fail(1, "does not match this message")?;
     cluster.finish()
 }

@@ -191,17 +191,11 @@ impl Subject {
 }
 
 fn command(cluster: &Cluster, program: &str, principal: &str) -> Result<Command> {
-    let (layout, mut command) = (cluster.layout(), Command::new(binary(program)?));
-    let (files, endpoints) = (layout.principal(principal)?, NODES.map(|id| layout.api(id)));
-    command
-        .env(
-            "CONCLAVE_ENDPOINTS",
-            endpoints.collect::<Vec<_>>().join(","),
-        )
-        .env("CONCLAVE_CA", layout.pki().ca())
-        .env("CONCLAVE_CERT", files.cert)
-        .env("CONCLAVE_CERT_KEY", files.key)
-        .kill_on_drop(true);
+    let environment = cluster
+        .layout()
+        .environment(principal, &cluster.members())?;
+    let mut command = Command::new(binary(program)?);
+    command.envs(environment).kill_on_drop(true);
     Ok(command)
 }
 
