@@ -18,24 +18,13 @@ async fn each_node_stops_in_order_under_load() -> Result<()> {
     for id in [follower, leader] {
         let history = History::begin(&cluster, "demo/work", &format!("stop-{id}"))?;
         history.reaches(30).await?;
-        let exit = cluster.node(id).terminate().await?;
-        ensure!(
-            exit.code == Some(0),
-            "node {id} ended with {:?}: {}",
-            exit.code,
-            exit.log
-        );
-        ensure!(
-            exit.took < STOP_MAX,
-            "node {id} took {} ms",
-            exit.took.as_millis()
-        );
+        let took = stop(&mut cluster, id).await?;
         let served = history.successes();
         history.reaches(served + 10).await?;
         let pause = history.longest_pause();
         eprintln!(
             "node {id} stopped in {} ms; nobody served for {} ms",
-            exit.took.as_millis(),
+            took.as_millis(),
             pause.as_millis()
         );
         ensure!(
@@ -58,27 +47,9 @@ async fn the_whole_cluster_stops_under_load_and_nothing_is_lost() -> Result<()> 
     let history = History::begin(&cluster, "demo/work", "all")?;
     history.reaches(50).await?;
     for id in NODES {
-        let exit = cluster.node(id).terminate().await?;
-        ensure!(
-            exit.code == Some(0),
-            "node {id} ended with {:?}: {}",
-            exit.code,
-            exit.log
-        );
-        ensure!(
-            exit.took < STOP_MAX,
-            "node {id} took {} ms",
-            exit.took.as_millis()
-        );
+        stop(&mut cluster, id).await?;
     }
-    for id in NODES {
-        cluster.node(id).spawn()?;
-    }
-    cluster.leader().await?;
-    for id in NODES {
-        cluster.catches_up(id).await?;
-        cluster.unseal(id).await?;
-    }
+    start_all(&mut cluster).await?;
     history.end().await?.must_hold(&cluster).await?;
     cluster.finish()
 }
@@ -90,6 +61,25 @@ async fn power_fails_everywhere_and_nothing_acknowledged_is_lost() -> Result<()>
     let history = History::begin(&cluster, "demo/work", "power")?;
     history.reaches(50).await?;
     cluster.kill_all()?;
+    start_all(&mut cluster).await?;
+    history.end().await?.must_hold(&cluster).await?;
+    cluster.finish()
+}
+
+/// Sends SIGTERM, and checks that the node ends in order and in time. Returns how long that took.
+async fn stop(cluster: &mut Cluster, id: u64) -> Result<Duration> {
+    let exit = cluster.node(id).terminate().await?;
+    let (code, took) = (exit.code, exit.took);
+    ensure!(
+        code == Some(0),
+        "node {id} ended with {code:?}: {}",
+        exit.log
+    );
+    ensure!(took < STOP_MAX, "node {id} took {} ms", took.as_millis());
+    Ok(took)
+}
+
+async fn start_all(cluster: &mut Cluster) -> Result<()> {
     for id in NODES {
         cluster.node(id).spawn()?;
     }
@@ -98,6 +88,5 @@ async fn power_fails_everywhere_and_nothing_acknowledged_is_lost() -> Result<()>
         cluster.catches_up(id).await?;
         cluster.unseal(id).await?;
     }
-    history.end().await?.must_hold(&cluster).await?;
-    cluster.finish()
+    Ok(())
 }
