@@ -1,10 +1,11 @@
 //! Benchmarks how the replicated state machine applies batches of use records.
 
+mod timing;
+
 use conclave_benches::uses::{Batches, RECORDS, formed, with_keys};
 use conclave_core::approval::no_signatures;
 use conclave_core::{Access, Act, Call, KeyName, Outcome, Pairs, PrincipalName, Target};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use std::time::Duration;
 
 /// Keys in the state whose digest is taken.
 const KEYS: u32 = 100_000;
@@ -86,11 +87,5 @@ fn decide(c: &mut Criterion) {
     }
 }
 
-fn short() -> Criterion {
-    Criterion::default()
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-}
-
-criterion_group! { name = benches; config = short(); targets = batches, digest, decide }
+criterion_group! { name = benches; config = timing::short(); targets = batches, digest, decide }
 criterion_main!(benches);

@@ -1,10 +1,11 @@
 //! Benchmarks the encoding of batches of use records. A leader encodes them, and every node decodes them.
 
+mod timing;
+
 use conclave_benches::uses::{Batches, RECORDS};
 use conclave_core::Command;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use std::hint::black_box;
-use std::time::Duration;
 
 fn commands(c: &mut Criterion) {
     let mut batches = Batches::new();
@@ -23,11 +24,5 @@ fn commands(c: &mut Criterion) {
     group.finish();
 }
 
-fn short() -> Criterion {
-    Criterion::default()
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-}
-
-criterion_group! { name = benches; config = short(); targets = commands }
+criterion_group! { name = benches; config = timing::short(); targets = commands }
 criterion_main!(benches);

@@ -1,6 +1,8 @@
 //! Benchmarks what a node asks of its HSM: on a SoftHSM token through the pool of sessions, and on the HSM inside the
 //! process. `limits` measures the same token without the pool.
 
+mod timing;
+
 use anyhow::Result;
 use conclave_benches::token::{Seat, with_token};
 use conclave_crypto::message::prk_hsm_message;
@@ -9,11 +11,10 @@ use conclave_env::mem::MemHsm;
 use conclave_env::os::{OsEntropy, Pkcs11Hsm};
 use conclave_env::{Hsm, HsmKey, HsmKeyKind};
 use criterion::measurement::WallTime;
-use criterion::{BenchmarkGroup, BenchmarkId, Criterion, Throughput};
+use criterion::{BenchmarkGroup, BenchmarkId, Throughput};
 use futures::future::join_all;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// In addition to the owner's session, as a node has them by default.
@@ -90,11 +91,7 @@ fn operations(
 
 fn benches(seat: &Seat) -> Result<()> {
     let runtime = Runtime::new()?;
-    let mut criterion = Criterion::default()
-        .sample_size(50)
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-        .configure_from_args();
+    let mut criterion = timing::short().sample_size(50).configure_from_args();
     let token = Pkcs11Hsm::open(seat.config(SESSIONS))?;
     let memory = MemHsm::new(Arc::new(OsEntropy::new()));
     for (name, hsm) in [("softhsm", &token as &dyn Hsm), ("in process", &memory)] {

@@ -1,6 +1,8 @@
 //! Benchmarks appending batches of use records to the Raft log on RocksDB. Each batch is durable before the next one.
 //! The limit is a bare append and fdatasync of as many bytes on the same file system.
 
+mod timing;
+
 use conclave_benches::uses::{Batches, RECORDS};
 use conclave_env::os::RocksStorage;
 use conclave_raft::measure::BareLog;
@@ -9,7 +11,6 @@ use criterion::{
 };
 use std::fs::File;
 use std::io::Write as _;
-use std::time::Duration;
 use tempfile::tempdir_in;
 use tokio::runtime::Runtime;
 
@@ -51,12 +52,5 @@ fn appends(c: &mut Criterion) {
     group.finish();
 }
 
-fn short() -> Criterion {
-    Criterion::default()
-        .sample_size(50)
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-}
-
-criterion_group! { name = benches; config = short(); targets = appends }
+criterion_group! { name = benches; config = timing::short().sample_size(50); targets = appends }
 criterion_main!(benches);

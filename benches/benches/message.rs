@@ -1,11 +1,12 @@
 //! Benchmarks encrypting and decrypting one message, and deriving its key. The limit is the bare AES-256-GCM of `ring`.
 
+mod timing;
+
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
 use conclave_crypto::{KeyMaterial, Suite, message};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use ring::aead;
 use std::hint::black_box;
-use std::time::Duration;
 
 const SIZES_BYTES: [usize; 3] = [32, 4 * 1024, 64 * 1024];
 
@@ -75,11 +76,5 @@ fn derivation(c: &mut Criterion) {
     group.finish();
 }
 
-fn short() -> Criterion {
-    Criterion::default()
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-}
-
-criterion_group! { name = benches; config = short(); targets = messages, derivation }
+criterion_group! { name = benches; config = timing::short(); targets = messages, derivation }
 criterion_main!(benches);

@@ -1,12 +1,13 @@
 //! Benchmarks what each node does for a committed entry: it applies a batch of use records through the state machine,
 //! and writes rows to RocksDB. Nothing is synced (docs/adr/0004).
 
+mod timing;
+
 use conclave_benches::uses::{Batches, RECORDS, forming};
 use conclave_core::Command;
 use conclave_env::os::RocksStorage;
 use conclave_raft::measure::BareMachine;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use std::time::Duration;
 use tempfile::tempdir_in;
 use tokio::runtime::Runtime;
 
@@ -49,11 +50,5 @@ fn applies(c: &mut Criterion) {
     group.finish();
 }
 
-fn short() -> Criterion {
-    Criterion::default()
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-}
-
-criterion_group! { name = benches; config = short(); targets = applies }
+criterion_group! { name = benches; config = timing::short(); targets = applies }
 criterion_main!(benches);

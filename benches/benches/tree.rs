@@ -1,12 +1,13 @@
 //! Benchmarks the audit log: a record becomes the bytes of a leaf, and the leaf goes into the Merkle tree. The limit is
 //! one SHA-256 of the leaf, which every tree needs.
 
+mod timing;
+
 use conclave_benches::uses::audit_record;
 use conclave_core::AuditTree;
 use criterion::{Criterion, criterion_group, criterion_main};
 use ring::digest;
 use std::hint::black_box;
-use std::time::Duration;
 
 fn leaves(c: &mut Criterion) {
     let record = audit_record(1_000_000);
@@ -33,11 +34,5 @@ fn leaves(c: &mut Criterion) {
     group.finish();
 }
 
-fn short() -> Criterion {
-    Criterion::default()
-        .warm_up_time(Duration::from_millis(500))
-        .measurement_time(Duration::from_secs(2))
-}
-
-criterion_group! { name = benches; config = short(); targets = leaves }
+criterion_group! { name = benches; config = timing::short(); targets = leaves }
 criterion_main!(benches);
