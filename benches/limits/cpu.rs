@@ -1,6 +1,7 @@
 //! CPU time as the kernel counts it: of threads by their name, of this process, and of all others.
 
 use anyhow::{Context as _, Result, bail};
+use conclave_benches::load;
 use std::fs;
 use std::time::Duration;
 
@@ -41,50 +42,27 @@ fn parse_schedstat(text: &str) -> Option<Duration> {
     Some(Duration::from_nanos(nanos))
 }
 
-/// `busy` is the CPU time that the machine used, and `own` is this process's part of it.
+/// `busy` is the CPU time that the machine used, and `own` is this process's part of it. Both are in ticks.
 #[derive(Clone, Copy)]
 pub(crate) struct Machine {
-    busy: Duration,
-    own: Duration,
+    busy: u64,
+    own: u64,
 }
 
 impl Machine {
     pub(crate) fn now() -> Result<Self> {
-        let all = fs::read_to_string("/proc/stat")?;
-        let own = fs::read_to_string("/proc/self/stat")?;
         Ok(Self {
-            busy: parse_busy(&all).context("/proc/stat has an unknown form")?,
-            own: parse_own(&own).context("/proc/self/stat has an unknown form")?,
+            busy: load::Machine::read()?.busy,
+            own: load::process_ticks("self").context("read /proc/self/stat")?,
         })
     }
 
     /// CPU time that other processes (and neighbours of this machine) have used since `before`.
     pub(crate) fn others_since(&self, before: &Self) -> Duration {
         let own = self.own.saturating_sub(before.own);
-        self.busy.saturating_sub(before.busy).saturating_sub(own)
+        let others = self.busy.saturating_sub(before.busy).saturating_sub(own);
+        Duration::from_millis(others * TICK_MS)
     }
-}
-
-fn ticks(text: &str) -> Option<Duration> {
-    let count: u64 = text.parse().ok()?;
-    Some(Duration::from_millis(count.checked_mul(TICK_MS)?))
-}
-
-/// Adds all fields of the first line except idle and waiting for I/O. User time already contains guests.
-fn parse_busy(text: &str) -> Option<Duration> {
-    let line = text.lines().next()?;
-    let fields: Vec<Duration> = line.split_whitespace().skip(1).map_while(ticks).collect();
-    let [user, nice, system, _, _, irq, softirq, steal, ..] = fields[..] else {
-        return None;
-    };
-    Some(user + nice + system + irq + softirq + steal)
-}
-
-/// Adds user and system time. The process name before them is in parentheses, and can contain anything.
-fn parse_own(text: &str) -> Option<Duration> {
-    let (_, rest) = text.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(11);
-    Some(ticks(fields.next()?)? + ticks(fields.next()?)?)
 }
 
 #[cfg(test)]
@@ -99,10 +77,6 @@ mod tests {
             Some(Duration::from_nanos(547_116_567))
         );
         assert_eq!(parse_schedstat(""), None);
-        let stat = "cpu  10 1 5 900 30 2 3 4 0 0\ncpu0 5 0 2 450 15 1 1 2 0 0\n";
-        assert_eq!(parse_busy(stat), Some(Duration::from_millis(250)));
-        let own = "7 (a) b) R 1 7 7 0 -1 4194304 2845 6507 1 0 54 6 5 0 20 0 1 0 45731";
-        assert_eq!(parse_own(own), Some(Duration::from_millis(600)));
     }
 
     #[test]

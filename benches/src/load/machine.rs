@@ -44,7 +44,7 @@ impl Machine {
 }
 
 /// User and system time of a process with all its threads, in ticks. `None` if the process is gone.
-fn process_ticks(pid: &str) -> Option<u64> {
+pub fn process_ticks(pid: &str) -> Option<u64> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
@@ -196,6 +196,8 @@ mod tests {
     fn a_process_name_may_look_like_anything() {
         let stat = "7 (a) b (c) S 1 7 7 0 -1 4194560 1 2 3 4 150 25 0 0 20 0 1 0 9";
         assert_eq!(parse_stat(stat), Some(175));
+        let own = "7 (a) b) R 1 7 7 0 -1 4194304 2845 6507 1 0 54 6 5 0 20 0 1 0 45731";
+        assert_eq!(parse_stat(own), Some(60));
         assert_eq!(parse_stat("7 (x"), None);
     }
 
@@ -209,6 +211,8 @@ mod tests {
                 total: 141
             })
         );
+        let text = "cpu  10 1 5 900 30 2 3 4 0 0\ncpu0 5 0 2 450 15 1 1 2 0 0\n";
+        assert_eq!(Machine::parse(text).unwrap().busy, 25);
         assert_eq!(Machine::parse("intr 5"), None);
     }
 

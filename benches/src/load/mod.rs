@@ -18,7 +18,7 @@ mod window;
 mod work;
 
 pub use access::Access;
-pub use machine::{Machine, Meter, NodeUsage, Usage};
+pub use machine::{Machine, Meter, NodeUsage, Usage, process_ticks};
 pub use plan::{Operation, Plan, Protection};
 pub use report::{ErrorReport, Latency, Raft, Report};
 pub use run::{Progress, run};
