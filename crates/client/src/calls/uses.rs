@@ -151,6 +151,8 @@ plain! {
     asymmetric_encrypt(AsymmetricEncryptRequest) -> AsymmetricEncryptResponse;
     /// Exports the material of an exportable key, wrapped under another key.
     export_key(ExportKeyRequest) -> ExportKeyResponse;
+    /// Registers your own material as a data key. [`Client::decrypt_data_key`] returns it by its id.
+    register_data_key(RegisterDataKeyRequest) -> RegisterDataKeyResponse;
     /// Decrypts and encrypts inside the node.
     re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
     /// Decrypts and encrypts up to 1,024 items inside the node; each has its own result.
@@ -290,16 +292,5 @@ impl Client {
             key: answer.key,
             version: answer.version,
         })
-    }
-
-    /// Registers your own material as a data key. [`Self::decrypt_data_key`] returns it by its id.
-    ///
-    /// # Errors
-    /// [`ClientError::Call`] if the cluster refuses, or no node answers in time.
-    pub async fn register_data_key(
-        &self,
-        request: v1::RegisterDataKeyRequest,
-    ) -> Result<v1::RegisterDataKeyResponse, ClientError> {
-        self.use_key(request).await
     }
 }
