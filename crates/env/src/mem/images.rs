@@ -9,11 +9,18 @@ use crate::checkpoint::is_checkpoint_name;
 use crate::store::{Checkpoint, Done, StoreError, Taken};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A checkpoint takes as long as this many syncs, and so does settling. That is long enough for entries, elections and other
 /// snapshots in between.
 const SYNCS_LONG: u32 = 20;
+
+/// Looks at the disk's speed before each sync, so that the work goes on when a disk no longer hangs.
+async fn take_long(handle: &Handle) {
+    for _ in 0..SYNCS_LONG {
+        let delay = handle.machine.state.lock().sync_delay;
+        tokio::time::sleep(delay.unwrap_or_default()).await;
+    }
+}
 
 /// Moves writes into table files. Only a real disk has such files.
 pub(super) fn settle(handle: &Handle, syncs: &Mutex<Syncs>) -> Result<(), StoreError> {
@@ -47,13 +54,8 @@ pub(super) fn erase(
 }
 
 /// Answers after the time that settling takes.
-pub(super) async fn settled_later(
-    handle: Handle,
-    syncs: Arc<Mutex<Syncs>>,
-    sync: Duration,
-    done: Done,
-) {
-    tokio::time::sleep(sync * SYNCS_LONG).await;
+pub(super) async fn settled_later(handle: Handle, syncs: Arc<Mutex<Syncs>>, done: Done) {
+    take_long(&handle).await;
     let is_closed = syncs.lock().is_closed;
     done(if is_closed {
         Err(handle.closed())
@@ -121,14 +123,9 @@ impl Begun {
     }
 
     /// Completes the checkpoint when its time is over, and after all earlier ones.
-    pub(super) async fn finish_later(
-        self,
-        turn: Arc<tokio::sync::Mutex<()>>,
-        sync: Duration,
-        taken: Taken,
-    ) {
+    pub(super) async fn finish_later(self, turn: Arc<tokio::sync::Mutex<()>>, taken: Taken) {
         let turn = turn.lock_owned().await;
-        tokio::time::sleep(sync * SYNCS_LONG).await;
+        take_long(&self.handle).await;
         let finished = self.finish();
         drop(turn);
         taken(finished);

@@ -56,10 +56,9 @@ impl MemStore {
         let sync_delay = self.handle.machine.state.lock().sync_delay;
         match sync_delay {
             // Not joined, for the same reason as in `sync`.
-            Some(sync) if result.is_ok() => drop(tokio::spawn(settled_later(
+            Some(_) if result.is_ok() => drop(tokio::spawn(settled_later(
                 self.handle.without_beneath(),
                 Arc::clone(&self.syncs),
-                sync,
                 done,
             ))),
             Some(_) | None => done(result),
@@ -222,11 +221,9 @@ impl Store for MemStore {
         match sync_delay {
             None => taken(begun.finish()),
             // Not joined, for the same reason as in `sync`.
-            Some(sync) => drop(tokio::spawn(begun.finish_later(
-                Arc::clone(&self.turn),
-                sync,
-                taken,
-            ))),
+            Some(_) => drop(tokio::spawn(
+                begun.finish_later(Arc::clone(&self.turn), taken),
+            )),
         }
     }
 

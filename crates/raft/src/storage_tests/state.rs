@@ -67,7 +67,7 @@ async fn apply(machine: &mut StateMachine, from: u64, count: u64) {
 #[tokio::test(start_paused = true)]
 async fn state_after_power_failures_is_that_of_its_applied_index() {
     for seed in 0..100 {
-        let storage = MemStorage::with_sync_delay(Duration::from_micros(100));
+        let storage = MemStorage::with_sync_delay(Duration::from_millis(1));
         let mut draw = Draw(seed);
         for life in 0..3 {
             let slot = StoreSlot::open(&storage, STATE, Fault::none()).unwrap();
@@ -105,7 +105,7 @@ async fn state_after_power_failures_is_that_of_its_applied_index() {
                         // The snapshot must show the state of one moment, although entries are applied while it is taken.
                         let meanwhile = async {
                             for index in next..next + 8 {
-                                tokio::time::sleep(Duration::from_micros(500)).await;
+                                tokio::time::sleep(Duration::from_millis(5)).await;
                                 apply(&mut machine, index, 1).await;
                             }
                         };
