@@ -3,6 +3,7 @@
 use super::share::{Mismatch, ShareArgs, submission};
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
+use crate::limits::DISCOVERY_MAX;
 use crate::session::Session;
 use clap::Args;
 use conclave_client::{Client, ClientError, v1};
@@ -45,8 +46,9 @@ pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliE
 }
 
 async fn give(node: Client, share: &ShareFile, turn: &Mutex<()>) -> Result<Progress, ClientError> {
-    let before = node.custody_status(v1::CustodyStatusRequest {}).await?;
-
+    // A node that is down must not keep the custodian waiting.
+    let quick = node.with_deadline(node.deadline().min(DISCOVERY_MAX));
+    let before = quick.custody_status(v1::CustodyStatusRequest {}).await?;
     if before.state() == v1::SealState::Keyless {
         return Ok(Progress::Keyless);
     }
