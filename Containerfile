@@ -18,6 +18,8 @@ RUN useradd --uid 10001 --user-group --no-create-home --home-dir /var/lib/concla
     && install -d -o conclave -g conclave -m 0700 /var/lib/conclave \
     && conclaved --version && conclave --version
 
+# With a fixed threshold, glibc gives RocksDB's large blocks back to the system.
+ENV MALLOC_MMAP_THRESHOLD_=131072
 # Kubernetes can check runAsNonRoot only for a number.
 USER 10001:10001
 # The node writes only to /var/lib/conclave. This is no VOLUME, because an unnamed volume is easily deleted with its container.

@@ -236,6 +236,8 @@ impl Node {
         let task = task.into_iter().flat_map(str::split_whitespace);
         command.args(task).arg("--config").arg(&self.config);
         command.env("SOFTHSM2_CONF", &self.softhsm_conf);
+        // As in cluster/deploy/conclaved.service.
+        command.env("MALLOC_MMAP_THRESHOLD_", "131072");
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         // If there is a core dump, it is in the node's own directory.
         command.current_dir(
