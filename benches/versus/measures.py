@@ -264,7 +264,7 @@ MEASURES = (
         f"{COLD_START}-use",
         "ms",
         at_most(3000),
-        "all nodes killed, started, unsealed: first use, worst",
+        f"{KEYS_KEPT} keys, all nodes killed, started, unsealed: first use, worst",
         against="",
     ),
     Measure(f"{COLD_START}-write", "ms", at_most(3000), "the same until the first write", against=""),

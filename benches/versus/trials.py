@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from statistics import median
 
-from measures import COLD_START, FAILOVER, HANDOVER, Measure, Sample
+from measures import COLD_START, FAILOVER, HANDOVER, KEYS_KEPT, Measure, Sample
 from processes import Unmeasured
 from report import Results
 from settings import Settings
@@ -32,13 +32,17 @@ COMMANDS = {FAILOVER: "failover", HANDOVER: "handover", COLD_START: "cold-start"
 
 
 def measure_trials(measures: Sequence[Measure], systems: Systems, settings: Settings, results: Results) -> None:
-    """Kills, hands over, starts cold, on the cluster that the rounds left behind."""
+    """Kills and hands over on the cluster that the rounds left behind. Starts cold on a new one."""
     counts = {FAILOVER: settings.failovers, HANDOVER: settings.handovers, COLD_START: settings.cold_starts}
     for kind, count in counts.items():
         wanted = [measure for measure in measures if measure.name.split("-")[0] == kind]
         if not wanted:
             continue
         with results.guard(wanted, kind):
+            if kind == COLD_START:
+                # A start takes longer with more keys, and a faster cluster has made more keys in the rounds.
+                systems.retire("conclave")
+                systems.conclave().create_keys(KEYS_KEPT)
             seen: dict[str, list[float]] = {}
             for number in range(1, count + 1):
                 figures = FIGURES[kind](systems.conclave().command(COMMANDS[kind]))
