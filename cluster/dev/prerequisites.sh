@@ -185,7 +185,7 @@ up | test | test-clients | packages) ;;
 tool)
     case ${2:-} in
     cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
-    cargo-deny) cargo_tool cargo-deny 0.20.2 ;;
+    cargo-deny) cargo_tool cargo-deny 0.20.2 --debug ;;
     kubernetes-validate) python_tool kubernetes-validate 1.37.0 ;;
     *) fail "usage: $0 tool cargo-deb|cargo-deny|kubernetes-validate" ;;
     esac
