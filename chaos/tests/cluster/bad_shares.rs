@@ -6,6 +6,11 @@ use conclave_client::Client;
 use conclave_client::v1::{self, CustodyStatusRequest, SealState, SubmitShareRequest};
 use conclave_core::{Generation, SetId};
 use conclave_crypto::{RootKey, ShareSet, share};
+use std::fs::{File, Permissions};
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
 
 /// The node whose custodians are disturbed.
@@ -280,5 +285,35 @@ async fn a_cancelled_attempt_begins_anew() -> Result<()> {
         .await?;
     ensure!(status.attempt.is_none(), "{:?}", status.attempt);
     cluster.unseal(NODE).await?;
+    cluster.finish()
+}
+
+/// A node that lies about the members, or the network, can lead a custodian to another node than the one that is meant.
+#[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "it passes on the bytes of TLS")]
+async fn the_command_line_checks_the_id_of_each_node_that_gets_a_share() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.node(3).terminate().await?;
+    let in_its_place = TcpListener::bind(cluster.layout().api(3)).await?;
+    let other = cluster.layout().api(1).to_owned();
+    let diverting = async {
+        while let Ok((mut caller, _)) = in_its_place.accept().await {
+            let mut node = TcpStream::connect(&other).await?;
+            tokio::spawn(async move { copy_bidirectional(&mut caller, &mut node).await });
+        }
+        anyhow::bail!("the port has closed")
+    };
+    let (hand, dir) = (&cluster.ceremony().hands[0], cluster.layout().dir());
+    std::fs::write(dir.join("share"), &hand.encrypted)?;
+    let identity = File::create(dir.join("identity"))?;
+    identity.set_permissions(Permissions::from_mode(0o600))?;
+    (&identity).write_all(hand.identity.as_bytes())?;
+    let dir = dir.display();
+    let line = format!("custody unseal --share {dir}/share --identity {dir}/identity --timeout 2s");
+    let ran = tokio::select! {
+        ran = cluster.run(&hand.name, &line) => ran?,
+        ended = diverting => return ended,
+    };
+    ran.must_fail(1, "the share does not count on node3")?;
     cluster.finish()
 }

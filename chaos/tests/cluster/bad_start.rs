@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use conclave_chaos::real::{Cluster, Exit, Options};
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
 
 /// Checks that the node did not start, with this exit code, and that its log contains all hints.
 fn must_say(exit: &Exit, code: i32, hints: &[&str]) -> Result<()> {
@@ -52,6 +53,30 @@ async fn a_data_directory_belongs_to_one_node_of_one_cluster() -> Result<()> {
     fs::create_dir_all(cluster.layout().data_dir(3).join("state"))?;
     let exit = cluster.node(3).run_task("format").await?;
     must_say(&exit, 1, &["its log is gone", "lost"])?;
+    cluster.finish()
+}
+
+/// RocksDB looks for its files with access(2), which asks about the real user and not about the effective one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_under_another_user_destroys_no_database() -> Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        eprintln!("SKIPPED: a start under another user needs root");
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.create_key("demo/kept").await?;
+    let ciphertext = cluster.encrypt("demo/kept", b"kept").await?;
+    cluster.node(1).terminate().await?;
+    fs::set_permissions(
+        cluster.layout().data_dir(1),
+        fs::Permissions::from_mode(0o700),
+    )?;
+    let another_user = ["setpriv", "--ruid=65534"].map(Into::into);
+    cluster.node(1).start_through(another_user.into());
+    must_say(&cluster.node(1).run_to_its_end().await?, 1, &[])?;
+    cluster.node(1).start_through(Vec::new());
+    cluster.rejoin(1).await?;
+    cluster.must_open_at(1, &ciphertext, b"kept").await?;
     cluster.finish()
 }
 

@@ -107,6 +107,11 @@ async fn with_a_tiebreaker_either_site_may_fail() -> Result<()> {
     cluster.leaves(3).await?;
     ensure!(cluster.unseal(tiebreaker).await.is_err());
     ensure!(cluster.status(tiebreaker).await?.seal() == SealState::Keyless);
+    let there = cluster
+        .client_at("admin", tiebreaker)?
+        .with_deadline(Duration::from_secs(1));
+    let refused = refusal(there.create_key(requests::create_key("demo/new")).await)?;
+    refused.must_be(tonic::Code::Unavailable, "NODE_SEALED", "is never unsealed")?;
     let history = History::begin(&cluster, KEY, "load")?;
     let mut outages = Vec::new();
     for _ in 0..std::env::var("CONCLAVE_ROUNDS").map_or(Ok(2), |it| it.parse())? {
