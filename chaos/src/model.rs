@@ -23,6 +23,9 @@ use crate::rules::Rules;
 use conclave_core::{AuditRecord, KeyState, Purpose};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The principal who lends material. The names of lent keys have `lent-` in them.
+pub(crate) const LENDER: &str = "lender";
+
 /// Keys and rules at one place of the audit log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
@@ -40,6 +43,8 @@ pub(crate) struct Model {
     made: BTreeMap<String, u64>,
     /// Rotation periods in milliseconds, by key.
     periods: BTreeMap<String, u64>,
+    /// The lent keys that have their material, with the date of the loan (0: none).
+    loans: BTreeMap<String, u64>,
     data_keys: BTreeMap<Vec<u8>, kept::DataKey>,
     aliases: BTreeMap<String, String>,
     /// By principal and key: the binding, and when the login ends.
@@ -111,6 +116,9 @@ impl Model {
             }
             self.may(record, "use-compromised", key)
                 .or(Err("KEY_COMPROMISED"))?;
+        }
+        if key.contains("/lent-") && !self.loans.contains_key(key) {
+            return Err("KEY_STATE");
         }
         Ok(number)
     }

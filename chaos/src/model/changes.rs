@@ -1,6 +1,6 @@
 //! The model's rules for changes of keys and roles.
 
-use super::{Model, Reason};
+use super::{LENDER, Model, Reason};
 use crate::history::{Asked, History, KeySeen};
 use crate::invariants::approvals_are_given;
 use conclave_core::{AuditRecord, KeyState, Transition};
@@ -82,6 +82,9 @@ impl Model {
             // Only the cluster destroys keys, on their dates.
             "DestroyKey" if !own => Err("PERMISSION_DENIED"),
             "DestroyKey" => self.destroy(record),
+            "ImportKey" | "RemoveKeyMaterial" if record.reason.is_empty() => {
+                self.change_loan(record, own)
+            }
             "Login" => self.log_in(record),
             "RefreshIssuer" => self.refresh(record),
             "DeleteDataKey" => self.delete_data_key(record),
@@ -117,6 +120,17 @@ impl Model {
         };
         self.keys.insert(record.key.clone(), key);
         self.made.insert(record.key.clone(), record.time_ms);
+        Ok(())
+    }
+
+    /// The cluster removes material only when the date of the loan has come.
+    fn change_loan(&mut self, record: &AuditRecord, own: bool) -> Result<(), Reason> {
+        let date = self.loans.remove(&record.key);
+        if record.operation == "ImportKey" {
+            self.loans.insert(record.key.clone(), record.due_ms);
+        } else if own && !date.is_some_and(|it| (1..=record.time_ms).contains(&it)) {
+            return Err("NOT_ITS_DATE");
+        }
         Ok(())
     }
 
@@ -211,10 +225,11 @@ impl Model {
         record: &AuditRecord,
         history: &History,
     ) -> Result<(), Reason> {
-        let forced = matches!(
-            history.asked(&record.request_id),
-            Some(Asked::Destroy { force: true, .. })
-        );
+        let forced = record.principal == LENDER
+            || matches!(
+                history.asked(&record.request_id),
+                Some(Asked::Destroy { force: true, .. })
+            );
         let before = self.keys.get(&record.key).cloned();
         self.transition(&record.key, record.version, Transition::ScheduleDestruction)?;
         if !forced && self.was_used(&record.key, record.version) {

@@ -7,9 +7,9 @@ mod handovers;
 pub(crate) use desk::Desk;
 
 use super::plan::{Stream, rng};
+use super::prober::until_answered;
 use super::shared::{Shared, elapsed};
-use crate::calls::{Caller, Stopwatch};
-use crate::history::{Asked, History};
+use crate::history::Asked;
 use crate::shares::confirmation;
 use conclave_client::v1::{self, SealState};
 use conclave_client::{Client, ClientError};
@@ -341,37 +341,11 @@ impl Custodians {
         }
     }
 
-    /// After the last fault, repeats a write and a use until they are answered. So every run shows how soon the cluster
-    /// serves again.
-    pub(crate) async fn probe(shared: Shared, desk: Desk) {
-        let mut entropy = rng(shared.plan.seed, Stream::Prober);
-        while !desk.0.lock().is_hurried {
-            sleep(Duration::from_millis(50)).await;
-        }
-        let write = Asked::Grant("allow guest user on demo".to_owned());
-        for (principal, asked) in [("admin", write), ("app", Asked::Random)] {
-            let client = shared.client(principal, 0, entropy.next_u64(), Duration::from_secs(2));
-            let caller = Caller {
-                principal: principal.to_owned(),
-                client,
-                recorder: shared.recorder.clone(),
-                now: elapsed as Stopwatch,
-            };
-            until_answered(&caller, &asked).await;
-        }
-    }
-
     /// Grants the roles that the workload needs.
     async fn found(&mut self) {
         let client = self
             .shared
             .client("admin", 1, self.rng.next_u64(), Duration::from_secs(5));
-        let caller = Caller {
-            principal: "admin".to_owned(),
-            client,
-            recorder: self.shared.recorder.clone(),
-            now: elapsed as Stopwatch,
-        };
         let rights = [
             ("ops", "*", "operator"),
             ("app", "demo", "user"),
@@ -379,21 +353,9 @@ impl Custodians {
         ];
         for (principal, keyring, role) in rights {
             let right = format!("allow {principal} {role} on {keyring}");
-            until_answered(&caller, &Asked::Grant(right)).await;
+            until_answered(&self.shared, "admin", &client, Asked::Grant(right)).await;
         }
         self.shared.is_founded.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Repeats the call until its outcome is known.
-async fn until_answered(caller: &Caller, asked: &Asked) {
-    loop {
-        let call = caller.call(asked.clone()).await;
-        let is_settled = |history: &History| history.calls[call.0].is_settled();
-        if caller.recorder.look(is_settled) {
-            return;
-        }
-        sleep(Duration::from_millis(100)).await;
     }
 }
 

@@ -50,10 +50,14 @@ pub enum FaultKind {
     BreakTransfer,
     /// Nobody can open a connection to the leader, but it can open connections to all others.
     WallLeader,
+    /// What a node has sent on its open connections arrives seconds later. Often, its next process runs by then.
+    LateConnections,
+    /// No sync of one disk ends for many seconds.
+    HangingDisk,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 34] = [
         Self::CrashShort,
         Self::CrashLong,
         Self::CrashAll,
@@ -86,5 +90,7 @@ impl FaultKind {
         Self::NarrowLinks,
         Self::BreakTransfer,
         Self::WallLeader,
+        Self::LateConnections,
+        Self::HangingDisk,
     ];
 }

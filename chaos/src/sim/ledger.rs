@@ -6,8 +6,8 @@ use bytes::Bytes;
 use conclave_core::audit::forgotten_by;
 use conclave_core::handover::HandoverStep;
 use conclave_core::{
-    AuditOutcome, AuditRecord, Body, Change, Command, KeyId, KeyState, NodeId, Outcome, Revision,
-    RowChange, State, Table, Verdict, VersionNumber, Write,
+    AuditOutcome, AuditRecord, Body, Change, Command, ImportTarget, KeyId, KeyState, NodeId,
+    Outcome, Revision, RowChange, State, Table, Verdict, VersionNumber, Wrapped, Write,
 };
 use conclave_raft::inspect::{LogContent, LogEntry, log_entry};
 use prost::Message as _;
@@ -44,6 +44,8 @@ pub struct Ledger {
     pub forgotten: Vec<Forgotten>,
     /// Personal data by the row of its record, with the seed of the command that brought it in.
     personal: BTreeMap<Vec<u8>, [Vec<u8>; 2]>,
+    /// The same for the material that a key has now, by the key's id.
+    held: BTreeMap<Vec<u8>, Vec<[Vec<u8>; 2]>>,
     batches: BTreeSet<(u64, u64, u64)>,
     requests: BTreeSet<(String, [u8; 16])>,
 }
@@ -80,36 +82,28 @@ fn accepted(command: &Bytes, outcome: &Outcome) -> Vec<Write> {
 }
 
 /// The key material that a write brought in.
-fn material(write: Write) -> Option<Material> {
-    let (key, version, material) = if let Change::CreateKey { id, material, .. } = write.change {
-        (id, VersionNumber(1), material)
-    } else if let Change::RotateKey {
-        id,
-        version,
-        material,
-        ..
-    } = write.change
-    {
-        (id, version, material)
-    } else {
-        return None;
-    };
-    let blob = material.wrapped.blob;
-    Some(Material { key, version, blob })
-}
-
-fn rewrapped(write: Write) -> Vec<Material> {
-    let Change::Handover(HandoverStep::Rewrap(versions)) = write.change else {
-        return Vec::new();
-    };
-    versions
-        .into_iter()
-        .map(|(key, version, it)| Material {
-            key,
+#[expect(clippy::wildcard_enum_match_arm, reason = "few changes have material")]
+fn materials(write: Write) -> Vec<Material> {
+    let all = match write.change {
+        Change::CreateKey { id, material, .. }
+        | Change::Import {
+            target: ImportTarget::Loan { id, .. },
+            material,
+            ..
+        } => vec![(id, VersionNumber(1), material.wrapped)],
+        Change::RotateKey {
+            id,
             version,
-            blob: it.blob,
-        })
-        .collect()
+            material,
+            ..
+        } => vec![(id, version, material.wrapped)],
+        Change::Handover(HandoverStep::Rewrap(versions)) => versions,
+        _ => Vec::new(),
+    };
+    let material = |(key, version, Wrapped { blob, .. })| Material { key, version, blob };
+    // A lent key begins with a placeholder.
+    let real = all.into_iter().filter(|it| it.2 != Wrapped::nothing());
+    real.map(material).collect()
 }
 
 impl Ledger {
@@ -133,16 +127,21 @@ impl Ledger {
             LogContent::Blank | LogContent::Membership(_) => None,
         };
         let outcome = apply(&mut self.reference, &entry);
+        let seed = command.as_ref().and_then(|it| Command::decode(it).ok());
+        let seed = seed.map_or_else(Vec::new, |command| command.seed.to_vec());
+        // A command that is committed again stays in the log until a later snapshot.
+        self.forgotten.retain(|it| it.bytes[1] != seed);
         if let (Some(outcome), Some(command)) = (&outcome, &command) {
-            for write in accepted(command, outcome) {
-                self.materials.extend(material(write.clone()));
-                self.materials.extend(rewrapped(write));
+            for material in accepted(command, outcome).into_iter().flat_map(materials) {
+                let held = self.held.entry(material.key.0.to_vec()).or_default();
+                held.push([material.blob.clone(), seed.clone()]);
+                self.materials.push(material);
             }
         }
         #[cfg(feature = "next-level")]
         super::upgrade::check_old_nodes_can_read(&self.reference, command.as_deref())?;
         let changes = self.reference.take_changes();
-        self.follow_personal_data(index, command.as_ref(), &changes);
+        self.follow_personal_data(index, &seed, &changes);
         let leaves = changes.into_iter();
         let leaves = leaves.filter(|change| change.table == Table::Audit);
         let records = leaves
@@ -172,18 +171,14 @@ impl Ledger {
         Ok(records)
     }
 
-    fn follow_personal_data(&mut self, index: u64, command: Option<&Bytes>, changes: &[RowChange]) {
-        let seed = command.and_then(|command| Command::decode(command).ok());
-        let seed = seed.map_or_else(Vec::new, |command| command.seed.to_vec());
-        // A command that is committed again stays in the log until a later snapshot.
-        self.forgotten.retain(|it| it.bytes[1] != seed);
+    fn follow_personal_data(&mut self, index: u64, seed: &[u8], changes: &[RowChange]) {
         for change in changes.iter().filter(|it| it.table == Table::PersonalData) {
             if let Some(message) = change
                 .value
                 .as_ref()
                 .filter(|it| forgotten_by(it).is_none())
             {
-                let bytes = [message.clone(), seed.clone()];
+                let bytes = [message.clone(), seed.to_vec()];
                 self.personal.insert(change.key.clone(), bytes);
             } else if let Some(bytes) = self.personal.remove(&change.key) {
                 self.saw("personal data forgotten");
@@ -244,6 +239,22 @@ impl Ledger {
                         self.saw("key destroyed after its versions");
                     }
                 }
+                "RemoveKeyMaterial" if record.destruction_revision > 0 => {
+                    let is_own = record.authentication == "node";
+                    self.saw(if is_own {
+                        "loan expired"
+                    } else {
+                        "loan taken back"
+                    });
+                    let revision = Revision(record.destruction_revision);
+                    let removed = self.held.remove(&record.key_id).into_iter().flatten();
+                    self.forgotten
+                        .extend(removed.map(|bytes| Forgotten { revision, bytes }));
+                }
+                "DeactivateKey" if record.authentication == "node" => {
+                    self.saw("idle version deactivated");
+                }
+                "ResumeUnsealed" => self.saw("KEKs found on the token"),
                 "MemberPromoted" => self.saw("member promoted"),
                 "CompleteHandover" if record.detail.contains("generation 1,") => {
                     self.saw("handover");

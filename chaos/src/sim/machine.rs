@@ -1,10 +1,11 @@
 //! One simulated machine: the disk, clock and HSM, which outlive the node, and the node that runs on it.
 
+use super::lender::lend;
 use super::network::{SimNetwork, Wires};
 use super::plan::{Plan, Stream, rng};
 use super::scratch::Scratch;
 use super::shared::elapsed;
-use conclave_core::{ClusterId, Level, LogIndex, NodeId, Table, TimeMs};
+use conclave_core::{ClusterId, KeyName, Level, LogIndex, NodeId, Table, TimeMs};
 use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Env, RemoteIdentity};
@@ -44,9 +45,11 @@ pub(crate) enum Order {
     Transfer,
     Snapshot,
     Stop,
+    /// Gives a lent key its material, until this date.
+    Lend(KeyName, Option<TimeMs>),
     /// Proposes a command of the next level.
     #[cfg(feature = "next-level")]
-    Note(conclave_core::KeyName),
+    Note(KeyName),
 }
 
 /// One machine. Clones are the same machine.
@@ -156,10 +159,14 @@ impl Machine {
         disk.keep_journal();
         let place = usize::try_from(id - 1).expect("ids are small");
         let hsm_seed = rng(plan.seed, Stream::Node(id, 99_999)).next_u64();
+        let hsm = Arc::new(MemHsm::seeded(hsm_seed));
+        if plan.tokens_keep_keks() {
+            hsm.keep_keks();
+        }
         Self {
             id,
             disk,
-            hsm: Arc::new(MemHsm::seeded(hsm_seed)),
+            hsm,
             clock: MemClock::new(TimeMs(EPOCH_MS)),
             inner: Arc::new(Mutex::new(Inner {
                 config: (id <= plan.founders).then(|| config(plan, id, None)),
@@ -298,6 +305,10 @@ impl Machine {
                     }
                 }
                 Order::Stop => break,
+                // The audit log says what was done.
+                Order::Lend(key, until) => {
+                    tokio::task::spawn_local(lend(Arc::clone(node.context()), key, until));
+                }
                 #[cfg(feature = "next-level")]
                 Order::Note(key) => super::upgrade::note(node.context(), key),
             }
@@ -348,6 +359,10 @@ impl Machine {
     pub(crate) fn context(&self) -> Option<Arc<NodeContext>> {
         let inner = self.inner.lock();
         inner.running.as_ref().map(|it| Arc::clone(&it.context))
+    }
+
+    pub(crate) fn is_unsealed(&self) -> bool {
+        self.context().is_some_and(|it| it.seal.keys().is_ok())
     }
 
     /// The replica of the running node, if it takes part in the cluster.

@@ -3,6 +3,7 @@
 //! random. The rules for who is admitted are the real ones.
 
 use super::plan::Plan;
+use super::shared::elapsed;
 use async_trait::async_trait;
 use conclave_core::{Authentication, NodeId, PrincipalName};
 use conclave_env::os::subject_of;
@@ -15,8 +16,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -27,6 +28,8 @@ use turmoil::net::{TcpListener, TcpStream};
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// TCP sends the first packet of a connection again after this time (RFC 6298).
 const SYN_PAUSE: Duration = Duration::from_secs(1);
+/// A late connection ends this long after its bytes have arrived.
+const LINGER: Duration = Duration::from_secs(1);
 const INTRODUCTION_BYTES_MAX: usize = 128;
 /// Introductions that are under way at once on one listener.
 const INTRODUCTIONS_MAX: usize = 64;
@@ -61,6 +64,10 @@ struct Inner {
 struct Line {
     /// The host that this end has called. `None` at the end that was called.
     called: Option<String>,
+    /// The node that has called this end.
+    caller: OnceLock<NodeId>,
+    /// This end hears nothing until this time, and nobody hears this end any more.
+    late_until: OnceLock<Duration>,
     is_reset: AtomicBool,
     reader: AtomicWaker,
     writer: AtomicWaker,
@@ -104,6 +111,17 @@ impl Wires {
             .filter(|it| host.is_some() && it.called == host)
             .for_each(|it| it.reset());
         inner.walled = host;
+    }
+
+    /// Holds back what a node sends on the connections that it has opened, and returns their number. New connections overtake them.
+    pub(crate) fn delay(&self, node: NodeId, until: Duration) -> usize {
+        let inner = self.0.lock();
+        let lines = inner
+            .open
+            .values()
+            .filter(|it| it.caller.get() == Some(&node));
+        let late = lines.filter(|it| it.late_until.set(until).is_ok());
+        late.inspect(|it| it.reader.wake()).count()
     }
 
     fn is_walled(&self, address: &str) -> bool {
@@ -179,7 +197,7 @@ impl Wires {
     }
 
     fn note(&self, id: u64, bytes: &[u8]) {
-        let at = turmoil::sim_elapsed().unwrap_or_default().as_nanos();
+        let at = elapsed().as_nanos();
         let mut inner = self.0.lock();
         inner.bytes += u64::try_from(bytes.len()).unwrap_or(0);
         inner.greetings += u64::from(bytes == GREETING);
@@ -218,6 +236,7 @@ impl SimNetwork {
             line,
             wires: self.wires.clone(),
             busy: None,
+            alarm: None,
         }
     }
 
@@ -280,6 +299,9 @@ async fn welcome(
     say(&mut wire, &network).await?;
     let admitted = audience.admits(&remote.identity);
     wire.write_all(&[u8::from(admitted)]).await?;
+    if let RemoteIdentity::Node(caller) = remote.identity {
+        wire.line.caller.get_or_init(|| caller);
+    }
     if !admitted {
         return Err(ErrorKind::PermissionDenied.into());
     }
@@ -336,9 +358,18 @@ struct Wire {
     wires: Wires,
     /// Runs while earlier bytes occupy the connection.
     busy: Option<Pin<Box<Sleep>>>,
+    /// Wakes the reader of a late connection.
+    alarm: Option<Pin<Box<Sleep>>>,
 }
 
 impl Wire {
+    fn wait_until(&mut self, at: Duration, cx: &mut Context<'_>) -> Poll<()> {
+        match at.checked_sub(elapsed()).filter(|it| !it.is_zero()) {
+            Some(left) => self.alarm.insert(Box::pin(sleep(left))).as_mut().poll(cx),
+            None => Poll::Ready(()),
+        }
+    }
+
     fn check(&self) -> io::Result<()> {
         if self.line.is_reset.load(Ordering::Relaxed) {
             return Err(ErrorKind::ConnectionReset.into());
@@ -361,7 +392,17 @@ impl AsyncRead for Wire {
     ) -> Poll<io::Result<()>> {
         self.check()?;
         self.line.reader.register(cx.waker());
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        let Some(until) = self.line.late_until.get().copied() else {
+            return Pin::new(&mut self.stream).poll_read(cx, buf);
+        };
+        ready!(self.wait_until(until, cx));
+        let had = buf.filled().len();
+        if Pin::new(&mut self.stream).poll_read(cx, buf).is_ready() && buf.filled().len() > had {
+            return Poll::Ready(Ok(()));
+        }
+        ready!(self.wait_until(until + LINGER, cx));
+        self.line.reset();
+        Poll::Ready(self.check())
     }
 }
 
@@ -372,6 +413,9 @@ impl AsyncWrite for Wire {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.check()?;
+        if self.line.late_until.get().is_some() {
+            return Poll::Ready(Ok(buf.len()));
+        }
         self.line.writer.register(cx.waker());
         if let Some(busy) = &mut self.busy {
             ready!(busy.as_mut().poll(cx));

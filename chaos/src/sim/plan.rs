@@ -52,6 +52,7 @@ pub enum Stream {
     Backups,
     /// Whether the cluster is lost at the end, and how it comes back.
     Disaster,
+    Lender,
 }
 
 pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
@@ -71,6 +72,7 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Disaster => 12,
         Stream::Officers => 13,
         Stream::Visitors => 14,
+        Stream::Lender => 15,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -252,6 +254,11 @@ impl Plan {
     /// Whether a cut link refuses connections, as some firewalls do. Followers then end the lease of a leader that still runs.
     pub fn cut_links_refuse(&self) -> bool {
         self.seed % 3 == 1
+    }
+
+    /// Whether the HSMs keep the KEKs while their nodes restart (token residency).
+    pub fn tokens_keep_keks(&self) -> bool {
+        self.seed % 7 >= 5
     }
 
     pub fn healing_from(&self) -> Duration {

@@ -1,26 +1,23 @@
 //! One simulated run, from the seed to the report.
 
-use super::custodians::{Custodians, Desk};
-use super::disaster::take_backups;
+use super::custodians::Desk;
 use super::leap::{A_DAY, Leaps, knows};
-use super::liar::{Liar, Lies};
+use super::liar::Lies;
 use super::machine::{EPOCH_MS, Machine, host};
 use super::nemesis::{CLOCK_JUMP, Field, Nemesis};
 use super::network::Wires;
-use super::operator::Operator;
 use super::plan::{Disks, HEALING_WORK, Plan, Stream, Wish, rng};
 use super::report::Report;
 use super::scratch::Scratch;
 use super::shared::Shared;
 use super::trace::Trace;
-use super::upgrade::raise_level;
 use super::watch::Watch;
-use super::workload::work;
+use super::workload::people;
 use crate::history::{Answer, History, Recorder};
 use crate::invariants::Violation;
 use crate::invariants::inside::{broken, time_is_of_most_clocks};
 use conclave_core::TimeMs;
-use futures::future::OptionFuture;
+use futures::future::join_all;
 use rand::RngCore as _;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -140,6 +137,7 @@ impl Run {
             lies: Lies::default(),
             members: Arc::default(),
             backups: Arc::default(),
+            unserved: Arc::default(),
         };
         let clients: Vec<String> = (0..CLIENT_HOSTS).map(client_host).collect();
         Self {
@@ -177,36 +175,9 @@ impl Run {
             let (shared, desk) = (self.shared.clone(), self.desk.clone());
             let machines = self.machines.clone();
             sim.host(client_host(number), move || {
-                let operator =
-                    (number == 1).then(|| Operator::new(shared.clone(), machines.clone()).run());
-                let (shared, desk) = (shared.clone(), desk.clone());
+                let (shared, desk, machines) = (shared.clone(), desk.clone(), machines.clone());
                 async move {
-                    let clients = (0..shared.plan.clients).filter(|it| it % CLIENT_HOSTS == number);
-                    let workers = clients.map(|it| work(shared.clone(), it));
-                    let workers = futures::future::join_all(workers);
-                    // The custodians, the thief and the prober run on the first client host.
-                    let is_first = number == 0;
-                    let custodians =
-                        is_first.then(|| Custodians::new(shared.clone(), desk.clone()));
-                    let custodians = OptionFuture::from(custodians.map(Custodians::run));
-                    let liar = is_first.then(|| Liar::new(shared.clone()).run());
-                    let liar = OptionFuture::from(liar);
-                    let raiser = is_first.then(|| raise_level(shared.clone()));
-                    let raiser = OptionFuture::from(raiser);
-                    let keeper = OptionFuture::from(is_first.then(|| take_backups(shared.clone())));
-                    let officers = || {
-                        futures::future::join(
-                            super::officers::run(shared.clone()),
-                            super::visitors::run(shared.clone()),
-                        )
-                    };
-                    let officers = OptionFuture::from(is_first.then(officers));
-                    let prober = is_first.then(|| Custodians::probe(shared, desk));
-                    let prober = OptionFuture::from(prober);
-                    let operator = OptionFuture::from(operator);
-                    futures::join!(
-                        workers, operator, custodians, liar, raiser, prober, keeper, officers
-                    );
+                    join_all(people(number, &shared, &desk, &machines)).await;
                     Ok(())
                 }
             });

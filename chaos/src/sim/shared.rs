@@ -13,7 +13,7 @@ use conclave_core::{NodeId, PrincipalName};
 use conclave_env::RemoteIdentity;
 use conclave_env::mem::MemEntropy;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -36,6 +36,8 @@ pub(crate) struct Shared {
     /// By the committed log.
     pub(crate) members: Arc<Mutex<Members>>,
     pub(crate) backups: Arc<Mutex<Vec<Vec<BackupPiece>>>>,
+    /// The machines whose nodes have not answered the prober's use yet.
+    pub(crate) unserved: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 /// Simulated time since the run began.

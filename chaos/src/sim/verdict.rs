@@ -2,13 +2,13 @@
 
 use super::machine::{Machine, NEXT_LEVEL};
 use super::plan::SERVICE_WITHIN;
-use super::run::Run;
-use super::scratch;
+use super::run::{Run, right_time};
+use super::{lender, scratch};
 use crate::evidence::{Evidence, Leaf};
 use crate::history::History;
 use crate::invariants::inside::{
-    broken, destroyed_is_erased, keys_survive_handovers, members_change_safely,
-    rewraps_come_to_an_end,
+    broken, destroyed_is_erased, keys_survive_handovers, loans_come_to_an_end,
+    members_change_safely, rewraps_come_to_an_end,
 };
 use crate::invariants::{Violation, judge_evidence};
 use anyhow::Context as _;
@@ -19,11 +19,12 @@ use std::time::Duration;
 
 impl Run {
     pub(super) fn settle(&mut self, at: Duration) -> Vec<Violation> {
-        let last = self
-            .watch
-            .look_last(at, &self.machines, &self.desk.secrets());
+        let mut secrets = self.desk.secrets();
+        secrets.push(("lent material", lender::MATERIAL.to_vec()));
+        let last = self.watch.look_last(at, &self.machines, &secrets);
         let mut violations: Vec<Violation> = last.err().into_iter().collect();
         violations.extend(self.check_healed());
+        violations.extend(self.check_each_serves());
         violations.extend(self.check_equal());
         violations.extend(self.check_erased());
         violations.extend(self.check_level());
@@ -32,8 +33,10 @@ impl Run {
             violations
                 .extend(keys_survive_handovers::check_ended(self.watch.ledger.committed()).err());
         }
+        let committed = self.watch.ledger.committed();
+        let now = right_time(at + self.ahead(at.saturating_sub(SERVICE_WITHIN)));
+        violations.extend(loans_come_to_an_end::check(committed, now).err());
         if self.has_epilogue {
-            let committed = self.watch.ledger.committed();
             violations.extend(rewraps_come_to_an_end::check(committed).err());
         }
         match self.evidence() {
@@ -96,6 +99,15 @@ impl Run {
             ),
             None => "the cluster did not serve after the last fault".to_owned(),
         };
+        Some(broken("the_cluster_heals", "P2", problem))
+    }
+
+    fn check_each_serves(&self) -> Option<Violation> {
+        let unserved = self.shared.unserved.lock();
+        let fails = |it: &&Machine| it.is_unsealed() && unserved.contains(&it.id);
+        let node = self.members().find(fails)?.id;
+        let problem =
+            format!("node {node} is unsealed, but answers no use, long after the last fault");
         Some(broken("the_cluster_heals", "P2", problem))
     }
 

@@ -1,10 +1,19 @@
 //! The simulated clients. They work until the run is over, and pause between their calls.
 
-use super::machine::EPOCH_MS;
+use super::custodians::{Custodians, Desk};
+use super::disaster::take_backups;
+use super::liar::Liar;
+use super::machine::{EPOCH_MS, Machine};
+use super::operator::Operator;
 use super::plan::{Stream, rng};
+use super::run::CLIENT_HOSTS;
 use super::shared::{Shared, elapsed};
+use super::upgrade::raise_level;
+use super::{lender, officers, prober, visitors};
 use crate::calls::worker::{Now, PRINCIPALS, Worker};
 use crate::calls::{Caller, Stopwatch};
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
 use rand::{Rng as _, RngCore as _};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,6 +21,37 @@ use tokio::time::sleep;
 
 /// A request id is forgotten after ten minutes, so only younger calls are repeated.
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Everybody who calls the cluster from this client host.
+pub(super) fn people(
+    host: u64,
+    shared: &Shared,
+    desk: &Desk,
+    machines: &[Machine],
+) -> Vec<LocalBoxFuture<'static, ()>> {
+    let shared = || shared.clone();
+    let clients = (0..shared().plan.clients).filter(|it| it % CLIENT_HOSTS == host);
+    let workers = clients.map(|it| work(shared(), it).boxed_local());
+    let others = if host == 0 {
+        vec![
+            Custodians::new(shared(), desk.clone()).run().boxed_local(),
+            Liar::new(shared()).run().boxed_local(),
+            raise_level(shared()).boxed_local(),
+            prober::run(shared(), machines.to_vec()).boxed_local(),
+            take_backups(shared()).boxed_local(),
+            officers::run(shared()).boxed_local(),
+            visitors::run(shared()).boxed_local(),
+        ]
+    } else {
+        vec![
+            Operator::new(shared(), machines.to_vec())
+                .run()
+                .boxed_local(),
+            lender::run(shared(), machines.to_vec()).boxed_local(),
+        ]
+    };
+    workers.chain(others).collect()
+}
 
 fn worker(shared: &Shared, number: u64) -> Worker {
     let mut entropy = rng(shared.plan.seed, Stream::ClientEntropy(number));
@@ -50,7 +90,7 @@ pub(super) fn now(shared: &Shared) -> Now {
     }
 }
 
-pub(crate) fn work(shared: Shared, number: u64) -> impl Future<Output = ()> {
+fn work(shared: Shared, number: u64) -> impl Future<Output = ()> {
     let mut worker = worker(&shared, number);
     async move {
         while !shared.is_founded.load(Ordering::Relaxed) {

@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 54] = [
+const RARE: [&str; 59] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -65,6 +65,11 @@ const RARE: [&str; 54] = [
     "old KEK dropped",
     "restore from a backup",
     "restore from a survivor",
+    "loan expired",
+    "loan taken back",
+    "idle version deactivated",
+    "KEKs found on the token",
+    "batch refused",
 ];
 
 pub(crate) struct Summary {

@@ -13,10 +13,10 @@ pub struct Material {
     pub blob: Vec<u8>,
 }
 
-/// Personal data of an audit record that was forgotten.
+/// The forgotten personal data of an audit record, or the removed material of a lent key.
 pub struct Forgotten {
     pub revision: Revision,
-    /// The bytes to search for on a disk: the stored data, and the seed of the command, from which its salt was made.
+    /// The bytes to search for on a disk: the stored data, and the seed of the command that brought it in.
     pub bytes: [Vec<u8>; 2],
 }
 

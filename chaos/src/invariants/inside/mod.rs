@@ -7,6 +7,7 @@ pub mod keys_survive_handovers;
 pub mod leader_ids_are_used_once;
 pub mod leaders_are_complete;
 pub mod lives_begin_durable;
+pub mod loans_come_to_an_end;
 pub mod logs_match;
 pub mod members_change_safely;
 pub mod node_ids_are_kept;

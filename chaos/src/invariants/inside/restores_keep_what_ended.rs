@@ -55,6 +55,15 @@ pub fn check_state(old: &State, new: &State, is_loss_reported: bool) -> Result<(
             before == after,
             "key {name} was {before:?}, and is {after:?}"
         );
+        let [before, after] = [was, is].map(|it| (&it.info.labels, &it.info.fields().loan));
+        ensure!(
+            before == after,
+            "key {name} had {before:?}, and has {after:?}"
+        );
+        ensure!(
+            was.info.rewrap.deactivate_old || !is.info.rewrap.deactivate_old,
+            "key {name} deactivates its old versions again"
+        );
         for (number, version) in was.versions.iter() {
             let life = |it: &KeyVersion| (it.life(), it.destruction.clone(), it.usage);
             let (before, after) = (life(version), is.versions.get(number).map(life));
@@ -87,7 +96,7 @@ pub fn check_disk(old: &State, materials: &[Material], disk: &MemStorage) -> Res
             .is_some_and(|it| it.wrapped.is_none());
         ensure!(
             !is_destroyed || disk.find(blob).is_none(),
-            "destroyed version {version} of key {key} is on a new disk"
+            "version {version} of key {key} had lost its material, which is on a new disk"
         );
     }
     Ok(())

@@ -62,6 +62,38 @@ impl Nemesis {
         self.took_effect(field.at, kind, &text);
     }
 
+    /// Half of the time, a new process is hit, so that the log has not seen any batch of it.
+    pub(super) fn begin_late_connections(&mut self, field: &mut Field<'_, '_>) {
+        let node = self.node();
+        if self.rng.random() {
+            return self.delay_connections(field, node);
+        }
+        self.crash(field, node, FaultKind::CrashShort, Duration::ZERO);
+        self.waits_for_unseal = Some(node);
+    }
+
+    fn delay_connections(&mut self, field: &Field<'_, '_>, node: u64) {
+        let until = (field.at + self.millis(2_000, 9_000)).min(self.plan.healing_from());
+        let count = self.wires.delay(self.machine(field, node).node_id(), until);
+        let end = field.at + self.millis(100, 1_500);
+        self.doomed = self.rng.random_ratio(2, 3).then_some((node, end));
+        let what = format!("{count} of node {node}, until {} ms", until.as_millis());
+        self.took_effect(field.at, FaultKind::LateConnections, &what);
+    }
+
+    pub(super) fn follow_late_connections(&mut self, field: &mut Field<'_, '_>) {
+        if let Some(node) = self.waits_for_unseal
+            && self.machine(field, node).is_unsealed()
+        {
+            self.waits_for_unseal = None;
+            self.delay_connections(field, node);
+        }
+        if let Some((node, _)) = self.doomed.take_if(|(_, end)| *end <= field.at) {
+            let down = self.millis(50, 500);
+            self.crash(field, node, FaultKind::CrashShort, down);
+        }
+    }
+
     /// Ends the node at once, and returns how many writes were lost.
     pub(super) fn power_off(
         &mut self,

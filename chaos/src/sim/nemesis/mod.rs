@@ -45,6 +45,7 @@ enum Undo {
     Plug(u64),
     Narrow,
     Wall,
+    Hang(u64),
 }
 
 struct Active {
@@ -71,10 +72,14 @@ pub(crate) struct Nemesis {
     /// The kind of crash for which a node's disk waits.
     armed: BTreeMap<u64, FaultKind>,
     waits_for_ceremony: bool,
+    /// The connections of this node become late as soon as it is unsealed.
+    waits_for_unseal: Option<u64>,
     /// Set while the nemesis waits for a transfer to break: how many bytes of snapshots each node had received when the
     /// wait began.
     waits_for_transfer: Option<BTreeMap<u64, u64>>,
     walled: Option<wall::Walled>,
+    /// A node whose connections are late, and when its process ends.
+    doomed: Option<(u64, Duration)>,
     links: Links,
     wires: Wires,
     desk: Desk,
@@ -106,8 +111,10 @@ impl Nemesis {
             down: BTreeMap::new(),
             armed: BTreeMap::new(),
             waits_for_ceremony: false,
+            waits_for_unseal: None,
             waits_for_transfer: None,
             walled: None,
+            doomed: None,
             wires,
             desk,
             trace,
@@ -120,6 +127,7 @@ impl Nemesis {
     pub(crate) fn step(&mut self, field: &mut Field<'_, '_>) -> Result<(), Violation> {
         self.switch_on(field);
         self.end_what_is_over(field, false);
+        self.keep_disks_hanging(field);
         self.notice_cuts(field);
         self.restart(field, false);
         self.upgrade(field);
@@ -135,6 +143,7 @@ impl Nemesis {
             self.crash(field, node, FaultKind::CrashAtCeremony, down);
         }
         self.break_transfer(field);
+        self.follow_late_connections(field);
         self.deafen(field);
         if field.at >= self.next && self.walled.is_none() && !self.plan.faults.is_empty() {
             let mean = self.plan.fault_every.as_secs_f64();
@@ -235,6 +244,8 @@ impl Nemesis {
             F::FailingHsm | F::LostSession | F::UnpluggedHsm => self.begin_hsm(field, kind),
             F::NarrowLinks => self.begin_narrow_links(field),
             F::BreakTransfer => self.wait_for_transfer(field),
+            F::LateConnections => self.begin_late_connections(field),
+            F::HangingDisk => self.hang_disk(field),
             F::WallLeader => self.wall_leader(field),
             F::TransferLeader => {
                 if let Some(node) = leader(field.machines)
@@ -281,7 +292,7 @@ impl Nemesis {
             }
             Undo::Clock(node) => self.machine(field, *node).set_skew_ms(0),
             Undo::Disk(node) => self.machine(field, *node).disk.fail_writes(None),
-            Undo::DiskSpeed(node) => {
+            Undo::DiskSpeed(node) | Undo::Hang(node) => {
                 let usual = self.plan.sync_delay;
                 self.machine(field, *node).disk.set_sync_delay(usual);
             }

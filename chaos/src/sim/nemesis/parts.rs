@@ -80,6 +80,24 @@ impl Nemesis {
         self.took_effect(field.at, kind, &format!("node {node}"));
     }
 
+    pub(super) fn hang_disk(&mut self, field: &Field<'_, '_>) {
+        let (kind, node) = (FaultKind::HangingDisk, self.node());
+        let until = (field.at + self.millis(2_000, 20_000)).min(self.plan.healing_from());
+        let undo = Undo::Hang(node);
+        self.active.push(Active { kind, until, undo });
+        self.took_effect(field.at, kind, &format!("node {node}"));
+    }
+
+    /// A sync that begins now ends with the fault.
+    pub(super) fn keep_disks_hanging(&self, field: &Field<'_, '_>) {
+        for Active { until, undo, .. } in &self.active {
+            if let Undo::Hang(node) = undo {
+                let disk = &self.machine(field, *node).disk;
+                disk.set_sync_delay(until.saturating_sub(field.at));
+            }
+        }
+    }
+
     pub(super) fn begin_hsm(&mut self, field: &mut Field<'_, '_>, kind: FaultKind) {
         let node = self.node();
         let hsm = &self.machine(field, node).hsm;

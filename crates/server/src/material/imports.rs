@@ -106,7 +106,7 @@ impl Unsealed {
     }
 
     /// The same for all imports of the same material into this place, and useless without the integrity key.
-    pub(crate) fn fingerprint(
+    pub fn fingerprint(
         &self,
         place: VersionPlace,
         material: &Material,
@@ -128,7 +128,7 @@ impl Unsealed {
     }
 
     /// Converts and wraps imported material for a version.
-    pub(crate) fn take_in(
+    pub fn take_in(
         &self,
         env: &Env,
         place: VersionPlace,

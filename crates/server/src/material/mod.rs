@@ -46,7 +46,7 @@ use loaded::{Forgotten, Loaded, LoadedVersions};
 pub(crate) use many::{Coded, Signed};
 use pairs::PairKind;
 use parking_lot::RwLock;
-pub(crate) use place::VersionPlace;
+pub use place::VersionPlace;
 pub(crate) use ready::Ready;
 pub(crate) use receiving::Receiving;
 pub(crate) use seal::{Closings, Seal};

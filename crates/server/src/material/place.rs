@@ -5,7 +5,7 @@ use conclave_core::{Algorithm, Key, KeyId, KeySpec, Level, Protection, VersionNu
 use conclave_crypto::Binding;
 
 #[derive(Clone, Copy)]
-pub(crate) struct VersionPlace {
+pub struct VersionPlace {
     pub id: KeyId,
     pub version: VersionNumber,
     pub algorithm: Algorithm,
@@ -25,7 +25,7 @@ impl VersionPlace {
         }
     }
 
-    pub(crate) fn next(key: &Key, level: Level) -> Self {
+    pub fn next(key: &Key, level: Level) -> Self {
         Self {
             id: key.info.id,
             version: key.next_version(),
