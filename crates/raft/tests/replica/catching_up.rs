@@ -1,7 +1,7 @@
 //! Tests nodes that were away, and nodes with slow links.
 
-use crate::support::{CLUSTER, Cluster, form, grant, is_done, soon};
-use conclave_core::{Body, Command, NodeId, PrincipalName, Revision, TimeMs};
+use crate::support::{Cluster, form, grant, is_done, long, soon};
+use conclave_core::{NodeId, Revision};
 use conclave_env::{Batch, Database, Storage as _};
 use conclave_raft::Agreement;
 use conclave_raft::inspect::{LOG_TABLE, META_TABLE, PURGED_ROW};
@@ -134,20 +134,6 @@ async fn a_transfer_that_breaks_goes_on_where_it_ended() {
         carried < size + 250_000,
         "{carried} bytes went for a snapshot of {size}, and 500000 before it broke"
     );
-}
-
-/// A command with 21 bytes for each of `names` names. It changes nothing, because the cluster is already formed.
-fn long(names: u64) -> Command {
-    let name = |number| PrincipalName::new(&format!("principal-{number:010}")).unwrap();
-    Command {
-        node: NodeId(1),
-        time: TimeMs(1),
-        seed: [0; 32],
-        body: Body::Form {
-            cluster: CLUSTER,
-            admins: (0..names).map(name).collect(),
-        },
-    }
 }
 
 /// No append may be so long that the leader gives it up before the link has carried it.

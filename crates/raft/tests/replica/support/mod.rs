@@ -1,13 +1,11 @@
 //! For the tests: a cluster in one process, with disks and a network in memory.
 
+mod commands;
 mod network;
 
-use conclave_core::PrincipalName;
+pub(crate) use commands::{by, form, grant, long};
 use conclave_core::members::Member;
-use conclave_core::{
-    Actor, Authentication, Body, Change, ClusterId, Command, Later, Level, NodeId, Outcome,
-    RequestId, TimeMs, Write,
-};
+use conclave_core::{ClusterId, Command, Level, NodeId, Outcome, PrincipalName, TimeMs};
 use conclave_env::mem::{MemArchive, MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::{Audience, Env, Storage};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
@@ -319,53 +317,6 @@ impl Cluster {
         })
         .await;
         audit(&first)
-    }
-}
-
-/// The same command, proposed by this node.
-pub(crate) fn by(id: u64, command: Command) -> Command {
-    let node = NodeId(id);
-    Command { node, ..command }
-}
-
-pub(crate) fn form() -> Command {
-    let admins = vec![PrincipalName::new("admin").unwrap()];
-    Command {
-        node: NodeId(1),
-        time: TimeMs(1),
-        seed: [0; 32],
-        body: Body::Form {
-            cluster: CLUSTER,
-            admins,
-        },
-    }
-}
-
-/// A write that leaves one audit record, however often it is proposed.
-pub(crate) fn grant(number: u64) -> Command {
-    let mut request = [0; 16];
-    request[8..].copy_from_slice(&number.to_be_bytes());
-    let change = Change::add_rule(
-        format!("allow user-{number} user on ring-{}", number / 1_000)
-            .parse()
-            .unwrap(),
-    );
-    let write = Write {
-        request: RequestId(request),
-        attempt: 0,
-        actor: Actor::Principal(
-            PrincipalName::new("admin").unwrap(),
-            Authentication::Certificate([1; 32]),
-        ),
-        source: "127.0.0.1:1".into(),
-        change,
-        later: Later::default(),
-    };
-    Command {
-        node: NodeId(1),
-        time: TimeMs(2),
-        seed: [0; 32],
-        body: Body::Write(write),
     }
 }
 
