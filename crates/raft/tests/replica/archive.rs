@@ -1,7 +1,7 @@
 //! Tests replicas that drop the segments which the archive has.
 
 use crate::members::replace;
-use crate::support::{Cluster, form, grant, is_done, soon};
+use crate::support::{Cluster, form, is_done, soon, write_with};
 use conclave_core::approval::no_signatures;
 use conclave_core::audit::{Reach, SEGMENT_LEVEL, Subtree, leaf_hash, root_by_path, root_over};
 use conclave_core::{
@@ -75,11 +75,8 @@ fn archive(cluster: &Cluster) -> Vec<Vec<u8>> {
 }
 
 async fn report(cluster: &Cluster, id: u64, archived: u64, expired: u64) -> bool {
-    let mut command = grant(0);
-    let Body::Write(write) = &mut command.body else {
-        unreachable!()
-    };
-    (write.actor, write.change) = (Actor::Node, Change::Archived(Reach { archived, expired }));
+    let change = Change::Archived(Reach { archived, expired });
+    let command = write_with(0, |it| (it.actor, it.change) = (Actor::Node, change));
     let outcome = cluster.propose(id, command).await.unwrap();
     cluster.converge().await;
     is_done(&outcome)

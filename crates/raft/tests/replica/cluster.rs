@@ -1,7 +1,7 @@
 //! Tests replication with three nodes in one process.
 
-use crate::support::{CLUSTER, Cluster, by, form, grant, has_grant, is_done, soon};
-use conclave_core::{AuditSequence, Body, Command, NodeId, Outcome, Revision, TimeMs};
+use crate::support::{Cluster, by, form, grant, has_grant, is_done, long, soon};
+use conclave_core::{AuditSequence, NodeId, Outcome, Revision};
 use conclave_env::{Batch, Database, Storage as _, StoreError};
 use conclave_raft::inspect::{META_TABLE, PURGED_ROW, STATE_DATABASE};
 use conclave_raft::{ProposeError, RaftError, Replica, Role};
@@ -293,17 +293,7 @@ async fn without_a_quorum_nothing_is_acknowledged_and_no_read_succeeds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_is_too_long_is_refused_and_a_second_form_is_nothing() {
     let cluster = Cluster::start(3).await;
-    let huge = Command {
-        node: NodeId(1),
-        time: TimeMs(1),
-        seed: [0; 32],
-        body: Body::Form {
-            cluster: CLUSTER,
-            admins: (0..120_000)
-                .map(|n| conclave_core::PrincipalName::new(&format!("principal-{n:010}")).unwrap())
-                .collect(),
-        },
-    };
+    let huge = long(120_000);
     let refused = cluster.replica(1).propose(&huge, soon()).await;
     assert!(
         matches!(refused, Err(ProposeError::NotProposed { .. })),

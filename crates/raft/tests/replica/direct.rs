@@ -1,8 +1,8 @@
 //! Tests the direct connections of leaders to their followers. The times here are those of a paused clock.
 
 use crate::impostors::{Vote, frame_to};
-use crate::support::{Cluster, GREETING, form, grant, is_done};
-use conclave_core::{Body, NodeId, TimeMs};
+use crate::support::{Cluster, GREETING, form, grant, is_done, write_with};
+use conclave_core::{NodeId, TimeMs};
 use conclave_env::{Expect, Io, Network as _, Remote, RemoteIdentity};
 use conclave_proto::peer::v1::{Frame, Kind};
 use conclave_raft::limits::{
@@ -77,10 +77,7 @@ async fn a_follower_with_a_slow_disk_gets_many_appends_for_one_sync() {
     cluster.disks[&slow].set_sync_delay(SYNC);
     let leader = cluster.leader().await;
     for number in 100..200 {
-        let mut command = grant(number);
-        if let Body::Write(write) = &mut command.body {
-            write.source = "x".repeat(DIRECT_BYTES_MAX / 4);
-        }
+        let command = write_with(number, |it| it.source = "x".repeat(DIRECT_BYTES_MAX / 4));
         cluster.propose(leader, command).await.unwrap();
     }
     cluster.converge().await;

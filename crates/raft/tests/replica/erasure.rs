@@ -1,12 +1,11 @@
 //! Tests that destroyed material and forgotten personal data are in no file of any node. The tests search real disks.
 
-use crate::support::{Cluster, form, grant, is_done, soon};
+use crate::support::{Cluster, form, grant, is_done, soon, write_with};
 use conclave_core::audit::forgotten_by;
 use conclave_core::{
     Actor, Algorithm, AuditSequence, Authentication, Body, Change, Command, Custodian, Custody,
     Generation, KekNumber, KeyId, KeyName, KeySpec, KeyState, Later, NodeId, Pairs, PrincipalName,
     Protection, RequestId, Revision, RootWrapped, SetId, State, TimeMs, WaitingPeriod, Wrapped,
-    Write,
 };
 use conclave_raft::EraseError;
 use std::fs;
@@ -85,21 +84,10 @@ fn destroy(number: u8) -> Change {
     }
 }
 
-fn write(node: u64, request: u8, actor: Actor, change: Change) -> Command {
-    let write = Write {
-        request: RequestId([request; 16]),
-        attempt: 0,
-        actor,
-        source: "127.0.0.1:1".into(),
-        change,
-        later: Later::default(),
-    };
-    Command {
-        node: NodeId(node),
-        time: TimeMs(2),
-        seed: [0; 32],
-        body: Body::Write(write),
-    }
+fn write(request: u8, actor: Actor, change: Change) -> Command {
+    write_with(0, |it| {
+        (it.request, it.actor, it.change) = (RequestId([request; 16]), actor, change);
+    })
 }
 
 fn principal(name: &str) -> Actor {
@@ -151,7 +139,7 @@ impl Cluster {
         }
         let erased = Change::Erased { through };
         let request = u8::try_from(100 + id).unwrap();
-        self.must(id, write(id, request, Actor::Node, erased)).await;
+        self.must(id, write(request, Actor::Node, erased)).await;
     }
 
     /// Checks that the nodes have no material of the first key, and still have that of the second.
@@ -189,9 +177,7 @@ impl Cluster {
         changes.extend(CUSTODIANS.map(confirm));
         changes.extend([create(0), create(1)].map(|change| ("admin", change)));
         for (request, (by, change)) in (1..).zip(changes) {
-            cluster
-                .must(1, write(1, request, principal(by), change))
-                .await;
+            cluster.must(1, write(request, principal(by), change)).await;
         }
         for number in 0..100 {
             cluster.must(1 + number % 3, grant(number)).await;
@@ -232,7 +218,7 @@ async fn what_was_destroyed_is_in_no_file_of_any_node() {
     cluster.stop(away).await;
     let here: Vec<u64> = cluster.nodes.keys().copied().collect();
     cluster
-        .must(here[0], write(here[0], 4, principal("admin"), destroy(0)))
+        .must(here[0], write(4, principal("admin"), destroy(0)))
         .await;
     for number in 100..130 {
         cluster.must(here[0], grant(number)).await;
@@ -301,11 +287,7 @@ const ADDRESS: &str = "5e90-the-address-of-a-caller-who-wants-to-be-forgotten-71
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_forgotten_is_in_no_file_of_any_node() {
     let cluster = Cluster::with_two_keys().await;
-    let mut command = grant(200);
-    let Body::Write(of_caller) = &mut command.body else {
-        unreachable!("a write")
-    };
-    of_caller.source = ADDRESS.to_owned();
+    let command = write_with(200, |it| it.source = ADDRESS.to_owned());
     cluster.must(1, command).await;
     cluster.converge().await;
     let size = cluster.replica(1).with_state(|state| state.audit().size());
@@ -318,9 +300,7 @@ async fn what_was_forgotten_is_in_no_file_of_any_node() {
     }
     let records = [record].into();
     let forget = Change::ForgetPersonalData { records };
-    cluster
-        .must(1, write(1, 50, principal("admin"), forget))
-        .await;
+    cluster.must(1, write(50, principal("admin"), forget)).await;
     cluster.converge().await;
     futures::future::join_all((1..=3).map(|id| cluster.erase(id))).await;
     for id in 1..=3 {
@@ -335,9 +315,7 @@ async fn personal_data_is_not_rewritten_again_after_a_start() {
     let mut cluster = Cluster::with_two_keys().await;
     let records = [AuditSequence(1)].into();
     let forget = Change::ForgetPersonalData { records };
-    cluster
-        .must(1, write(1, 50, principal("admin"), forget))
-        .await;
+    cluster.must(1, write(50, principal("admin"), forget)).await;
     cluster.converge().await;
     let id = cluster.followers().await[0];
     cluster.erase(id).await;

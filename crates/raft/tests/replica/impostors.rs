@@ -1,11 +1,8 @@
 //! Tests that a node's certificate lets it speak for that node, and for no other.
 
 use crate::peer_port::client;
-use crate::support::{CLUSTER, Cluster, by, grant, has_grant, soon};
-use conclave_core::{
-    Actor, BatchId, Body, Change, Command, Later, NodeId, RequestId, Revision, TimeMs, UseBatch,
-    Write,
-};
+use crate::support::{CLUSTER, Cluster, by, grant, has_grant, soon, write_with};
+use conclave_core::{Actor, BatchId, Body, Change, Command, Revision, UseBatch};
 use conclave_env::store::Checkpoint;
 use conclave_proto::peer::v1::propose_reply::Result as Reply;
 use conclave_proto::peer::v1::{Frame, Kind, ProposeRequest, SnapshotChunk};
@@ -95,27 +92,15 @@ async fn nobody_proposes_in_the_name_of_another_node() {
     let [liar, other] = cluster.followers().await[..] else {
         panic!("two of three follow")
     };
-    let erased = Write {
-        request: RequestId([1; 16]),
-        attempt: 0,
-        actor: Actor::Node,
-        source: String::new(),
-        change: Change::Erased {
-            through: Revision(0),
-        },
-        later: Later::default(),
-    };
+    let through = Revision(0);
+    let erased = write_with(3, |it| {
+        (it.actor, it.change) = (Actor::Node, Change::Erased { through });
+    });
     let id = BatchId {
         incarnation: 7,
         sequence: 1,
     };
-    let records = Vec::new();
-    let command = |body| Command {
-        node: NodeId(other),
-        time: TimeMs(2),
-        seed: [0; 32],
-        body,
-    };
+    let body = Body::Uses(UseBatch::new(id, Vec::new()));
     for id in 1..=3 {
         // Until a node has compared its state, it adds entries to the log.
         cluster.replica(id).agreed(soon()).await;
@@ -132,8 +117,8 @@ async fn nobody_proposes_in_the_name_of_another_node() {
     for command in [
         by(other, grant(1)),
         by(leader, grant(1)),
-        command(Body::Uses(UseBatch::new(id, records))),
-        command(Body::Write(erased)),
+        by(other, Command { body, ..grant(1) }),
+        by(other, erased),
     ] {
         let replies = peer.propose(stream::iter([request(&command)])).await;
         let refused = replies.unwrap().into_inner().message().await.unwrap_err();

@@ -1,7 +1,7 @@
 //! Tests the level of the cluster with nodes that support different levels (docs/adr/0024).
 
-use crate::support::{Cluster, by, form, grant, is_done, soon};
-use conclave_core::{Body, Change, Command, Level, NodeId, Revision, State};
+use crate::support::{Cluster, by, form, grant, is_done, soon, write_with};
+use conclave_core::{Change, Command, Level, NodeId, Revision, State};
 use conclave_env::StoreError;
 use conclave_raft::{ProposeError, RaftError, Replica};
 use std::collections::BTreeMap;
@@ -12,11 +12,8 @@ const OLD: Level = Level::FIRST;
 
 /// Raises the level to the second one.
 fn raise(number: u64) -> Command {
-    let mut command = grant(number);
-    if let Body::Write(write) = &mut command.body {
-        write.change = Change::RaiseLevel { to: OLD.next() };
-    }
-    command
+    let to = OLD.next();
+    write_with(number, |it| it.change = Change::RaiseLevel { to })
 }
 
 impl Cluster {

@@ -1,9 +1,9 @@
 //! Tests members that come and go while other nodes are away.
 
 use crate::peer_port::client;
-use crate::support::{CLUSTER, Cluster, grant, is_done};
+use crate::support::{CLUSTER, Cluster, grant, is_done, write_with};
 use conclave_core::members::{Member, MemberChange};
-use conclave_core::{Body, Change, NodeId, TimeMs};
+use conclave_core::{Change, NodeId, TimeMs};
 use conclave_env::mem::{MemClock, MemStorage};
 use conclave_proto::peer::v1::ReadIndexRequest;
 use tonic::Code;
@@ -17,17 +17,13 @@ pub(crate) async fn replace(cluster: &mut Cluster, old: u64) -> u64 {
         peer: format!("after:{old}"),
         ..Member::default()
     };
-    let mut command = grant(1_000 + old);
-    let Body::Write(write) = &mut command.body else {
-        unreachable!()
-    };
-    let replaces = Some(NodeId(old));
-    write.change = Change::Members(MemberChange::Add {
+    let change = Change::Members(MemberChange::Add {
         member: member.clone(),
         is_learner: false,
-        replaces,
+        replaces: Some(NodeId(old)),
         force: false,
     });
+    let command = write_with(1_000 + old, |it| it.change = change);
     assert!(is_done(&cluster.propose(via, command).await.unwrap()));
     let new = cluster
         .eventually("an id", |it| it.replica(via).members().find(&member))

@@ -13,7 +13,10 @@ pub(crate) fn by(id: u64, command: Command) -> Command {
 }
 
 pub(crate) fn form() -> Command {
-    let admins = vec![PrincipalName::new("admin").unwrap()];
+    form_with(vec![PrincipalName::new("admin").unwrap()])
+}
+
+fn form_with(admins: Vec<PrincipalName>) -> Command {
     Command {
         node: NodeId(1),
         time: TimeMs(1),
@@ -27,6 +30,11 @@ pub(crate) fn form() -> Command {
 
 /// A write that leaves one audit record, however often it is proposed.
 pub(crate) fn grant(number: u64) -> Command {
+    write_with(number, |_| ())
+}
+
+/// The write of [`grant`], after `edit` has changed it.
+pub(crate) fn write_with(number: u64, edit: impl FnOnce(&mut Write)) -> Command {
     let mut request = [0; 16];
     request[8..].copy_from_slice(&number.to_be_bytes());
     let change = Change::add_rule(
@@ -34,7 +42,7 @@ pub(crate) fn grant(number: u64) -> Command {
             .parse()
             .unwrap(),
     );
-    let write = Write {
+    let mut write = Write {
         request: RequestId(request),
         attempt: 0,
         actor: Actor::Principal(
@@ -45,6 +53,7 @@ pub(crate) fn grant(number: u64) -> Command {
         change,
         later: Later::default(),
     };
+    edit(&mut write);
     Command {
         node: NodeId(1),
         time: TimeMs(2),
@@ -56,13 +65,5 @@ pub(crate) fn grant(number: u64) -> Command {
 /// A command with 21 bytes for each of `names` names. It changes nothing, because the cluster is already formed.
 pub(crate) fn long(names: u64) -> Command {
     let name = |number| PrincipalName::new(&format!("principal-{number:010}")).unwrap();
-    Command {
-        node: NodeId(1),
-        time: TimeMs(1),
-        seed: [0; 32],
-        body: Body::Form {
-            cluster: CLUSTER,
-            admins: (0..names).map(name).collect(),
-        },
-    }
+    form_with((0..names).map(name).collect())
 }

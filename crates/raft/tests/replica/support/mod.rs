@@ -3,7 +3,7 @@
 mod commands;
 mod network;
 
-pub(crate) use commands::{by, form, grant, long};
+pub(crate) use commands::{by, form, grant, long, write_with};
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, Command, Level, NodeId, Outcome, PrincipalName, TimeMs};
 use conclave_env::mem::{MemArchive, MemClock, MemEntropy, MemHsm, MemStorage};
