@@ -3,7 +3,6 @@
 use crate::support::{Cluster, grant, soon};
 use conclave_core::Table;
 use conclave_env::{Batch, Database, Storage as _};
-use conclave_raft::Agreement;
 use conclave_raft::inspect::{LOG_TABLE, STATE_DATABASE};
 
 const RULES: &str = "rules";
@@ -46,10 +45,7 @@ async fn a_node_finds_out_that_its_disk_was_changed() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose(1, grant(1)).await.unwrap();
     cluster.converge().await;
-    for node in 1..=3 {
-        let agreement = cluster.replica(node).agreed(soon()).await;
-        assert_eq!(agreement, Agreement::Confirmed, "node {node}");
-    }
+    cluster.assert_confirmed(&[1, 2, 3]).await;
 
     cluster.stop(3).await;
     let rows = cluster.disks[&3].rows(STATE_DATABASE, RULES);
@@ -65,18 +61,14 @@ async fn a_node_finds_out_that_its_disk_was_changed() {
     cluster.stop(3).await;
     cluster.change_rules(3, |batch| batch.delete(RULES, forged));
     cluster.run(3).await;
-    let agreement = cluster.replica(3).agreed(soon()).await;
-    assert_eq!(agreement, Agreement::Confirmed);
+    cluster.assert_confirmed(&[3]).await;
 }
 
 /// The node replays its log. An earlier comparison in that log is right, but the entries after it are forged.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_finds_out_that_its_log_was_changed() {
     let mut cluster = Cluster::start(3).await;
-    for node in 1..=3 {
-        let agreement = cluster.replica(node).agreed(soon()).await;
-        assert_eq!(agreement, Agreement::Confirmed, "node {node}");
-    }
+    cluster.assert_confirmed(&[1, 2, 3]).await;
     cluster.propose(1, grant(1)).await.unwrap();
     cluster.converge().await;
 

@@ -144,8 +144,7 @@ fn has_entries(asked: &Frame) -> bool {
 
 async fn propose_in_turn(cluster: &Cluster, numbers: Range<u64>) {
     for number in numbers {
-        let outcome = cluster.propose(1 + number % 2, grant(number)).await;
-        assert!(is_done(&outcome.unwrap()));
+        cluster.must(1 + number % 2, grant(number)).await;
     }
     cluster.converge().await;
 }

@@ -1,18 +1,16 @@
 //! Tests replicas that drop the segments which the archive has.
 
 use crate::members::replace;
-use crate::support::{Cluster, form, is_done, soon, write_with};
+use crate::support::{Cluster, is_done, write_with};
 use conclave_core::approval::no_signatures;
 use conclave_core::audit::{Reach, SEGMENT_LEVEL, Subtree, leaf_hash, root_by_path, root_over};
 use conclave_core::{
     Actor, AuditSequence, Authentication, BatchId, Body, Change, Command, EncryptionContext, Later,
-    Level, NodeId, Operation, PrincipalName, RequestId, Revision, Table, UseBatch, UseRecord,
-    UseRefusal,
+    Level, NodeId, Operation, PrincipalName, RequestId, Table, UseBatch, UseRecord, UseRefusal,
 };
 use conclave_env::mem::{Cut, MemArchive};
 use conclave_raft::export_survivor;
 use conclave_raft::inspect::STATE_DATABASE;
-use tokio::time::Instant;
 
 const SEGMENT: u64 = 1 << 16;
 
@@ -20,8 +18,7 @@ const SEGMENT: u64 = 1 << 16;
 async fn start() -> Cluster {
     let mut cluster = Cluster::prepare(3).await;
     cluster.archives = (1..=3).map(|id| (id, MemArchive::default())).collect();
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     cluster
 }
 
@@ -89,15 +86,6 @@ async fn follow(cluster: &Cluster, id: u64) -> [bool; 2] {
     [0, 1].map(|it| cluster.disks[&id].durable_segment_bytes(STATE_DATABASE, it) > 0)
 }
 
-async fn purge(cluster: &Cluster, ids: &[u64]) {
-    let (behind, deadline) = (cluster.replica(ids[0]).status().last_log, soon());
-    for id in ids {
-        while cluster.replica(*id).erase(Revision(behind)).await.is_err() {
-            assert!(Instant::now() < deadline, "node {id} keeps its log");
-        }
-    }
-}
-
 fn assert_whole(cluster: &Cluster, id: u64, all: &[Vec<u8>]) {
     let replica = cluster.replica(id);
     assert!(
@@ -115,7 +103,7 @@ fn assert_whole(cluster: &Cluster, id: u64, all: &[Vec<u8>]) {
 async fn a_node_drops_only_what_a_majority_and_the_node_itself_have_found() {
     let mut cluster = start().await;
     fill(&cluster, 0..133).await;
-    purge(&cluster, &[1, 2, 3]).await;
+    cluster.purge(&[1, 2, 3]).await;
     let all = archive(&cluster);
     cluster.archives[&2].change(|it| it[100_000][5] ^= 1);
     cluster.archives[&3].change(|it| it.truncate(60_000));
@@ -166,7 +154,7 @@ async fn a_new_node_needs_no_archive_and_a_lagging_node_waits_for_it() {
     for id in [1, 2] {
         assert_eq!(follow(&cluster, id).await, [false, false]);
     }
-    purge(&cluster, &[1, 2]).await;
+    cluster.purge(&[1, 2]).await;
 
     // The snapshot would take node 3's copy of its first records, and its archive has others there.
     cluster.archives[&3].damage(0);
@@ -228,7 +216,7 @@ async fn a_forged_root_in_a_snapshot_does_not_make_a_node_give_up_its_copy() {
         cluster.run(id).await;
     }
     fill(&cluster, 67..68).await;
-    purge(&cluster, &[1, 2]).await;
+    cluster.purge(&[1, 2]).await;
 
     cluster.run(3).await;
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
@@ -242,7 +230,7 @@ async fn the_power_can_fail_at_each_step_of_a_drop() {
     for step in 1.. {
         let mut cluster = start().await;
         fill(&cluster, 0..66).await;
-        purge(&cluster, &[3]).await;
+        cluster.purge(&[3]).await;
         let (all, disk) = (archive(&cluster), cluster.disks[&3].clone());
         assert!(report(&cluster, 1, 1, 1).await && report(&cluster, 2, 1, 1).await);
         assert_eq!(cluster.replica(3).check_archive(), Ok(true));

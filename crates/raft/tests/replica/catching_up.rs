@@ -1,9 +1,8 @@
 //! Tests nodes that were away, and nodes with slow links.
 
-use crate::support::{Cluster, form, grant, is_done, long, soon};
-use conclave_core::{NodeId, Revision};
+use crate::support::{Cluster, grant, is_done, long};
+use conclave_core::NodeId;
 use conclave_env::{Batch, Database, Storage as _};
-use conclave_raft::Agreement;
 use conclave_raft::inspect::{LOG_TABLE, META_TABLE, PURGED_ROW};
 use std::ops::Range;
 use std::time::Duration;
@@ -20,19 +19,12 @@ impl Cluster {
     async fn with_one_left_behind(grants: u64) -> (Self, u64, u64) {
         let mut cluster = Self::prepare(3).await;
         (cluster.snapshot_every, cluster.keep) = (100, 20_000);
-        cluster.run_all().await;
-        cluster.propose(1, form()).await.unwrap();
+        cluster.form().await;
         let away = cluster.followers().await[0];
         cluster.kill(away).await;
-        let here = *cluster.nodes.keys().next().unwrap();
+        let here = cluster.running()[0];
         cluster.grant_all(here, 0..grants).await;
-        let behind = cluster.replica(here).status().last_log;
-        for id in cluster.nodes.keys() {
-            let deadline = soon();
-            while cluster.replica(*id).erase(Revision(behind)).await.is_err() {
-                assert!(Instant::now() < deadline, "node {id} keeps its log");
-            }
-        }
+        cluster.purge(&cluster.running()).await;
         (cluster, away, here)
     }
 
@@ -100,8 +92,7 @@ async fn a_node_behind_a_slow_link_catches_up_while_writes_go_on() {
     cluster.converge().await;
     assert_eq!(cluster.disks[&slow].installs(), 1);
     // The state came from another node, and is compared like a state that was read at a start.
-    let agreement = cluster.replica(slow).agreed(soon()).await;
-    assert_eq!(agreement, Agreement::Confirmed);
+    cluster.assert_confirmed(&[slow]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +133,7 @@ async fn a_node_behind_a_slow_link_catches_up_from_the_log() {
     let mut cluster = Cluster::start(3).await;
     let away = cluster.followers().await[0];
     cluster.kill(away).await;
-    let here = *cluster.nodes.keys().next().unwrap();
+    let here = cluster.running()[0];
     for _ in 0..20 {
         cluster.propose(here, long(10_000)).await.unwrap();
     }
@@ -169,8 +160,7 @@ async fn a_node_behind_a_slow_link_catches_up_from_the_log() {
 async fn a_node_that_is_slower_than_the_writes_does_not_fill_the_disk() {
     let mut cluster = Cluster::prepare(3).await;
     (cluster.snapshot_every, cluster.keep) = (100, 20_000);
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     let (leader, slow) = (cluster.leader().await, cluster.followers().await[0]);
     let (link, node) = (cluster.wires.clone(), NodeId(slow));
     link.allow(node, 0);
@@ -194,13 +184,10 @@ async fn a_node_that_is_slower_than_the_writes_does_not_fill_the_disk() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_lags_compares_its_state_once_it_has_caught_up() {
     let mut cluster = Cluster::start(3).await;
-    for node in 1..=3 {
-        let agreement = cluster.replica(node).agreed(soon()).await;
-        assert_eq!(agreement, Agreement::Confirmed, "node {node}");
-    }
+    cluster.assert_confirmed(&[1, 2, 3]).await;
     let away = cluster.followers().await[0];
     cluster.kill(away).await;
-    let here = *cluster.nodes.keys().next().unwrap();
+    let here = cluster.running()[0];
     for _ in 0..40 {
         cluster.propose(here, long(10_000)).await.unwrap();
     }
@@ -218,8 +205,7 @@ async fn a_node_that_lags_compares_its_state_once_it_has_caught_up() {
     let more = cluster.replica(here).status().last_log - last;
     assert!(more <= 2, "{more} comparisons in {:?}", begun.elapsed());
     link.speed_up(node);
-    let agreement = cluster.replica(away).agreed(soon()).await;
-    assert_eq!(agreement, Agreement::Confirmed);
+    cluster.assert_confirmed(&[away]).await;
 }
 
 /// A few entries can be long, and the log must still not fill the disk.

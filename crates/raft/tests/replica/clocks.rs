@@ -1,6 +1,6 @@
 //! Tests nodes whose clocks are wrong.
 
-use crate::support::{Cluster, grant, is_done};
+use crate::support::{Cluster, grant};
 use conclave_core::{Command, TimeMs};
 
 /// In the year 2099.
@@ -23,7 +23,7 @@ async fn one_wrong_clock_does_not_move_recorded_time() {
             time: FAR,
             ..grant(number)
         };
-        assert!(is_done(&cluster.propose(wrong, command).await.unwrap()));
+        cluster.must(wrong, command).await;
         let recorded = cluster
             .replica(wrong)
             .with_state(conclave_core::State::time);
@@ -52,7 +52,7 @@ async fn without_a_majority_of_clocks_time_goes_on_where_it_was() {
     };
     cluster.stop(away).await;
     cluster.clocks[&here].set(FAR);
-    assert!(is_done(&cluster.propose(here, grant(1)).await.unwrap()));
+    cluster.must(here, grant(1)).await;
     let recorded = cluster
         .replica(leader)
         .with_state(conclave_core::State::time);

@@ -1,12 +1,17 @@
 //! Tests replication with three nodes in one process.
 
 use crate::support::{Cluster, by, form, grant, has_grant, is_done, long, soon};
-use conclave_core::{AuditSequence, NodeId, Outcome, Revision};
+use conclave_core::{AuditSequence, NodeId, Outcome};
 use conclave_env::{Batch, Database, Storage as _, StoreError};
 use conclave_raft::inspect::{META_TABLE, PURGED_ROW, STATE_DATABASE};
 use conclave_raft::{ProposeError, RaftError, Replica, Role};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+
+fn whole_log(cluster: &Cluster, id: u64) -> Vec<(AuditSequence, Vec<u8>)> {
+    let replica = cluster.replica(id);
+    replica.audit_records(AuditSequence(0), 10_000).unwrap()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_proposes_and_all_agree() {
@@ -15,25 +20,15 @@ async fn any_node_proposes_and_all_agree() {
     for id in 1..=3 {
         for _ in 0..20 {
             number += 1;
-            let outcome = cluster.propose(id, grant(number)).await.unwrap();
-            assert!(is_done(&outcome), "{outcome:?}");
+            cluster.must(id, grant(number)).await;
         }
     }
     let (size, _) = cluster.converge().await;
     // Forming the cluster leaves one record, together with the grant for its admin. Each other grant leaves one more.
-    let records = cluster
-        .replica(2)
-        .audit_records(AuditSequence(0), 1000)
-        .unwrap();
+    let records = whole_log(&cluster, 2);
     assert_eq!(records.len() as u64, size);
     assert_eq!(records.first().unwrap().0, AuditSequence(0));
-    assert_eq!(
-        records,
-        cluster
-            .replica(3)
-            .audit_records(AuditSequence(0), 1000)
-            .unwrap()
-    );
+    assert_eq!(records, whole_log(&cluster, 3));
     assert_eq!(
         cluster
             .replica(1)
@@ -42,7 +37,7 @@ async fn any_node_proposes_and_all_agree() {
         records[5..8]
     );
     // The nodes remember the request, so the same request leaves no second record.
-    assert!(is_done(&cluster.propose(2, grant(1)).await.unwrap()));
+    cluster.must(2, grant(1)).await;
     assert_eq!(cluster.converge().await.0, size);
 }
 
@@ -107,12 +102,10 @@ async fn the_others_go_on_when_the_leader_dies_and_it_catches_up() {
         number += 1;
         cluster.propose(leader, grant(number)).await.unwrap();
         cluster.kill(leader).await;
-        let survivor = *cluster.nodes.keys().next().unwrap();
+        let survivor = cluster.running()[0];
         let start = Instant::now();
         number += 1;
-        assert!(is_done(
-            &cluster.propose(survivor, grant(number)).await.unwrap()
-        ));
+        cluster.must(survivor, grant(number)).await;
         assert!(
             start.elapsed() < Duration::from_secs(5),
             "took {:?}",
@@ -148,12 +141,11 @@ async fn power_failure_of_all_loses_nothing_acknowledged() {
 async fn a_node_that_lags_far_is_sent_a_snapshot() {
     let mut cluster = Cluster::prepare(3).await;
     (cluster.snapshot_every, cluster.keep) = (100, 4_000);
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     let lagging = cluster.followers().await[0];
     for round in 0..3 {
         cluster.kill(lagging).await;
-        let proposer = *cluster.nodes.keys().next().unwrap();
+        let proposer = cluster.running()[0];
         for number in 0..350 {
             cluster
                 .propose(proposer, grant(round * 350 + number))
@@ -163,16 +155,7 @@ async fn a_node_that_lags_far_is_sent_a_snapshot() {
         let behind = cluster.replica(proposer).status().last_log;
         // A node that still has the entries would send them instead of a snapshot. (A leader may keep what it was sending to a node
         // that died.)
-        for id in cluster.nodes.keys() {
-            let purged = async || cluster.replica(*id).erase(Revision(behind)).await.is_ok();
-            let deadline = soon();
-            while !purged().await {
-                assert!(
-                    Instant::now() < deadline,
-                    "node {id} does not purge its log"
-                );
-            }
-        }
+        cluster.purge(&cluster.running()).await;
         cluster.run(lagging).await;
         let (size, root) = cluster.converge().await;
         assert_eq!(size, 1 + (round + 1) * 350);
@@ -182,17 +165,8 @@ async fn a_node_that_lags_far_is_sent_a_snapshot() {
                 (status.snapshot + 200 > behind).then_some(())
             })
             .await;
-        let records = cluster
-            .replica(lagging)
-            .audit_records(AuditSequence(0), 10_000)
-            .unwrap();
-        assert_eq!(
-            records,
-            cluster
-                .replica(proposer)
-                .audit_records(AuditSequence(0), 10_000)
-                .unwrap()
-        );
+        let records = whole_log(&cluster, lagging);
+        assert_eq!(records, whole_log(&cluster, proposer));
         // The installed state survives a power failure.
         cluster.kill(lagging).await;
         cluster.run(lagging).await;
@@ -218,16 +192,9 @@ async fn a_full_disk_ends_leadership_and_the_node_comes_back_in_the_same_process
     let status = cluster.replica(leader).status();
     assert_eq!((status.role, status.leader), (Role::Stopped, None));
     assert_eq!(status.fault.as_deref(), Some(fault.as_str()));
-    let others: Vec<u64> = cluster
-        .nodes
-        .keys()
-        .copied()
-        .filter(|id| *id != leader)
-        .collect();
+    let other = if leader == 1 { 2 } else { 1 };
     let start = Instant::now();
-    assert!(is_done(
-        &cluster.propose(others[0], grant(3)).await.unwrap()
-    ));
+    cluster.must(other, grant(3)).await;
     assert!(
         start.elapsed() < Duration::from_secs(5),
         "took {:?}",
@@ -246,7 +213,7 @@ async fn a_full_disk_ends_leadership_and_the_node_comes_back_in_the_same_process
     cluster.run(leader).await;
     cluster.converge().await;
     assert!(has_grant(cluster.replica(leader), 3));
-    assert!(is_done(&cluster.propose(leader, grant(4)).await.unwrap()));
+    cluster.must(leader, grant(4)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -309,8 +276,7 @@ async fn a_command_that_is_too_long_is_refused_and_a_second_form_is_nothing() {
 async fn a_state_that_ends_before_its_log_begins_is_damaged() {
     let mut cluster = Cluster::prepare(1).await;
     (cluster.snapshot_every, cluster.keep) = (10, 0);
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     for number in 0..30 {
         cluster.propose(1, grant(number)).await.unwrap();
     }
@@ -340,8 +306,7 @@ async fn a_state_that_ends_before_its_log_begins_is_damaged() {
 async fn a_wrong_address_in_one_nodes_file_can_be_corrected() {
     let mut cluster = Cluster::prepare(3).await;
     cluster.mistake = Some((1, 3));
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     cluster.stop(1).await;
     cluster.mistake = None;
     cluster.run(1).await;

@@ -1,10 +1,8 @@
 //! Tests disks that lose data. The disks are real, and the test changes their files.
 
-use crate::support::{Cluster, form, grant, soon};
-use conclave_core::Revision;
+use crate::support::{Cluster, grant};
 use std::fs;
 use std::path::PathBuf;
-use tokio::time::Instant;
 
 impl Cluster {
     /// The table files of a node's snapshots.
@@ -23,21 +21,14 @@ impl Cluster {
 async fn a_leader_whose_snapshot_is_damaged_takes_itself_out() {
     let mut cluster = Cluster::prepare_real(3).await;
     (cluster.snapshot_every, cluster.keep) = (100, 4_000);
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     let away = cluster.followers().await[0];
     cluster.stop(away).await;
-    let here = *cluster.nodes.keys().next().unwrap();
+    let here = cluster.running()[0];
     for number in 0..150 {
         cluster.propose(here, grant(number)).await.unwrap();
     }
-    let behind = cluster.replica(here).status().last_log;
-    for id in cluster.nodes.keys() {
-        let deadline = soon();
-        while cluster.replica(*id).erase(Revision(behind)).await.is_err() {
-            assert!(Instant::now() < deadline, "node {id} keeps its log");
-        }
-    }
+    cluster.purge(&cluster.running()).await;
     let leader = cluster.leader().await;
     for table in cluster.snapshot_tables(leader) {
         // The database shares this file with the snapshot. The test replaces the file, so the database keeps the old one.

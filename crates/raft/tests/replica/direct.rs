@@ -1,7 +1,7 @@
 //! Tests the direct connections of leaders to their followers. The times here are those of a paused clock.
 
 use crate::impostors::{Vote, frame_to};
-use crate::support::{Cluster, GREETING, form, grant, is_done, write_with};
+use crate::support::{Cluster, GREETING, grant, write_with};
 use conclave_core::{NodeId, TimeMs};
 use conclave_env::{Expect, Io, Network as _, Remote, RemoteIdentity};
 use conclave_proto::peer::v1::{Frame, Kind};
@@ -30,9 +30,7 @@ async fn keep_busy(cluster: &Cluster, numbers: Range<u64>) {
     let callers = (0..CALLERS).map(async |caller| {
         sleep(Duration::from_millis(caller)).await;
         for number in numbers.clone().filter(|it| it % CALLERS == caller) {
-            assert!(is_done(
-                &cluster.propose(leader, grant(number)).await.unwrap()
-            ));
+            cluster.must(leader, grant(number)).await;
         }
     });
     join_all(callers).await;
@@ -93,8 +91,7 @@ async fn a_follower_with_a_slow_disk_gets_many_appends_for_one_sync() {
 async fn followers_of_an_earlier_version_get_calls() {
     let mut cluster = Cluster::prepare(3).await;
     cluster.takes_direct = false;
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     let began = Instant::now();
     keep_busy(&cluster, 0..400).await;
     assert!(
@@ -170,7 +167,7 @@ async fn a_direct_connection_takes_only_what_a_call_takes() {
     }
     assert!(greet(&cluster, 9, GREETING).await.is_none(), "no member");
     assert!(greet(&cluster, 2, b"conclave direct 2\n").await.is_none());
-    assert!(is_done(&cluster.propose(1, grant(1)).await.unwrap()));
+    cluster.must(1, grant(1)).await;
 }
 
 #[tokio::test(start_paused = true)]

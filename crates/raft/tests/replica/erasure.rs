@@ -1,6 +1,6 @@
 //! Tests that destroyed material and forgotten personal data are in no file of any node. The tests search real disks.
 
-use crate::support::{Cluster, form, grant, is_done, soon, write_with};
+use crate::support::{Cluster, grant, soon, write_with};
 use conclave_core::audit::forgotten_by;
 use conclave_core::{
     Actor, Algorithm, AuditSequence, Authentication, Body, Change, Command, Custodian, Custody,
@@ -113,11 +113,6 @@ fn find(dir: &Path, needle: &[u8]) -> Vec<PathBuf> {
 }
 
 impl Cluster {
-    async fn must(&self, id: u64, command: Command) {
-        let outcome = self.propose(id, command).await.unwrap();
-        assert!(is_done(&outcome), "{outcome:?}");
-    }
-
     fn holding(&self, id: u64, number: usize) -> Vec<PathBuf> {
         find(&self.directory(id).unwrap(), &MATERIAL[number])
     }
@@ -158,8 +153,7 @@ impl Cluster {
     async fn with_two_keys() -> Self {
         let mut cluster = Self::prepare_real(3).await;
         (cluster.snapshot_every, cluster.keep) = (60, 1 << 20);
-        cluster.run_all().await;
-        cluster.propose(1, form()).await.unwrap();
+        cluster.form().await;
         let recipient = |name| format!("age1{name}");
         let join = |name| {
             (
@@ -216,7 +210,7 @@ async fn what_was_destroyed_is_in_no_file_of_any_node() {
     let mut cluster = Cluster::with_two_keys().await;
     let away = cluster.followers().await[0];
     cluster.stop(away).await;
-    let here: Vec<u64> = cluster.nodes.keys().copied().collect();
+    let here = cluster.running();
     cluster
         .must(here[0], write(4, principal("admin"), destroy(0)))
         .await;

@@ -1,6 +1,6 @@
 //! Tests the level of the cluster with nodes that support different levels (docs/adr/0024).
 
-use crate::support::{Cluster, by, form, grant, is_done, soon, write_with};
+use crate::support::{Cluster, by, grant, soon, write_with};
 use conclave_core::{Change, Command, Level, NodeId, Revision, State};
 use conclave_env::StoreError;
 use conclave_raft::{ProposeError, RaftError, Replica};
@@ -20,8 +20,7 @@ impl Cluster {
     async fn of_levels(levels: [Level; 3]) -> Self {
         let mut cluster = Self::prepare(3).await;
         cluster.levels = (1..).zip(levels).collect();
-        cluster.run_all().await;
-        cluster.propose(1, form()).await.unwrap();
+        cluster.form().await;
         cluster
     }
 
@@ -59,8 +58,7 @@ async fn the_level_rises_when_the_last_node_supports_it() {
     );
     cluster.upgrade(3, new).await;
     cluster.hears([new; 3]).await;
-    let raised = cluster.propose(1, raise(2)).await.unwrap();
-    assert!(is_done(&raised), "{raised:?}");
+    cluster.must(1, raise(2)).await;
     cluster.converge().await;
     assert_eq!([1, 2, 3].map(|id| cluster.level(id)), [new; 3]);
 }
@@ -99,7 +97,7 @@ async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
     // The node still answers, but the raise does not get into its log.
     let path = "disk".to_owned();
     cluster.disks[&away].fail_writes(Some(StoreError::NoSpace { path }));
-    assert!(is_done(&cluster.propose(here, raise(1)).await.unwrap()));
+    cluster.must(here, raise(1)).await;
     cluster.kill(away).await;
     cluster.disks[&away].fail_writes(None);
     cluster.levels.insert(away, OLD);
@@ -126,7 +124,7 @@ async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
 
     // It goes on after an upgrade.
     cluster.upgrade(away, new).await;
-    assert!(is_done(&cluster.propose(away, grant(2)).await.unwrap()));
+    cluster.must(away, grant(2)).await;
     cluster.converge().await;
     assert_eq!(cluster.level(away), new);
 
@@ -139,5 +137,5 @@ async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
     };
     assert_eq!(error.damage(), None);
     let other = cluster.followers().await[0];
-    assert!(is_done(&cluster.propose(other, grant(3)).await.unwrap()));
+    cluster.must(other, grant(3)).await;
 }

@@ -2,7 +2,7 @@
 
 use crate::impostors::{Vote, frame_to};
 use crate::peer_port::client;
-use crate::support::{Cluster, grant, is_done};
+use crate::support::{Cluster, grant};
 use conclave_core::TimeMs;
 use conclave_proto::peer::v1::Kind;
 use futures::stream;
@@ -54,7 +54,7 @@ async fn no_node_believes_a_term_that_elections_cannot_have_reached() {
         cluster.kill(node).await;
         cluster.run(node).await;
     }
-    assert!(is_done(&cluster.propose(1, grant(1)).await.unwrap()));
+    cluster.must(1, grant(1)).await;
     cluster.converge().await;
 }
 
@@ -79,8 +79,7 @@ async fn the_highest_term_that_is_believed_leaves_room_for_elections() {
         for clock in cluster.clocks.values() {
             clock.advance_ms(900);
         }
-        let outcome = cluster.propose(1, grant(round)).await.unwrap();
-        assert!(is_done(&outcome));
+        cluster.must(1, grant(round)).await;
         let elected = |it: &Cluster| (it.replica(1).status().term > now.0).then_some(());
         cluster.eventually("an election", elected).await;
     }
@@ -105,7 +104,7 @@ async fn an_entry_that_cannot_be_read_does_not_enter_a_log() {
         cluster.kill(node).await;
         cluster.run(node).await;
     }
-    assert!(is_done(&cluster.propose(1, grant(1)).await.unwrap()));
+    cluster.must(1, grant(1)).await;
     cluster.converge().await;
 }
 

@@ -1,7 +1,7 @@
 //! Tests members that come and go while other nodes are away.
 
 use crate::peer_port::client;
-use crate::support::{CLUSTER, Cluster, grant, is_done, write_with};
+use crate::support::{CLUSTER, Cluster, grant, write_with};
 use conclave_core::members::{Member, MemberChange};
 use conclave_core::{Change, NodeId, TimeMs};
 use conclave_env::mem::{MemClock, MemStorage};
@@ -24,7 +24,7 @@ pub(crate) async fn replace(cluster: &mut Cluster, old: u64) -> u64 {
         force: false,
     });
     let command = write_with(1_000 + old, |it| it.change = change);
-    assert!(is_done(&cluster.propose(via, command).await.unwrap()));
+    cluster.must(via, command).await;
     let new = cluster
         .eventually("an id", |it| it.replica(via).members().find(&member))
         .await;
@@ -57,7 +57,7 @@ async fn a_node_follows_although_all_that_it_knew_were_replaced() {
         cluster.stop(old).await;
     }
     cluster.run(3).await;
-    assert!(is_done(&cluster.propose(3, grant(1)).await.unwrap()));
+    cluster.must(3, grant(1)).await;
     cluster.converge().await;
 
     let request = ReadIndexRequest {
@@ -80,5 +80,5 @@ async fn the_only_member_is_replaced() {
     let mut cluster = Cluster::start(1).await;
     let new = replace(&mut cluster, 1).await;
     cluster.stop(1).await;
-    assert!(is_done(&cluster.propose(new, grant(1)).await.unwrap()));
+    cluster.must(new, grant(1)).await;
 }

@@ -1,16 +1,14 @@
 //! Tests the segments of the audit log, on real disks.
 
-use crate::support::{Cluster, form, grant, soon};
+use crate::support::{Cluster, grant};
+use conclave_core::AuditSequence;
 use conclave_core::audit::root_by_path;
-use conclave_core::{AuditSequence, Revision};
 use std::fs;
-use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leaves_move_out_of_snapshots_and_nodes_fetch_what_they_lack() {
     let mut cluster = Cluster::prepare_real(3).await;
-    cluster.run_all().await;
-    cluster.propose(1, form()).await.unwrap();
+    cluster.form().await;
     cluster.stop(3).await;
     for number in 0..800 {
         cluster.propose(1, grant(number)).await.unwrap();
@@ -20,12 +18,7 @@ async fn leaves_move_out_of_snapshots_and_nodes_fetch_what_they_lack() {
         .replica(1)
         .audit_records(AuditSequence(0), 1_000)
         .unwrap();
-    let (behind, deadline) = (cluster.replica(1).status().last_log, soon());
-    for id in [1, 2] {
-        while cluster.replica(id).erase(Revision(behind)).await.is_err() {
-            assert!(Instant::now() < deadline, "node {id} keeps its log");
-        }
-    }
+    cluster.purge(&[1, 2]).await;
     let inside = |dir| fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
     let snapshots = inside(cluster.directory(1).unwrap().join("state/checkpoints"));
     let files: Vec<u8> = snapshots

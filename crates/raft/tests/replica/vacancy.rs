@@ -1,6 +1,6 @@
 //! Followers do not wait for the lease of a leader that is gone. The times here are those of a paused clock.
 
-use crate::support::{Cluster, grant, has_grant, is_done};
+use crate::support::{Cluster, grant, has_grant};
 use conclave_core::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -19,8 +19,7 @@ async fn a_leader_whose_port_is_closed_is_replaced_within_its_lease() {
             cluster.propose(leader, grant(number)).await.unwrap();
             let killed = Instant::now();
             cluster.wires.cut(NodeId(leader));
-            let outcome = cluster.propose(lagging, grant(100 + number)).await;
-            assert!(is_done(&outcome.unwrap()));
+            cluster.must(lagging, grant(100 + number)).await;
             assert!(killed.elapsed() < lease / 2, "{:?}", killed.elapsed());
 
             cluster.wires.bar(None);
@@ -61,8 +60,7 @@ async fn a_leader_that_nobody_can_call_hands_leadership_on() {
             cluster.wires.wall(NodeId(neighbour));
         }
         sleep(Duration::from_secs(8)).await;
-        let outcome = cluster.propose(followers[0], grant(1)).await;
-        assert!(is_done(&outcome.unwrap()));
+        cluster.must(followers[0], grant(1)).await;
         let term = cluster.replica(followers[0]).status().term;
         sleep(Duration::from_secs(30)).await;
         assert_eq!(cluster.replica(followers[0]).status().term, term);

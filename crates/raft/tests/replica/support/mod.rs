@@ -5,11 +5,13 @@ mod network;
 
 pub(crate) use commands::{by, form, grant, long, write_with};
 use conclave_core::members::Member;
-use conclave_core::{ClusterId, Command, Level, NodeId, Outcome, PrincipalName, TimeMs};
+use conclave_core::{ClusterId, Command, Level, NodeId, Outcome, PrincipalName, Revision, TimeMs};
 use conclave_env::mem::{MemArchive, MemClock, MemEntropy, MemHsm, MemStorage};
 use conclave_env::{Audience, Env, Storage};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
-use conclave_raft::{ProposeError, Replica, ReplicaConfig, Role as RaftRole, serve_direct};
+use conclave_raft::{
+    Agreement, ProposeError, Replica, ReplicaConfig, Role as RaftRole, serve_direct,
+};
 pub(crate) use network::{GREETING, Wires};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -91,9 +93,14 @@ impl Cluster {
     /// Starts all nodes, and forms the cluster.
     pub(crate) async fn start(size: u64) -> Self {
         let mut cluster = Self::prepare(size).await;
-        cluster.run_all().await;
-        cluster.propose(1, form()).await.unwrap();
+        cluster.form().await;
         cluster
+    }
+
+    /// Starts the prepared nodes, and forms the cluster.
+    pub(crate) async fn form(&mut self) {
+        self.run_all().await;
+        self.propose(1, form()).await.unwrap();
     }
 
     pub(crate) async fn run_all(&mut self) {
@@ -258,6 +265,34 @@ impl Cluster {
         }
     }
 
+    /// Proposes a write that must succeed.
+    pub(crate) async fn must(&self, id: u64, command: Command) {
+        let outcome = self.propose(id, command).await.unwrap();
+        assert!(is_done(&outcome), "{outcome:?}");
+    }
+
+    /// Has these nodes purge their logs, so that a node that lags needs a snapshot.
+    pub(crate) async fn purge(&self, ids: &[u64]) {
+        let (behind, deadline) = (self.replica(ids[0]).status().last_log, soon());
+        for id in ids {
+            while self.replica(*id).erase(Revision(behind)).await.is_err() {
+                assert!(Instant::now() < deadline, "node {id} keeps its log");
+            }
+        }
+    }
+
+    /// Waits until these nodes have found that their states are those of the others.
+    pub(crate) async fn assert_confirmed(&self, ids: &[u64]) {
+        for id in ids {
+            let agreement = self.replica(*id).agreed(soon()).await;
+            assert_eq!(agreement, Agreement::Confirmed, "node {id}");
+        }
+    }
+
+    pub(crate) fn running(&self) -> Vec<u64> {
+        self.nodes.keys().copied().collect()
+    }
+
     pub(crate) async fn leader(&self) -> u64 {
         self.eventually("a leader", |cluster| {
             cluster.nodes.iter().find_map(|(id, node)| {
@@ -269,11 +304,8 @@ impl Cluster {
 
     pub(crate) async fn followers(&self) -> Vec<u64> {
         let leader = self.leader().await;
-        self.nodes
-            .keys()
-            .copied()
-            .filter(|id| *id != leader)
-            .collect()
+        let running = self.running().into_iter();
+        running.filter(|id| *id != leader).collect()
     }
 
     pub(crate) async fn eventually<T>(&self, what: &str, look: impl Fn(&Self) -> Option<T>) -> T {
