@@ -47,56 +47,20 @@ fn frame() -> Frame {
 async fn frames_for_or_from_somebody_else_are_refused() {
     let cluster = Cluster::start(3).await;
     let mut peer = client(&cluster, 2, 1).await;
+    let changed = |change: fn(&mut Frame)| {
+        let mut frame = frame();
+        change(&mut frame);
+        frame
+    };
+    let (astray, invalid) = (Code::FailedPrecondition, Code::InvalidArgument);
     let cases = [
-        (
-            Frame {
-                target: 3,
-                ..frame()
-            },
-            Code::FailedPrecondition,
-        ),
-        (
-            Frame {
-                cluster_id: vec![0; 16].into(),
-                ..frame()
-            },
-            Code::FailedPrecondition,
-        ),
-        (
-            Frame {
-                source: 3,
-                ..frame()
-            },
-            Code::PermissionDenied,
-        ),
-        (
-            Frame {
-                format: 9,
-                ..frame()
-            },
-            Code::InvalidArgument,
-        ),
-        (
-            Frame {
-                payload: vec![0xff; 64].into(),
-                ..frame()
-            },
-            Code::InvalidArgument,
-        ),
-        (
-            Frame {
-                kind: 77,
-                ..frame()
-            },
-            Code::InvalidArgument,
-        ),
-        (
-            Frame {
-                kind: Kind::InstallSnapshot.into(),
-                ..frame()
-            },
-            Code::InvalidArgument,
-        ),
+        (changed(|it| it.target = 3), astray),
+        (changed(|it| it.cluster_id = vec![0; 16].into()), astray),
+        (changed(|it| it.source = 3), Code::PermissionDenied),
+        (changed(|it| it.format = 9), invalid),
+        (changed(|it| it.payload = vec![0xff; 64].into()), invalid),
+        (changed(|it| it.kind = 77), invalid),
+        (changed(|it| it.set_kind(Kind::InstallSnapshot)), invalid),
     ];
     for (frame, code) in cases {
         let refused = peer.call(frame.clone()).await.unwrap_err();
@@ -105,14 +69,11 @@ async fn frames_for_or_from_somebody_else_are_refused() {
     let headless = futures::stream::iter([SnapshotChunk::default()]);
     let refused = peer.install_snapshot(headless).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
-    let astray = ReadIndexRequest {
+    let request = ReadIndexRequest {
         cluster_id: CLUSTER.as_bytes().to_vec().into(),
         target: 2,
     };
-    assert_eq!(
-        peer.read_index(astray).await.unwrap_err().code(),
-        Code::FailedPrecondition
-    );
+    assert_eq!(peer.read_index(request).await.unwrap_err().code(), astray);
     // None of these calls disturbed the cluster.
     cluster.converge().await;
 }
