@@ -1,6 +1,7 @@
 //! Custodians register and confirm themselves, so that one administrator cannot be all of them.
 
-use crate::world::{CUSTODIANS, World, reason};
+use crate::ceremony::CUSTODIANS;
+use crate::world::{World, reason};
 use conclave_proto::v1 as wire;
 
 fn key(name: &str) -> wire::CreateKeyRequest {

@@ -7,6 +7,7 @@ mod aliases;
 mod batches;
 mod bounds;
 mod cells;
+mod ceremony;
 mod certainty;
 mod certificates;
 mod clocks;
