@@ -1,9 +1,7 @@
 //! A node uses keys only by the state that most nodes have, whatever is on its own disk.
 
 use crate::world::{World, eventually, reason};
-use conclave_env::{Batch, Database, Storage as _};
 use conclave_proto::v1 as wire;
-use conclave_proto::v1::cluster_service_client::ClusterServiceClient;
 use conclave_raft::inspect::STATE_DATABASE;
 
 const RULES: &str = "rules";
@@ -13,31 +11,6 @@ fn grant_of(world: &World, principal: &str) -> Option<(Vec<u8>, Vec<u8>)> {
     let rows = world.storage.rows(STATE_DATABASE, RULES);
     let names = |row: &[u8]| row.windows(3).any(|it| it == principal.as_bytes());
     rows.into_iter().find(|(row, _)| names(row))
-}
-
-/// Changes a row of a node that is stopped; `None` removes it.
-fn write(world: &World, row: Vec<u8>, value: Option<Vec<u8>>) {
-    let state = world.storage.open(Database {
-        name: STATE_DATABASE,
-        tables: &[RULES],
-    });
-    let mut batch = Batch::new();
-    match value {
-        Some(value) => batch.put(RULES, row, value),
-        None => batch.delete(RULES, row),
-    }
-    let state = state.unwrap();
-    state.write(batch).unwrap();
-    state.sync(Box::new(|synced| synced.unwrap()));
-}
-
-async fn state_fault(world: &World) -> String {
-    let mut cluster = ClusterServiceClient::new(world.channel("admin"));
-    let status = cluster
-        .status(wire::ClusterStatusRequest::default())
-        .await
-        .unwrap();
-    status.into_inner().state_fault
 }
 
 #[tokio::test]
@@ -64,23 +37,21 @@ async fn a_row_on_one_disk_gives_no_power() {
     let (row, value) = grant_of(victim, "app").unwrap();
     let at = row.windows(3).position(|it| it == b"app").unwrap();
     let forged = [&row[..at], b"eve", &row[at + 3..]].concat();
-    write(victim, forged.clone(), Some(value));
+    victim.change_state(|batch| batch.put(RULES, forged.clone(), value));
     victim.run().await;
     for custodian in [0, 1] {
         let refused = victim.submit(custodian).await.unwrap_err();
         assert_eq!(reason(&refused), "STATE_DIFFERS", "{refused:?}");
     }
-    assert!(state_fault(victim).await.contains("of nodes 1, 2"));
+    assert!(victim.status().await.state_fault.contains("of nodes 1, 2"));
     let refused = victim.decrypt("eve", &secret).await.unwrap_err();
     assert_eq!(reason(&refused), "NODE_SEALED");
 
     // Without the forged row, the node serves again.
     victim.stop().await;
-    write(victim, forged, None);
-    victim.run().await;
-    victim.submit(0).await.unwrap();
-    victim.submit(1).await.unwrap();
-    assert_eq!(state_fault(victim).await, "");
+    victim.change_state(|batch| batch.delete(RULES, forged));
+    victim.run_unsealed().await;
+    assert_eq!(victim.status().await.state_fault, "");
     assert_eq!(victim.decrypt("app", &secret).await.unwrap(), b"secret");
     let refused = victim.decrypt("eve", &secret).await.unwrap_err();
     assert_eq!(reason(&refused), "PERMISSION_DENIED");

@@ -350,8 +350,7 @@ async fn aliases_are_listed_and_survive_a_restart() {
     world.create("other/key", wire::Protection::Software).await;
     create(&world, "demo/b", "demo/second").await.unwrap();
     create(&world, "other/x", "other/key").await.unwrap();
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     let all = wire::ListAliasesRequest::default;
     let (found, _) = list(&world, "admin", all()).await;
     let everything = [

@@ -10,7 +10,6 @@ mod subjects;
 use crate::world::World;
 use calls::{Clients, perform};
 use conclave_core::{KeyState, Purpose};
-use conclave_proto::v1 as wire;
 use futures::StreamExt as _;
 use spec::{CALLS, Call, Holder, Outcome, Version, algorithms, expected};
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,11 +147,8 @@ async fn grant(world: &World) {
         (Holder::UserOfCompromised, "user"),
         (Holder::UserOfCompromised, "use-compromised"),
     ] {
-        let request = wire::ChangeRulesRequest {
-            add: vec![format!("allow {} {role} on demo", holder.principal())],
-            ..Default::default()
-        };
-        world.access("admin").change_rules(request).await.unwrap();
+        let rule = format!("allow {} {role} on demo", holder.principal());
+        world.add_rule(&rule).await;
     }
 }
 

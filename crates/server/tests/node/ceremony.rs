@@ -62,6 +62,15 @@ impl World {
 
     /// Submits the share of custodian `number`, as that custodian.
     pub(crate) async fn submit(&self, number: usize) -> Result<wire::CustodyStatus, Status> {
+        let custodian = self.shares[number].custodian.as_str();
+        self.submit_as(custodian, number).await
+    }
+
+    pub(crate) async fn submit_as(
+        &self,
+        who: &str,
+        number: usize,
+    ) -> Result<wire::CustodyStatus, Status> {
         let file = &self.shares[number];
         let request = wire::SubmitShareRequest {
             request_id: vec![],
@@ -72,10 +81,7 @@ impl World {
             share: file.share.expose().to_vec(),
             handover_digest: vec![],
         };
-        let answer = self
-            .custody(file.custodian.as_str())
-            .submit_share(request)
-            .await?;
+        let answer = self.custody(who).submit_share(request).await?;
         Ok(answer.into_inner().status.unwrap())
     }
 

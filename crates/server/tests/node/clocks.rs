@@ -8,12 +8,6 @@ use conclave_proto::v1::cluster_service_client::ClusterServiceClient;
 
 const YEAR_MS: u64 = 365 * 24 * 3_600 * 1_000;
 
-async fn status(world: &World) -> wire::NodeStatus {
-    let mut cluster = ClusterServiceClient::new(world.channel("admin"));
-    let status = cluster.status(wire::ClusterStatusRequest::default()).await;
-    status.unwrap().into_inner()
-}
-
 /// When the newest record was made, in seconds since 1970.
 async fn last_recorded(world: &World) -> u64 {
     world.log().await.last().unwrap().time_ms / 1_000
@@ -31,13 +25,13 @@ async fn an_administrator_brings_recorded_time_back() {
     .await;
     world.clock.set(right);
     eventually("the status says so", async || {
-        status(&world).await.recorded_ahead_ms > 69 * YEAR_MS
+        world.status().await.recorded_ahead_ms > 69 * YEAR_MS
     })
     .await;
     let mut cluster = ClusterServiceClient::new(world.channel("admin"));
     let request = wire::CorrectTimeRequest::default();
     cluster.correct_time(request).await.unwrap();
-    assert_eq!(status(&world).await.recorded_ahead_ms, 0);
+    assert_eq!(world.status().await.recorded_ahead_ms, 0);
     world.encrypt("app", "demo/first", b"x").await.unwrap();
     assert!(last_recorded(&world).await < 1_800_000_100);
 }
@@ -49,13 +43,13 @@ async fn a_node_with_a_wrong_clock_says_so() {
     let right = wrong.clock.now();
     wrong.clock.set(TimeMs(right.0 + YEAR_MS));
     eventually("the status names the clock", async || {
-        !status(wrong).await.clock_fault.is_empty()
+        !wrong.status().await.clock_fault.is_empty()
     })
     .await;
-    assert_eq!(status(&worlds[0]).await.clock_fault, "");
+    assert_eq!(worlds[0].status().await.clock_fault, "");
     wrong.clock.set(right);
     eventually("it is right again", async || {
-        status(wrong).await.clock_fault.is_empty()
+        wrong.status().await.clock_fault.is_empty()
     })
     .await;
 }

@@ -18,24 +18,13 @@ async fn one_administrator_cannot_be_all_custodians() {
     assert_eq!(reason(&refused), "CUSTODIAN_NOT_JOINED");
     assert!(refused.message().contains("alice, bob, carol"), "{refused}");
     world.hold_ceremony().await;
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     // Somebody else's share does not count, whoever submits it and whatever roles they have.
-    let file = &world.shares[1];
-    let stolen = || wire::SubmitShareRequest {
-        request_id: vec![],
-        custodian: file.custodian.to_string(),
-        cluster_id: file.cluster.as_bytes().to_vec(),
-        set_id: file.set.set_id.as_bytes().to_vec(),
-        generation: file.set.generation.0,
-        share: file.share.expose().to_vec(),
-        handover_digest: vec![],
-    };
     for (by, expected) in [
         ("admin", "PERMISSION_DENIED"),
         ("alice", "SHARE_OF_ANOTHER"),
     ] {
-        let refused = world.custody(by).submit_share(stolen()).await.unwrap_err();
+        let refused = world.submit_as(by, 1).await.unwrap_err();
         assert_eq!(reason(&refused), expected, "{refused}");
     }
     assert!(world.custody_status().await.attempt.is_none());

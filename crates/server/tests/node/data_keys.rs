@@ -1,7 +1,6 @@
 //! Registered data keys, as their users see them, and what the node does for them by itself.
 
 use crate::world::{World, eventually, reason};
-use conclave_env::Batch;
 use conclave_proto::v1 as wire;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
@@ -307,8 +306,7 @@ async fn a_rotation_wraps_data_keys_anew() {
         assert!(last.detail.ends_with("from version 1, 0 left"), "{last:?}");
     }
     // The new wraps are on the disk too.
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     assert_eq!(wrapped(&world, KEY).await, [0, 5]);
 }
 
@@ -402,14 +400,6 @@ async fn what_wraps_data_keys_is_not_destroyed() {
     keys.schedule_key_destruction(request).await.unwrap();
 }
 
-fn replace(world: &World, name: Vec<u8>, row: Vec<u8>) {
-    let state = world.open_state();
-    let mut batch = Batch::new();
-    batch.put("data-keys", name, row);
-    state.write(batch).unwrap();
-    state.sync(Box::new(|synced| synced.unwrap()));
-}
-
 /// A data key that was changed on the disk is found, and does not keep the others from being re-wrapped.
 #[tokio::test]
 async fn a_data_key_that_does_not_open_is_passed_over() {
@@ -425,11 +415,8 @@ async fn a_data_key_that_does_not_open_is_passed_over() {
         .unwrap();
     // This byte is behind the key id and the version, in the middle of the wrapped data key.
     row[60] ^= 1;
-    replace(&world, name, row);
-    world.run().await;
-    for custodian in 0..2 {
-        world.submit(custodian).await.unwrap();
-    }
+    world.change_state(|batch| batch.put("data-keys", name, row));
+    world.run_unsealed().await;
     let tampered = open(&world, &broken.data_key_id, &[]).await.unwrap_err();
     assert_eq!(
         refusal(&tampered),

@@ -142,8 +142,7 @@ async fn a_key_s_life_is_a_story() {
     destroy(&world, "demo/second").await;
     let again = page(&world, "app", of(name)).await.unwrap();
     assert_eq!(again, story);
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     assert_eq!(
         page(&world, "app", of(name)).await.unwrap(),
         story,

@@ -1,7 +1,6 @@
 //! Users import their own key material by an import job, and export the material of exportable keys.
 
 use crate::destruction::{DAY_MS, destroy, is_destroyed, step};
-use crate::public_keys::{replace, row_with};
 use crate::world::{World, eventually, reason};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey, SigningKind};
@@ -356,13 +355,11 @@ async fn a_changed_disk_makes_no_key_exportable() {
     world.keys("admin").create_key(request).await.unwrap();
     world.stop().await;
     // In a key's row, `exportable` follows two options that are absent here.
-    let [row, other] = ["demo/first", "demo/other"].map(|it| row_with(&world, it.as_bytes()).2);
+    let [row, other] = ["demo/first", "demo/other"].map(|it| world.row_with(it.as_bytes()).2);
     let mut pairs = row.windows(3).zip(other.windows(3));
     let at = pairs.position(|it| it == (&[0, 0, 0], &[0, 0, 1])).unwrap() + 2;
-    replace(&world, &row, &[&row[..at], &[1]].concat());
-    world.run().await;
-    world.submit(0).await.unwrap();
-    world.submit(1).await.unwrap();
+    world.overwrite(&row, &[&row[..at], &[1]].concat());
+    world.run_unsealed().await;
     let to = To::PublicKey(recipient().1);
     let refused = export(&world, "admin", "demo/first", to).await;
     assert_eq!(reason(&refused.unwrap_err()), "MATERIAL_TAMPERED");

@@ -90,9 +90,7 @@ async fn a_key_comes_into_the_hsm_and_is_there_after_an_unseal() {
     assert_eq!(key.await.unwrap().primary_version, 2);
 
     world.stop().await;
-    world.run().await;
-    world.submit(0).await.unwrap();
-    world.submit(1).await.unwrap();
+    world.run_unsealed().await;
     assert_eq!(world.decrypt("app", &sealed).await.unwrap(), b"inside");
 }
 
@@ -210,10 +208,8 @@ async fn a_swapped_job_is_tampering() {
     let mut world = World::unsealed_behind(PairHsm::before).await;
     let (one, other) = (inside(&world).await, inside(&world).await);
     world.stop().await;
-    crate::public_keys::replace(&world, &one.public_key_der, &other.public_key_der);
-    world.run().await;
-    world.submit(0).await.unwrap();
-    world.submit(1).await.unwrap();
+    world.overwrite(&one.public_key_der, &other.public_key_der);
+    world.run_unsealed().await;
     let refused = import(&world, &one, wrap(&other, &[7; 32]), aes()).await;
     assert_eq!(reason(&refused.unwrap_err()), "MATERIAL_TAMPERED");
     import(&world, &other, wrap(&other, &[7; 32]), aes())

@@ -54,11 +54,7 @@ async fn an_id_does_not_reveal_the_name_of_a_foreign_key() {
     world
         .create("other/merger", wire::Protection::Software)
         .await;
-    let rule = wire::ChangeRulesRequest {
-        add: vec!["allow app admin on demo".to_owned()],
-        ..Default::default()
-    };
-    world.access("admin").change_rules(rule).await.unwrap();
+    world.add_rule("allow app admin on demo").await;
     let id = id_of(&world, "other/merger").await;
     let decrypt = wire::DecryptRequest {
         key: id.clone(),

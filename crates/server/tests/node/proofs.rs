@@ -72,8 +72,7 @@ async fn every_record_is_proved() {
         assert_eq!(proved(&proofs), log[first..first + some.len()]);
     }
     // Records come in the order of the request, also after a restart.
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     let sealed = prove(&world, "admin", vec![1]).await.unwrap_err();
     assert_eq!(
         (sealed.code(), reason(&sealed).as_str()),

@@ -23,9 +23,7 @@ async fn an_hsm_that_lets_keys_out_gets_none() {
     let blob = world.encrypt("app", "demo/first", b"outside").await;
     let blob = blob.unwrap();
     world.stop().await;
-    world.run().await;
-    world.submit(0).await.unwrap();
-    world.submit(1).await.unwrap();
+    world.run_unsealed().await;
     assert_eq!(world.decrypt("app", &blob).await.unwrap(), b"outside");
 }
 

@@ -27,11 +27,6 @@ async fn is_unsealed(world: &World) -> bool {
     world.custody_status().await.state() == SealState::Unsealed
 }
 
-async fn restart(world: &mut World) {
-    world.stop().await;
-    world.run().await;
-}
-
 /// Two custodians unseal the node, and the next restart needs nobody.
 async fn unseal_for_good(world: &mut World) {
     world.submit(0).await.unwrap();
@@ -40,7 +35,7 @@ async fn unseal_for_good(world: &mut World) {
 
 async fn submit_the_last(world: &mut World) {
     world.submit(1).await.unwrap();
-    restart(world).await;
+    world.restart().await;
     eventually("the KEKs are taken up", async || is_unsealed(world).await).await;
 }
 

@@ -131,8 +131,7 @@ async fn a_stranger_is_refused_without_a_turn_at_the_seal() {
 #[tokio::test]
 async fn an_unseal_under_way_does_not_undo_a_seal() {
     let mut world = World::unsealed_on(MemStorage::with_sync_delay(Duration::ZERO)).await;
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     world.submit(0).await.unwrap();
     // The share's two commits take a while, and the node is sealed meanwhile.
     world.storage.set_sync_delay(Duration::from_millis(100));

@@ -164,11 +164,7 @@ async fn a_bad_message_among_joined_decryptions_is_refused_alone() {
 #[tokio::test(start_paused = true)]
 async fn joined_uses_get_exactly_what_a_quota_has_left() {
     let world = World::unsealed_on(MemStorage::with_sync_delay(Duration::from_millis(5))).await;
-    let limit = wire::ChangeRulesRequest {
-        add: vec!["limit app encrypt 40/day on demo".to_owned()],
-        ..Default::default()
-    };
-    world.access("admin").change_rules(limit).await.unwrap();
+    world.add_rule("limit app encrypt 40/day on demo").await;
     let before = world.log().await.len();
     let requests = (1..=45).map(|id| encryption(id, "demo/first")).collect();
     let replies = converse(&world, "app", requests).await;

@@ -1,6 +1,5 @@
 //! Keys for key agreement.
 
-use crate::public_keys::replace;
 use crate::world::{World, assert_refused};
 use conclave_crypto::agree::{self, AgreementKey, AgreementKind};
 use conclave_crypto::{PublicKey, PublicKind};
@@ -144,10 +143,8 @@ async fn a_swapped_public_key_is_tampering() {
         world.public_key("demo/y").await,
     );
     world.stop().await;
-    replace(&world, &x.der, &y.der);
-    world.run().await;
-    world.submit(0).await.unwrap();
-    world.submit(1).await.unwrap();
+    world.overwrite(&x.der, &y.der);
+    world.run_unsealed().await;
     let theirs = peer(AgreementKind::X25519, 7).public_key().spki();
     let answer = derive(&world, "demo/x", &theirs).await;
     assert_refused(answer, Code::DataLoss, "MATERIAL_TAMPERED");

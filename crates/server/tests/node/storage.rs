@@ -4,7 +4,7 @@ use crate::world::{World, eventually, reason};
 use conclave_core::Table;
 use conclave_env::{Batch, Database, Storage as _, Store};
 use conclave_proto::v1 as wire;
-use std::ops::Bound;
+use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 use tonic::Code;
 
@@ -14,16 +14,40 @@ impl World {
         let (name, tables) = ("state", Table::NAMES);
         self.storage.open(Database { name, tables }).unwrap()
     }
+
+    /// Changes the state on the disk. The node must be stopped.
+    pub(crate) fn change_state(&self, change: impl FnOnce(&mut Batch)) {
+        let (state, mut batch) = (self.open_state(), Batch::new());
+        change(&mut batch);
+        state.write(batch).unwrap();
+        state.sync(Box::new(|synced| synced.unwrap()));
+    }
+
+    /// The table, the key and the value of the first row of a stopped node that contains these bytes.
+    pub(crate) fn row_with(&self, part: &[u8]) -> (&'static str, Vec<u8>, Vec<u8>) {
+        let state = self.open_state();
+        let mut rows = ["versions", "imports", "keys"]
+            .into_iter()
+            .flat_map(|table| {
+                let rows = state.scan(table, Unbounded, Unbounded, 100).unwrap();
+                rows.into_iter().map(move |(key, row)| (table, key, row))
+            });
+        rows.find(|(.., row)| row.windows(part.len()).any(|it| it == part))
+            .unwrap()
+    }
+
+    /// Writes `new` over the start of `old` in the storage of a stopped node.
+    pub(crate) fn overwrite(&self, old: &[u8], new: &[u8]) {
+        let (table, key, mut row) = self.row_with(old);
+        let at = row.windows(old.len()).position(|it| it == old).unwrap();
+        row[at..][..new.len()].copy_from_slice(new);
+        self.change_state(|batch| batch.put(table, key, row));
+    }
 }
 
 /// Exchanges the wrapped material of two keys' first versions in the node's storage.
 fn swap_versions(world: &World, one: &str, other: &str) {
-    let state = world.open_state();
-    let all = |table| {
-        state
-            .scan(table, Bound::Unbounded, Bound::Unbounded, 100)
-            .unwrap()
-    };
+    let all = |table| world.storage.rows("state", table);
     let id = |name: &str| {
         let of = |row: &(Vec<u8>, Vec<u8>)| row.1.windows(name.len()).any(|w| w == name.as_bytes());
         all("keys").into_iter().find(of).unwrap().0
@@ -35,11 +59,10 @@ fn swap_versions(world: &World, one: &str, other: &str) {
             .unwrap()
     };
     let (one, other) = (version(&id(one)), version(&id(other)));
-    let mut batch = Batch::new();
-    batch.put("versions", one.0, other.1);
-    batch.put("versions", other.0, one.1);
-    state.write(batch).unwrap();
-    state.sync(Box::new(|synced| synced.unwrap()));
+    world.change_state(|batch| {
+        batch.put("versions", one.0, other.1);
+        batch.put("versions", other.0, one.1);
+    });
 }
 
 #[tokio::test]
@@ -51,9 +74,7 @@ async fn swapped_material_is_tampering_and_never_a_wrong_plaintext() {
         let blob = world.encrypt("app", "demo/x", b"canary").await.unwrap();
         world.stop().await;
         swap_versions(&world, "demo/x", "demo/y");
-        world.run().await;
-        world.submit(0).await.unwrap();
-        world.submit(1).await.unwrap();
+        world.run_unsealed().await;
         let refused = world.decrypt("app", &blob).await.unwrap_err();
         assert_eq!(refused.code(), Code::DataLoss, "{refused}");
         assert_eq!(reason(&refused), "MATERIAL_TAMPERED");

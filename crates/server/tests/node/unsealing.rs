@@ -7,8 +7,7 @@ use tonic::Code;
 #[tokio::test]
 async fn a_wrong_share_is_named_and_the_attempt_goes_on() {
     let mut world = World::unsealed().await;
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     let sealed = world.encrypt("app", "demo/first", b"x").await.unwrap_err();
     assert_eq!(
         (sealed.code(), reason(&sealed).as_str()),
@@ -45,8 +44,7 @@ fn mangled(world: &World) -> conclave_crypto::Share {
 #[tokio::test]
 async fn a_share_does_not_count_once_somebody_tried_to_cancel() {
     let mut world = World::unsealed().await;
-    world.stop().await;
-    world.run().await;
+    world.restart().await;
     world.submit(0).await.unwrap();
     let cancel = || wire::CancelRequest::default();
     let stranger = world.custody("app").cancel(cancel()).await;

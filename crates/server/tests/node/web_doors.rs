@@ -20,11 +20,7 @@ async fn credential(world: &World, scope: &str) -> wire::DrawCredentialResponse 
     };
     let mut access = world.access("admin");
     let drawn = access.draw_credential(request).await.unwrap().into_inner();
-    let add = wire::ChangeRulesRequest {
-        add: vec![drawn.rule.clone()],
-        ..Default::default()
-    };
-    access.change_rules(add).await.unwrap();
+    world.add_rule(&drawn.rule).await;
     drawn
 }
 

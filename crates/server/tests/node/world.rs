@@ -11,6 +11,7 @@ use conclave_env::mem::{MemClock, MemEntropy, MemHsm, MemNetwork, MemStorage};
 use conclave_env::{Env, Expect, Hsm, Network as _, RemoteIdentity, StoreError};
 use conclave_proto::v1::access_service_client::AccessServiceClient;
 use conclave_proto::v1::audit_service_client::AuditServiceClient;
+use conclave_proto::v1::cluster_service_client::ClusterServiceClient;
 use conclave_proto::v1::crypto_service_client::CryptoServiceClient;
 use conclave_proto::v1::custody_service_client::CustodyServiceClient;
 use conclave_proto::v1::key_service_client::KeyServiceClient;
@@ -175,6 +176,18 @@ impl World {
         self.node.take().unwrap().shutdown().await;
     }
 
+    pub(crate) async fn restart(&mut self) {
+        self.stop().await;
+        self.run().await;
+    }
+
+    /// Like [`Self::run`], and then two custodians unseal the node.
+    pub(crate) async fn run_unsealed(&mut self) {
+        self.run().await;
+        self.submit(0).await.unwrap();
+        self.submit(1).await.unwrap();
+    }
+
     /// A world whose node is unsealed, where `app` may use keyring `demo` and `demo/first` exists.
     pub(crate) async fn unsealed() -> Self {
         Self::start().await.unseal().await
@@ -208,9 +221,20 @@ impl World {
         world
     }
 
+    pub(crate) async fn status(&self) -> wire::NodeStatus {
+        let mut cluster = ClusterServiceClient::new(self.channel("admin"));
+        let status = cluster.status(wire::ClusterStatusRequest::default()).await;
+        status.unwrap().into_inner()
+    }
+
     pub(crate) async fn grant(&self, principal: &str, keyring: &str) {
+        let rule = format!("allow {principal} user on {keyring}");
+        self.add_rule(&rule).await;
+    }
+
+    pub(crate) async fn add_rule(&self, rule: &str) {
         let request = wire::ChangeRulesRequest {
-            add: vec![format!("allow {principal} user on {keyring}")],
+            add: vec![rule.to_owned()],
             ..Default::default()
         };
         self.access("admin").change_rules(request).await.unwrap();
