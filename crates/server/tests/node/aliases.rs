@@ -1,5 +1,6 @@
 //! Aliases: keys are used by other names, and these names move to other keys.
 
+use crate::keys::Step;
 use crate::world::{World, reason};
 use conclave_proto::v1 as wire;
 use futures::future::join_all;
@@ -35,14 +36,6 @@ async fn delete(world: &World, alias: &str) -> Result<String, Status> {
     };
     let answer = world.keys("admin").delete_alias(request).await?;
     Ok(answer.into_inner().key)
-}
-
-async fn get(world: &World, name: &str) -> Result<wire::Key, Status> {
-    let request = wire::GetKeyRequest {
-        name: name.to_owned(),
-        ..wire::GetKeyRequest::default()
-    };
-    Ok(world.keys("app").get_key(request).await?.into_inner())
 }
 
 async fn list(
@@ -111,7 +104,7 @@ async fn a_key_is_used_by_its_alias() {
             ("Decrypt", "demo/first", ""),
         ]
     );
-    let key = get(&world, "demo/current").await.unwrap();
+    let key = world.get_key("app", "demo/current").await.unwrap();
     assert_eq!(key.name, "demo/first");
     assert_eq!(key.aliases, ["demo/current"]);
     assert_eq!(key.versions[0].uses, 4);
@@ -167,7 +160,7 @@ async fn what_was_encrypted_by_an_alias_opens_after_it_moved() {
         .unwrap_err();
     assert_eq!(reason(&refused), "KEY_NOT_FOUND");
     assert_eq!(
-        reason(&get(&world, "demo/current").await.unwrap_err()),
+        reason(&world.get_key("app", "demo/current").await.unwrap_err()),
         "KEY_NOT_FOUND"
     );
 }
@@ -233,12 +226,7 @@ fn check(cases: impl IntoIterator<Item = Refused>) {
 
 async fn world_of_bad_aliases() -> World {
     let world = two_keys().await;
-    let mac = wire::CreateKeyRequest {
-        name: "demo/mac".to_owned(),
-        algorithm: wire::Algorithm::HmacSha256.into(),
-        ..wire::CreateKeyRequest::default()
-    };
-    world.keys("admin").create_key(mac).await.unwrap();
+    world.add_key("demo/mac", wire::Algorithm::HmacSha256).await;
     world.create("other/key", wire::Protection::Software).await;
     world
 }
@@ -296,48 +284,26 @@ async fn bad_aliases_change_nothing() {
 #[tokio::test]
 async fn keys_are_changed_by_their_own_names() {
     let world = two_keys().await;
-    let name = "demo/current".to_owned();
-    let step = wire::TransitionRequest {
-        name: name.clone(),
-        ..wire::TransitionRequest::default()
-    };
+    let name = "demo/current";
     let rotate = wire::RotateKeyRequest {
-        name: name.clone(),
+        name: name.to_owned(),
         ..wire::RotateKeyRequest::default()
     };
-    let destroy = wire::ScheduleKeyDestructionRequest {
-        name: name.clone(),
-        ..wire::ScheduleKeyDestructionRequest::default()
-    };
-    let shadow = wire::CreateKeyRequest {
-        name: name.clone(),
-        ..wire::CreateKeyRequest::default()
-    };
-    let mut keys = world.keys("admin");
-    let none = |answer: Result<tonic::Response<wire::Key>, Status>| answer.map(|_| ());
+    let rotated = world.keys("admin").rotate_key(rotate).await;
+    let suspended = world.step(name, Step::Suspend).await;
+    let destroyed = world.step(name, Step::Destroy(0)).await;
+    let shadow = world.make_key(
+        name,
+        wire::Algorithm::Unspecified,
+        wire::Protection::Unspecified,
+    );
     check([
-        (
-            none(keys.suspend_key(step).await),
-            "NAMED_BY_ALIAS",
-            "demo/first",
-        ),
-        (
-            none(keys.rotate_key(rotate).await),
-            "NAMED_BY_ALIAS",
-            "demo/first",
-        ),
-        (
-            none(keys.schedule_key_destruction(destroy).await),
-            "NAMED_BY_ALIAS",
-            "demo/first",
-        ),
-        (
-            none(keys.create_key(shadow).await),
-            "ALIAS_EXISTS",
-            "demo/first",
-        ),
+        (rotated.map(drop), "NAMED_BY_ALIAS", "demo/first"),
+        (suspended.map(drop), "NAMED_BY_ALIAS", "demo/first"),
+        (destroyed.map(drop), "NAMED_BY_ALIAS", "demo/first"),
+        (shadow.await.map(drop), "ALIAS_EXISTS", "demo/first"),
     ]);
-    let key = get(&world, &name).await.unwrap();
+    let key = world.get_key("app", name).await.unwrap();
     assert_eq!(
         (key.state, key.primary_version),
         (wire::KeyState::Active.into(), 1)

@@ -1,16 +1,12 @@
 //! Registered data keys, as their users see them, and what the node does for them by itself.
 
+use crate::keys::{DAY_MS, Step, pairs};
 use crate::world::{World, eventually, reason};
 use conclave_proto::v1 as wire;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
 
 const KEY: &str = "demo/first";
-
-fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-    pairs.iter().map(own).collect()
-}
 
 fn drawing(request: u8) -> wire::GenerateDataKeyRequest {
     wire::GenerateDataKeyRequest {
@@ -354,13 +350,7 @@ async fn a_compromised_version_is_left_first() {
     let world = World::unsealed().await;
     policy(&world, true, false).await;
     let drawn = register(&world, KEY).await;
-    let request = wire::TransitionRequest {
-        name: KEY.to_owned(),
-        version: 1,
-        ..wire::TransitionRequest::default()
-    };
-    let mut keys = world.keys("admin");
-    keys.mark_key_compromised(request).await.unwrap();
+    world.step_version(KEY, 1, Step::Compromise).await.unwrap();
     let refused = open(&world, &drawn.data_key_id, &[]).await.unwrap_err();
     assert_eq!(refusal(&refused).1, "KEY_COMPROMISED");
     world.rotate(KEY).await;
@@ -377,27 +367,15 @@ async fn what_wraps_data_keys_is_not_destroyed() {
     let world = World::unsealed().await;
     policy(&world, true, false).await;
     register(&world, KEY).await;
-    world.clock.advance_ms(8 * 86_400_000);
+    world.clock.advance_ms(8 * DAY_MS);
     world.rotate(KEY).await;
-    let which = wire::TransitionRequest {
-        name: KEY.to_owned(),
-        version: 1,
-        ..wire::TransitionRequest::default()
-    };
-    world.keys("admin").deactivate_key(which).await.unwrap();
-    let mut request = wire::ScheduleKeyDestructionRequest {
-        name: KEY.to_owned(),
-        version: 1,
-        ..wire::ScheduleKeyDestructionRequest::default()
-    };
-    let mut keys = world.keys("admin");
-    let refused = keys.schedule_key_destruction(request.clone()).await;
-    let refused = refused.unwrap_err();
+    let step = async |step| world.step_version(KEY, 1, step).await;
+    step(Step::Deactivate).await.unwrap();
+    let refused = step(Step::Destroy(0)).await.unwrap_err();
     let left = (Code::FailedPrecondition, "DATA_KEYS_LEFT".to_owned());
     assert_eq!(refusal(&refused), left);
     assert!(refused.message().contains("wraps 1 registered data keys"));
-    request.force = true;
-    keys.schedule_key_destruction(request).await.unwrap();
+    step(Step::ForceDestroy(0)).await.unwrap();
 }
 
 /// A data key that was changed on the disk is found, and does not keep the others from being re-wrapped.

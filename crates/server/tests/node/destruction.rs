@@ -1,44 +1,9 @@
 //! The destruction of a key, as its users see it, and what the node does for it by itself.
 
-use crate::world::{World, eventually, reason};
+use crate::keys::{DAY_MS, Step};
+use crate::world::{World, reason};
 use conclave_proto::v1 as wire;
-use tonic::{Code, Status};
-
-pub(crate) const DAY_MS: u64 = 86_400_000;
-
-pub(crate) async fn step(world: &World, name: &str, what: &str) -> Result<wire::Key, Status> {
-    let request = wire::TransitionRequest {
-        name: name.to_owned(),
-        ..wire::TransitionRequest::default()
-    };
-    let mut keys = world.keys("admin");
-    let answer = match what {
-        "deactivate" => keys.deactivate_key(request).await,
-        "cancel" => keys.cancel_key_destruction(request).await,
-        "enable" => keys.enable_key(request).await,
-        _ => unreachable!("{what}"),
-    };
-    Ok(answer?.into_inner())
-}
-
-pub(crate) async fn destroy(
-    world: &World,
-    name: &str,
-    days: i64,
-    force: bool,
-) -> Result<wire::Key, Status> {
-    let request = wire::ScheduleKeyDestructionRequest {
-        name: name.to_owned(),
-        waiting_period: (days != 0).then_some(prost_types::Duration {
-            seconds: days * 86_400,
-            nanos: 0,
-        }),
-        force,
-        ..wire::ScheduleKeyDestructionRequest::default()
-    };
-    let answer = world.keys("admin").schedule_key_destruction(request).await;
-    Ok(answer?.into_inner())
-}
+use tonic::Code;
 
 /// A piece of a key's wrapped material, as the state has it on disk.
 fn material(world: &World, key: &wire::Key) -> Vec<u8> {
@@ -51,11 +16,6 @@ fn material(world: &World, key: &wire::Key) -> Vec<u8> {
     row[row.len() - 24..].to_vec()
 }
 
-pub(crate) async fn is_destroyed(world: &World, name: &str) -> bool {
-    let destruction = world.key(name).await.destruction;
-    destruction.is_some_and(|it| it.erased_by_nodes == [1])
-}
-
 #[tokio::test]
 async fn what_is_in_use_is_not_destroyed() {
     let world = World::unsealed().await;
@@ -66,14 +26,17 @@ async fn what_is_in_use_is_not_destroyed() {
         (key.versions[0].uses, key.versions[0].last_used_at.is_some()),
         (1, true)
     );
-    let in_use = destroy(&world, name, 30, false).await.unwrap_err();
+    let in_use = world.step(name, Step::Destroy(30)).await.unwrap_err();
     assert_eq!(
         (in_use.code(), reason(&in_use).as_str()),
         (Code::FailedPrecondition, "KEY_IN_USE")
     );
     assert!(in_use.message().contains("--force"), "{}", in_use.message());
     for days in [-1, 91] {
-        let wrong = destroy(&world, name, days, true).await.unwrap_err();
+        let wrong = world
+            .step(name, Step::ForceDestroy(days))
+            .await
+            .unwrap_err();
         assert_eq!(wrong.code(), Code::InvalidArgument, "{days}");
         assert!(
             wrong.message().contains("waiting_period"),
@@ -82,26 +45,26 @@ async fn what_is_in_use_is_not_destroyed() {
         );
     }
     world.clock.advance_ms(7 * DAY_MS);
-    destroy(&world, name, 1, false).await.unwrap();
+    world.step(name, Step::Destroy(1)).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_destruction_is_called_off() {
     let world = World::unsealed().await;
     let name = "demo/first";
-    step(&world, name, "deactivate").await.unwrap();
+    world.step(name, Step::Deactivate).await.unwrap();
     // The default is thirty days.
-    let scheduled = destroy(&world, name, 0, false).await.unwrap();
+    let scheduled = world.step(name, Step::Destroy(0)).await.unwrap();
     let end = scheduled.destruction.unwrap();
     assert_eq!(scheduled.state, i32::from(wire::KeyState::DestroyScheduled));
     assert_eq!(
         (end.done_by_record, end.erased_by_nodes.len(), end.nodes),
         (None, 0, 1)
     );
-    let cancelled = step(&world, name, "cancel").await.unwrap();
+    let cancelled = world.step(name, Step::Cancel).await.unwrap();
     assert_eq!(cancelled.state, i32::from(wire::KeyState::Deactivated));
     assert_eq!(cancelled.destruction, None);
-    let cancel = step(&world, name, "cancel").await.unwrap_err();
+    let cancel = world.step(name, Step::Cancel).await.unwrap_err();
     assert!(
         cancel
             .message()
@@ -114,12 +77,12 @@ async fn a_key_decrypts_again_after_its_destruction_is_cancelled() {
     let world = World::unsealed().await;
     let name = "demo/first";
     let sealed = world.encrypt("app", name, b"x").await.unwrap();
-    destroy(&world, name, 1, true).await.unwrap();
-    let cancelled = step(&world, name, "cancel").await.unwrap();
+    world.step(name, Step::ForceDestroy(1)).await.unwrap();
+    let cancelled = world.step(name, Step::Cancel).await.unwrap();
     assert_eq!(cancelled.state(), wire::KeyState::Disabled);
     let refused = world.decrypt("app", &sealed).await.unwrap_err();
     assert_eq!(reason(&refused), "KEY_STATE");
-    step(&world, name, "enable").await.unwrap();
+    world.step(name, Step::Enable).await.unwrap();
     assert_eq!(world.decrypt("app", &sealed).await.unwrap(), b"x");
 }
 
@@ -129,15 +92,12 @@ async fn a_key_is_destroyed_at_its_date_and_erased() {
     let name = "demo/first";
     let sealed = world.encrypt("app", name, b"x").await.unwrap();
     let key = world.key(name).await;
-    step(&world, name, "deactivate").await.unwrap();
+    world.step(name, Step::Deactivate).await.unwrap();
     let material = material(&world, &key);
-    destroy(&world, name, 1, true).await.unwrap();
+    world.step(name, Step::ForceDestroy(1)).await.unwrap();
     assert!(world.storage.find(&material).is_some());
     world.clock.advance_ms(DAY_MS);
-    eventually("it is destroyed and erased", async || {
-        is_destroyed(&world, name).await
-    })
-    .await;
+    world.wait_until_erased(name).await;
     assert_eq!(world.storage.find(&material), None);
     let gone = world.key(name).await;
     let end = gone.destruction.unwrap();
@@ -175,15 +135,12 @@ async fn a_sealed_node_destroys_and_erases() {
     let mut world = World::unsealed().await;
     let name = "demo/first";
     let material = material(&world, &world.key(name).await);
-    step(&world, name, "deactivate").await.unwrap();
-    destroy(&world, name, 1, false).await.unwrap();
+    world.step(name, Step::Deactivate).await.unwrap();
+    world.step(name, Step::Destroy(1)).await.unwrap();
     world.stop().await;
     world.clock.advance_ms(DAY_MS);
     world.run().await;
-    eventually("it is destroyed and erased", async || {
-        is_destroyed(&world, name).await
-    })
-    .await;
+    world.wait_until_erased(name).await;
     assert_eq!(world.storage.find(&material), None);
     let sealed = world.encrypt("app", name, b"x").await.unwrap_err();
     assert_eq!(reason(&sealed), "NODE_SEALED");

@@ -1,16 +1,9 @@
 //! Keys are labelled, filtered and paged through.
 
+use crate::keys::pairs;
 use crate::world::{World, reason};
 use conclave_proto::v1 as wire;
-use std::collections::BTreeMap;
 use tonic::{Code, Status};
-
-fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    let owned = pairs
-        .iter()
-        .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-    owned.collect()
-}
 
 async fn label(
     world: &World,

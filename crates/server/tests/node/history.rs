@@ -1,10 +1,9 @@
 //! The history of a key, told from the audit log.
 
+use crate::keys::{DAY_MS, Step, transition};
 use crate::world::{World, eventually, reason};
 use conclave_proto::v1 as wire;
 use tonic::Status;
-
-const DAY_MS: u64 = 86_400_000;
 
 async fn page(
     world: &World,
@@ -30,20 +29,14 @@ fn told(page: &wire::GetKeyHistoryResponse) -> Vec<(&str, &str)> {
         .collect()
 }
 
-fn step(name: &str) -> wire::TransitionRequest {
-    wire::TransitionRequest {
-        name: name.to_owned(),
-        ..wire::TransitionRequest::default()
-    }
-}
-
 async fn live(world: &World, name: &str) {
     let mut keys = world.keys("admin");
     world.rotate(name).await;
-    keys.suspend_key(step(name)).await.unwrap();
-    keys.suspend_key(step(name)).await.unwrap_err();
-    world.keys("app").resume_key(step(name)).await.unwrap_err();
-    keys.resume_key(step(name)).await.unwrap();
+    world.step(name, Step::Suspend).await.unwrap();
+    world.step(name, Step::Suspend).await.unwrap_err();
+    let denied = world.keys("app").resume_key(transition(name, 0)).await;
+    denied.unwrap_err();
+    keys.resume_key(transition(name, 0)).await.unwrap();
     let label = wire::UpdateKeyLabelsRequest {
         name: name.to_owned(),
         set: [("team".to_owned(), "cards".to_owned())].into(),
@@ -65,18 +58,8 @@ async fn live(world: &World, name: &str) {
 }
 
 async fn destroy(world: &World, name: &str) {
-    let mut keys = world.keys("admin");
-    keys.deactivate_key(step(name)).await.unwrap();
-    let destroy = wire::ScheduleKeyDestructionRequest {
-        name: name.to_owned(),
-        waiting_period: Some(prost_types::Duration {
-            seconds: 86_400,
-            nanos: 0,
-        }),
-        force: true,
-        ..wire::ScheduleKeyDestructionRequest::default()
-    };
-    keys.schedule_key_destruction(destroy).await.unwrap();
+    world.step(name, Step::Deactivate).await.unwrap();
+    world.step(name, Step::ForceDestroy(1)).await.unwrap();
     world.clock.advance_ms(DAY_MS);
     eventually("it is erased", async || {
         let told = page(world, "app", of(name)).await.unwrap();
@@ -191,8 +174,7 @@ async fn a_story_is_for_those_who_may_see_the_key() {
     assert_eq!(reason(&refused), "PERMISSION_DENIED");
     let refused = page(&world, "app", of("demo/none")).await.unwrap_err();
     assert_eq!(reason(&refused), "KEY_NOT_FOUND");
-    let step = step("demo/first");
-    world.keys("admin").suspend_key(step).await.unwrap();
+    world.step("demo/first", Step::Suspend).await.unwrap();
     let one = wire::GetKeyHistoryRequest {
         page_size: 1,
         ..of("demo/first")

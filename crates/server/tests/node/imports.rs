@@ -1,7 +1,7 @@
 //! Users import their own key material by an import job, and export the material of exportable keys.
 
-use crate::destruction::{DAY_MS, destroy, is_destroyed, step};
-use crate::world::{World, eventually, reason};
+use crate::keys::{DAY_MS, Step};
+use crate::world::{World, reason};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey, SigningKind};
 use conclave_crypto::{KeyMaterial, OaepHash, PrivateMaterial, PublicKey, RsaSize, rsa_aes};
@@ -167,13 +167,9 @@ async fn a_signing_key_comes_in_and_goes_out_again() {
     let target = new_key(KEY, wire::Algorithm::EcdsaP256);
     let wrapped = wrap(&job, outside.expose());
     import(&world, &job, wrapped, target).await.unwrap();
-    let request = wire::GetPublicKeyRequest {
-        name: KEY.to_owned(),
-        ..wire::GetPublicKeyRequest::default()
-    };
-    let public = world.keys("app").get_public_key(request).await.unwrap();
+    let public = world.public_key(KEY).await;
     let signing = SigningKey::new(kind, &stored).ok().unwrap();
-    assert_eq!(public.into_inner().der, signing.public_key().spki());
+    assert_eq!(public.der, signing.public_key().spki());
 
     let (private, spki) = recipient();
     let out = export(&world, "admin", KEY, To::PublicKey(spki))
@@ -283,11 +279,7 @@ async fn what_does_not_fit_is_refused_and_the_job_stays_good() {
     let seconds = 7 * 86_400 + 1;
     let refused = self::job(&world, seconds).await.unwrap_err();
     assert!(refused.message().contains("10 minutes to 7 days"));
-    let key = wire::GetKeyRequest {
-        name: KEY.to_owned(),
-        ..wire::GetKeyRequest::default()
-    };
-    let missing = world.keys("admin").get_key(key).await.unwrap_err();
+    let missing = world.get_key("admin", KEY).await.unwrap_err();
     assert_eq!(missing.code(), Code::NotFound, "nothing was made");
 
     // The job can be used until its time is up, to the millisecond.
@@ -412,13 +404,10 @@ async fn with_an_imported_key_goes_that_of_its_job() {
     )
     .await
     .unwrap();
-    step(&world, KEY, "deactivate").await.unwrap();
-    destroy(&world, KEY, 1, true).await.unwrap();
+    world.step(KEY, Step::Deactivate).await.unwrap();
+    world.step(KEY, Step::ForceDestroy(1)).await.unwrap();
     assert!(world.storage.find(&piece).is_some());
     world.clock.advance_ms(DAY_MS);
-    eventually("it is destroyed and erased", async || {
-        is_destroyed(&world, KEY).await
-    })
-    .await;
+    world.wait_until_erased(KEY).await;
     assert_eq!(world.storage.find(&piece), None);
 }

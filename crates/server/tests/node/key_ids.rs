@@ -1,19 +1,12 @@
 //! Keys that callers name by their ids.
 
+use crate::keys::Step;
 use crate::world::{World, assert_refused};
 use conclave_proto::v1 as wire;
-use tonic::{Code, Status};
-
-async fn get(world: &World, principal: &str, name: &str) -> Result<wire::Key, Status> {
-    let request = wire::GetKeyRequest {
-        name: name.to_owned(),
-        ..Default::default()
-    };
-    Ok(world.keys(principal).get_key(request).await?.into_inner())
-}
+use tonic::Code;
 
 async fn id_of(world: &World, name: &str) -> String {
-    hex::encode(get(world, "admin", name).await.unwrap().key_id)
+    hex::encode(world.key(name).await.key_id)
 }
 
 #[tokio::test]
@@ -22,7 +15,7 @@ async fn an_id_reads_uses_and_changes_its_key() {
     let id = id_of(&world, "demo/first").await;
     let uuid = [&id[..8], &id[8..12], &id[12..16], &id[16..20], &id[20..]].join("-");
     for text in [&id, &uuid, &uuid.to_uppercase()] {
-        assert_eq!(get(&world, "app", text).await.unwrap().name, "demo/first");
+        assert_eq!(world.get_key("app", text).await.unwrap().name, "demo/first");
     }
     let request = wire::EncryptRequest {
         key: uuid.clone(),
@@ -32,18 +25,14 @@ async fn an_id_reads_uses_and_changes_its_key() {
     assert_eq!(hex::encode(&encrypted.get_ref().key_id), id);
     assert_eq!(world.log().await.pop().unwrap().key, "demo/first");
 
-    let request = wire::TransitionRequest {
-        name: uuid,
-        ..Default::default()
-    };
-    world.keys("admin").suspend_key(request).await.unwrap();
+    world.step(&uuid, Step::Suspend).await.unwrap();
     let refused = world.encrypt("app", &id, b"x").await;
     assert_refused(refused, Code::FailedPrecondition, "KEY_STATE");
 
-    let unknown = get(&world, "app", &"0".repeat(32)).await;
+    let unknown = world.get_key("app", &"0".repeat(32)).await;
     assert_refused(unknown, Code::NotFound, "KEY_NOT_FOUND");
     for bad in [&id[1..], &format!("+{}", &id[1..]), &format!("{id}----")] {
-        let refused = get(&world, "app", bad).await;
+        let refused = world.get_key("app", bad).await;
         assert_refused(refused, Code::InvalidArgument, "INVALID_REQUEST");
     }
 }
@@ -71,7 +60,7 @@ async fn an_id_does_not_reveal_the_name_of_a_foreign_key() {
         name: id.clone(),
     };
     for refused in [
-        get(&world, "app", &id).await.unwrap_err(),
+        world.get_key("app", &id).await.unwrap_err(),
         world.encrypt("app", &id, b"x").await.unwrap_err(),
         world.crypto("app").decrypt(decrypt).await.unwrap_err(),
         world.keys("app").create_alias(alias).await.unwrap_err(),

@@ -66,11 +66,7 @@ async fn own_material_is_registered_once_and_rewrapped() {
         assert_refused(refused, Code::InvalidArgument, "INVALID_REQUEST");
     }
 
-    let rotate = wire::RotateKeyRequest {
-        request_id: Vec::new(),
-        name: KEY.to_owned(),
-    };
-    world.keys("admin").rotate_key(rotate).await.unwrap();
+    world.rotate(KEY).await;
     eventually("re-wrapped", async || open(&world, &id).await.version == 2).await;
     assert_eq!(open(&world, &id).await.plaintext, material);
 }
@@ -89,11 +85,7 @@ async fn long_data_keys_make_no_long_entry_when_they_are_rewrapped() {
     for request in 0..20 {
         register(&world, request, &[7; 4_096]).await.unwrap();
     }
-    let rotate = wire::RotateKeyRequest {
-        request_id: Vec::new(),
-        name: KEY.to_owned(),
-    };
-    world.keys("admin").rotate_key(rotate).await.unwrap();
+    world.rotate(KEY).await;
     eventually("three commands re-wrap them", async || {
         let log = world.log().await;
         log.iter()

@@ -1,7 +1,7 @@
 //! Proofs of the audit log's records, and certificates of destruction.
 
-use crate::destruction::{DAY_MS, destroy, is_destroyed, step};
-use crate::world::{World, eventually, reason};
+use crate::keys::{DAY_MS, Step};
+use crate::world::{World, reason};
 use conclave_core::audit::root_by_path;
 use conclave_crypto::audit::verify_checkpoint;
 use conclave_proto::store::v1::AuditRecord;
@@ -117,13 +117,10 @@ async fn a_destruction_is_certified() {
             (Code::FailedPrecondition, "NOT_DESTROYED")
         );
     }
-    step(&world, name, "deactivate").await.unwrap();
-    destroy(&world, name, 1, true).await.unwrap();
+    world.step(name, Step::Deactivate).await.unwrap();
+    world.step(name, Step::ForceDestroy(1)).await.unwrap();
     world.clock.advance_ms(DAY_MS);
-    eventually("it is destroyed and erased", async || {
-        is_destroyed(&world, name).await
-    })
-    .await;
+    world.wait_until_erased(name).await;
     for (who, version) in [("admin", 0), ("app", 1)] {
         let it = certificate(&world, who, name, version).await.unwrap();
         assert_eq!((it.name.as_str(), it.version), (name, version));

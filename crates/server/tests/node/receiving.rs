@@ -1,5 +1,6 @@
 //! Keys that open what others made with the public half.
 
+use crate::keys::Step;
 use crate::shared_secrets::{derive, peer};
 use crate::world::{World, assert_refused};
 use conclave_crypto::PublicKey;
@@ -49,22 +50,6 @@ async fn decapsulate(
         ..wire::DecapsulateRequest::default()
     };
     Ok(world.crypto("app").decapsulate(request).await?.into_inner())
-}
-
-async fn step(world: &World, name: &str, to: wire::KeyState) {
-    let request = wire::TransitionRequest {
-        name: name.to_owned(),
-        ..wire::TransitionRequest::default()
-    };
-    let mut keys = world.keys("admin");
-    let done = if to == wire::KeyState::Suspended {
-        keys.suspend_key(request).await
-    } else if to == wire::KeyState::Compromised {
-        keys.mark_key_compromised(request).await
-    } else {
-        keys.deactivate_key(request).await
-    };
-    done.unwrap();
 }
 
 #[tokio::test]
@@ -274,7 +259,7 @@ async fn states_allow_what_is_processing() {
     let theirs = peer(AgreementKind::X25519, 7).public_key().spki();
     let secret = derive(&world, x, &theirs).await.unwrap().shared_secret;
     for name in [rsa, x] {
-        step(&world, name, wire::KeyState::Suspended).await;
+        world.step(name, Step::Suspend).await.unwrap();
     }
     let opened = decrypt(&world, to_decrypt(rsa, &blob, b"")).await.unwrap();
     assert_eq!(opened.plaintext, b"canary");
@@ -282,8 +267,8 @@ async fn states_allow_what_is_processing() {
         derive(&world, x, &theirs).await.unwrap().shared_secret,
         secret
     );
-    step(&world, rsa, wire::KeyState::Compromised).await;
-    step(&world, x, wire::KeyState::Deactivated).await;
+    world.step(rsa, Step::Compromise).await.unwrap();
+    world.step(x, Step::Deactivate).await.unwrap();
     let answer = decrypt(&world, to_decrypt(rsa, &blob, b"")).await;
     assert_refused(answer, Code::PermissionDenied, "KEY_COMPROMISED");
     let answer = derive(&world, x, &theirs).await;

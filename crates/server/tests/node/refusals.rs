@@ -1,5 +1,6 @@
 //! Refusals in the audit log.
 
+use crate::keys::transition;
 use crate::world::{World, reason};
 use conclave_proto::v1 as wire;
 use conclave_server::limits::REFUSALS_ALONE_MAX;
@@ -72,12 +73,7 @@ async fn refusals_do_not_fill_the_log() {
                 };
                 keys.create_key(request).await.map(drop)
             } else {
-                let request = wire::TransitionRequest {
-                    name,
-                    version: number,
-                    ..wire::TransitionRequest::default()
-                };
-                keys.suspend_key(request).await.map(drop)
+                keys.suspend_key(transition(&name, number)).await.map(drop)
             }
         }
     });

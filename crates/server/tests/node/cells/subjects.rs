@@ -3,24 +3,24 @@
 
 use super::calls::MESSAGE;
 use super::spec::{Outcome, creation, row_of};
+use crate::keys::{DAY_MS, Step};
+use crate::shared_secrets::peer;
 use crate::world::{World, eventually, reason};
 use conclave_core::{Algorithm, KeyState, Protection, Purpose};
-use conclave_crypto::agree::{self, AgreementKey, AgreementKind};
+use conclave_crypto::agree::AgreementKind;
 use conclave_crypto::kem::EncapsulationKey;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{OaepHash, PublicKey};
 use conclave_proto::v1::{self as wire, sign_request};
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
-use tonic::{Response, Status};
+use tonic::Status;
 
 /// A key that is always ACTIVE. Messages are re-encrypted from this key to others, and from others to this key.
 pub(super) const TARGET: &str = "demo/first";
 
 /// A large RSA key takes some seconds on a busy machine, and a call may take twenty at most.
 const CREATED_AT_ONCE: usize = 2;
-const DAY: i64 = 86_400;
-const DAY_MS: u64 = 86_400_000;
 
 /// The states of a version, in an order in which a version can have all of them. A version is never `PRE_ACTIVE`. A DEACTIVATED
 /// version never becomes COMPROMISED, nor the other way round, so DEACTIVATED needs other keys.
@@ -181,9 +181,7 @@ impl Subject {
         } else {
             AgreementKind::X25519
         };
-        let private = agree::generate(kind, &[5; 32]).ok().unwrap();
-        let key = AgreementKey::new(kind, &private).ok().unwrap();
-        key.public_key().spki()
+        peer(kind, 5).public_key().spki()
     }
 
     async fn prove(&self, world: &World, version: u32) -> Vec<u8> {
@@ -219,7 +217,7 @@ impl Subject {
             KeyState::Disabled => self.step(world, 0, Step::Disable).await,
             KeyState::Deactivated => self.step(world, 0, Step::Deactivate).await,
             KeyState::Compromised => self.step(world, 0, Step::Compromise).await,
-            KeyState::DestroyScheduled => self.step(world, 0, Step::Destroy(90)).await,
+            KeyState::DestroyScheduled => self.step(world, 0, Step::ForceDestroy(90)).await,
         }
     }
 
@@ -228,7 +226,7 @@ impl Subject {
         if self.state == KeyState::Destroyed {
             if to == KeyState::Destroyed {
                 self.step(world, 0, Step::Deactivate).await;
-                self.step(world, 0, Step::Destroy(1)).await;
+                self.step(world, 0, Step::ForceDestroy(1)).await;
             }
             return;
         }
@@ -236,7 +234,7 @@ impl Subject {
             KeyState::PreActive | KeyState::Active => return,
             KeyState::Suspended => Step::Suspend,
             KeyState::Compromised => Step::Compromise,
-            KeyState::DestroyScheduled | KeyState::Destroyed => Step::Destroy(1),
+            KeyState::DestroyScheduled | KeyState::Destroyed => Step::ForceDestroy(1),
             KeyState::Disabled => Step::Cancel,
             KeyState::Deactivated => Step::Deactivate,
         };
@@ -244,58 +242,16 @@ impl Subject {
     }
 
     async fn step(&self, world: &World, version: u32, step: Step) {
-        let mut keys = world.keys("admin");
-        let name = self.name.clone();
-        let request = wire::TransitionRequest {
-            name: name.clone(),
-            version,
-            ..wire::TransitionRequest::default()
-        };
-        let done: Result<Response<wire::Key>, Status> = match step {
-            Step::Suspend => keys.suspend_key(request).await,
-            Step::Disable => keys.disable_key(request).await,
-            Step::Deactivate => keys.deactivate_key(request).await,
-            Step::Compromise => keys.mark_key_compromised(request).await,
-            Step::Cancel => keys.cancel_key_destruction(request).await,
-            Step::Destroy(days) => {
-                let request = wire::ScheduleKeyDestructionRequest {
-                    name,
-                    version,
-                    waiting_period: Some(prost_types::Duration {
-                        seconds: days * DAY,
-                        nanos: 0,
-                    }),
-                    force: true,
-                    ..wire::ScheduleKeyDestructionRequest::default()
-                };
-                keys.schedule_key_destruction(request).await
-            }
-        };
-        done.unwrap();
+        world.step_version(&self.name, version, step).await.unwrap();
     }
 
     /// Whether the key and its version 1 are in the expected states.
     pub(super) async fn is_in(&self, world: &World, version: KeyState) -> bool {
-        let request = wire::GetKeyRequest {
-            name: self.name.clone(),
-            ..wire::GetKeyRequest::default()
-        };
-        let key = world.keys("admin").get_key(request).await.unwrap();
-        let key = key.into_inner();
+        let key = world.key(&self.name).await;
         let named = |state: i32| wire::KeyState::try_from(state).unwrap().as_str_name();
         let is = |found: i32, state: KeyState| named(found) == format!("KEY_STATE_{state}");
         is(key.state, self.state) && is(key.versions[0].state, version)
     }
-}
-
-enum Step {
-    Suspend,
-    Disable,
-    Deactivate,
-    Compromise,
-    Cancel,
-    /// After this many days.
-    Destroy(i64),
 }
 
 fn wire_algorithm(algorithm: Algorithm) -> wire::Algorithm {
@@ -311,12 +267,8 @@ pub(super) async fn target(world: &World) -> Subject {
         rotated: false,
         samples: Samples::default(),
     };
-    let request = wire::GetKeyRequest {
-        name: TARGET.to_owned(),
-        ..wire::GetKeyRequest::default()
-    };
-    let key = world.keys("admin").get_key(request).await.unwrap();
-    subject.make_samples(world, &key.into_inner().key_id).await;
+    let key = world.key(TARGET).await;
+    subject.make_samples(world, &key.key_id).await;
     subject
 }
 
