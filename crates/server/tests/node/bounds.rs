@@ -1,6 +1,7 @@
 //! What one caller can take from the others: places for calls, and turns at the log and the HSM.
 
 use crate::pair_hsm::{Draws, PairHsm};
+use crate::receiving::to_decrypt;
 use crate::sessions::encryption;
 use crate::world::{World, reason};
 use conclave_env::mem::MemStorage;
@@ -15,9 +16,36 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
-use tonic::Request;
+use tonic::{Request, Status};
+
+/// A world whose HSM ends a call only when the test lets it.
+async fn with_slow_hsm() -> (World, Arc<Draws>) {
+    let calls = Arc::new(Draws {
+        begun: Semaphore::new(0),
+        may_end: Semaphore::new(0),
+    });
+    let world = World::unsealed_behind(|behind| PairHsm::held_up(behind, calls.clone())).await;
+    (world, calls)
+}
+
+/// Like [`with_slow_hsm`], with the key `demo/rsa` in the HSM.
+pub(crate) async fn with_slow_rsa_key() -> (World, Arc<Draws>) {
+    let (world, calls) = with_slow_hsm().await;
+    calls.may_end.add_permits(1);
+    let (algorithm, protection) = (wire::Algorithm::RsaOaep2048, wire::Protection::Hsm);
+    let made = world.make_key("demo/rsa", algorithm, protection).await;
+    made.unwrap();
+    calls.begun.acquire().await.unwrap().forget();
+    (world, calls)
+}
+
+/// Asks `demo/rsa` to decrypt bytes that are no ciphertext.
+pub(crate) fn spawn_decryption(world: &World, who: &str) -> JoinHandle<Status> {
+    let (mut crypto, request) = (world.crypto(who), to_decrypt("demo/rsa", &[0; 256], b""));
+    tokio::spawn(async move { crypto.asymmetric_decrypt(request).await.unwrap_err() })
+}
 
 /// Refused uses wait for their record for up to a second. A session has 256 of them under way, and a connection has 256
 /// sessions. The clock stands still until all of them wait.
@@ -100,29 +128,9 @@ async fn many_writes_and_uses_do_not_hold_up_others() {
 /// A principal has a few places at the HSM, and waits for them instead of being refused.
 #[tokio::test]
 async fn one_caller_does_not_fill_the_hsm() {
-    let calls = Arc::new(Draws {
-        begun: Semaphore::new(0),
-        may_end: Semaphore::new(1),
-    });
-    let world = World::unsealed_behind(|behind| PairHsm::held_up(behind, calls.clone())).await;
+    let (world, calls) = with_slow_rsa_key().await;
     world.grant("other", "demo").await;
-    let key = wire::CreateKeyRequest {
-        name: "demo/rsa".to_owned(),
-        algorithm: wire::Algorithm::RsaOaep2048.into(),
-        protection: wire::Protection::Hsm.into(),
-        ..wire::CreateKeyRequest::default()
-    };
-    world.keys("admin").create_key(key).await.unwrap();
-    calls.begun.acquire().await.unwrap().forget();
-    let decrypt = |who| {
-        let mut crypto = world.crypto(who);
-        let request = wire::AsymmetricDecryptRequest {
-            key: "demo/rsa".to_owned(),
-            ciphertext: vec![0; 256],
-            ..wire::AsymmetricDecryptRequest::default()
-        };
-        tokio::spawn(async move { crypto.asymmetric_decrypt(request).await.unwrap_err() })
-    };
+    let decrypt = |who| spawn_decryption(&world, who);
     let mut flood: Vec<_> = (0..50).map(|_| decrypt("app")).collect();
     let places = u32::try_from(HSM_PLACES_EACH / HSM_PLACES_LONG).unwrap();
     calls.begun.acquire_many(places).await.unwrap().forget();
@@ -140,11 +148,7 @@ async fn one_caller_does_not_fill_the_hsm() {
 async fn batches_of_one_caller_end_one_after_the_other() {
     const BATCHES: usize = 8;
     const ITEMS: usize = 2 * HSM_CALLS_AHEAD;
-    let calls = Arc::new(Draws {
-        begun: Semaphore::new(0),
-        may_end: Semaphore::new(0),
-    });
-    let world = World::unsealed_behind(|behind| PairHsm::held_up(behind, calls.clone())).await;
+    let (world, calls) = with_slow_hsm().await;
     let (algorithm, protection) = (wire::Algorithm::Ed25519, wire::Protection::Hsm);
     world
         .make_key("demo/ed", algorithm, protection)
@@ -178,12 +182,7 @@ async fn batches_of_one_caller_end_one_after_the_other() {
 /// again and again.
 #[tokio::test]
 async fn a_draw_that_nobody_waits_for_keeps_its_turn() {
-    let draws = Arc::new(Draws {
-        begun: Semaphore::new(0),
-        may_end: Semaphore::new(0),
-    });
-    let held_up = |behind| PairHsm::held_up(behind, draws.clone());
-    let world = World::unsealed_behind(held_up).await;
+    let (world, draws) = with_slow_hsm().await;
     let create = |name: &str, patience| {
         let key = wire::CreateKeyRequest {
             name: name.to_owned(),

@@ -49,14 +49,25 @@ fn new_key(name: &str, algorithm: wire::Algorithm) -> Target {
     })
 }
 
-async fn import(
+/// Each import gets its own request id.
+pub(crate) async fn import(
     world: &World,
     job: &wire::ImportJob,
     wrapped_key: Vec<u8>,
     target: Target,
 ) -> Result<wire::Key, Status> {
+    import_under(world, Vec::new(), job, wrapped_key, target).await
+}
+
+async fn import_under(
+    world: &World,
+    request_id: Vec<u8>,
+    job: &wire::ImportJob,
+    wrapped_key: Vec<u8>,
+    target: Target,
+) -> Result<wire::Key, Status> {
     let request = wire::ImportKeyRequest {
-        request_id: vec![3; 16],
+        request_id,
         import_job_id: job.import_job_id.clone(),
         wrapped_key,
         target: Some(target),
@@ -118,10 +129,11 @@ async fn a_key_comes_in_and_is_the_same_here() {
     let job = job(&world, 3_600).await.unwrap();
     let material = [7; 32];
     let wrapped = wrap(&job, &material);
-    let target = || new_key(KEY, wire::Algorithm::HmacSha256);
-    let key = import(&world, &job, wrapped.clone(), target())
-        .await
-        .unwrap();
+    let bring = async |request: u8, name: &str| {
+        let target = new_key(name, wire::Algorithm::HmacSha256);
+        import_under(&world, vec![request; 16], &job, wrapped.clone(), target).await
+    };
+    let key = bring(3, KEY).await.unwrap();
     assert!(key.versions[0].imported && key.exportable);
     // Python: hmac.new(b'\x07' * 32, b'a message', 'sha256').hexdigest()
     let own = conclave_crypto::mac::generate(
@@ -132,17 +144,9 @@ async fn a_key_comes_in_and_is_the_same_here() {
     assert_eq!(mac(&world, KEY).await, own.unwrap());
 
     // A repeated request gets the first answer. The job is used up for any other request.
-    let again = import(&world, &job, wrapped.clone(), target())
-        .await
-        .unwrap();
+    let again = bring(3, KEY).await.unwrap();
     assert_eq!(again.key_id, key.key_id);
-    let other = wire::ImportKeyRequest {
-        request_id: vec![4; 16],
-        import_job_id: job.import_job_id.clone(),
-        wrapped_key: wrapped,
-        target: Some(new_key("demo/other", wire::Algorithm::HmacSha256)),
-    };
-    let used = world.keys("admin").import_key(other).await.unwrap_err();
+    let used = bring(4, "demo/other").await.unwrap_err();
     assert_eq!(refusal(&used), failed("IMPORT_JOB_USED"));
     let request = wire::GetImportJobRequest {
         import_job_id: job.import_job_id,
@@ -227,16 +231,8 @@ async fn each_method_opens_its_own() {
             ..job.clone()
         };
         let bring = async |wrapped_key| {
-            let request = wire::ImportKeyRequest {
-                request_id: Vec::new(),
-                import_job_id: job.import_job_id.clone(),
-                wrapped_key,
-                target: Some(new_key(
-                    &format!("demo/by-{number}"),
-                    wire::Algorithm::Aes256Gcm,
-                )),
-            };
-            world.keys("admin").import_key(request).await
+            let target = new_key(&format!("demo/by-{number}"), wire::Algorithm::Aes256Gcm);
+            import(&world, &job, wrapped_key, target).await
         };
         let refused = bring(wrap(&by_other, &[7; 32])).await.unwrap_err();
         assert_eq!(reason(&refused), "WRAPPED_KEY_INVALID", "another hash");
@@ -283,14 +279,8 @@ async fn what_does_not_fit_is_refused_and_the_job_stays_good() {
     assert_eq!(missing.code(), Code::NotFound, "nothing was made");
 
     // The job can be used until its time is up, to the millisecond.
-    let request = wire::ImportKeyRequest {
-        request_id: vec![5; 16],
-        import_job_id: job.import_job_id.clone(),
-        wrapped_key: good,
-        target: Some(target()),
-    };
     world.clock.advance_ms(600_000);
-    let late = world.keys("admin").import_key(request).await.unwrap_err();
+    let late = import(&world, &job, good, target()).await.unwrap_err();
     let reasons = ["IMPORT_JOB_EXPIRED", "IMPORT_JOB_NOT_FOUND"];
     assert!(reasons.contains(&reason(&late).as_str()), "{late}");
 }
@@ -396,14 +386,8 @@ async fn with_an_imported_key_goes_that_of_its_job() {
     // From the middle of the wrapped private key, which is the longest part by far: random bytes that are nowhere else.
     let piece = row[row.len() / 2..][..24].to_vec();
     let wrapped = wrap(&job, &[7; 32]);
-    import(
-        &world,
-        &job,
-        wrapped,
-        new_key(KEY, wire::Algorithm::HmacSha256),
-    )
-    .await
-    .unwrap();
+    let target = new_key(KEY, wire::Algorithm::HmacSha256);
+    import(&world, &job, wrapped, target).await.unwrap();
     world.step(KEY, Step::Deactivate).await.unwrap();
     world.step(KEY, Step::ForceDestroy(1)).await.unwrap();
     assert!(world.storage.find(&piece).is_some());

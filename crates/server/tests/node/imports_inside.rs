@@ -1,6 +1,6 @@
 //! Users import key material that is unwrapped inside the HSM, so that no node ever has it in clear.
 
-use crate::imports::{failed, refusal, wrap};
+use crate::imports::{failed, import, refusal, wrap};
 use crate::pair_hsm::PairHsm;
 use crate::shared_secrets::{derive, peer};
 use crate::world::{World, reason};
@@ -44,23 +44,6 @@ fn new_key(algorithm: Algorithm, protection: Protection) -> Target {
         protection: protection.into(),
         ..wire::CreateKeyRequest::default()
     })
-}
-
-async fn import(
-    world: &World,
-    job: &wire::ImportJob,
-    wrapped_key: Vec<u8>,
-    target: Target,
-) -> Result<wire::Key, Status> {
-    let request = wire::ImportKeyRequest {
-        // Each import gets its own request id.
-        request_id: Vec::new(),
-        import_job_id: job.import_job_id.clone(),
-        wrapped_key,
-        target: Some(target),
-    };
-    let answer = world.keys("admin").import_key(request).await?;
-    Ok(answer.into_inner())
 }
 
 fn aes() -> Target {

@@ -1,13 +1,11 @@
 //! Sealing is for emergencies: nobody delays it, and no unseal that began earlier undoes it.
 
-use crate::pair_hsm::{Draws, PairHsm};
+use crate::bounds::{spawn_decryption, with_slow_rsa_key};
 use crate::world::{World, eventually, reason};
 use conclave_env::mem::MemStorage;
 use conclave_proto::v1 as wire;
 use conclave_server::limits::DEADLINE_MAX;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tonic::Request;
 
 /// Longer than any test.
@@ -77,30 +75,8 @@ async fn a_request_id_that_was_used_before_hides_no_seal() {
 /// Many uses may wait for their turn at the HSM or the cores when a node is sealed.
 #[tokio::test]
 async fn uses_that_wait_end_when_the_node_is_sealed() {
-    let calls = Arc::new(Draws {
-        begun: Semaphore::new(0),
-        may_end: Semaphore::new(1),
-    });
-    let world = World::unsealed_behind(|behind| PairHsm::held_up(behind, calls.clone())).await;
-    let key = wire::CreateKeyRequest {
-        name: "demo/rsa".to_owned(),
-        algorithm: wire::Algorithm::RsaOaep2048.into(),
-        protection: wire::Protection::Hsm.into(),
-        ..wire::CreateKeyRequest::default()
-    };
-    world.keys("admin").create_key(key).await.unwrap();
-    calls.begun.acquire().await.unwrap().forget();
-    let uses: Vec<_> = (0..50)
-        .map(|_| {
-            let mut crypto = world.crypto("app");
-            let request = wire::AsymmetricDecryptRequest {
-                key: "demo/rsa".to_owned(),
-                ciphertext: vec![0; 256],
-                ..wire::AsymmetricDecryptRequest::default()
-            };
-            tokio::spawn(async move { crypto.asymmetric_decrypt(request).await.unwrap_err() })
-        })
-        .collect();
+    let (world, calls) = with_slow_rsa_key().await;
+    let uses: Vec<_> = (0..50).map(|_| spawn_decryption(&world, "app")).collect();
     calls.begun.acquire().await.unwrap().forget();
     let mut bob = world.custody("bob");
     bob.seal(wire::SealRequest::default()).await.unwrap();
