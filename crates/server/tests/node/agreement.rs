@@ -1,6 +1,6 @@
 //! A node uses keys only by the state that most nodes have, whatever is on its own disk.
 
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_reason, eventually};
 use conclave_proto::v1 as wire;
 use conclave_raft::inspect::STATE_DATABASE;
 
@@ -40,12 +40,10 @@ async fn a_row_on_one_disk_gives_no_power() {
     victim.change_state(|batch| batch.put(RULES, forged.clone(), value));
     victim.run().await;
     for custodian in [0, 1] {
-        let refused = victim.submit(custodian).await.unwrap_err();
-        assert_eq!(reason(&refused), "STATE_DIFFERS", "{refused:?}");
+        assert_reason(victim.submit(custodian).await, "STATE_DIFFERS");
     }
     assert!(victim.status().await.state_fault.contains("of nodes 1, 2"));
-    let refused = victim.decrypt("eve", &secret).await.unwrap_err();
-    assert_eq!(reason(&refused), "NODE_SEALED");
+    assert_reason(victim.decrypt("eve", &secret).await, "NODE_SEALED");
 
     // Without the forged row, the node serves again.
     victim.stop().await;
@@ -53,6 +51,5 @@ async fn a_row_on_one_disk_gives_no_power() {
     victim.run_unsealed().await;
     assert_eq!(victim.status().await.state_fault, "");
     assert_eq!(victim.decrypt("app", &secret).await.unwrap(), b"secret");
-    let refused = victim.decrypt("eve", &secret).await.unwrap_err();
-    assert_eq!(reason(&refused), "PERMISSION_DENIED");
+    assert_reason(victim.decrypt("eve", &secret).await, "PERMISSION_DENIED");
 }

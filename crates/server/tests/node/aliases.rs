@@ -1,7 +1,7 @@
 //! Aliases: keys are used by other names, and these names move to other keys.
 
 use crate::keys::Step;
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_says};
 use conclave_proto::v1 as wire;
 use futures::future::join_all;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -121,12 +121,8 @@ async fn what_was_encrypted_by_an_alias_opens_after_it_moved() {
             .unwrap(),
         "demo/first"
     );
-    let refused = crypto
-        .decrypt(decrypt_as("demo/current", &blob))
-        .await
-        .unwrap_err();
-    assert_eq!(reason(&refused), "KEY_MISMATCH", "{refused}");
-    assert!(refused.message().contains("demo/first"), "{refused}");
+    let refused = crypto.decrypt(decrypt_as("demo/current", &blob)).await;
+    assert_says(refused, "KEY_MISMATCH", "demo/first");
     assert_eq!(
         world.decrypt("app", &blob).await.unwrap(),
         b"x",
@@ -154,15 +150,9 @@ async fn what_was_encrypted_by_an_alias_opens_after_it_moved() {
     );
 
     assert_eq!(delete(&world, "demo/current").await.unwrap(), "demo/second");
-    let refused = world
-        .encrypt("app", "demo/current", b"x")
-        .await
-        .unwrap_err();
-    assert_eq!(reason(&refused), "KEY_NOT_FOUND");
-    assert_eq!(
-        reason(&world.get_key("app", "demo/current").await.unwrap_err()),
-        "KEY_NOT_FOUND"
-    );
+    let refused = world.encrypt("app", "demo/current", b"x").await;
+    assert_reason(refused, "KEY_NOT_FOUND");
+    assert_reason(world.get_key("app", "demo/current").await, "KEY_NOT_FOUND");
 }
 
 /// P1: once a move is acknowledged, nothing that begins afterwards is encrypted under the earlier key.
@@ -218,9 +208,7 @@ type Refused = (Result<(), Status>, &'static str, &'static str);
 
 fn check(cases: impl IntoIterator<Item = Refused>) {
     for (answer, expected, text) in cases {
-        let refused = answer.unwrap_err();
-        assert_eq!(reason(&refused), expected, "{refused}");
-        assert!(refused.message().contains(text), "{refused} lacks {text:?}");
+        assert_says(answer, expected, text);
     }
 }
 
@@ -351,8 +339,8 @@ async fn aliases_are_listed_and_survive_a_restart() {
         page_token: token,
         ..by_key.clone()
     };
-    let refused = world.keys("app").list_aliases(mine).await.unwrap_err();
-    assert_eq!(reason(&refused), "PAGE_TOKEN_INVALID", "{refused}");
+    let refused = world.keys("app").list_aliases(mine).await;
+    assert_reason(refused, "PAGE_TOKEN_INVALID");
     let refused = world
         .keys("stranger")
         .list_aliases(by_key)

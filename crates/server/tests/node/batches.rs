@@ -1,6 +1,6 @@
 //! Batches: each item has its own result, and the audit log counts them.
 
-use crate::world::World;
+use crate::world::{World, assert_reason};
 use conclave_proto::v1 as wire;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
@@ -366,8 +366,7 @@ async fn messages_of_several_versions_are_moved_in_one_call() {
     for place in [0, 2, 4] {
         let (blob, under, number) = moved[place].clone().unwrap();
         assert_eq!((under.as_str(), number), ("demo/second", 1));
-        let refused = world.decrypt("app", &blob).await.unwrap_err();
-        assert_eq!(crate::world::reason(&refused), "CIPHERTEXT_INVALID");
+        assert_reason(world.decrypt("app", &blob).await, "CIPHERTEXT_INVALID");
     }
     assert_eq!((&moved[1], &moved[3]), (&invalid, &invalid));
 }

@@ -1,6 +1,6 @@
 //! What a caller is told about a use that may have been committed.
 
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_reason, eventually};
 use conclave_env::mem::MemStorage;
 use conclave_proto::v1 as wire;
 use std::time::Duration;
@@ -19,8 +19,8 @@ async fn a_use_that_is_committed_too_late_is_unknown() {
         ..wire::EncryptRequest::default()
     });
     request.set_timeout(Duration::from_secs(2));
-    let lost = world.crypto("app").encrypt(request).await.unwrap_err();
-    assert_eq!(reason(&lost), "OUTCOME_UNKNOWN", "{lost}");
+    let lost = world.crypto("app").encrypt(request).await;
+    assert_reason(lost, "OUTCOME_UNKNOWN");
     world.storage.set_sync_delay(Duration::ZERO);
     eventually("the use is recorded all the same", async || {
         let log = world.log().await;

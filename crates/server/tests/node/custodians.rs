@@ -1,7 +1,7 @@
 //! Custodians register and confirm themselves, so that one administrator cannot be all of them.
 
 use crate::ceremony::CUSTODIANS;
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_says};
 use conclave_proto::v1 as wire;
 
 fn key(name: &str) -> wire::CreateKeyRequest {
@@ -14,9 +14,8 @@ fn key(name: &str) -> wire::CreateKeyRequest {
 #[tokio::test]
 async fn one_administrator_cannot_be_all_custodians() {
     let mut world = World::start().await;
-    let refused = world.init(&CUSTODIANS).await.unwrap_err();
-    assert_eq!(reason(&refused), "CUSTODIAN_NOT_JOINED");
-    assert!(refused.message().contains("alice, bob, carol"), "{refused}");
+    let refused = world.init(&CUSTODIANS).await;
+    assert_says(refused, "CUSTODIAN_NOT_JOINED", "alice, bob, carol");
     world.hold_ceremony().await;
     world.restart().await;
     // Somebody else's share does not count, whoever submits it and whatever roles they have.
@@ -24,8 +23,7 @@ async fn one_administrator_cannot_be_all_custodians() {
         ("admin", "PERMISSION_DENIED"),
         ("alice", "SHARE_OF_ANOTHER"),
     ] {
-        let refused = world.submit_as(by, 1).await.unwrap_err();
-        assert_eq!(reason(&refused), expected, "{refused}");
+        assert_reason(world.submit_as(by, 1).await, expected);
     }
     assert!(world.custody_status().await.attempt.is_none());
 }
@@ -41,9 +39,7 @@ async fn no_key_is_made_before_every_custodian_has_confirmed() {
     assert_eq!(joined, CUSTODIANS);
     world.init(&CUSTODIANS).await.unwrap();
     let refused = world.keys("admin").create_key(key("demo/early")).await;
-    let refused = refused.unwrap_err();
-    assert_eq!(reason(&refused), "CUSTODY_NOT_CONFIRMED");
-    assert!(refused.message().contains("alice, bob, carol"), "{refused}");
+    assert_says(refused, "CUSTODY_NOT_CONFIRMED", "alice, bob, carol");
     // The shares are lost, so the ceremony is held again, with new identities.
     world.hold_ceremony().await;
     let settled = world.custody_status().await;
@@ -53,14 +49,12 @@ async fn no_key_is_made_before_every_custodian_has_confirmed() {
         .create_key(key("demo/first"))
         .await
         .unwrap();
-    let again = world.init(&CUSTODIANS).await.unwrap_err();
-    assert_eq!(reason(&again), "CUSTODY_SETTLED");
+    assert_reason(world.init(&CUSTODIANS).await, "CUSTODY_SETTLED");
     // A custodian may confirm again, to check that the share still opens.
     world.confirm(0).await.unwrap();
     let own = world.shares.remove(0);
     world.shares[0].custodian = own.custodian;
-    let refused = world.confirm(0).await.unwrap_err();
-    assert_eq!(reason(&refused), "SHARE_MANGLED");
+    assert_reason(world.confirm(0).await, "SHARE_MANGLED");
 }
 
 /// The keys of this node are those of an earlier ceremony, so trying again would not help.
@@ -74,7 +68,7 @@ async fn a_key_under_a_replaced_root_key_is_refused_as_by_a_sealed_node() {
     cluster[1].hold_ceremony().await;
     // The node may have noticed this already, or not.
     let refused = cluster[0].keys("admin").create_key(key("demo/stale")).await;
-    assert_eq!(reason(&refused.unwrap_err()), "NODE_SEALED");
+    assert_reason(refused, "NODE_SEALED");
 }
 
 /// The node cannot unwrap the new material, but nobody has tampered with it.
@@ -92,10 +86,6 @@ async fn a_node_with_a_replaced_root_key_refuses_uses_as_a_sealed_node() {
         .await;
     // After this read, the node has the key.
     cluster[0].log().await;
-    let refused = cluster[0]
-        .encrypt("app", "demo/new", b"x")
-        .await
-        .unwrap_err();
-    assert_eq!(reason(&refused), "NODE_SEALED");
-    assert!(refused.message().contains("a moment ago"), "{refused}");
+    let refused = cluster[0].encrypt("app", "demo/new", b"x").await;
+    assert_says(refused, "NODE_SEALED", "a moment ago");
 }

@@ -1,6 +1,6 @@
 //! Key pairs for use outside the cluster.
 
-use crate::world::{World, reason};
+use crate::world::{World, assert_says, reason};
 use conclave_crypto::sign::{self, Input, Scheme, SigningKey, SigningKind, VerifyingKey};
 use conclave_crypto::{PrivateMaterial, PublicKey};
 use conclave_proto::v1 as wire;
@@ -81,9 +81,8 @@ async fn a_pair_is_drawn_for_who_may_have_it_and_leaves_with_its_record() {
             algorithm: algorithm.into(),
             ..wire::GenerateDataKeyPairRequest::default()
         };
-        let refused = crypto.generate_data_key_pair(request).await.unwrap_err();
-        assert_eq!(reason(&refused), "INVALID_REQUEST", "{refused}");
-        assert!(refused.message().contains("rsa-4096"), "{refused}");
+        let refused = crypto.generate_data_key_pair(request).await;
+        assert_says(refused, "INVALID_REQUEST", "rsa-4096");
     }
     assert_eq!(world.log().await.len(), before.len(), "nothing was used");
 

@@ -1,7 +1,7 @@
 //! Registered data keys, as their users see them, and what the node does for them by itself.
 
 use crate::keys::{DAY_MS, Step, pairs};
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_reason, assert_refused, eventually};
 use conclave_proto::v1 as wire;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
@@ -89,10 +89,6 @@ async fn wrapped(world: &World, name: &str) -> Vec<u64> {
     versions.iter().map(|version| version.data_keys).collect()
 }
 
-fn refusal(status: &Status) -> (Code, String) {
-    (status.code(), reason(status))
-}
-
 #[tokio::test]
 async fn a_registered_data_key_is_opened_by_its_id() {
     let world = World::unsealed().await;
@@ -153,8 +149,7 @@ async fn a_repeated_request_registers_once() {
         },
     ];
     for request in changed {
-        let refused = draw(&world, request).await.unwrap_err();
-        assert_eq!(refusal(&refused).1, "REQUEST_ID_REUSED");
+        assert_reason(draw(&world, request).await, "REQUEST_ID_REUSED");
     }
     assert_eq!(wrapped(&world, KEY).await.iter().sum::<u64>(), 1);
     let other = draw(&world, drawing(2)).await.unwrap();
@@ -167,17 +162,15 @@ async fn what_is_wrong_is_refused_and_changes_nothing() {
     let world = World::unsealed().await;
     let drawn = draw(&world, drawing(1)).await.unwrap();
     let id = drawn.data_key_id.as_slice();
-    let wrong = open(&world, id, &[("disk", "8")]).await.unwrap_err();
-    let mismatch = (Code::InvalidArgument, "CONTEXT_MISMATCH".to_owned());
-    assert_eq!(refusal(&wrong), mismatch);
-    let nobodys = open(&world, &[9; 16], &[]).await.unwrap_err();
-    let unknown = (Code::NotFound, "DATA_KEY_NOT_FOUND".to_owned());
-    assert_eq!(refusal(&nobodys), unknown);
-    assert_eq!(refusal(&get(&world, &[9; 16]).await.unwrap_err()), unknown);
-    assert_eq!(
-        refusal(&delete(&world, "admin", &[9; 16]).await.unwrap_err()),
-        unknown
-    );
+    let wrong = open(&world, id, &[("disk", "8")]).await;
+    assert_refused(wrong, Code::InvalidArgument, "CONTEXT_MISMATCH");
+    for unknown in [
+        open(&world, &[9; 16], &[]).await.map(drop),
+        get(&world, &[9; 16]).await.map(drop),
+        delete(&world, "admin", &[9; 16]).await,
+    ] {
+        assert_refused(unknown, Code::NotFound, "DATA_KEY_NOT_FOUND");
+    }
     let short = open(&world, &id[1..], &[]).await.unwrap_err();
     assert!(
         short
@@ -185,8 +178,7 @@ async fn what_is_wrong_is_refused_and_changes_nothing() {
             .contains("data_key_id: must be the 16 bytes"),
         "{short}"
     );
-    let denied = delete(&world, "app", id).await.unwrap_err();
-    assert_eq!(refusal(&denied).1, "PERMISSION_DENIED");
+    assert_reason(delete(&world, "app", id).await, "PERMISSION_DENIED");
     let invalid = [
         wire::GenerateDataKeyRequest {
             aad: b"x".to_vec(),
@@ -202,8 +194,7 @@ async fn what_is_wrong_is_refused_and_changes_nothing() {
         },
     ];
     for request in invalid {
-        let refused = draw(&world, request).await.unwrap_err();
-        assert_eq!(refusal(&refused).1, "INVALID_REQUEST");
+        assert_reason(draw(&world, request).await, "INVALID_REQUEST");
     }
     assert_eq!(wrapped(&world, KEY).await, [1]);
     let opened = open(&world, id, &[]).await.unwrap();
@@ -216,8 +207,7 @@ async fn a_deleted_data_key_is_gone() {
     let drawn = draw(&world, drawing(1)).await.unwrap();
     let id = drawn.data_key_id.as_slice();
     delete(&world, "admin", id).await.unwrap();
-    let gone = open(&world, id, &[]).await.unwrap_err();
-    assert_eq!(refusal(&gone).1, "DATA_KEY_NOT_FOUND");
+    assert_reason(open(&world, id, &[]).await, "DATA_KEY_NOT_FOUND");
     assert_eq!(wrapped(&world, KEY).await, [0]);
     let log = world.log().await;
     let last = log
@@ -351,8 +341,8 @@ async fn a_compromised_version_is_left_first() {
     policy(&world, true, false).await;
     let drawn = register(&world, KEY).await;
     world.step_version(KEY, 1, Step::Compromise).await.unwrap();
-    let refused = open(&world, &drawn.data_key_id, &[]).await.unwrap_err();
-    assert_eq!(refusal(&refused).1, "KEY_COMPROMISED");
+    let refused = open(&world, &drawn.data_key_id, &[]).await;
+    assert_reason(refused, "KEY_COMPROMISED");
     world.rotate(KEY).await;
     eventually("it is under the new version", async || {
         wrapped(&world, KEY).await == [0, 1]
@@ -371,10 +361,9 @@ async fn what_wraps_data_keys_is_not_destroyed() {
     world.rotate(KEY).await;
     let step = async |step| world.step_version(KEY, 1, step).await;
     step(Step::Deactivate).await.unwrap();
-    let refused = step(Step::Destroy(0)).await.unwrap_err();
-    let left = (Code::FailedPrecondition, "DATA_KEYS_LEFT".to_owned());
-    assert_eq!(refusal(&refused), left);
-    assert!(refused.message().contains("wraps 1 registered data keys"));
+    let refused = step(Step::Destroy(0)).await;
+    let said = assert_refused(refused, Code::FailedPrecondition, "DATA_KEYS_LEFT");
+    assert!(said.contains("wraps 1 registered data keys"), "{said}");
     step(Step::ForceDestroy(0)).await.unwrap();
 }
 
@@ -395,11 +384,8 @@ async fn a_data_key_that_does_not_open_is_passed_over() {
     row[60] ^= 1;
     world.change_state(|batch| batch.put("data-keys", name, row));
     world.run_unsealed().await;
-    let tampered = open(&world, &broken.data_key_id, &[]).await.unwrap_err();
-    assert_eq!(
-        refusal(&tampered),
-        (Code::DataLoss, "MATERIAL_TAMPERED".to_owned())
-    );
+    let tampered = open(&world, &broken.data_key_id, &[]).await;
+    assert_refused(tampered, Code::DataLoss, "MATERIAL_TAMPERED");
     policy(&world, false, false).await;
     world.rotate(KEY).await;
     eventually("the other one is under the new version", async || {

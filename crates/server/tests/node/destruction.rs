@@ -1,7 +1,7 @@
 //! The destruction of a key, as its users see it, and what the node does for it by itself.
 
 use crate::keys::{DAY_MS, Step};
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_refused};
 use conclave_proto::v1 as wire;
 use tonic::Code;
 
@@ -26,12 +26,9 @@ async fn what_is_in_use_is_not_destroyed() {
         (key.versions[0].uses, key.versions[0].last_used_at.is_some()),
         (1, true)
     );
-    let in_use = world.step(name, Step::Destroy(30)).await.unwrap_err();
-    assert_eq!(
-        (in_use.code(), reason(&in_use).as_str()),
-        (Code::FailedPrecondition, "KEY_IN_USE")
-    );
-    assert!(in_use.message().contains("--force"), "{}", in_use.message());
+    let in_use = world.step(name, Step::Destroy(30)).await;
+    let said = assert_refused(in_use, Code::FailedPrecondition, "KEY_IN_USE");
+    assert!(said.contains("--force"), "{said}");
     for days in [-1, 91] {
         let wrong = world
             .step(name, Step::ForceDestroy(days))
@@ -80,8 +77,7 @@ async fn a_key_decrypts_again_after_its_destruction_is_cancelled() {
     world.step(name, Step::ForceDestroy(1)).await.unwrap();
     let cancelled = world.step(name, Step::Cancel).await.unwrap();
     assert_eq!(cancelled.state(), wire::KeyState::Disabled);
-    let refused = world.decrypt("app", &sealed).await.unwrap_err();
-    assert_eq!(reason(&refused), "KEY_STATE");
+    assert_reason(world.decrypt("app", &sealed).await, "KEY_STATE");
     world.step(name, Step::Enable).await.unwrap();
     assert_eq!(world.decrypt("app", &sealed).await.unwrap(), b"x");
 }
@@ -104,8 +100,7 @@ async fn a_key_is_destroyed_at_its_date_and_erased() {
     assert_eq!(gone.state, i32::from(wire::KeyState::Destroyed));
     assert_eq!(gone.versions[0].state, i32::from(wire::KeyState::Destroyed));
     assert_eq!(gone.versions[0].uses, 1, "what it was stays known");
-    let refused = world.decrypt("app", &sealed).await.unwrap_err();
-    assert_eq!(reason(&refused), "KEY_STATE");
+    assert_reason(world.decrypt("app", &sealed).await, "KEY_STATE");
     let log = world.log().await;
     let record = |number: u64| {
         let record = &log[usize::try_from(number).unwrap()];
@@ -142,6 +137,5 @@ async fn a_sealed_node_destroys_and_erases() {
     world.run().await;
     world.wait_until_erased(name).await;
     assert_eq!(world.storage.find(&material), None);
-    let sealed = world.encrypt("app", name, b"x").await.unwrap_err();
-    assert_eq!(reason(&sealed), "NODE_SEALED");
+    assert_reason(world.encrypt("app", name, b"x").await, "NODE_SEALED");
 }

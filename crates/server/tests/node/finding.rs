@@ -1,7 +1,7 @@
 //! Keys are labelled, filtered and paged through.
 
 use crate::keys::pairs;
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_refused, assert_says};
 use conclave_proto::v1 as wire;
 use tonic::{Code, Status};
 
@@ -121,9 +121,7 @@ async fn bad_labels_change_nothing() {
         (other("app", name).await, "PERMISSION_DENIED", "`label`"),
     ];
     for (answer, expected, text) in cases {
-        let refused = answer.unwrap_err();
-        assert_eq!(reason(&refused), expected, "{refused}");
-        assert!(refused.message().contains(text), "{refused} lacks {text:?}");
+        assert_says(answer, expected, text);
     }
     let (found, _) = list(&world, "app", by_label("team", Some("a")))
         .await
@@ -245,12 +243,10 @@ async fn a_page_token_is_of_its_list() {
         (request(&format!("{token}00")), "no list returned"),
         (request(&format!("02{}", &token[2..])), "another version"),
     ] {
-        let refused = list(&world, "app", request).await.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument);
-        assert_eq!(reason(&refused), "PAGE_TOKEN_INVALID", "{refused}");
-        assert!(refused.message().contains(text), "{refused}");
+        let refused = list(&world, "app", request).await;
+        let said = assert_refused(refused, Code::InvalidArgument, "PAGE_TOKEN_INVALID");
+        assert!(said.contains(text), "{said}");
     }
     let nameless = by_label("", None);
-    let refused = list(&world, "app", nameless).await.unwrap_err();
-    assert_eq!(reason(&refused), "INVALID_REQUEST");
+    assert_reason(list(&world, "app", nameless).await, "INVALID_REQUEST");
 }

@@ -1,7 +1,7 @@
 //! The history of a key, told from the audit log.
 
 use crate::keys::{DAY_MS, Step, transition};
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_reason, eventually};
 use conclave_proto::v1 as wire;
 use tonic::Status;
 
@@ -168,12 +168,9 @@ async fn a_story_is_for_those_who_may_see_the_key() {
     world
         .create("demo/second", wire::Protection::Software)
         .await;
-    let refused = page(&world, "stranger", of("demo/first"))
-        .await
-        .unwrap_err();
-    assert_eq!(reason(&refused), "PERMISSION_DENIED");
-    let refused = page(&world, "app", of("demo/none")).await.unwrap_err();
-    assert_eq!(reason(&refused), "KEY_NOT_FOUND");
+    let refused = page(&world, "stranger", of("demo/first")).await;
+    assert_reason(refused, "PERMISSION_DENIED");
+    assert_reason(page(&world, "app", of("demo/none")).await, "KEY_NOT_FOUND");
     world.step("demo/first", Step::Suspend).await.unwrap();
     let one = wire::GetKeyHistoryRequest {
         page_size: 1,
@@ -184,6 +181,5 @@ async fn a_story_is_for_those_who_may_see_the_key() {
         page_token: token,
         ..of("demo/second")
     };
-    let refused = page(&world, "app", other).await.unwrap_err();
-    assert_eq!(reason(&refused), "PAGE_TOKEN_INVALID", "{refused}");
+    assert_reason(page(&world, "app", other).await, "PAGE_TOKEN_INVALID");
 }

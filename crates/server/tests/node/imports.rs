@@ -1,7 +1,7 @@
 //! Users import their own key material by an import job, and export the material of exportable keys.
 
 use crate::keys::{DAY_MS, Step};
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_refused, reason};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey, SigningKind};
 use conclave_crypto::{KeyMaterial, OaepHash, PrivateMaterial, PublicKey, RsaSize, rsa_aes};
@@ -105,14 +105,6 @@ fn recipient() -> (DecryptingKey, Vec<u8>) {
     (key, spki)
 }
 
-pub(crate) fn refusal(status: &Status) -> (Code, String) {
-    (status.code(), reason(status))
-}
-
-pub(crate) fn failed(reason: &str) -> (Code, String) {
-    (Code::FailedPrecondition, reason.to_owned())
-}
-
 async fn mac(world: &World, key: &str) -> Vec<u8> {
     let request = wire::GenerateMacRequest {
         key: key.to_owned(),
@@ -146,8 +138,8 @@ async fn a_key_comes_in_and_is_the_same_here() {
     // A repeated request gets the first answer. The job is used up for any other request.
     let again = bring(3, KEY).await.unwrap();
     assert_eq!(again.key_id, key.key_id);
-    let used = bring(4, "demo/other").await.unwrap_err();
-    assert_eq!(refusal(&used), failed("IMPORT_JOB_USED"));
+    let used = bring(4, "demo/other").await;
+    assert_refused(used, Code::FailedPrecondition, "IMPORT_JOB_USED");
     let request = wire::GetImportJobRequest {
         import_job_id: job.import_job_id,
         ..wire::GetImportJobRequest::default()
@@ -248,15 +240,14 @@ async fn what_does_not_fit_is_refused_and_the_job_stays_good() {
     let mut changed = good.clone();
     *changed.last_mut().unwrap() ^= 1;
     let target = || new_key(KEY, wire::Algorithm::Aes256Gcm);
-    let invalid = (Code::InvalidArgument, "WRAPPED_KEY_INVALID".to_owned());
     for bytes in [changed, good[1..].to_vec(), vec![1], wrap(&job, &[7; 16])] {
-        let refused = import(&world, &job, bytes, target()).await.unwrap_err();
-        assert_eq!(refusal(&refused), invalid);
-        assert!(refused.message().contains("32 bytes"), "{refused}");
+        let refused = import(&world, &job, bytes, target()).await;
+        let said = assert_refused(refused, Code::InvalidArgument, "WRAPPED_KEY_INVALID");
+        assert!(said.contains("32 bytes"), "{said}");
     }
     let other = new_key(KEY, wire::Algorithm::Ed25519);
-    let refused = import(&world, &job, good.clone(), other).await.unwrap_err();
-    assert_eq!(refusal(&refused), invalid);
+    let refused = import(&world, &job, good.clone(), other).await;
+    assert_refused(refused, Code::InvalidArgument, "WRAPPED_KEY_INVALID");
     for (bytes, field) in [(Vec::new(), "wrapped_key"), (vec![0; 9_000], "wrapped_key")] {
         let refused = import(&world, &job, bytes, target()).await.unwrap_err();
         assert!(refused.message().contains(field), "{refused}");
@@ -265,13 +256,8 @@ async fn what_does_not_fit_is_refused_and_the_job_stays_good() {
         import_job_id: vec![9; 16],
         ..job.clone()
     };
-    let refused = import(&world, &nowhere, good.clone(), target())
-        .await
-        .unwrap_err();
-    assert_eq!(
-        refusal(&refused),
-        (Code::NotFound, "IMPORT_JOB_NOT_FOUND".to_owned())
-    );
+    let refused = import(&world, &nowhere, good.clone(), target()).await;
+    assert_refused(refused, Code::NotFound, "IMPORT_JOB_NOT_FOUND");
     let seconds = 7 * 86_400 + 1;
     let refused = self::job(&world, seconds).await.unwrap_err();
     assert!(refused.message().contains("10 minutes to 7 days"));
@@ -295,15 +281,10 @@ async fn only_who_may_has_a_key_out() {
     import(&world, &job, wrap(&job, &[7; 32]), target)
         .await
         .unwrap();
-    let denied = export(&world, "app", KEY, to()).await.unwrap_err();
-    assert_eq!(
-        refusal(&denied),
-        (Code::PermissionDenied, "PERMISSION_DENIED".to_owned())
-    );
-    let kept = export(&world, "admin", "demo/first", to())
-        .await
-        .unwrap_err();
-    assert_eq!(refusal(&kept), failed("KEY_NOT_EXPORTABLE"));
+    let denied = export(&world, "app", KEY, to()).await;
+    assert_refused(denied, Code::PermissionDenied, "PERMISSION_DENIED");
+    let kept = export(&world, "admin", "demo/first", to()).await;
+    assert_refused(kept, Code::FailedPrecondition, "KEY_NOT_EXPORTABLE");
     let strange = To::PublicKey(vec![1, 2, 3]);
     let strange = export(&world, "admin", KEY, strange).await.unwrap_err();
     assert_eq!(strange.code(), Code::InvalidArgument);
@@ -344,7 +325,7 @@ async fn a_changed_disk_makes_no_key_exportable() {
     world.run_unsealed().await;
     let to = To::PublicKey(recipient().1);
     let refused = export(&world, "admin", "demo/first", to).await;
-    assert_eq!(reason(&refused.unwrap_err()), "MATERIAL_TAMPERED");
+    assert_reason(refused, "MATERIAL_TAMPERED");
 }
 
 /// Whoever exports under another key must be allowed to encrypt with that key. Whoever may decrypt with it gets the
@@ -359,7 +340,7 @@ async fn a_key_goes_out_under_another_key() {
         .unwrap();
     let to = || To::WrappingKey("demo/first".to_owned());
     let denied = export(&world, "admin", KEY, to()).await.unwrap_err();
-    assert_eq!(refusal(&denied).1, "PERMISSION_DENIED", "not a user of it");
+    assert_eq!(reason(&denied), "PERMISSION_DENIED", "not a user of it");
     world.grant("admin", "demo").await;
     let out = export(&world, "admin", KEY, to()).await.unwrap();
     assert_eq!(out.wrapping_key, "demo/first");

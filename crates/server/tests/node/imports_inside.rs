@@ -1,9 +1,9 @@
 //! Users import key material that is unwrapped inside the HSM, so that no node ever has it in clear.
 
-use crate::imports::{failed, import, refusal, wrap};
+use crate::imports::{import, wrap};
 use crate::pair_hsm::PairHsm;
 use crate::shared_secrets::{derive, peer};
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_refused, reason};
 use conclave_crypto::agree::{self, AgreementKey, AgreementKind};
 use conclave_crypto::sign::{self, SigningKind};
 use conclave_proto::v1 as wire;
@@ -66,7 +66,7 @@ async fn a_key_comes_into_the_hsm_and_is_there_after_an_unseal() {
 
     let version = Target::VersionOf(KEY.to_owned());
     let used = import(&world, &job, wrap(&job, &[7; 32]), version).await;
-    assert_eq!(refusal(&used.unwrap_err()), failed("IMPORT_JOB_USED"));
+    assert_refused(used, Code::FailedPrecondition, "IMPORT_JOB_USED");
     let next = inside(&world).await;
     let version = Target::VersionOf(KEY.to_owned());
     let key = import(&world, &next, wrap(&next, &[8; 32]), version);
@@ -103,13 +103,12 @@ async fn what_does_not_fit_an_hsm_is_refused_and_the_job_stays_good() {
     let good = wrap(&job, &[7; 32]);
     let mut changed = good.clone();
     *changed.last_mut().unwrap() ^= 1;
-    let invalid = (Code::InvalidArgument, "WRAPPED_KEY_INVALID".to_owned());
     for bytes in [changed, good[1..].to_vec(), vec![1], wrap(&job, &[7; 16])] {
-        let refused = import(&world, &job, bytes, aes()).await.unwrap_err();
-        assert_eq!(refusal(&refused), invalid);
-        assert!(refused.message().contains("32 bytes"), "{refused}");
+        let refused = import(&world, &job, bytes, aes()).await;
+        let said = assert_refused(refused, Code::InvalidArgument, "WRAPPED_KEY_INVALID");
+        assert!(said.contains("32 bytes"), "{said}");
     }
-    for (target, reason, hint) in [
+    for (target, why, hint) in [
         (
             new_key(Algorithm::Aes256Gcm, Protection::Software),
             "IMPORT_JOB_PROTECTION",
@@ -134,9 +133,8 @@ async fn what_does_not_fit_an_hsm_is_refused_and_the_job_stays_good() {
         ),
     ] {
         let refused = import(&world, &job, good.clone(), target).await;
-        let refused = refused.unwrap_err();
-        assert_eq!(refusal(&refused), failed(reason));
-        assert!(refused.message().contains(hint), "{refused}");
+        let said = assert_refused(refused, Code::FailedPrecondition, why);
+        assert!(said.contains(hint), "{said}");
     }
     import(&world, &job, good, aes()).await.unwrap();
     let late = inside(&world).await;
@@ -155,8 +153,8 @@ async fn a_software_job_brings_nothing_into_the_hsm() {
     let job = job.await.unwrap();
     assert_eq!(job.protection(), Protection::Software);
     let good = wrap(&job, &[7; 32]);
-    let refused = import(&world, &job, good.clone(), aes()).await.unwrap_err();
-    assert_eq!(refusal(&refused), failed("IMPORT_JOB_PROTECTION"));
+    let refused = import(&world, &job, good.clone(), aes()).await;
+    assert_refused(refused, Code::FailedPrecondition, "IMPORT_JOB_PROTECTION");
     let target = new_key(Algorithm::Aes256Gcm, Protection::Software);
     import(&world, &job, good, target).await.unwrap();
 }
@@ -168,20 +166,19 @@ async fn what_an_hsm_cannot_do_is_said_when_the_job_is_made() {
         ImportMethod::RsaOaep3072Sha1Aes256,
         ImportMethod::RsaOaep4096Sha256Aes256,
     ] {
-        let refused = job(&world, Protection::Hsm, method).await.unwrap_err();
-        assert_eq!(refusal(&refused), failed("HSM_NOT_OFFERED"));
+        let refused = job(&world, Protection::Hsm, method).await;
+        let said = assert_refused(refused, Code::FailedPrecondition, "HSM_NOT_OFFERED");
         let hint = "choose rsa3072, or protection SOFTWARE";
-        assert!(refused.message().contains(hint), "{refused}");
+        assert!(said.contains(hint), "{said}");
         job(&world, Protection::Software, method).await.unwrap();
     }
     let request = new_job(Protection::Hsm, ImportMethod::RsaOaep3072Sha1Aes256);
     let refused = world.keys("app").create_import_job(request).await;
-    assert_eq!(reason(&refused.unwrap_err()), "PERMISSION_DENIED");
+    assert_reason(refused, "PERMISSION_DENIED");
     let plain = World::unsealed().await;
     let refused = job(&plain, Protection::Hsm, ImportMethod::Unspecified).await;
-    let refused = refused.unwrap_err();
-    assert_eq!(refusal(&refused), failed("HSM_NOT_OFFERED"));
-    assert!(refused.message().contains("import any keys"), "{refused}");
+    let said = assert_refused(refused, Code::FailedPrecondition, "HSM_NOT_OFFERED");
+    assert!(said.contains("import any keys"), "{said}");
 }
 
 /// The job's public key is bound to its private key. Otherwise somebody who changes a disk could have others wrap their
@@ -194,7 +191,7 @@ async fn a_swapped_job_is_tampering() {
     world.overwrite(&one.public_key_der, &other.public_key_der);
     world.run_unsealed().await;
     let refused = import(&world, &one, wrap(&other, &[7; 32]), aes()).await;
-    assert_eq!(reason(&refused.unwrap_err()), "MATERIAL_TAMPERED");
+    assert_reason(refused, "MATERIAL_TAMPERED");
     import(&world, &other, wrap(&other, &[7; 32]), aes())
         .await
         .unwrap();

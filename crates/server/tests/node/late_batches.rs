@@ -1,6 +1,6 @@
 //! A batch of a process that has ended can reach the log after a batch of the next process.
 
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason};
 use conclave_core::{BatchId, Body, Command, NodeId, UseBatch};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ async fn a_late_batch_costs_one_retry() {
         .unwrap();
     let deadline = Instant::now() + Duration::from_secs(20);
     replica.propose(&late, deadline).await.unwrap();
-    let refused = world.encrypt("app", "demo/first", b"x").await.unwrap_err();
-    assert_eq!(reason(&refused), "OUTCOME_UNKNOWN");
+    let refused = world.encrypt("app", "demo/first", b"x").await;
+    assert_reason(refused, "OUTCOME_UNKNOWN");
     world.encrypt("app", "demo/first", b"x").await.unwrap();
 }

@@ -44,7 +44,7 @@ mod world;
 
 use conclave_proto::v1 as wire;
 use tonic::Code;
-use world::{World, eventually, reason};
+use world::{World, assert_reason, assert_refused, eventually, reason};
 
 #[tokio::test]
 async fn an_acknowledged_use_has_exactly_one_record() {
@@ -113,18 +113,15 @@ async fn a_ciphertext_opens_only_as_it_was_made() {
                 "byte {place} of {key}: {refused}"
             );
         }
-        let cut = world
-            .decrypt("app", &blob[..blob.len() - 1])
-            .await
-            .unwrap_err();
-        assert_eq!(reason(&cut), "CIPHERTEXT_INVALID");
+        let cut = world.decrypt("app", &blob[..blob.len() - 1]).await;
+        assert_reason(cut, "CIPHERTEXT_INVALID");
         let request = wire::DecryptRequest {
             ciphertext: blob.clone(),
             context: [("tenant".to_owned(), "b".to_owned())].into(),
             ..wire::DecryptRequest::default()
         };
-        let wrong = world.crypto("app").decrypt(request).await.unwrap_err();
-        assert_eq!(reason(&wrong), "CIPHERTEXT_INVALID");
+        let wrong = world.crypto("app").decrypt(request).await;
+        assert_reason(wrong, "CIPHERTEXT_INVALID");
     }
 }
 
@@ -154,8 +151,8 @@ async fn a_write_repeated_under_its_request_id_happens_once() {
         name: "demo/first".to_owned(),
         version: 0,
     };
-    let reused = world.keys("admin").suspend_key(other).await.unwrap_err();
-    assert_eq!(reason(&reused), "REQUEST_ID_REUSED");
+    let reused = world.keys("admin").suspend_key(other).await;
+    assert_reason(reused, "REQUEST_ID_REUSED");
 }
 
 /// The node rotates a key whose period has passed, and says so in the log. Older versions go on decrypting.
@@ -206,13 +203,8 @@ async fn a_key_is_rotated_when_its_period_has_passed() {
             name: name.to_owned(),
             rotation_period: Some(prost_types::Duration { seconds, nanos: 0 }),
         };
-        let error = world
-            .keys("admin")
-            .set_key_rotation(wrong)
-            .await
-            .unwrap_err();
-        assert_eq!(error.code(), Code::InvalidArgument, "{seconds}");
-        assert_eq!(reason(&error), "INVALID_REQUEST");
+        let error = world.keys("admin").set_key_rotation(wrong).await;
+        assert_refused(error, Code::InvalidArgument, "INVALID_REQUEST");
     }
 }
 

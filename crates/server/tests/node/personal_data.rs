@@ -1,7 +1,7 @@
 //! Personal data of audit records, until it is forgotten and after that.
 
 use crate::proofs::{prove, proved};
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_refused, eventually};
 use conclave_core::{Table, sha256};
 use conclave_env::Batch;
 use conclave_proto::v1 as wire;
@@ -84,9 +84,7 @@ async fn nothing_is_forgotten_for_a_wrong_request() {
             "RECORD_NOT_FOUND",
         ),
     ] {
-        let refused = forget(&world, who, sequences).await.unwrap_err();
-        let found = (refused.code(), reason(&refused));
-        assert_eq!(found, (code, expected.to_owned()));
+        assert_refused(forget(&world, who, sequences).await, code, expected);
     }
     let entries = world.log_entries().await;
     let kept = entries[usize::try_from(size).unwrap() - 1]

@@ -1,7 +1,7 @@
 //! Proofs of the audit log's records, and certificates of destruction.
 
 use crate::keys::{DAY_MS, Step};
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_refused};
 use conclave_core::audit::root_by_path;
 use conclave_crypto::audit::verify_checkpoint;
 use conclave_proto::store::v1::AuditRecord;
@@ -73,11 +73,8 @@ async fn every_record_is_proved() {
     }
     // Records come in the order of the request, also after a restart.
     world.restart().await;
-    let sealed = prove(&world, "admin", vec![1]).await.unwrap_err();
-    assert_eq!(
-        (sealed.code(), reason(&sealed).as_str()),
-        (Code::Unavailable, "NODE_SEALED")
-    );
+    let sealed = prove(&world, "admin", vec![1]).await;
+    assert_refused(sealed, Code::Unavailable, "NODE_SEALED");
     for number in 0..2 {
         world.submit(number).await.unwrap();
     }
@@ -109,13 +106,8 @@ async fn a_destruction_is_certified() {
     let world = World::unsealed().await;
     let name = "demo/first";
     for version in [0, 1] {
-        let early = certificate(&world, "admin", name, version)
-            .await
-            .unwrap_err();
-        assert_eq!(
-            (early.code(), reason(&early).as_str()),
-            (Code::FailedPrecondition, "NOT_DESTROYED")
-        );
+        let early = certificate(&world, "admin", name, version).await;
+        assert_refused(early, Code::FailedPrecondition, "NOT_DESTROYED");
     }
     world.step(name, Step::Deactivate).await.unwrap();
     world.step(name, Step::ForceDestroy(1)).await.unwrap();
@@ -142,12 +134,10 @@ async fn a_destruction_is_certified() {
         assert!(destroyed.destruction_revision > 0);
         assert!(erased.destruction_revision >= destroyed.destruction_revision);
     }
-    let version = certificate(&world, "admin", name, 9).await.unwrap_err();
-    assert_eq!(reason(&version), "VERSION_NOT_FOUND");
-    let unknown = certificate(&world, "admin", "demo/none", 0)
-        .await
-        .unwrap_err();
-    assert_eq!(reason(&unknown), "KEY_NOT_FOUND");
+    let version = certificate(&world, "admin", name, 9).await;
+    assert_reason(version, "VERSION_NOT_FOUND");
+    let unknown = certificate(&world, "admin", "demo/none", 0).await;
+    assert_reason(unknown, "KEY_NOT_FOUND");
     let stranger = certificate(&world, "stranger", name, 0).await.unwrap_err();
     assert_eq!(stranger.code(), Code::PermissionDenied);
 }

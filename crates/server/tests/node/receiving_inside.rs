@@ -3,7 +3,7 @@
 use crate::pair_hsm::PairHsm;
 use crate::receiving::{decrypt, encrypt, to_decrypt};
 use crate::shared_secrets::{bad_peers, derive, peer};
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_says, reason};
 use conclave_crypto::PublicKey;
 use conclave_crypto::agree::AgreementKind;
 use conclave_proto::v1 as wire;
@@ -18,7 +18,7 @@ async fn an_hsm_that_lets_keys_out_gets_none() {
         let refused = world
             .make_key("demo/inside", algorithm, Protection::Hsm)
             .await;
-        assert_eq!(reason(&refused.unwrap_err()), "HSM_NOT_OFFERED");
+        assert_reason(refused, "HSM_NOT_OFFERED");
     }
     let blob = world.encrypt("app", "demo/first", b"outside").await;
     let blob = blob.unwrap();
@@ -65,11 +65,8 @@ async fn an_hsm_decrypts_what_others_encrypt() {
         texts.insert(refused.message().to_owned());
     }
     assert_eq!(texts.len(), 1, "{texts:?}");
-    let refused = decrypt(&world, to_decrypt(name, &blob[1..], b"label"))
-        .await
-        .unwrap_err();
-    assert_eq!(reason(&refused), "CIPHERTEXT_INVALID");
-    assert!(refused.message().contains("has 256 bytes"), "{refused}");
+    let refused = decrypt(&world, to_decrypt(name, &blob[1..], b"label")).await;
+    assert_says(refused, "CIPHERTEXT_INVALID", "has 256 bytes");
     for algorithm in [Algorithm::RsaOaep3072, Algorithm::RsaOaep4096] {
         let refused = world
             .make_key("demo/no", algorithm, Protection::Hsm)

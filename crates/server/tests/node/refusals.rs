@@ -1,7 +1,7 @@
 //! Refusals in the audit log.
 
 use crate::keys::transition;
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, assert_refused};
 use conclave_proto::v1 as wire;
 use conclave_server::limits::REFUSALS_ALONE_MAX;
 use futures::future::join_all;
@@ -13,9 +13,7 @@ async fn refusals_are_recorded_and_equal_ones_share_a_record() {
     let before = world.log().await.len();
     let refused = join_all((0..30).map(|_| world.encrypt("stranger", "demo/first", b"x")));
     for refused in refused.await {
-        let refused = refused.unwrap_err();
-        assert_eq!(refused.code(), Code::PermissionDenied);
-        assert_eq!(reason(&refused), "PERMISSION_DENIED");
+        assert_refused(refused, Code::PermissionDenied, "PERMISSION_DENIED");
     }
     let log = world.log().await;
     let records = &log[before..];
@@ -79,7 +77,7 @@ async fn refusals_do_not_fill_the_log() {
     });
     let (uses, writes) = tokio::join!(join_all(uses), join_all(writes));
     for answer in uses.into_iter().chain(writes) {
-        assert_eq!(reason(&answer.unwrap_err()), "PERMISSION_DENIED");
+        assert_reason(answer, "PERMISSION_DENIED");
     }
     let log = world.log().await;
     let records = &log[before..];

@@ -1,7 +1,7 @@
 //! Sealing is for emergencies: nobody delays it, and no unseal that began earlier undoes it.
 
 use crate::bounds::{spawn_decryption, with_slow_rsa_key};
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_reason, eventually, reason};
 use conclave_env::mem::MemStorage;
 use conclave_proto::v1 as wire;
 use conclave_server::limits::DEADLINE_MAX;
@@ -97,9 +97,9 @@ async fn a_stranger_is_refused_without_a_turn_at_the_seal() {
     next.status(wire::CustodyStatusRequest {}).await.unwrap();
     let mut stranger = world.custody("app");
     let cancelled = stranger.cancel(wire::CancelRequest::default()).await;
-    assert_eq!(reason(&cancelled.unwrap_err()), "PERMISSION_DENIED");
+    assert_reason(cancelled, "PERMISSION_DENIED");
     let submitted = stranger.submit_share(wire::SubmitShareRequest::default());
-    assert_eq!(reason(&submitted.await.unwrap_err()), "PERMISSION_DENIED");
+    assert_reason(submitted.await, "PERMISSION_DENIED");
     assert!(!holding.is_finished(), "the strangers had to wait for it");
 }
 

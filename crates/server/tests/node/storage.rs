@@ -1,6 +1,6 @@
 //! What a node makes of data that was changed or damaged on its disk.
 
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_refused, eventually};
 use conclave_core::Table;
 use conclave_env::{Batch, Database, Storage as _, Store};
 use conclave_proto::v1 as wire;
@@ -75,9 +75,8 @@ async fn swapped_material_is_tampering_and_never_a_wrong_plaintext() {
         world.stop().await;
         swap_versions(&world, "demo/x", "demo/y");
         world.run_unsealed().await;
-        let refused = world.decrypt("app", &blob).await.unwrap_err();
-        assert_eq!(refused.code(), Code::DataLoss, "{refused}");
-        assert_eq!(reason(&refused), "MATERIAL_TAMPERED");
+        let refused = world.decrypt("app", &blob).await;
+        assert_refused(refused, Code::DataLoss, "MATERIAL_TAMPERED");
     }
 }
 

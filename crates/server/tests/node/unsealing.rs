@@ -1,6 +1,6 @@
 //! Custodians unseal a node with their shares.
 
-use crate::world::{World, eventually, reason};
+use crate::world::{World, assert_refused, assert_says, eventually};
 use conclave_proto::v1 as wire;
 use tonic::Code;
 
@@ -8,11 +8,8 @@ use tonic::Code;
 async fn a_wrong_share_is_named_and_the_attempt_goes_on() {
     let mut world = World::unsealed().await;
     world.restart().await;
-    let sealed = world.encrypt("app", "demo/first", b"x").await.unwrap_err();
-    assert_eq!(
-        (sealed.code(), reason(&sealed).as_str()),
-        (Code::Unavailable, "NODE_SEALED")
-    );
+    let sealed = world.encrypt("app", "demo/first", b"x").await;
+    assert_refused(sealed, Code::Unavailable, "NODE_SEALED");
 
     let status = world.submit(0).await.unwrap();
     assert_eq!(status.attempt.unwrap().submitted_by, ["alice"]);
@@ -22,9 +19,7 @@ async fn a_wrong_share_is_named_and_the_attempt_goes_on() {
 
     let mangled = mangled(&world);
     let good = std::mem::replace(&mut world.shares[1].share, mangled);
-    let mangled = world.submit(1).await.unwrap_err();
-    assert_eq!(reason(&mangled), "SHARE_MANGLED");
-    assert!(mangled.message().contains("bob"), "{mangled}");
+    assert_says(world.submit(1).await, "SHARE_MANGLED", "bob");
     world.shares[1].share = good;
     assert_eq!(
         world.submit(1).await.unwrap().state,

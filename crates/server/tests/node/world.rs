@@ -18,6 +18,7 @@ use conclave_proto::v1::key_service_client::KeyServiceClient;
 use conclave_proto::v1::{self as wire};
 use conclave_server::{Config, Node};
 use hyper_util::rt::TokioIo;
+use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,11 +78,8 @@ pub(crate) fn reason(status: &Status) -> String {
 }
 
 /// Returns the error's text.
-pub(crate) fn assert_refused<T: std::fmt::Debug>(
-    answer: Result<T, Status>,
-    code: Code,
-    why: &str,
-) -> String {
+#[track_caller]
+pub(crate) fn assert_refused<T: Debug>(answer: Result<T, Status>, code: Code, why: &str) -> String {
     let refused = answer.unwrap_err();
     assert_eq!(
         (refused.code(), reason(&refused).as_str()),
@@ -89,6 +87,20 @@ pub(crate) fn assert_refused<T: std::fmt::Debug>(
         "{refused}"
     );
     refused.message().to_owned()
+}
+
+/// Checks the reason of an error.
+#[track_caller]
+pub(crate) fn assert_reason<T: Debug>(answer: Result<T, Status>, why: &str) {
+    assert_says(answer, why, "");
+}
+
+/// Checks the reason of an error, and a part of its text.
+#[track_caller]
+pub(crate) fn assert_says<T: Debug>(answer: Result<T, Status>, why: &str, text: &str) {
+    let refused = answer.unwrap_err();
+    assert_eq!(reason(&refused), why, "{refused}");
+    assert!(refused.message().contains(text), "{refused} lacks {text:?}");
 }
 
 impl World {

@@ -3,7 +3,7 @@
 use super::calls::perform;
 use super::spec::{CALLS, Outcome};
 use super::subjects;
-use crate::world::{World, reason};
+use crate::world::{World, assert_reason, reason};
 use conclave_env::HsmError;
 use conclave_proto::examples::{self, Examples, Failed, make};
 use conclave_proto::v1::{self as wire, Algorithm, Protection};
@@ -70,5 +70,5 @@ async fn nothing_is_done_for_a_stranger() {
         ..wire::CreateKeyRequest::default()
     };
     let failed = world.keys("admin").create_key(request).await;
-    assert_eq!(reason(&failed.unwrap_err()), "HSM_FAILED");
+    assert_reason(failed, "HSM_FAILED");
 }
