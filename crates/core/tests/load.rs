@@ -1,140 +1,26 @@
 //! Tests loading the state. Rows that are damaged, or that do not fit each other, give an error that names the row.
 
-use conclave_core::approval::no_signatures;
+#[path = "incidents/cluster.rs"]
+#[expect(dead_code, reason = "the incidents use more of it")]
+mod cluster;
+
+use cluster::{Cluster, Rows, batch, create, key};
 use conclave_core::{
-    Actor, Algorithm, Authentication, BatchId, Body, Change, ClusterId, Command, CorruptRow,
-    Custodian, Custody, Generation, KekNumber, KeyId, KeyInfo, KeyName, KeySpec, KeyState, Later,
-    LogIndex, NodeId, Outcome, Pairs, PrincipalName, Protection, RequestId, RootWrapped, SetId,
-    State, Table, TimeMs, UseBatch, Wrapped, Write, limits,
+    CorruptRow, KeyId, KeyInfo, KeyState, Later, Level, Pairs, State, Table, TimeMs, limits,
 };
 use proptest::prelude::*;
-use std::collections::BTreeMap;
 
 /// The current format of rows.
 const FORMAT: u8 = 4;
 
-type Rows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
-
-fn apply(state: &mut State, index: u64, body: Body) -> Outcome {
-    let (node, time) = (NodeId(1), TimeMs(1_000));
-    state.apply(
-        LogIndex(index),
-        Command {
-            node,
-            time,
-            seed: [0; 32],
-            body,
-        },
-        no_signatures,
-    )
-}
-
-fn write(principal: &str, request: u64, change: Change) -> Body {
-    let mut id = [0; 16];
-    id[..8].copy_from_slice(&request.to_be_bytes());
-    Body::Write(Write {
-        request: RequestId(id),
-        attempt: 0,
-        actor: Actor::Principal(
-            PrincipalName::new(principal).expect("a good name"),
-            Authentication::Certificate([1; 32]),
-        ),
-        source: String::new(),
-        change,
-        later: Later::default(),
-    })
-}
-
-fn create(name: &str, id: u8) -> Change {
-    let spec = KeySpec {
-        name: KeyName::new(name).expect("a good name"),
-        algorithm: Algorithm::Aes256Gcm,
-        protection: Protection::Software,
-        labels: Pairs::default(),
-        pre_active: true,
-        activate_at: Some(TimeMs(5_000)),
-        rotate_every: None,
-        rewrap: conclave_core::RewrapPolicy::default(),
-        exportable: false,
-        later: Later::default(),
-    };
-    Change::CreateKey {
-        spec,
-        id: KeyId([id; 16]),
-        set: SetId([2; 16]),
-        material: Box::new(wrapped().into()),
-    }
-}
-
-fn wrapped() -> Wrapped {
-    Wrapped {
-        kek: KekNumber(1),
-        blob: vec![1; 40],
-        tag: Vec::new(),
-    }
-}
-
-const CUSTODIANS: [&str; 2] = ["dora", "emil"];
-const PROOF: [u8; 32] = [6; 32];
-
-fn ceremony() -> Change {
-    let custodian = |name: &str| {
-        let principal = PrincipalName::new(name).expect("a good name");
-        Custodian::new(principal, format!("age1{name}"), &PROOF)
-    };
-    Change::InitCustody(Box::new(Custody {
-        set: SetId([2; 16]),
-        generation: Generation(1),
-        threshold: 2,
-        custodians: CUSTODIANS.map(custodian).into(),
-        check_value: [4; 32],
-        wrapped: RootWrapped {
-            hsm_kek: wrapped(),
-            software_kek: wrapped(),
-            integrity_key: wrapped(),
-            audit_signing_key: wrapped(),
-        },
-        audit_verifier_key: "audit+1".to_owned(),
-        later: Later::default(),
-    }))
-}
-
-/// A state with a root key, two keys, a grant, requests and a batch; and its rows.
-fn rows() -> (State, Rows) {
-    let mut state = State::new();
-    let admins = vec![PrincipalName::new("root").expect("a good name")];
-    apply(
-        &mut state,
-        1,
-        Body::Form {
-            cluster: ClusterId([1; 16]),
-            admins,
-        },
-    );
-    for name in CUSTODIANS {
-        let recipient = format!("age1{name}");
-        let join = Change::JoinCustody { recipient };
-        apply(&mut state, 2, write(name, 3, join));
-    }
-    apply(&mut state, 2, write("root", 0, ceremony()));
-    for name in CUSTODIANS {
-        let (set, proof) = (SetId([2; 16]), PROOF);
-        let confirm = Change::ConfirmShare { set, proof };
-        apply(&mut state, 2, write(name, 4, confirm));
-    }
-    apply(&mut state, 3, write("root", 1, create("a/k", 1)));
-    apply(&mut state, 4, write("root", 2, create("b/k", 2)));
-    let id = BatchId {
-        incarnation: 5,
-        sequence: 0,
-    };
-    apply(&mut state, 5, Body::Uses(UseBatch::new(id, [])));
-    let mut rows = Rows::new();
-    for change in state.take_changes() {
-        let value = change.value.expect("nothing was removed");
-        rows.insert((change.table, change.key), value);
-    }
-    (state, rows)
+/// A cluster with a root key, two keys, a grant, requests and a batch; and its rows.
+fn rows() -> (Cluster, Rows) {
+    let mut cluster = Cluster::at(Level::FIRST).joined().initialised();
+    cluster.must("root", create("a/k", 1, Some(5_000)));
+    cluster.must("root", create("b/k", 2, Some(5_000)));
+    cluster.apply(batch(5, 0, Vec::new()));
+    let rows = cluster.rows();
+    (cluster, rows)
 }
 
 fn load(rows: &Rows) -> Result<State, CorruptRow> {
@@ -152,11 +38,11 @@ fn refused(change: impl FnOnce(&mut Rows)) -> Table {
 
 #[test]
 fn rows_load_in_any_order_and_others_of_meta_are_passed_over() {
-    let (state, mut rows) = rows();
+    let (cluster, mut rows) = rows();
     rows.insert((Table::Meta, b"applied".to_vec()), vec![255; 3]);
     let backwards = rows.iter().rev();
     let loaded = State::load(backwards.map(|((table, key), it)| (*table, key.clone(), it.clone())));
-    assert_eq!(loaded, Ok(state));
+    assert_eq!(loaded, Ok(cluster.state));
     assert_eq!(load(&Rows::new()), Ok(State::new()));
 }
 
@@ -249,7 +135,7 @@ fn keys_whose_names_differ_in_case_are_refused() {
     let rename = |rows: &mut Rows| {
         let row = rows.get_mut(&(Table::Keys, vec![2; 16])).unwrap();
         let mut info: KeyInfo = postcard::from_bytes(&row[1..]).unwrap();
-        info.name = KeyName::new("a/K").unwrap();
+        info.name = key("a/K");
         *row = postcard::to_extend(&info, vec![FORMAT]).unwrap();
     };
     assert_eq!(refused(rename), Table::Keys);
@@ -331,7 +217,7 @@ proptest! {
 
 #[test]
 fn request_memory_of_the_cluster_is_bounded() {
-    let (mut state, rows) = rows();
+    let (mut cluster, rows) = rows();
     let mut count = rows
         .keys()
         .filter(|(table, _)| *table == Table::Requests)
@@ -339,8 +225,8 @@ fn request_memory_of_the_cluster_is_bounded() {
     let per_principal = limits::REQUESTS_PER_PRINCIPAL_MAX as u64;
     for n in 0..limits::REQUESTS_MAX as u64 + 10 {
         let principal = format!("p{}", n / per_principal);
-        apply(&mut state, n + 6, write(&principal, n, create("a/k", 1)));
-        for change in state.take_changes() {
+        let _ = cluster.ask(n, &principal, create("a/k", 1, Some(5_000)));
+        for change in cluster.state.take_changes() {
             if change.table == Table::Requests {
                 count = if change.value.is_some() {
                     count + 1

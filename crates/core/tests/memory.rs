@@ -5,11 +5,10 @@
 #[expect(dead_code, reason = "the incidents use more of it")]
 mod cluster;
 
-use cluster::{Cluster, batch, create, grant, key, ring, use_record, who, wrapped};
+use cluster::{Cluster, batch, create, create_as, grant, key, key_spec, ring, use_record, wrapped};
 use conclave_core::limits::{DATA_KEY_BYTES, KEY_BYTES, PAIR_BYTES, VERSION_BYTES};
 use conclave_core::{
-    Call, Change, DataKeyId, DataKeyUse, Direction, KeyId, Later, NewDataKey, Operation, Pairs,
-    UseRecord,
+    Change, DataKeyId, DataKeyUse, Direction, Later, NewDataKey, Operation, Pairs, UseRecord,
 };
 
 /// The resident memory of this process, in bytes.
@@ -44,15 +43,9 @@ fn id(n: usize) -> [u8; 16] {
 fn create_keys(cluster: &mut Cluster, numbers: std::ops::Range<usize>, with: &Pairs) {
     let long = "K".repeat(60);
     for n in numbers {
-        let mut change = create(&format!("ring-{n}/{long}/{long}/{long}"), 0, None);
-        if let Change::CreateKey {
-            spec, id: drawn, ..
-        } = &mut change
-        {
-            spec.labels = with.clone();
-            *drawn = KeyId(id(n));
-        }
-        cluster.must("root", change);
+        let mut spec = key_spec(&format!("ring-{n}/{long}/{long}/{long}"), None);
+        spec.labels = with.clone();
+        cluster.must("root", create_as(spec, id(n)));
         cluster.state.take_changes();
     }
 }
@@ -72,16 +65,8 @@ fn rotate(cluster: &mut Cluster, count: usize) {
 }
 
 fn register(cluster: &mut Cluster, numbers: std::ops::Range<usize>, with: &Pairs) {
-    let (operation, direction) = (Operation::GenerateDataKey, Direction::Protect);
-    let state = &cluster.state;
-    let permit = state.decide_use(
-        &Call::of(&who("ann")),
-        operation,
-        direction,
-        &key("a/k"),
-        None,
-    );
-    let used = permit.expect("ann may").used_key();
+    let generate = (Operation::GenerateDataKey, Direction::Protect);
+    let used = cluster.decide("ann", generate, "a/k").expect("ann may");
     for n in numbers {
         let new = NewDataKey {
             id: DataKeyId(id(n)),

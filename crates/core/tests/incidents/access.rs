@@ -1,17 +1,31 @@
 //! Attacks on roles and grants.
 
 use crate::cluster::{
-    Cluster, PROOF, ROLES, create, custody, destroy, grant, key, permits, powers, ring,
-    set_rotation, transition, who, wrapped,
+    Cluster, PROOF, create, custody, destroy, grant, key, permits, ring, rotate, set_rotation,
+    transition, who, write_of,
 };
+use crate::rules::{add, remove};
 use conclave_core::approval::no_signatures;
 use conclave_core::{
-    Act, Actor, AttemptId, Authentication, Body, Call, Change, ClusterId, Command, Custody,
-    CustodyEvent, KeyId, Labels, Later, LogIndex, NodeId, Outcome, Refusal, RequestId, Scope,
-    SetId, State, TimeMs, Transition, VersionNumber, Write, Written,
+    Act, AttemptId, Body, Call, Change, ClusterId, Command, Custody, CustodyEvent, Labels,
+    LogIndex, NodeId, Outcome, Refusal, RequestId, Scope, SetId, State, TimeMs, Transition,
+    Written,
 };
 use proptest::prelude::*;
 use std::collections::BTreeSet;
+
+const ROLES: [&str; 4] = ["admin", "operator", "user", "use-compromised"];
+
+/// Everything that a principal may do, as (act, scope).
+fn powers(state: &State, name: &str) -> BTreeSet<(Act, Scope)> {
+    let scopes = [Scope::All, ring("a"), ring("b")];
+    let pairs = Act::ALL
+        .iter()
+        .flat_map(|act| scopes.iter().map(move |at| (*act, at.clone())));
+    pairs
+        .filter(|(act, at)| permits(state, name, *act, at))
+        .collect()
+}
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
@@ -32,7 +46,7 @@ proptest! {
             cluster.must("root", Change::add_rule(grant(names[name], &scopes[at], ROLES[role])));
         }
         if admin_of_a {
-            cluster.must("root", Change::add_rule(grant("mallory", &ring("a"), "admin")));
+            cluster.must("root", add("allow mallory admin on a"));
         }
         let before: Vec<_> = names.iter().map(|name| powers(&cluster.state, name)).collect();
         let custody_before = cluster.state.custody().cloned();
@@ -125,17 +139,11 @@ fn label(name: &str) -> Change {
 
 /// Changes of keys and access, with the act and the scope that each of them needs.
 fn guarded_changes() -> Vec<(Act, Scope, Change)> {
-    let rotate = |name: &str, id| Change::RotateKey {
-        name: key(name),
-        id: KeyId([id; 16]),
-        version: VersionNumber(2),
-        material: Box::new(wrapped().into()),
-    };
     vec![
         (Act::CreateKey, ring("a"), create("a/new", 9, None)),
         (Act::CreateKey, ring("b"), create("b/new", 9, None)),
-        (Act::RotateKey, ring("a"), rotate("a/active", 0)),
-        (Act::RotateKey, ring("b"), rotate("b/active", 2)),
+        (Act::RotateKey, ring("a"), rotate("a/active", 0, 2)),
+        (Act::RotateKey, ring("b"), rotate("b/active", 2, 2)),
         (
             Act::ChangeState,
             ring("a"),
@@ -160,26 +168,10 @@ fn guarded_changes() -> Vec<(Act, Scope, Change)> {
         (Act::DestroyKey, ring("a"), destroy("a/waiting", None, 30)),
         (Act::DestroyKey, ring("b"), destroy("b/active", Some(1), 1)),
         (Act::LabelKey, ring("b"), label("b/active")),
-        (
-            Act::ManageAccess,
-            ring("a"),
-            Change::add_rule(grant("x", &ring("a"), "user")),
-        ),
-        (
-            Act::ManageAccess,
-            ring("b"),
-            Change::remove_rule(grant("x", &ring("b"), "user")),
-        ),
-        (
-            Act::ManageAccess,
-            Scope::All,
-            Change::add_rule(grant("x", &Scope::All, "user")),
-        ),
-        (
-            Act::ManageAccess,
-            Scope::All,
-            Change::remove_rule(grant("x", &Scope::All, "user")),
-        ),
+        (Act::ManageAccess, ring("a"), add("allow x user on a")),
+        (Act::ManageAccess, ring("b"), remove("allow x user on b")),
+        (Act::ManageAccess, Scope::All, add("allow x user on *")),
+        (Act::ManageAccess, Scope::All, remove("allow x user on *")),
     ]
 }
 
@@ -258,22 +250,11 @@ fn wrong_permission_checked_by_writes() {
                     "refusals are recorded too"
                 );
                 // A node itself may only report that it was sealed, and rotate keys that are due.
-                cluster.index += 1;
-                let (request, source) = (RequestId([1; 16]), String::new());
-                let (actor, change) = (Actor::Node, change.clone());
                 let may = matches!(change, Change::Custody(CustodyEvent::Sealed { .. }));
                 let early = matches!(change, Change::RotateKey { .. });
-                let write = Write {
-                    request,
-                    attempt: 0,
-                    actor,
-                    source,
-                    change,
-                    later: Later::default(),
-                };
-                let outcome = cluster.apply(Body::Write(write));
-                let denied = matches!(outcome, Outcome::Written(Err(Refusal::PermissionDenied(_))));
-                let conflict = outcome == Outcome::Written(Err(Refusal::Conflict));
+                let answer = cluster.by_node(1, change.clone());
+                let denied = matches!(answer, Err(Refusal::PermissionDenied(_)));
+                let conflict = answer == Err(Refusal::Conflict);
                 assert_eq!((denied, conflict), (!may && !early, early));
             }
         }
@@ -335,14 +316,11 @@ fn administration_without_an_admin() {
         powers(&cluster.state, "mallory").is_empty(),
         "only the first Form counts"
     );
-    let last = || Change::remove_rule(grant("root", &Scope::All, "admin"));
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "admin")));
-    cluster.must(
-        "root",
-        Change::add_rule(grant("ann", &Scope::All, "operator")),
-    );
+    let last = || remove("allow root admin on *");
+    cluster.must("root", add("allow ann admin on a"));
+    cluster.must("root", add("allow ann operator on *"));
     assert_eq!(cluster.write("root", last()), Err(Refusal::LastAdmin));
-    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "admin")));
+    cluster.must("root", add("allow ann admin on *"));
     cluster.must("root", last());
     assert_eq!(cluster.state.access().rules().count(), 3);
 }
@@ -355,7 +333,7 @@ fn log_filled_by_refused_writes() {
     for (n, name) in (0..).zip(["a/active", "a/waiting", "b/active"]) {
         base.must("root", create(name, n, (n == 1).then_some(u64::MAX)));
     }
-    base.must("root", Change::add_rule(grant("ann", &ring("a"), "admin")));
+    base.must("root", add("allow ann admin on a"));
     base.leaves();
     let mut changes = guarded_changes();
     changes.extend(guarded_custody_changes());
@@ -367,14 +345,7 @@ fn log_filled_by_refused_writes() {
             .state
             .check_write(&Call::of(&who("ann")), request, &change);
         assert_eq!(checked.is_ok(), permits, "{change:?}");
-        let first = Write {
-            request,
-            attempt: 0,
-            actor: Actor::Principal(who("ann"), Authentication::Certificate([1; 32])),
-            source: "test".to_owned(),
-            change,
-            later: Later::default(),
-        };
+        let first = write_of(request.0, "ann", change);
         let outcome = cluster.apply(Body::Refused { first, count: 70 });
         let leaves = cluster.leaves();
         if permits {

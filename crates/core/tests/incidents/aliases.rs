@@ -1,11 +1,12 @@
 //! Attacks with aliases that lead to another key than somebody thinks.
 
-use crate::cluster::{Cluster, batch, create, grant, key, use_record, who};
+use crate::cluster::{Cluster, ENCRYPT, batch, create, grant, key, transition, use_record, who};
+use crate::rules::add;
 use conclave_core::limits::ALIASES_PER_KEY_MAX;
 use conclave_core::outcome::LimitedThing;
 use conclave_core::{
-    Call, Change, Denial, Direction, ExpectedAlias, Operation, Outcome, Refusal, Scope, State,
-    Transition, UseRecord, UseRefusal, Verdict,
+    Call, Change, Denial, ExpectedAlias, Operation, Outcome, Refusal, Scope, Transition, UseRecord,
+    UseRefusal, Verdict,
 };
 use proptest::prelude::*;
 
@@ -24,26 +25,20 @@ fn delete(alias: &str) -> Change {
 /// Two keys, and an alias of the first.
 fn two_keys() -> Cluster {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "user")));
+    cluster.must("root", add("allow ann user on *"));
     cluster.must("root", create("a/one", 1, None));
     cluster.must("root", create("a/two", 2, None));
     cluster.must("root", set("a/x", "a/one", ExpectedAlias::Absent));
     cluster
 }
 
-/// The record that a node would hand in if it decided on `state`.
-fn encryption(state: &State, name: &str) -> UseRecord {
-    let permit = state.decide_use(
-        &Call::of(&who("ann")),
-        Operation::Encrypt,
-        Direction::Protect,
-        &key(name),
-        None,
-    );
+/// The record that a node would hand in if it decided now.
+fn encryption(cluster: &Cluster, name: &str) -> UseRecord {
+    let state = &cluster.state;
     let mut record = use_record(state, "test");
     record.operation = Operation::Encrypt;
-    match permit {
-        Ok(permit) => record.key = Some(permit.used_key()),
+    match cluster.decide("ann", ENCRYPT, name) {
+        Ok(used) => record.key = Some(used),
         Err(denial) => {
             record.key = Some(state.refused_key(&key(name), None));
             record.refusal = Some(denial.refusal());
@@ -75,7 +70,7 @@ fn a_use_by_an_alias_that_moved() {
     ];
     for changes in moves {
         let mut cluster = two_keys();
-        let by_alias = encryption(&cluster.state, "a/x");
+        let by_alias = encryption(&cluster, "a/x");
         let used = by_alias.key.clone().expect("it has one");
         assert_eq!((used.name, used.alias), (key("a/one"), Some(key("a/x"))));
         for change in changes {
@@ -90,7 +85,7 @@ fn a_use_by_an_alias_that_moved() {
     // If the alias has not moved, the use is recorded with both names.
     let mut cluster = two_keys();
     cluster.leaves();
-    let by_alias = encryption(&cluster.state, "a/x");
+    let by_alias = encryption(&cluster, "a/x");
     assert!(matches!(
         verdict(&mut cluster, 0, by_alias),
         Verdict::Recorded(_)
@@ -103,7 +98,7 @@ fn a_use_by_an_alias_that_moved() {
 #[test]
 fn a_refusal_that_an_alias_overtakes() {
     let mut cluster = two_keys();
-    let missing = encryption(&cluster.state, "a/y");
+    let missing = encryption(&cluster, "a/y");
     assert_eq!(missing.refusal, Some(UseRefusal::KeyNotFound));
     cluster.must("root", set("a/y", "a/one", ExpectedAlias::Absent));
     assert_eq!(verdict(&mut cluster, 0, missing), Verdict::Retry);
@@ -141,13 +136,7 @@ fn an_alias_into_another_keyring() {
     assert!(matches!(refused, Err(Refusal::PermissionDenied(_))));
     let refused = cluster.write("bob", delete("a/x"));
     assert!(matches!(refused, Err(Refusal::PermissionDenied(_))));
-    let denied = cluster.state.decide_use(
-        &Call::of(&who("bob")),
-        Operation::Encrypt,
-        Direction::Protect,
-        &key("a/x"),
-        None,
-    );
+    let denied = cluster.decide("bob", ENCRYPT, "a/x");
     assert!(matches!(denied, Err(Denial::Permission { .. })));
 }
 
@@ -155,13 +144,8 @@ fn an_alias_into_another_keyring() {
 #[test]
 fn a_key_is_changed_by_its_own_name_only() {
     let mut cluster = two_keys();
-    let transition = Change::Transition {
-        name: key("a/x"),
-        version: None,
-        transition: Transition::Suspend,
-    };
     let refused = cluster
-        .write("root", transition)
+        .write("root", transition("a/x", Transition::Suspend))
         .expect_err("by its own name");
     assert_eq!(refused.reason(), "NAMED_BY_ALIAS");
     assert!(

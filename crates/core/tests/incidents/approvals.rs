@@ -1,6 +1,7 @@
 //! Attacks on proposals. Signatures are plain text here; `chaos/tests/access` has real ones.
 
 use crate::cluster::{Cluster, create, destroy, key, transition, who};
+use crate::logins::{LOGIN, refresh};
 use crate::new_keys::share;
 use crate::rules::{add, label, remove};
 use conclave_core::access::Act;
@@ -322,7 +323,6 @@ fn the_guard_on_all_keyrings_stays_while_an_open_keyring_relies_on_it() {
 
 #[test]
 fn a_proposal_outlives_its_login_but_not_its_binding_or_its_certificate() {
-    use crate::logins::LOGIN;
     let binding = "bind lead to https://i.example when sub = 1";
     let revocation = format!("revoke certificate {}", "05".repeat(32));
     for (change, is_done) in [
@@ -332,13 +332,11 @@ fn a_proposal_outlives_its_login_but_not_its_binding_or_its_certificate() {
     ] {
         let mut cluster = Cluster::guarded();
         cluster.pass(add("admit lead on a"));
-        let (issuer, keys) = ("https://i.example".to_owned(), String::new());
-        let refresh = Change::Login(conclave_core::login::LoginStep::Refresh { issuer, keys });
         for change in [
             add("issuer https://i.example"),
             add(binding),
             add("allow root refresh on *"),
-            refresh,
+            refresh(""),
         ] {
             cluster.must("root", change);
         }
@@ -362,10 +360,6 @@ fn a_proposal_outlives_its_login_but_not_its_binding_or_its_certificate() {
 
 #[test]
 fn only_new_keys_of_an_issuer_wait_for_approvals() {
-    let refresh = |keys: &str| {
-        let (issuer, keys) = ("https://i.example".to_owned(), keys.to_owned());
-        Change::Login(conclave_core::login::LoginStep::Refresh { issuer, keys })
-    };
     let mut cluster = Cluster::with_rules(&[
         "issuer https://i.example",
         "allow timer refresh on *",

@@ -1,9 +1,11 @@
 //! Attacks on the key ceremony. It may be repeated until it counts, and nothing of an earlier ceremony may remain. An administrator
 //! cannot be all custodians.
 
-use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, custody, join, key, transition, who};
+use crate::cluster::{
+    CUSTODIANS, Cluster, PROOF, create, custody, join, key, key_spec, transition, who, wrapped,
+};
 use conclave_core::{
-    AttemptId, Change, Custodian, Custody, CustodyEvent, Missing, Refusal, SetId, TimeMs,
+    AttemptId, Change, Custodian, Custody, CustodyEvent, KeyId, Missing, Refusal, SetId, TimeMs,
     Transition, Written,
 };
 
@@ -14,17 +16,11 @@ fn ceremony(set: SetId) -> Change {
 }
 
 fn create_under(set: SetId, name: &str, id: u8) -> Change {
-    let Change::CreateKey {
-        spec, id, material, ..
-    } = create(name, id, None)
-    else {
-        unreachable!("create creates")
-    };
     Change::CreateKey {
-        spec,
-        id,
+        spec: key_spec(name, None),
+        id: KeyId([id; 16]),
         set,
-        material,
+        material: Box::new(wrapped().into()),
     }
 }
 

@@ -1,18 +1,23 @@
-//! A formed cluster for the tests of incidents and of memory.
+//! A formed cluster and its changes, for the tests of incidents, loading, memory and paging.
 
 use conclave_core::approval::{Signature, Signed};
 use conclave_core::{
     Act, Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Call, Change, ClusterId,
-    Command, Custodian, Custody, EncryptionContext, Generation, KekNumber, KeyId, KeyName, KeySpec,
-    KeyState, KeyringName, Later, Level, LogIndex, NodeId, Operation, Outcome, Pairs,
-    PrincipalName, Protection, Refusal, RequestId, RootWrapped, RotationPeriod, Rule, Scope, SetId,
-    State, Table, TimeMs, Transition, UseBatch, UseRecord, UseRefusal, VersionNumber,
-    WaitingPeriod, Wrapped, Write, Written,
+    Command, Custodian, Custody, Denial, Direction, EncryptionContext, Generation, KekNumber,
+    KeyId, KeyName, KeySpec, KeyState, KeyringName, Later, Level, LogIndex, NodeId, Operation,
+    Outcome, Pairs, PrincipalName, Protection, Refusal, RequestId, RootWrapped, RotationPeriod,
+    Rule, Scope, SetId, State, Table, TimeMs, Transition, UseBatch, UseRecord, UseRefusal, UsedKey,
+    VersionNumber, WaitingPeriod, Wrapped, Write, Written,
 };
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-pub(crate) const ROLES: [&str; 4] = ["admin", "operator", "user", "use-compromised"];
+pub(crate) const HOUR: u64 = 3_600_000;
+pub(crate) const DAY: u64 = 24 * HOUR;
+
+pub(crate) const ENCRYPT: (Operation, Direction) = (Operation::Encrypt, Direction::Protect);
+
+pub(crate) type Rows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 
 pub(crate) fn who(name: &str) -> PrincipalName {
     PrincipalName::new(name).expect("a good name")
@@ -47,9 +52,8 @@ pub(crate) fn wrapped() -> Wrapped {
     }
 }
 
-/// Creates a key under the root key of [`custody`].
-pub(crate) fn create(name: &str, id: u8, activate_at: Option<u64>) -> Change {
-    let spec = KeySpec {
+pub(crate) fn key_spec(name: &str, activate_at: Option<u64>) -> KeySpec {
+    KeySpec {
         name: key(name),
         algorithm: Algorithm::Aes256Gcm,
         protection: Protection::Software,
@@ -60,17 +64,34 @@ pub(crate) fn create(name: &str, id: u8, activate_at: Option<u64>) -> Change {
         rewrap: conclave_core::RewrapPolicy::default(),
         exportable: false,
         later: Later::default(),
-    };
+    }
+}
+
+/// Creates a key under the root key of [`custody`].
+pub(crate) fn create_as(spec: KeySpec, id: [u8; 16]) -> Change {
     Change::CreateKey {
         spec,
-        id: KeyId([id; 16]),
+        id: KeyId(id),
         set: SetId([2; 16]),
         material: Box::new(wrapped().into()),
     }
 }
 
+pub(crate) fn create(name: &str, id: u8, activate_at: Option<u64>) -> Change {
+    create_as(key_spec(name, activate_at), [id; 16])
+}
+
+pub(crate) fn rotate(name: &str, id: u8, version: u32) -> Change {
+    Change::RotateKey {
+        name: key(name),
+        id: KeyId([id; 16]),
+        version: VersionNumber(version),
+        material: Box::new(wrapped().into()),
+    }
+}
+
 pub(crate) fn set_rotation(name: &str, hours: u64) -> Change {
-    let every = RotationPeriod::from_ms(hours * 3_600_000).expect("within its bounds");
+    let every = RotationPeriod::from_ms(hours * HOUR).expect("within its bounds");
     Change::SetRotation {
         name: key(name),
         every: Some(every),
@@ -78,9 +99,13 @@ pub(crate) fn set_rotation(name: &str, hours: u64) -> Change {
 }
 
 pub(crate) fn transition(name: &str, transition: Transition) -> Change {
+    transition_of(name, None, transition)
+}
+
+pub(crate) fn transition_of(name: &str, version: Option<u32>, transition: Transition) -> Change {
     Change::Transition {
         name: key(name),
-        version: None,
+        version: version.map(VersionNumber),
         transition,
     }
 }
@@ -89,8 +114,8 @@ pub(crate) fn destroy(name: &str, version: Option<u32>, days: u64) -> Change {
     Change::ScheduleDestruction {
         name: key(name),
         version: version.map(VersionNumber),
-        after: WaitingPeriod::from_ms(days * 86_400_000).expect("within its bounds"),
-        unused_for_ms: Some(7 * 86_400_000),
+        after: WaitingPeriod::from_ms(days * DAY).expect("within its bounds"),
+        unused_for_ms: Some(7 * DAY),
     }
 }
 
@@ -119,6 +144,17 @@ pub(crate) fn custody() -> Custody {
             audit_signing_key: wrapped(),
         },
         audit_verifier_key: "audit+1".to_owned(),
+        later: Later::default(),
+    }
+}
+
+pub(crate) fn write_of(request: [u8; 16], by: &str, change: Change) -> Write {
+    Write {
+        request: RequestId(request),
+        attempt: 0,
+        actor: Actor::Principal(who(by), Authentication::Certificate([1; 32])),
+        source: "test".to_owned(),
+        change,
         later: Later::default(),
     }
 }
@@ -195,18 +231,23 @@ impl Cluster {
     }
 
     pub(crate) fn apply(&mut self, body: Body) -> Outcome {
+        self.apply_from(1, body)
+    }
+
+    fn apply_from(&mut self, node: u64, body: Body) -> Outcome {
         self.index += 1;
-        let (node, time) = (NodeId(1), TimeMs(self.time));
-        self.state.apply(
-            LogIndex(self.index),
-            Command {
-                node,
-                time,
-                seed: [0; 32],
-                body,
-            },
-            verify,
-        )
+        let command = Command {
+            node: NodeId(node),
+            time: TimeMs(self.time),
+            seed: [0; 32],
+            body,
+        };
+        self.state.apply(LogIndex(self.index), command, verify)
+    }
+
+    pub(crate) fn tick_at(&mut self, time: u64) {
+        self.time = time;
+        self.apply(Body::Tick);
     }
 
     pub(crate) fn ask(
@@ -235,18 +276,35 @@ impl Cluster {
     ) -> Result<Written, Refusal> {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&request.to_be_bytes());
-        let write = Write {
-            request: RequestId(id),
-            attempt: 0,
-            actor: Actor::Principal(who(by), authentication),
-            source: "test".to_owned(),
-            change,
-            later: Later::default(),
-        };
-        let Outcome::Written(answer) = self.apply(Body::Write(write)) else {
+        let mut write = write_of(id, by, change);
+        write.actor = Actor::Principal(who(by), authentication);
+        self.answer(1, write)
+    }
+
+    /// A change that a node proposes by itself.
+    pub(crate) fn by_node(&mut self, node: u64, change: Change) -> Result<Written, Refusal> {
+        let mut write = write_of([8; 16], "root", change);
+        (write.actor, write.source) = (Actor::Node, String::new());
+        self.answer(node, write)
+    }
+
+    fn answer(&mut self, node: u64, write: Write) -> Result<Written, Refusal> {
+        let Outcome::Written(answer) = self.apply_from(node, Body::Write(write)) else {
             panic!("a write is answered as a write");
         };
         answer
+    }
+
+    /// Decides a use of the primary version.
+    pub(crate) fn decide(
+        &self,
+        by: &str,
+        (operation, direction): (Operation, Direction),
+        name: &str,
+    ) -> Result<UsedKey, Denial> {
+        let (by, name, state) = (who(by), key(name), &self.state);
+        let permit = state.decide_use(&Call::of(&by), operation, direction, &name, None)?;
+        Ok(permit.used_key())
     }
 
     pub(crate) fn write(&mut self, by: &str, change: Change) -> Result<Written, Refusal> {
@@ -276,7 +334,7 @@ impl Cluster {
     }
 
     /// The rows that a node has on its disk. This takes the rows away, too.
-    pub(crate) fn rows(&mut self) -> BTreeMap<(Table, Vec<u8>), Vec<u8>> {
+    pub(crate) fn rows(&mut self) -> Rows {
         let mut rows = BTreeMap::new();
         for change in self.state.take_changes() {
             let name = (change.table, change.key);
@@ -295,17 +353,6 @@ impl Cluster {
             .info
             .state
     }
-}
-
-/// Everything that a principal may do, as (act, scope).
-pub(crate) fn powers(state: &State, name: &str) -> BTreeSet<(Act, Scope)> {
-    let scopes = [Scope::All, ring("a"), ring("b")];
-    let pairs = Act::ALL
-        .iter()
-        .flat_map(|act| scopes.iter().map(move |at| (*act, at.clone())));
-    pairs
-        .filter(|(act, at)| permits(state, name, *act, at))
-        .collect()
 }
 
 /// A record of random bytes for ann, as a node decides on this state.

@@ -1,47 +1,26 @@
 //! Keys are destroyed at their date and not before, and not while somebody needs them.
 
 use crate::cluster::{
-    Cluster, batch, create, destroy, grant, key, ring, transition, use_record, who, wrapped,
+    Cluster, DAY, create, create_as, destroy, key, key_spec, rotate, transition, transition_of, who,
 };
 use crate::erasure::erased;
+use crate::rules::add;
 use conclave_core::{
-    Body, Call, Change, Denial, Destroyed, Direction, KeyId, KeyState, Operation, Outcome, Refusal,
-    Revision, TimeMs, Transition, VersionNumber, Written, limits,
+    Body, Call, Change, Denial, Destroyed, Direction, KeyState, Operation, Refusal, Revision,
+    TimeMs, Transition, VersionNumber, Written, limits,
 };
-
-pub(crate) const DAY: u64 = 86_400_000;
 
 /// A cluster with the key `a/k` in the state DEACTIVATED, which `ann` may use.
 pub(crate) fn deactivated() -> Cluster {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", add("allow ann user on a"));
     cluster.must("root", create("a/k", 1, None));
     cluster.must("root", transition("a/k", Transition::Deactivate));
     cluster
 }
 
-fn of_version(number: u32, transition: Transition) -> Change {
-    Change::Transition {
-        name: key("a/k"),
-        version: Some(VersionNumber(number)),
-        transition,
-    }
-}
-
-fn use_it(cluster: &mut Cluster, sequence: u64, count: u32) -> Outcome {
-    let permit = cluster.state.decide_use(
-        &Call::of(&who("ann")),
-        Operation::Encrypt,
-        Direction::Protect,
-        &key("a/k"),
-        None,
-    );
-    let used = permit.expect("it is allowed").used_key();
-    let mut record = use_record(&cluster.state, "test");
-    record.operation = Operation::Encrypt;
-    record.key = Some(used);
-    record.count = count;
-    cluster.apply(batch(1, sequence, vec![record]))
+fn of_first(transition: Transition) -> Change {
+    transition_of("a/k", Some(1), transition)
 }
 
 #[test]
@@ -51,8 +30,7 @@ fn near_expiry_destruction() {
         let asked = cluster.time;
         cluster.must("root", destroy("a/k", None, 30));
         assert_eq!(cluster.key_state("a/k"), KeyState::DestroyScheduled);
-        cluster.time = (asked + 30 * DAY).saturating_add_signed(offset);
-        cluster.apply(Body::Tick);
+        cluster.tick_at((asked + 30 * DAY).saturating_add_signed(offset));
         let now = TimeMs(cluster.time);
         assert!(!cluster.state.is_due(now), "a tick leaves nothing due");
         let found = cluster.state.key(&key("a/k")).expect("it stays known");
@@ -103,17 +81,14 @@ fn a_clock_far_ahead_destroys_nothing() {
     let now = cluster.time;
     cluster.time += 400 * DAY;
     cluster.must("root", create("a/other", 2, None));
-    cluster.time = now + DAY;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(now + DAY);
     assert_eq!(cluster.key_state("a/k"), KeyState::DestroyScheduled);
     cluster.must("root", transition("a/k", Transition::CancelDestruction));
     // A destruction that is scheduled meanwhile waits longer than necessary.
     cluster.must("root", destroy("a/k", None, 1));
-    cluster.time = now + 2 * DAY;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(now + 2 * DAY);
     assert_eq!(cluster.key_state("a/k"), KeyState::DestroyScheduled);
-    cluster.time = now + 401 * DAY;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(now + 401 * DAY);
     assert_eq!(cluster.key_state("a/k"), KeyState::Destroyed);
 }
 
@@ -166,18 +141,10 @@ fn a_destruction_is_cancelled_until_its_date() {
 #[test]
 fn a_version_is_destroyed_by_itself() {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", add("allow ann user on a"));
     cluster.must("root", create("a/k", 1, None));
-    cluster.must(
-        "root",
-        Change::RotateKey {
-            name: key("a/k"),
-            id: KeyId([1; 16]),
-            version: VersionNumber(2),
-            material: Box::new(wrapped().into()),
-        },
-    );
-    cluster.must("root", of_version(1, Transition::MarkCompromised));
+    cluster.must("root", rotate("a/k", 1, 2));
+    cluster.must("root", of_first(Transition::MarkCompromised));
     cluster.must("root", destroy("a/k", Some(1), 1));
     let missing = cluster.write("root", destroy("a/k", Some(3), 1));
     assert!(matches!(missing, Err(Refusal::VersionNotFound { .. })));
@@ -206,7 +173,7 @@ fn a_version_is_destroyed_by_itself() {
 fn a_version_that_waits_is_destroyed_with_its_key() {
     for (key_days, version_days) in [(1, 2), (1, 1), (2, 1)] {
         let mut cluster = deactivated();
-        cluster.must("root", of_version(1, Transition::Deactivate));
+        cluster.must("root", of_first(Transition::Deactivate));
         cluster.must("root", destroy("a/k", Some(1), version_days));
         cluster.must("root", destroy("a/k", None, key_days));
         for _ in 0..3 {
@@ -231,12 +198,12 @@ fn a_version_that_waits_is_destroyed_with_its_key() {
 #[test]
 fn what_was_used_lately_is_not_destroyed() {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", add("allow ann user on a"));
     cluster.must("root", create("a/k", 1, None));
-    use_it(&mut cluster, 0, 3);
+    assert!(cluster.encrypts("ann", 3));
     cluster.time += 1_000;
     let used_at = cluster.time;
-    use_it(&mut cluster, 1, 4);
+    assert!(cluster.encrypts("ann", 4));
     let usage = |cluster: &Cluster| {
         let found = cluster.state.key(&key("a/k")).expect("it is there");
         let version = found.versions.get(VersionNumber(1)).expect("so is it");
@@ -294,7 +261,7 @@ fn what_was_used_lately_is_not_destroyed() {
 #[test]
 fn a_key_that_outlives_its_versions_is_destroyed_and_loaded() {
     let mut cluster = deactivated();
-    cluster.must("root", of_version(1, Transition::Deactivate));
+    cluster.must("root", of_first(Transition::Deactivate));
     for version in [Some(1), None] {
         cluster.must("root", destroy("a/k", version, 1));
         cluster.time += DAY;
@@ -314,27 +281,8 @@ fn many_destructions_take_several_ticks() {
     let count = limits::TICK_WORK_MAX + 5;
     for n in 0..count {
         let name = format!("a/{n}");
-        let Change::CreateKey {
-            spec,
-            set,
-            material,
-            ..
-        } = create(&name, 0, Some(u64::MAX))
-        else {
-            unreachable!("create creates")
-        };
-        let mut id = [0; 16];
-        id[..8].copy_from_slice(&n.to_be_bytes());
-        let id = KeyId(id);
-        cluster.must(
-            "root",
-            Change::CreateKey {
-                spec,
-                id,
-                set,
-                material,
-            },
-        );
+        let spec = key_spec(&name, Some(u64::MAX));
+        cluster.must("root", create_as(spec, (n as u128).to_be_bytes()));
         cluster.must("root", destroy(&name, None, 1));
     }
     cluster.time += DAY;

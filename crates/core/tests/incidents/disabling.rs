@@ -1,23 +1,19 @@
 //! DISABLED blocks every use and can be left again. Neither it nor a cancelled destruction brings back more than there was.
 
-use crate::cluster::{Cluster, create, destroy, key, transition, who};
+use crate::cluster::{Cluster, create, destroy, key, transition, transition_of};
 use crate::rules::add;
 use conclave_core::Transition::{
     CancelDestruction, Deactivate, Disable, Enable, MarkCompromised, Suspend,
 };
 use conclave_core::backup::Replayed;
 use conclave_core::{
-    Call, Change, Direction, KeyState, KeyVersion, Life, Operation, Transition, VersionNumber,
+    Change, Direction, KeyState, KeyVersion, Life, Operation, Transition, VersionNumber,
 };
 
 const WHOLE_AND_VERSION: [Option<u32>; 2] = [None, Some(1)];
 
 fn step(version: Option<u32>, transition: Transition) -> Change {
-    Change::Transition {
-        name: key("a/k"),
-        version: version.map(VersionNumber),
-        transition,
-    }
+    transition_of("a/k", version, transition)
 }
 
 fn life(cluster: &Cluster, version: Option<u32>) -> Life {
@@ -28,11 +24,8 @@ fn life(cluster: &Cluster, version: Option<u32>) -> Life {
 }
 
 fn decrypts(cluster: &Cluster) -> bool {
-    let (ann, name) = (who("ann"), key("a/k"));
-    let (operation, direction) = (Operation::Decrypt, Direction::Process);
-    let state = &cluster.state;
-    let decision = state.decide_use(&Call::of(&ann), operation, direction, &name, None);
-    decision.is_ok()
+    let decrypt = (Operation::Decrypt, Direction::Process);
+    cluster.decide("ann", decrypt, "a/k").is_ok()
 }
 
 #[test]

@@ -1,38 +1,12 @@
 //! Each node erases what was destroyed, and has the time for it.
 
-use crate::cluster::{Cluster, create, destroy};
-use crate::destruction::{DAY, deactivated};
-use conclave_core::approval::no_signatures;
-use conclave_core::{
-    Actor, Body, Change, KeyState, Later, LogIndex, NodeId, Outcome, Refusal, RequestId, Revision,
-    TimeMs, Write, Written,
-};
+use crate::cluster::{Cluster, DAY, create, destroy};
+use crate::destruction::deactivated;
+use conclave_core::{Body, Change, KeyState, NodeId, Refusal, Revision, TimeMs, Written};
 
 pub(crate) fn erased(cluster: &mut Cluster, node: u64, through: u64) -> Result<Written, Refusal> {
-    cluster.index += 1;
-    let write = Write {
-        request: RequestId([9; 16]),
-        attempt: 0,
-        actor: Actor::Node,
-        source: String::new(),
-        change: Change::Erased {
-            through: Revision(through),
-        },
-        later: Later::default(),
-    };
-    let command = conclave_core::Command {
-        node: NodeId(node),
-        time: TimeMs(cluster.time),
-        seed: [0; 32],
-        body: Body::Write(write),
-    };
-    let outcome = cluster
-        .state
-        .apply(LogIndex(cluster.index), command, no_signatures);
-    let Outcome::Written(answer) = outcome else {
-        panic!("a write is answered as a write: {outcome:?}");
-    };
-    answer
+    let through = Revision(through);
+    cluster.by_node(node, Change::Erased { through })
 }
 
 /// The log says which nodes have erased destroyed material. Each node reports only for itself, and no more than was destroyed.

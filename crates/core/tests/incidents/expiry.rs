@@ -1,9 +1,11 @@
 //! Tests what ends or begins at a certain time.
 
-use crate::cluster::{Cluster, create, destroy, key, set_rotation, transition, wrapped};
+use crate::cluster::{
+    Cluster, DAY, HOUR, create, create_as, destroy, key, key_spec, rotate, set_rotation,
+    transition, transition_of,
+};
 use conclave_core::{
-    Act, Actor, Body, Change, KeyId, KeyState, Later, Outcome, Refusal, RequestId, Table, TimeMs,
-    Transition, VersionNumber, Write, Written, limits,
+    Act, Body, Change, KeyState, Refusal, Table, TimeMs, Transition, Written, limits,
 };
 
 #[test]
@@ -46,17 +48,8 @@ fn near_expiry_request_memory() {
 fn memory_filled_by_answers() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    let rotate = |version| Change::RotateKey {
-        name: key("a/k"),
-        id: KeyId([1; 16]),
-        version: VersionNumber(version),
-        material: Box::new(wrapped().into()),
-    };
-    let deactivate = |version| Change::Transition {
-        name: key("a/k"),
-        version: Some(VersionNumber(version)),
-        transition: Transition::Deactivate,
-    };
+    let rotate = |version| rotate("a/k", 1, version);
+    let deactivate = |version| transition_of("a/k", Some(version), Transition::Deactivate);
     for version in 2..500 {
         cluster.must("root", rotate(version));
     }
@@ -150,31 +143,12 @@ fn near_expiry_activation() {
     cluster.must("root", transition("a/k", Transition::Activate));
     cluster.must("root", transition("a/k", Transition::Suspend));
     assert!(!cluster.state.is_due(TimeMs(9_000)));
-    cluster.time = 9_000;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(9_000);
     assert_eq!(cluster.key_state("a/k"), KeyState::Suspended);
-}
-
-/// A node proposes this when a key's rotation is due.
-fn rotation(name: &str, version: u32) -> Body {
-    Body::Write(Write {
-        request: RequestId([8; 16]),
-        attempt: 0,
-        actor: Actor::Node,
-        source: String::new(),
-        change: Change::RotateKey {
-            name: key(name),
-            id: KeyId([1; 16]),
-            version: VersionNumber(version),
-            material: Box::new(wrapped().into()),
-        },
-        later: Later::default(),
-    })
 }
 
 #[test]
 fn near_expiry_rotation() {
-    const HOUR: u64 = 3_600_000;
     for (offset, due) in [(-1_i64, false), (0, true), (1, true)] {
         let mut cluster = Cluster::with_custody();
         cluster.must("root", create("a/k", 1, None));
@@ -187,7 +161,7 @@ fn near_expiry_rotation() {
         cluster.apply(Body::Tick);
         assert!(!cluster.state.is_due(now), "no tick rotates");
         let size = cluster.state.audit().size();
-        let outcome = cluster.apply(rotation("a/k", 2));
+        let outcome = cluster.by_node(1, rotate("a/k", 1, 2));
         let primary = cluster
             .state
             .key(&key("a/k"))
@@ -195,7 +169,7 @@ fn near_expiry_rotation() {
             .info
             .primary;
         if !due {
-            assert_eq!(outcome, Outcome::Written(Err(Refusal::Conflict)));
+            assert_eq!(outcome, Err(Refusal::Conflict));
             assert_eq!((primary.0, cluster.state.audit().size()), (1, size));
             continue;
         }
@@ -204,8 +178,8 @@ fn near_expiry_rotation() {
         assert_eq!((last.operation.as_str(), last.version), ("RotateKey", 2));
         assert_eq!(last.authentication, "node");
         // The period starts again. A second node that also saw the rotation due comes too late.
-        let again = cluster.apply(rotation("a/k", 3));
-        assert_eq!(again, Outcome::Written(Err(Refusal::Conflict)));
+        let again = cluster.by_node(1, rotate("a/k", 1, 3));
+        assert_eq!(again, Err(Refusal::Conflict));
         let next = TimeMs(cluster.time + HOUR);
         assert_eq!(cluster.state.due_rotations(next).count(), 1);
     }
@@ -221,8 +195,8 @@ fn near_expiry_rotation_of_a_suspended_key() {
     cluster.time += 7_200_000;
     let now = TimeMs(cluster.time);
     assert_eq!(cluster.state.due_rotations(now).count(), 0);
-    let early = cluster.apply(rotation("a/k", 2));
-    assert_eq!(early, Outcome::Written(Err(Refusal::Conflict)));
+    let early = cluster.by_node(1, rotate("a/k", 1, 2));
+    assert_eq!(early, Err(Refusal::Conflict));
     cluster.must("root", transition("a/k", Transition::Resume));
     assert_eq!(cluster.state.due_rotations(now).count(), 1);
     let never = Change::SetRotation {
@@ -239,34 +213,15 @@ fn near_expiry_of_many() {
     let mut cluster = Cluster::with_custody();
     let count = limits::TICK_WORK_MAX + 5;
     for n in 0..count {
-        let Change::CreateKey {
-            spec,
-            set,
-            material,
-            ..
-        } = create(&format!("a/{n}"), 0, Some(9_000 - n as u64))
-        else {
-            unreachable!("create creates")
-        };
-        let mut id = [0; 16];
-        id[..8].copy_from_slice(&n.to_be_bytes());
-        cluster.must(
-            "root",
-            Change::CreateKey {
-                spec,
-                id: KeyId(id),
-                set,
-                material,
-            },
-        );
+        let spec = key_spec(&format!("a/{n}"), Some(9_000 - n as u64));
+        cluster.must("root", create_as(spec, (n as u128).to_be_bytes()));
     }
     let waiting = |cluster: &Cluster| {
         let keys = cluster.state.keys("", None);
         keys.filter(|key| key.info.state == KeyState::PreActive)
             .count()
     };
-    cluster.time = 9_000;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(9_000);
     assert_eq!(waiting(&cluster), 5);
     assert_eq!(
         cluster.key_state("a/0"),
@@ -277,16 +232,15 @@ fn near_expiry_of_many() {
     assert_eq!(waiting(&cluster), 0);
 }
 
-const DAY_MS: u64 = 86_400_000;
 /// In the year 2099.
-const FAR: u64 = 4_102_444_800_000 - DAY_MS;
+const FAR: u64 = 4_102_444_800_000 - DAY;
 
 /// The clocks of most nodes were in 2099 for a while. Without a correction, keys that were used or created then could not be
 /// destroyed or rotated, nothing would be forgotten, and every record would have a date in 2099.
 #[test]
 fn near_expiry_after_a_jump_into_the_future() {
     let mut cluster = Cluster::with_custody();
-    let now = cluster.time + DAY_MS;
+    let now = cluster.time + DAY;
     cluster.time = FAR;
     cluster.must("root", create("a/k", 1, None));
     cluster.must("root", set_rotation("a/k", 24));
@@ -319,14 +273,13 @@ fn near_expiry_after_a_jump_into_the_future() {
     );
 
     // A day later, the key is due, and the earlier requests are forgotten.
-    cluster.time = now + DAY_MS;
+    cluster.time = now + DAY;
     let due = cluster.state.due_rotations(TimeMs(cluster.time));
     assert_eq!(due.count(), 1);
     cluster.apply(Body::Tick);
     assert!(!cluster.state.is_due(TimeMs(cluster.time)));
     // Nobody knows any more how long the destruction was to wait. So it waits for the longest period that is allowed.
     assert_eq!(cluster.key_state("a/old"), KeyState::DestroyScheduled);
-    cluster.time = now + 90 * DAY_MS;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(now + 90 * DAY);
     assert_eq!(cluster.key_state("a/old"), KeyState::Destroyed);
 }

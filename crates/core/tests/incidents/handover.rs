@@ -1,30 +1,26 @@
 //! A handover needs a quorum, takes effect at one entry, and loses no key.
 
-use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, key, who, wrapped};
+use crate::cluster::{CUSTODIANS, Cluster, DAY, PROOF, create, key, who, wrapped};
 use conclave_core::backup::{Backup, BackupStep};
 use conclave_core::handover::{Drawn, HandoverKind, HandoverRefusal, HandoverStep};
 use conclave_core::{
-    Actor, Body, Change, Custodian, Generation, KekNumber, Later, LogIndex, Outcome, Refusal,
-    RequestId, Revision, SetId, TimeMs, VersionNumber, Wrapped, Write,
+    Change, Custodian, Generation, KekNumber, LogIndex, Refusal, Revision, SetId, TimeMs,
+    VersionNumber, Wrapped,
 };
 
 const ID: SetId = SetId([9; 16]);
 const KEK: KekNumber = KekNumber(7);
 const NEW: [&str; 2] = ["dora", "fritz"];
 
+fn confirm_share() -> Change {
+    Change::ConfirmShare {
+        set: ID,
+        proof: PROOF,
+    }
+}
+
 fn by_node(cluster: &mut Cluster, step: HandoverStep) -> Result<(), &'static str> {
-    let change = Change::Handover(step);
-    let write = Write {
-        request: RequestId::default(),
-        attempt: 0,
-        actor: Actor::Node,
-        source: String::new(),
-        change,
-        later: Later::default(),
-    };
-    let Outcome::Written(answer) = cluster.apply(Body::Write(write)) else {
-        panic!("not the outcome of a write")
-    };
+    let answer = cluster.by_node(1, Change::Handover(step));
     answer.map(drop).map_err(|it| it.reason())
 }
 
@@ -137,13 +133,7 @@ fn the_old_kek_stays_until_it_wraps_nothing() {
             cluster.clone().reloaded().custody().unwrap().generation,
             Generation(1)
         );
-        cluster.must(
-            name,
-            Change::ConfirmShare {
-                set: ID,
-                proof: PROOF,
-            },
-        );
+        cluster.must(name, confirm_share());
     }
     assert!(!cluster.state.is_custodian(&who("emil")));
     assert_eq!(cluster.state.wrapping_kek(), Some(wrapped().kek));
@@ -196,13 +186,7 @@ fn the_shares_of_an_abandoned_handover_must_be_destroyed_too() {
     );
     cluster.must("root", Change::Handover(HandoverStep::Abandon { id: ID }));
     assert_eq!(
-        cluster.write(
-            "dora",
-            Change::ConfirmShare {
-                set: ID,
-                proof: PROOF
-            }
-        ),
+        cluster.write("dora", confirm_share()),
         Err(Refusal::StaleSet)
     );
     cluster.must("fritz", discard());
@@ -223,7 +207,7 @@ fn a_custodian_counts_for_a_year_unless_lost() {
     let counts = |it: &Cluster, days: u64| {
         it.state
             .succession()
-            .can_count_on(&who("dora"), TimeMs(it.state.time().0 + days * 86_400_000))
+            .can_count_on(&who("dora"), TimeMs(it.state.time().0 + days * DAY))
     };
     assert!(counts(&cluster, 364) && !counts(&cluster, 366));
     cluster.must(
@@ -255,13 +239,7 @@ fn old_shares_stay_until_a_backup_opens_without_them() {
         Err(HandoverRefusal::NoBackupNow.into())
     );
     for name in NEW {
-        cluster.must(
-            name,
-            Change::ConfirmShare {
-                set: ID,
-                proof: PROOF,
-            },
-        );
+        cluster.must(name, confirm_share());
     }
     assert_eq!(
         cluster.write("emil", discard()),

@@ -1,7 +1,8 @@
 //! Attacks on imports and exports. An import job works once, for one keyring and for a limited time. Only exportable keys can
 //! leave.
 
-use crate::cluster::{Cluster, create, grant, key, ring, transition, who, wrapped};
+use crate::cluster::{Cluster, HOUR, create, create_as, key, key_spec, transition, who, wrapped};
+use crate::rules::add;
 use conclave_core::{
     Body, Call, Change, Denial, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
     KeyName, KeyringName, Later, NewImportJob, Protection, Refusal, SetId, State, Transition,
@@ -9,7 +10,6 @@ use conclave_core::{
 };
 
 const JOB: ImportJobId = ImportJobId([5; 16]);
-const HOUR: u64 = 3_600_000;
 
 fn job(keyring: &str) -> Change {
     job_at(keyring, Protection::Software)
@@ -30,21 +30,15 @@ fn job_at(keyring: &str, protection: Protection) -> Change {
 }
 
 fn import(name: &str, id: u8) -> Change {
-    let Change::CreateKey {
-        spec,
-        id,
-        set,
-        material,
-        ..
-    } = create(name, id, None)
-    else {
-        unreachable!("a creation")
-    };
     Change::Import {
         job: JOB,
-        target: ImportTarget::Key { spec, id, set },
-        material,
-        digest: [id.0[0]; 32],
+        target: ImportTarget::Key {
+            spec: key_spec(name, None),
+            id: KeyId([id; 16]),
+            set: SetId([2; 16]),
+        },
+        material: Box::new(wrapped().into()),
+        digest: [id; 32],
     }
 }
 
@@ -169,11 +163,8 @@ fn near_expiry_import_job() {
 #[test]
 fn a_job_is_for_one_keyring_and_for_admins() {
     let mut cluster = Cluster::with_custody();
-    cluster.must(
-        "root",
-        Change::add_rule(grant("ann", &ring("a"), "operator")),
-    );
-    cluster.must("root", Change::add_rule(grant("bob", &ring("b"), "admin")));
+    cluster.must("root", add("allow ann operator on a"));
+    cluster.must("root", add("allow bob admin on b"));
     for who in ["ann", "bob"] {
         let refused = cluster.write(who, job("a"));
         assert!(
@@ -196,15 +187,11 @@ fn a_job_is_for_one_keyring_and_for_admins() {
 #[test]
 fn only_admins_export_and_only_what_is_exportable() {
     let mut cluster = Cluster::with_custody();
-    let exportable = |mut change: Change| {
-        if let Change::CreateKey { spec, .. } = &mut change {
-            spec.exportable = true;
-        }
-        change
-    };
-    cluster.must("root", exportable(create("a/out", 1, None)));
+    let mut spec = key_spec("a/out", None);
+    spec.exportable = true;
+    cluster.must("root", create_as(spec, [1; 16]));
     cluster.must("root", create("a/in", 2, None));
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", add("allow ann user on a"));
     let decide = |cluster: &Cluster, by: &str, name: &str| {
         let permit = cluster
             .state
@@ -232,11 +219,8 @@ fn only_admins_export_and_only_what_is_exportable() {
 #[test]
 fn what_is_inside_hsms_is_never_exportable() {
     let mut cluster = Cluster::with_custody();
-    let mut change = create("a/k", 1, None);
-    if let Change::CreateKey { spec, .. } = &mut change {
-        spec.exportable = true;
-        spec.protection = Protection::Hsm;
-    }
-    let refused = cluster.write("root", change);
+    let mut spec = key_spec("a/k", None);
+    (spec.exportable, spec.protection) = (true, Protection::Hsm);
+    let refused = cluster.write("root", create_as(spec, [1; 16]));
     assert!(matches!(refused, Err(Refusal::Malformed(_))), "{refused:?}");
 }

@@ -1,17 +1,15 @@
 //! A lent key works only while its owner lends the material, and never with other material.
 
-use crate::cluster::{
-    Cluster, create, destroy, grant, key, ring, set_rotation, transition, wrapped,
-};
+use crate::cluster::{Cluster, HOUR, create, destroy, key, set_rotation, transition, wrapped};
+use crate::rules::add;
 use conclave_core::backup::Replayed;
 use conclave_core::{
-    Body, Change, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId, KeyState,
-    KeyringName, Later, Level, Loan, NewImportJob, Origin, Protection, SetId, State, TimeMs,
-    Transition, VersionNumber, Wrapped,
+    Change, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId, KeyState, KeyringName,
+    Later, Level, Loan, NewImportJob, Origin, Protection, SetId, State, TimeMs, Transition,
+    VersionNumber, Wrapped,
 };
 
 const NAME: &str = "a/lent";
-const HOUR_MS: u64 = 3_600_000;
 
 fn create_lent() -> Change {
     let mut change = create(NAME, 9, None);
@@ -57,7 +55,7 @@ impl Cluster {
             id: job,
             keyring: KeyringName::new("a").expect("the test made it so"),
             method: ImportMethod::RsaOaep2048Sha256Aes256,
-            lives: ImportLife::from_ms(HOUR_MS).expect("the test made it so"),
+            lives: ImportLife::from_ms(HOUR).expect("the test made it so"),
             set: SetId([2; 16]),
             wrapped: wrapped(),
             public: vec![3; 300].into(),
@@ -84,11 +82,6 @@ impl Cluster {
                 digest: [material; 32],
             },
         )
-    }
-
-    fn tick_at(&mut self, time: u64) {
-        self.time = time;
-        self.apply(Body::Tick);
     }
 }
 
@@ -135,12 +128,12 @@ fn the_material_goes_at_its_latest_date_also_after_a_restart() {
 fn a_loan_undoes_neither_a_disabling_nor_a_destruction() {
     let mut cluster = Cluster::with_lent_key();
     cluster.must("root", transition(NAME, Transition::Disable));
-    assert_eq!(cluster.lend(7, Some(100 * HOUR_MS)), None);
+    assert_eq!(cluster.lend(7, Some(100 * HOUR)), None);
     assert_eq!(cluster.key_state(NAME), KeyState::Disabled);
     cluster.must("root", destroy(NAME, None, 1));
-    cluster.tick_at(25 * HOUR_MS);
+    cluster.tick_at(25 * HOUR);
     assert!(cluster.lend(7, None).is_some());
-    cluster.tick_at(101 * HOUR_MS);
+    cluster.tick_at(101 * HOUR);
     assert!(!has_material(&cluster.state));
     assert_eq!(cluster.reloaded(), cluster.state);
 }
@@ -154,10 +147,7 @@ fn removing_material_is_no_way_round_the_waiting_period() {
     assert!(has_material(&cluster.state));
 
     let mut cluster = Cluster::with_lent_key();
-    cluster.must(
-        "root",
-        Change::add_rule(grant("ann", &ring("a"), "operator")),
-    );
+    cluster.must("root", add("allow ann operator on a"));
     assert_eq!(cluster.refusal("ann", remove()), Some("PERMISSION_DENIED"));
     // A version that the cluster makes could not be lent again.
     assert_eq!(

@@ -1,11 +1,10 @@
 //! Attacks on uses, batches and the audit log.
 
-use crate::cluster::{
-    Cluster, batch, create, custody, grant, key, ring, transition, use_record, who,
-};
+use crate::cluster::{Cluster, batch, create, custody, transition, transition_of, use_record};
+use crate::rules::{add, remove};
 use conclave_core::{
-    AuditOutcome, Call, Change, CustodyEvent, Direction, Operation, Outcome, Revision, Scope,
-    State, Transition, UseRecord, Verdict, VersionNumber, limits,
+    AuditOutcome, Change, CustodyEvent, Outcome, Revision, Scope, State, Transition, Verdict,
+    limits,
 };
 use prost::Message as _;
 
@@ -82,29 +81,11 @@ fn audit_log_flooded_by_text() {
 fn check_then_use() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
-    let decide = |cluster: &Cluster| {
-        let permit = cluster.state.decide_use(
-            &Call::of(&who("ann")),
-            Operation::Encrypt,
-            Direction::Protect,
-            &key("a/k"),
-            None,
-        );
-        let used_key = permit.expect("ann may").used_key();
-        UseRecord {
-            key: Some(used_key),
-            ..use_record(&cluster.state, "")
-        }
-    };
-    let revoke = Change::remove_rule(grant("ann", &ring("a"), "user"));
-    let other_rule = Change::add_rule(grant("bob", &ring("a"), "user"));
-    let everywhere = Change::add_rule(grant("bob", &Scope::All, "user"));
-    let version = Change::Transition {
-        name: key("a/k"),
-        version: Some(VersionNumber(1)),
-        transition: Transition::Deactivate,
-    };
+    cluster.must("root", add("allow ann user on a"));
+    let revoke = remove("allow ann user on a");
+    let other_rule = add("allow bob user on a");
+    let everywhere = add("allow bob user on *");
+    let version = transition_of("a/k", Some(1), Transition::Deactivate);
     for change in [
         transition("a/k", Transition::Suspend),
         revoke,
@@ -113,14 +94,14 @@ fn check_then_use() {
         version,
     ] {
         let mut cluster = cluster.clone();
-        let record = decide(&cluster);
+        let record = cluster.encryption("ann", 1);
         cluster.must("root", change);
         let size = cluster.state.audit().size();
         let outcome = cluster.apply(batch(1, 0, vec![record]));
         assert_eq!(outcome, Outcome::Verdicts(vec![Verdict::Retry]));
         assert_eq!(cluster.state.audit().size(), size);
     }
-    let record = decide(&cluster);
+    let record = cluster.encryption("ann", 1);
     let outcome = cluster.apply(batch(1, 0, vec![record.clone()]));
     assert!(matches!(&outcome, Outcome::Verdicts(it) if it[0] != Verdict::Retry));
     // A lagging node refused a use before the key existed. This refusal does not count either.
@@ -138,24 +119,12 @@ fn check_then_use() {
 fn rules_of_one_tenant_disturb_no_other() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
-    cluster.must("root", Change::add_rule(grant("eve", &ring("b"), "admin")));
-    let permit = cluster.state.decide_use(
-        &Call::of(&who("ann")),
-        Operation::Encrypt,
-        Direction::Protect,
-        &key("a/k"),
-        None,
-    );
-    let used = permit.expect("ann may").used_key();
-    let of_key = UseRecord {
-        operation: Operation::Encrypt,
-        key: Some(used),
-        ..use_record(&cluster.state, "10.0.0.1")
-    };
+    cluster.must("root", add("allow ann user on a"));
+    cluster.must("root", add("allow eve admin on b"));
+    let of_key = cluster.encryption("ann", 1);
     let random = use_record(&cluster.state, "10.0.0.1");
-    let mine = || grant("ann", &ring("b"), "user");
-    for (sequence, change) in [Change::add_rule(mine()), Change::remove_rule(mine())]
+    let mine = "allow ann user on b";
+    for (sequence, change) in [add(mine), remove(mine)]
         .into_iter()
         .cycle()
         .take(8)
@@ -177,22 +146,11 @@ fn rules_of_one_tenant_disturb_no_other() {
 fn a_use_behind_the_last_revocation_on_a_keyring() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 1, None));
-    let mine = || grant("ann", &ring("a"), "user");
-    cluster.must("root", Change::add_rule(mine()));
-    cluster.must("root", Change::add_rule(grant("bob", &Scope::All, "user")));
-    let permit = cluster.state.decide_use(
-        &Call::of(&who("ann")),
-        Operation::Encrypt,
-        Direction::Protect,
-        &key("a/k"),
-        None,
-    );
-    let record = UseRecord {
-        operation: Operation::Encrypt,
-        key: Some(permit.expect("ann may").used_key()),
-        ..use_record(&cluster.state, "10.0.0.1")
-    };
-    cluster.must("root", Change::remove_rule(mine()));
+    let mine = "allow ann user on a";
+    cluster.must("root", add(mine));
+    cluster.must("root", add("allow bob user on *"));
+    let record = cluster.encryption("ann", 1);
+    cluster.must("root", remove(mine));
     let outcome = cluster.apply(batch(1, 0, vec![record]));
     assert_eq!(outcome, Outcome::Verdicts(vec![Verdict::Retry]));
 }
@@ -204,7 +162,7 @@ fn audit_record_of_a_write() {
     let mut cluster = Cluster::with_custody();
     let formed = cluster.state.access().revision(&Scope::All);
     cluster.leaves();
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", add("allow ann user on a"));
     let leaf = cluster.leaves().remove(0);
     assert_eq!(leaf.access_revision, formed.0);
     cluster.must("root", create("a/k", 1, None));

@@ -6,8 +6,8 @@ use conclave_core::backup::Replayed;
 use conclave_core::limits::LOGIN_KEPT_MS;
 use conclave_core::login::LoginStep;
 use conclave_core::{
-    Act, Authentication, Body, Change, CredentialId, Ended, Refusal, Revision, Rule, Standing,
-    Table, Target, TimeMs, UseRecord, UseRefusal,
+    Act, Authentication, Change, CredentialId, Ended, Refusal, Revision, Rule, Standing, Table,
+    Target, TimeMs, UseRecord, UseRefusal,
 };
 
 const ISSUER: &str = "issuer https://i.example";
@@ -22,7 +22,7 @@ fn credential(scope: &str) -> String {
     )
 }
 
-fn refresh(keys: &str) -> Change {
+pub(crate) fn refresh(keys: &str) -> Change {
     let (issuer, keys) = ("https://i.example".to_owned(), keys.to_owned());
     Change::Login(LoginStep::Refresh { issuer, keys })
 }
@@ -288,8 +288,7 @@ fn a_restore_brings_back_no_key_that_the_issuer_has_withdrawn() {
 #[test]
 fn a_login_does_not_last_longer_after_the_time_was_wrong() {
     let mut cluster = Cluster::with_issuer();
-    cluster.time = 1 << 40;
-    cluster.apply(Body::Tick);
+    cluster.tick_at(1 << 40);
     cluster
         .write_by(("ann", LOGIN), cluster.login(BINDING))
         .unwrap();

@@ -1,10 +1,10 @@
 //! Attacks with names, lists and sizes.
 
-use crate::cluster::{Cluster, create, grant, key, permits, ring, who};
+use crate::cluster::{Cluster, ENCRYPT, create, key, permits, ring};
 use crate::rules::add;
 use conclave_core::{
-    Act, Body, Call, Change, Command, Direction, ExpectedAlias, KeyName, KeyringName, NodeId,
-    Operation, Pairs, PrincipalName, Refusal, Scope, TimeMs, limits,
+    Act, Body, Change, Command, ExpectedAlias, KeyName, KeyringName, NodeId, Pairs, PrincipalName,
+    Refusal, Scope, TimeMs, limits,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ fn two_names_one_identity() {
     }
     // Names that differ by one byte are different principals.
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "user")));
+    cluster.must("root", add("allow ann user on *"));
     cluster.must("root", create("a/k", 1, None));
     for (name, allowed) in [
         ("ann", true),
@@ -49,13 +49,7 @@ fn two_names_one_identity() {
         ("ann-", false),
         ("an", false),
     ] {
-        let decision = cluster.state.decide_use(
-            &Call::of(&who(name)),
-            Operation::Encrypt,
-            Direction::Protect,
-            &key("a/k"),
-            None,
-        );
+        let decision = cluster.decide(name, ENCRYPT, "a/k");
         assert_eq!(decision.is_ok(), allowed, "{name}");
     }
 }
@@ -188,8 +182,8 @@ fn wildcard_through_an_identity() {
     }
     // One keyring's name is a prefix of another. One name has a dot, which stands for any character in a regular expression.
     let mut cluster = Cluster::new();
-    cluster.must("root", Change::add_rule(grant("ann", &ring("p.y"), "user")));
-    cluster.must("root", Change::add_rule(grant("ann", &ring("pay"), "user")));
+    cluster.must("root", add("allow ann user on p.y"));
+    cluster.must("root", add("allow ann user on pay"));
     for (at, allowed) in [
         ("p.y", true),
         ("pay", true),

@@ -1,20 +1,11 @@
 //! Writes that share an entry are judged, remembered and recorded one by one.
 
-use crate::cluster::{Cluster, create, key, transition, who};
-use conclave_core::{
-    Actor, Authentication, Body, Change, Later, Level, Outcome, RequestId, Transition, Write,
-};
+use crate::cluster::{Cluster, create, key, transition, write_of};
+use conclave_core::{Body, Change, Level, Outcome, Transition};
 
 /// The reason of each refusal, or nothing.
 pub(crate) fn share(cluster: &mut Cluster, writes: Vec<(u8, &str, Change)>) -> Vec<&'static str> {
-    let write = |(request, by, change)| Write {
-        request: RequestId([request; 16]),
-        attempt: 0,
-        actor: Actor::Principal(who(by), Authentication::Certificate([1; 32])),
-        source: "test".to_owned(),
-        change,
-        later: Later::default(),
-    };
+    let write = |(request, by, change)| write_of([request; 16], by, change);
     let Outcome::EachWritten(answers) =
         cluster.apply(Body::NewKeys(writes.into_iter().map(write).collect()))
     else {

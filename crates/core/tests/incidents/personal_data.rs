@@ -1,10 +1,11 @@
 //! Personal data that was forgotten must not come back, and must not be guessed from what remains.
 
-use crate::cluster::{Cluster, batch, grant, ring, use_record};
+use crate::cluster::{Cluster, batch, use_record};
+use crate::rules::add;
 use conclave_core::audit::Reach;
 use conclave_core::{
     Act, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,
-    Revision, Scope, Table, TimeMs, UseRecord, Written, limits, sha256,
+    Revision, Table, TimeMs, UseRecord, Written, limits, sha256,
 };
 use prost::Message as _;
 
@@ -29,7 +30,7 @@ fn about(cluster: &Cluster, customer: &str) -> UseRecord {
 /// A cluster with three uses: for Alice, for Alice again, and for Bruno. Returns the number of the first one.
 fn with_customers() -> (Cluster, u64) {
     let mut cluster = Cluster::new();
-    cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));
+    cluster.must("root", add("allow ann user on a"));
     let first = cluster.state.audit().size();
     let records = [ALICE, ALICE, BRUNO].map(|customer| about(&cluster, customer));
     let outcome = cluster.apply(batch(1, 0, records.into()));
@@ -106,11 +107,8 @@ fn a_forgotten_value_that_is_guessed() {
 #[test]
 fn forgetting_more_than_was_asked_for() {
     let (mut cluster, first) = with_customers();
-    cluster.must(
-        "root",
-        Change::add_rule(grant("ops", &Scope::All, "operator")),
-    );
-    cluster.must("root", Change::add_rule(grant("eve", &ring("a"), "admin")));
+    cluster.must("root", add("allow ops operator on *"));
+    cluster.must("root", add("allow eve admin on a"));
     let before = cluster.state.destroyed();
     for name in ["ops", "eve", "ann", "nobody"] {
         let denied = Refusal::PermissionDenied(Act::ForgetPersonalData.into());

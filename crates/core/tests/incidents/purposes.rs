@@ -1,10 +1,11 @@
 //! Attacks that use keys for what they were not made for, such as a decryption that gives away a signature, or a key agreement with
 //! a key that is only for decryption.
 
-use crate::cluster::{Cluster, create, grant, key, transition, who};
+use crate::cluster::{Cluster, create, transition};
+use crate::rules::add;
 use conclave_core::{
-    Algorithm, Call, Change, Direction, KeySpec, KeyState, Operation, Protection, Purpose, Refusal,
-    Scope, Transition, UseRefusal,
+    Algorithm, Change, Direction, KeyState, Operation, Protection, Purpose, Refusal, Transition,
+    UseRefusal,
 };
 
 /// Every operation that takes a key, the purpose that it needs, and how the names of its algorithms begin.
@@ -44,35 +45,20 @@ fn documented(algorithm: Algorithm) -> (&'static str, &'static str) {
 }
 
 fn of(algorithm: Algorithm, protection: Protection, number: u8) -> Change {
-    let Change::CreateKey {
-        spec,
-        id,
-        set,
-        mut material,
-    } = create(&format!("a/{number}"), number, None)
-    else {
-        unreachable!("create creates")
-    };
-    if algorithm.purpose().has_public_key() {
-        material.public = Some(vec![8; 91].into_boxed_slice());
+    let mut change = create(&format!("a/{number}"), number, None);
+    if let Change::CreateKey { spec, material, .. } = &mut change {
+        (spec.algorithm, spec.protection) = (algorithm, protection);
+        if algorithm.purpose().has_public_key() {
+            material.public = Some(vec![8; 91].into_boxed_slice());
+        }
     }
-    let spec = KeySpec {
-        algorithm,
-        protection,
-        ..spec
-    };
-    Change::CreateKey {
-        spec,
-        id,
-        set,
-        material,
-    }
+    change
 }
 
 /// A cluster with a key of each algorithm, which `ann` may use. The keys are `a/0`, `a/1` and so on.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_custody();
-    cluster.must("root", Change::add_rule(grant("ann", &Scope::All, "user")));
+    cluster.must("root", add("allow ann user on *"));
     for (number, algorithm) in (0..).zip(Algorithm::ALL.iter().copied()) {
         cluster.must("root", of(algorithm, Protection::Software, number));
     }
@@ -80,11 +66,7 @@ fn cluster() -> Cluster {
 }
 
 fn refused(cluster: &Cluster, name: &str, operation: Operation) -> Option<UseRefusal> {
-    let (who, name) = (who("ann"), key(name));
-    let decided =
-        cluster
-            .state
-            .decide_use(&Call::of(&who), operation, Direction::Process, &name, None);
+    let decided = cluster.decide("ann", (operation, Direction::Process), name);
     decided.err().map(|denial| denial.refusal())
 }
 
@@ -150,8 +132,7 @@ fn opening_what_others_made_is_processing() {
         assert_eq!(cluster.key_state(name), KeyState::Compromised);
         let compromised = Some(UseRefusal::KeyCompromised);
         assert_eq!(refused(&cluster, name, operation), compromised);
-        let may = grant("ann", &Scope::All, "use-compromised");
-        cluster.must("root", Change::add_rule(may));
+        cluster.must("root", add("allow ann use-compromised on *"));
         assert_eq!(refused(&cluster, name, operation), None, "COMPROMISED");
 
         let mut cluster = self::cluster();

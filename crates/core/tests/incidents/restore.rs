@@ -1,10 +1,8 @@
 //! A restore destroys no key that somebody may have saved.
 
-use crate::cluster::{Cluster, create, destroy, key, transition};
+use crate::cluster::{Cluster, DAY, create, destroy, key, transition};
 use conclave_core::backup::Replayed;
-use conclave_core::{Body, Change, KeyState, RewrapPolicy, TimeMs, Transition};
-
-const DAY_MS: u64 = 86_400_000;
+use conclave_core::{Change, KeyState, RewrapPolicy, TimeMs, Transition};
 
 #[test]
 fn a_cancellation_is_replayed_or_can_be_made_again() {
@@ -25,15 +23,14 @@ fn a_cancellation_is_replayed_or_can_be_made_again() {
         whole.state.replay(&record, record.to_leaf(), None),
         Replayed::Done
     );
-    lossy.state.postpone_destructions(TimeMs(9 * DAY_MS));
+    lossy.state.postpone_destructions(TimeMs(9 * DAY));
     let at = |cluster: &mut Cluster, time| {
-        cluster.time = time;
-        cluster.apply(Body::Tick);
+        cluster.tick_at(time);
         cluster.key_state("a/one")
     };
-    assert_eq!(at(&mut whole, 10 * DAY_MS), KeyState::Deactivated);
-    assert_eq!(at(&mut lossy, 10 * DAY_MS - 1), KeyState::DestroyScheduled);
-    assert_eq!(at(&mut lossy, 10 * DAY_MS), KeyState::Destroyed);
+    assert_eq!(at(&mut whole, 10 * DAY), KeyState::Deactivated);
+    assert_eq!(at(&mut lossy, 10 * DAY - 1), KeyState::DestroyScheduled);
+    assert_eq!(at(&mut lossy, 10 * DAY), KeyState::Destroyed);
 }
 
 #[test]

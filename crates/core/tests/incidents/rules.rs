@@ -1,13 +1,11 @@
 //! Attacks on rules, closed keyrings and quotas.
 
-use crate::cluster::{Cluster, batch, create, key, permits, ring, use_record, who};
+use crate::cluster::{Cluster, HOUR, batch, create, key, permits, ring, use_record, who};
 use conclave_core::{
     Act, Authentication, Call, Change, Direction, ExpectedAlias, KeyListing, Labels, Operation,
     Outcome, Rule, RulesChange, TimeMs, UseRecord, Verdict,
 };
 use proptest::prelude::*;
-
-const HOUR: u64 = 3_600_000;
 
 pub(crate) fn rule(line: &str) -> Rule {
     line.parse().unwrap_or_else(|why| panic!("{line}: {why}"))
@@ -78,7 +76,7 @@ impl Cluster {
         matches!(self.apply(batch(1, self.index, vec![record])), Outcome::Verdicts(it) if it != [Verdict::Retry])
     }
 
-    fn encrypts(&mut self, by: &str, count: u32) -> bool {
+    pub(crate) fn encrypts(&mut self, by: &str, count: u32) -> bool {
         self.records(self.encryption(by, count))
     }
 }

@@ -19,7 +19,7 @@ fn recipient(number: u8) -> String {
     format!("age1{number}")
 }
 
-pub(crate) fn wrapped(bytes: u16) -> Wrapped {
+fn wrapped(bytes: u16) -> Wrapped {
     Wrapped {
         kek: KekNumber(1),
         blob: vec![7; usize::from(bytes)],
@@ -27,7 +27,7 @@ pub(crate) fn wrapped(bytes: u16) -> Wrapped {
     }
 }
 
-pub(crate) fn custody(set: u8, count: u8, threshold: u8, confirmed: bool) -> Custody {
+fn custody(set: u8, count: u8, threshold: u8, confirmed: bool) -> Custody {
     let custodian = |name: &&str| {
         let name = PrincipalName::new(name).expect("a good name");
         let mut it = Custodian::new(name, recipient(0), &[set; 32]);

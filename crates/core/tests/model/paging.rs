@@ -1,10 +1,9 @@
 //! Tests that keys can be listed page by page while others are created.
 
-use conclave_core::approval::no_signatures;
+use crate::cluster::{Cluster, create_as, key_spec, who};
 use conclave_core::{
-    Actor, Algorithm, Authentication, Body, Call, Change, ClusterId, Command, KeyFilter, KeyId,
-    KeyListing, KeyName, KeyPage, KeySpec, KeyState, LabelFilter, Labels, Later, LogIndex, NodeId,
-    Outcome, PrincipalName, Protection, Purpose, RequestId, RewrapPolicy, State, TimeMs, Write,
+    Algorithm, Call, Change, KeyFilter, KeyListing, KeyName, KeyPage, KeySpec, KeyState,
+    LabelFilter, Labels, Protection, Purpose,
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,64 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// `a-` sorts before `a/`.
 const KEYRINGS: [&str; 3] = ["a", "a-b", "b"];
 
-struct World {
-    state: State,
-    index: u64,
-}
-
-impl World {
-    fn new() -> Self {
-        let mut world = Self {
-            state: State::new(),
-            index: 0,
-        };
-        let form = Body::Form {
-            cluster: ClusterId([1; 16]),
-            admins: vec![principal("root")],
-        };
-        world.apply(form);
-        let custody = crate::commands::custody(0, 2, 2, false);
-        for it in &custody.custodians {
-            let recipient = it.recipient.clone();
-            world.write_by(&it.name, Change::JoinCustody { recipient });
-        }
-        world.write(Change::InitCustody(Box::new(custody.clone())));
-        for it in &custody.custodians {
-            let (set, proof) = (custody.set, [0; 32]);
-            world.write_by(&it.name, Change::ConfirmShare { set, proof });
-        }
-        world
-    }
-
-    fn apply(&mut self, body: Body) -> Outcome {
-        self.index += 1;
-        let command = Command {
-            node: NodeId(1),
-            time: TimeMs(self.index),
-            seed: [0; 32],
-            body,
-        };
-        self.state
-            .apply(LogIndex(self.index), command, no_signatures)
-    }
-
-    fn write(&mut self, change: Change) {
-        self.write_by(&principal("root"), change);
-    }
-
-    fn write_by(&mut self, by: &PrincipalName, change: Change) {
-        let request = RequestId(u128::from(self.index).to_be_bytes());
-        let outcome = self.apply(Body::Write(Write {
-            request,
-            attempt: 0,
-            actor: Actor::Principal(by.clone(), Authentication::Certificate([1; 32])),
-            source: String::new(),
-            change,
-            later: Later::default(),
-        }));
-        assert!(matches!(outcome, Outcome::Written(Ok(_))), "{outcome:?}");
-    }
-
+impl Cluster {
     fn create_once(&mut self, there: &mut BTreeMap<KeyName, New>, it: New) {
         there.entry(it.name()).or_insert_with(|| {
             self.create(&it);
@@ -79,31 +21,15 @@ impl World {
 
     fn create(&mut self, it: &New) {
         let spec = KeySpec {
-            name: it.name(),
             algorithm: it.algorithm,
             protection: it.protection,
             labels: it.labels(),
             pre_active: it.pre_active,
-            activate_at: None,
-            rotate_every: None,
-            rewrap: RewrapPolicy::default(),
-            exportable: false,
-            later: Later::default(),
+            ..key_spec(it.name().as_str(), None)
         };
-        let id = KeyId(u128::from(self.index).to_be_bytes());
-        let set = self.state.custody().expect("there is one").set;
-        let material = Box::new(crate::commands::wrapped(9).into());
-        self.write(Change::CreateKey {
-            spec,
-            id,
-            set,
-            material,
-        });
+        let id = u128::from(self.index).to_be_bytes();
+        self.must("root", create_as(spec, id));
     }
-}
-
-fn principal(name: &str) -> PrincipalName {
-    PrincipalName::new(name).expect("a good name")
 }
 
 #[derive(Clone, Debug)]
@@ -229,17 +155,17 @@ proptest! {
         rings in prop::option::of(prop::sample::subsequence(vec![0_usize, 1, 2], 0..3)),
         size in 1_usize..7, examined in 1_usize..9,
     ) {
-        let mut world = World::new();
+        let mut cluster = Cluster::with_custody();
         let mut there = BTreeMap::new();
         for it in before {
-            world.create_once(&mut there, it);
+            cluster.create_once(&mut there, it);
         }
         let wanted = KeyListing { prefix, filter };
         let all: Vec<usize> = rings.clone().unwrap_or_else(|| vec![0, 1, 2]);
         for ring in rings.map_or(vec!["*"], |it| it.iter().map(|ring| KEYRINGS[*ring]).collect()) {
-            world.write(Change::add_rule(format!("allow ann read on {ring}").parse().unwrap()));
+            cluster.must("root", Change::add_rule(format!("allow ann read on {ring}").parse().unwrap()));
         }
-        let ann = principal("ann");
+        let ann = who("ann");
         let seen = Call::of(&ann);
         let always: BTreeSet<String> = there.values()
             .filter(|it| is_wanted(it, &wanted, &all)).map(|it| it.name().to_string()).collect();
@@ -247,7 +173,7 @@ proptest! {
         let mut after = None;
         let mut between = between.into_iter();
         loop {
-            let page = world.state.key_page(&wanted, &seen, after.as_ref(), size, examined);
+            let page = cluster.state.key_page(&wanted, &seen, after.as_ref(), size, examined);
             prop_assert!(page.keys.len() <= size.min(examined));
             listed.extend(names(&page));
             let Some(next) = page.next else { break };
@@ -256,7 +182,7 @@ proptest! {
             prop_assert!(visible, "where a page ends says nothing of other keyrings: {next}");
             after = Some(next);
             for it in between.next().unwrap_or_default() {
-                world.create_once(&mut there, it);
+                cluster.create_once(&mut there, it);
             }
         }
         prop_assert!(listed.is_sorted());
@@ -280,9 +206,9 @@ proptest! {
 /// If no key matches a filter, a request still holds the state only for a bounded time.
 #[test]
 fn an_empty_page_may_not_be_the_last_one() {
-    let mut world = World::new();
+    let mut cluster = Cluster::with_custody();
     for number in 0..10 {
-        world.create(&New {
+        cluster.create(&New {
             keyring: 0,
             number,
             algorithm: Algorithm::Aes256Gcm,
@@ -299,9 +225,9 @@ fn an_empty_page_may_not_be_the_last_one() {
     let prefix = String::new();
     let wanted = KeyListing { prefix, filter };
     let page = |after: Option<&KeyName>| {
-        let page = world
+        let page = cluster
             .state
-            .key_page(&wanted, &Call::of(&principal("root")), after, 5, 6);
+            .key_page(&wanted, &Call::of(&who("root")), after, 5, 6);
         (page.keys.len(), page.next)
     };
     let next = KeyName::new("a/05").unwrap();
