@@ -1,15 +1,14 @@
 //! Tests AES-KWP and RSA-AES wrapping: alone, with OpenSSL as in the manuals of others, and with Python.
 
+use crate::desk::{Desk, OAEP_SHA256};
 use crate::encryption::decrypting;
 use crate::keys::{RSA_SIZES, rsa_material};
-use crate::openssl::{succeed, text};
 use crate::python::ask;
 use conclave_crypto::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{CryptoError, KeyMaterial, PrivateMaterial, RsaSize, kwp, rsa_aes};
 use proptest::prelude::*;
 use serde_json::json;
-use tempfile::TempDir;
 
 fn kek(byte: u8) -> KeyMaterial {
     KeyMaterial::from_fn(|out| out.fill(byte))
@@ -102,45 +101,19 @@ fn what_is_wrong_under_rsa_is_not_told() {
 /// Wraps with OpenSSL as the manuals of AWS KMS and Google Cloud KMS say.
 #[test]
 fn the_recipe_of_the_manuals_unwraps_here() {
-    let dir = TempDir::new().unwrap();
-    let path = |name: &str| dir.path().join(name);
-    let (key, aes, public) = (path("key"), path("aes"), path("public"));
-    let (one, other) = (path("key-wrapped"), path("aes-wrapped"));
     let wrapping = decrypting(RsaSize::Bits4096);
-    std::fs::write(&key, rsa_material(RsaSize::Bits2048).expose()).unwrap();
-    std::fs::write(&aes, kek(7).expose()).unwrap();
-    std::fs::write(&public, wrapping.public_key().pem()).unwrap();
+    let desk = Desk::empty();
+    desk.write("key", rsa_material(RsaSize::Bits2048).expose());
+    desk.write("aes", kek(7).expose());
+    desk.write("public.pem", wrapping.public_key().pem());
     let hex = hex::encode(kek(7).expose());
-    succeed(&[
-        "enc",
-        "-id-aes256-wrap-pad",
-        "-K",
-        &hex,
-        "-iv",
-        "A65959A6",
-        "-in",
-        text(&key),
-        "-out",
-        text(&one),
-    ]);
-    succeed(&[
-        "pkeyutl",
-        "-encrypt",
-        "-pubin",
-        "-inkey",
-        text(&public),
-        "-in",
-        text(&aes),
-        "-out",
-        text(&other),
-        "-pkeyopt",
-        "rsa_padding_mode:oaep",
-        "-pkeyopt",
-        "rsa_oaep_md:sha256",
-        "-pkeyopt",
-        "rsa_mgf1_md:sha256",
-    ]);
-    let wrapped = [std::fs::read(other).unwrap(), std::fs::read(one).unwrap()].concat();
+    desk.run(&format!(
+        "enc -id-aes256-wrap-pad -K {hex} -iv A65959A6 -in key -out key-wrapped"
+    ));
+    desk.run(&format!(
+        "pkeyutl -encrypt -pubin -inkey public.pem -in aes -out aes-wrapped {OAEP_SHA256}"
+    ));
+    let wrapped = [desk.read("aes-wrapped"), desk.read("key-wrapped")].concat();
     let unwrapped = rsa_aes::unwrap(&wrapping, &wrapped).ok().unwrap();
     assert_eq!(unwrapped.expose(), rsa_material(RsaSize::Bits2048).expose());
 }

@@ -3,6 +3,7 @@
 
 mod agreement;
 mod changed_bits;
+mod desk;
 mod encryption;
 mod key_wrap;
 mod keys;

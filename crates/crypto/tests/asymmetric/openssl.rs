@@ -1,14 +1,11 @@
 //! OpenSSL verifies the signatures that are made here, and its signatures verify here.
 
+use crate::desk::Desk;
 use crate::keys::{material, schemes, signing_key};
-use conclave_crypto::sign::{
-    EcdsaForm, Hash, Input, Scheme, SigningKey, SigningKind, VerifyingKey,
-};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use tempfile::TempDir;
+use conclave_crypto::sign::{EcdsaForm, Hash, Input, Scheme, SigningKind, VerifyingKey};
 
 const MESSAGE: &[u8] = b"attack at dawn";
+const PSS: &str = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest";
 const KINDS: [SigningKind; 6] = [
     SigningKind::Ed25519,
     SigningKind::EcdsaP256,
@@ -18,23 +15,8 @@ const KINDS: [SigningKind; 6] = [
     SigningKind::Rsa4096,
 ];
 
-pub(crate) fn openssl(args: &[&str]) -> Output {
-    let how = "install OpenSSL 3.0 or newer (Debian: openssl)";
-    Command::new("openssl").args(args).output().expect(how)
-}
-
-pub(crate) fn succeed(args: &[&str]) {
-    let output = openssl(args);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success(),
-        "openssl {}: {said}",
-        args.join(" ")
-    );
-}
-
 /// A private key as OpenSSL reads it: RFC 8410, RFC 5915 (without the public half) or RFC 5208.
-pub(crate) fn private_der(kind: SigningKind) -> Vec<u8> {
+fn private_der(kind: SigningKind) -> Vec<u8> {
     let material = material(kind);
     let frame = |before: &str, behind: &str| {
         let (before, behind) = (hex::decode(before).unwrap(), hex::decode(behind).unwrap());
@@ -51,108 +33,46 @@ pub(crate) fn private_der(kind: SigningKind) -> Vec<u8> {
     }
 }
 
-/// Files that OpenSSL works on.
-struct Desk {
-    dir: TempDir,
-    key: SigningKey,
+/// With the private key, our public half of it, and the message.
+fn desk_for(kind: SigningKind) -> Desk {
+    let desk = Desk::with_private(&private_der(kind));
+    desk.write("public.pem", signing_key(kind).public_key().pem());
+    desk.write("message", MESSAGE);
+    desk
 }
 
-impl Desk {
-    fn new(kind: SigningKind) -> Self {
-        let (dir, key) = (TempDir::new().unwrap(), signing_key(kind));
-        let desk = Self { dir, key };
-        let der = desk.write("private.der", &private_der(kind));
-        let private = desk.path("private.pem");
-        succeed(&[
-            "pkey",
-            "-inform",
-            "DER",
-            "-in",
-            text(&der),
-            "-out",
-            text(&private),
-        ]);
-        desk.write("public.pem", desk.key.public_key().pem().as_bytes());
-        desk.write("message", MESSAGE);
-        desk
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn write(&self, name: &str, bytes: &[u8]) -> PathBuf {
-        let path = self.path(name);
-        std::fs::write(&path, bytes).unwrap();
-        path
-    }
-
-    fn sign(&self, scheme: Scheme) -> Vec<u8> {
-        let (key, out) = (self.path("private.pem"), self.path("signature"));
-        let message = self.path("message");
-        let (key, out, message) = (text(&key), text(&out), text(&message));
-        match options(self.key.kind(), scheme) {
-            None => succeed(&[
-                "pkeyutl", "-sign", "-inkey", key, "-rawin", "-in", message, "-out", out,
-            ]),
-            Some(options) => {
-                let args = [
-                    &["dgst"][..],
-                    &options,
-                    &["-sign", key, "-out", out, message],
-                ];
-                succeed(&args.concat());
-            }
-        }
-        std::fs::read(out).unwrap()
-    }
-
-    fn verifies(&self, scheme: Scheme, signature: &[u8]) -> bool {
-        let (key, sig) = (self.path("public.pem"), self.write("signature", signature));
-        let message = self.path("message");
-        let (key, sig, message) = (text(&key), text(&sig), text(&message));
-        let output = match options(self.key.kind(), scheme) {
-            None => openssl(&[
-                "pkeyutl", "-verify", "-pubin", "-inkey", key, "-rawin", "-in", message,
-                "-sigfile", sig,
-            ]),
-            Some(options) => {
-                let args = [
-                    &["dgst"][..],
-                    &options,
-                    &["-verify", key, "-signature", sig, message],
-                ];
-                openssl(&args.concat())
-            }
-        };
-        output.status.success()
-    }
+fn sign(desk: &Desk, kind: SigningKind, scheme: Scheme) -> Vec<u8> {
+    desk.run(&match options(kind, scheme) {
+        None => "pkeyutl -sign -inkey private.pem -rawin -in message -out sig".to_owned(),
+        Some(options) => format!("dgst {options} -sign private.pem -out sig message"),
+    });
+    desk.read("sig")
 }
 
-pub(crate) fn text(path: &Path) -> &str {
-    path.to_str().unwrap()
+fn verifies(desk: &Desk, kind: SigningKind, scheme: Scheme, signature: &[u8]) -> bool {
+    desk.write("sig", signature);
+    let command = match options(kind, scheme) {
+        None => "pkeyutl -verify -pubin -inkey public.pem -rawin -in message -sigfile sig".into(),
+        Some(options) => format!("dgst {options} -verify public.pem -signature sig message"),
+    };
+    desk.attempt(&command).status.success()
 }
 
 /// Options for `openssl dgst`. `None` for schemes that this command does not support.
-fn options(kind: SigningKind, scheme: Scheme) -> Option<Vec<&'static str>> {
-    let hash = |hash| match hash {
+fn options(kind: SigningKind, scheme: Scheme) -> Option<String> {
+    let (hash, padding) = match scheme {
+        Scheme::Ed25519 | Scheme::MlDsa65 => return None,
+        Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP256 => (Hash::Sha256, ""),
+        Scheme::Ecdsa(_) => (Hash::Sha384, ""),
+        Scheme::RsaPkcs1(hash) => (hash, ""),
+        Scheme::RsaPss(hash) => (hash, PSS),
+    };
+    let hash = match hash {
         Hash::Sha256 => "-sha256",
         Hash::Sha384 => "-sha384",
         Hash::Sha512 => "-sha512",
     };
-    match scheme {
-        Scheme::Ed25519 | Scheme::MlDsa65 => None,
-        Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP256 => Some(vec!["-sha256"]),
-        Scheme::Ecdsa(_) => Some(vec!["-sha384"]),
-        Scheme::RsaPkcs1(of) => Some(vec![hash(of)]),
-        Scheme::RsaPss(of) => Some(vec![
-            hash(of),
-            "-sigopt",
-            "rsa_padding_mode:pss",
-            "-sigopt",
-            "rsa_pss_saltlen:digest",
-        ]),
-    }
+    Some(format!("{hash} {padding}"))
 }
 
 /// OpenSSL supports ECDSA signatures only in DER.
@@ -165,30 +85,20 @@ fn common_schemes(kind: SigningKind) -> Vec<Scheme> {
 #[test]
 fn public_keys_are_those_of_openssl() {
     for kind in KINDS {
-        let desk = Desk::new(kind);
-        let (private, public) = (desk.path("private.pem"), desk.path("other.pem"));
-        succeed(&[
-            "pkey",
-            "-in",
-            text(&private),
-            "-pubout",
-            "-out",
-            text(&public),
-        ]);
-        let expected = std::fs::read_to_string(public).unwrap();
-        assert_eq!(desk.key.public_key().pem(), expected, "{kind:?}");
+        let expected = desk_for(kind).public_pem();
+        assert_eq!(signing_key(kind).public_key().pem(), expected, "{kind:?}");
     }
 }
 
 #[test]
 fn openssl_verifies_what_is_signed_here() {
     for kind in KINDS {
-        let desk = Desk::new(kind);
+        let (desk, key) = (desk_for(kind), signing_key(kind));
         for scheme in common_schemes(kind) {
-            let mut signature = desk.key.sign(scheme, Input::Message(MESSAGE)).unwrap();
-            assert!(desk.verifies(scheme, &signature), "{scheme:?}");
+            let mut signature = key.sign(scheme, Input::Message(MESSAGE)).unwrap();
+            assert!(verifies(&desk, kind, scheme, &signature), "{scheme:?}");
             *signature.last_mut().unwrap() ^= 1;
-            assert!(!desk.verifies(scheme, &signature), "{scheme:?}");
+            assert!(!verifies(&desk, kind, scheme, &signature), "{scheme:?}");
         }
     }
 }
@@ -196,10 +106,10 @@ fn openssl_verifies_what_is_signed_here() {
 #[test]
 fn what_openssl_signs_verifies_here() {
     for kind in KINDS {
-        let desk = Desk::new(kind);
-        let key = VerifyingKey::new(kind, desk.key.public_key()).ok().unwrap();
+        let (desk, key) = (desk_for(kind), signing_key(kind));
+        let key = VerifyingKey::new(kind, key.public_key()).ok().unwrap();
         for scheme in common_schemes(kind) {
-            let signature = desk.sign(scheme);
+            let signature = sign(&desk, kind, scheme);
             let verified = key.verify(scheme, Input::Message(MESSAGE), &signature);
             assert_eq!(verified, Ok(()), "{scheme:?}");
         }

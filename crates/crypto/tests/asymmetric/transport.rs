@@ -1,19 +1,18 @@
 //! Imports private keys from OpenSSL, and exports private keys to it.
 
+use crate::desk::Desk;
 use crate::keys::material;
-use crate::openssl::{succeed, text};
 use conclave_crypto::sign::{SigningKey, SigningKind, export, import};
 use conclave_crypto::{CryptoError, PrivateMaterial};
-use tempfile::TempDir;
 
 /// Options for `openssl genpkey`.
-fn options(kind: SigningKind) -> Option<[&'static str; 3]> {
+fn options(kind: SigningKind) -> Option<&'static str> {
     match kind {
-        SigningKind::Ed25519 => Some(["ED25519", "", ""]),
-        SigningKind::EcdsaP256 => Some(["EC", "-pkeyopt", "ec_paramgen_curve:P-256"]),
-        SigningKind::EcdsaP384 => Some(["EC", "-pkeyopt", "ec_paramgen_curve:P-384"]),
-        SigningKind::Rsa2048 => Some(["RSA", "-pkeyopt", "rsa_keygen_bits:2048"]),
-        SigningKind::Rsa3072 => Some(["RSA", "-pkeyopt", "rsa_keygen_bits:3072"]),
+        SigningKind::Ed25519 => Some("ED25519"),
+        SigningKind::EcdsaP256 => Some("EC -pkeyopt ec_paramgen_curve:P-256"),
+        SigningKind::EcdsaP384 => Some("EC -pkeyopt ec_paramgen_curve:P-384"),
+        SigningKind::Rsa2048 => Some("RSA -pkeyopt rsa_keygen_bits:2048"),
+        SigningKind::Rsa3072 => Some("RSA -pkeyopt rsa_keygen_bits:3072"),
         // Slow, and no other code path.
         SigningKind::Rsa4096 | SigningKind::MlDsa65 => None,
     }
@@ -21,20 +20,11 @@ fn options(kind: SigningKind) -> Option<[&'static str; 3]> {
 
 /// Returns a key that OpenSSL made, as PKCS#8 in DER, and its public half in PEM.
 fn made_by_openssl(kind: SigningKind) -> Option<(PrivateMaterial, String)> {
-    let dir = TempDir::new().unwrap();
-    let path = |name: &str| dir.path().join(name);
-    let (pem, der, public) = (path("pem"), path("der"), path("public"));
-    let options = options(kind)?;
-    let options = options.iter().filter(|option| !option.is_empty());
-    let mut arguments = vec!["genpkey", "-algorithm"];
-    arguments.extend(options);
-    arguments.extend(["-out", text(&pem)]);
-    succeed(&arguments);
-    let encode = ["pkcs8", "-topk8", "-nocrypt", "-outform", "DER", "-in"];
-    succeed(&[&encode[..], &[text(&pem), "-out", text(&der)]].concat());
-    succeed(&["pkey", "-in", text(&pem), "-pubout", "-out", text(&public)]);
-    let der = PrivateMaterial::from_slice(&std::fs::read(der).unwrap());
-    Some((der.ok()?, std::fs::read_to_string(public).unwrap()))
+    let (options, desk) = (options(kind)?, Desk::empty());
+    desk.run(&format!("genpkey -algorithm {options} -out private.pem"));
+    desk.run("pkcs8 -topk8 -nocrypt -outform DER -in private.pem -out private.der");
+    let der = PrivateMaterial::from_slice(&desk.read("private.der"));
+    Some((der.ok()?, desk.public_pem()))
 }
 
 #[test]
@@ -63,8 +53,6 @@ fn keys_of_openssl_are_imported_and_of_no_other_kind() {
 
 #[test]
 fn exported_keys_are_read_by_openssl_and_come_back() {
-    let dir = TempDir::new().unwrap();
-    let path = |name: &str| dir.path().join(name);
     for kind in SigningKind::ALL {
         let stored = material(kind);
         let exported = export(kind, &stored).ok().unwrap();
@@ -74,12 +62,8 @@ fn exported_keys_are_read_by_openssl_and_come_back() {
             assert!(exported.expose() == stored.expose(), "the seed as it is");
             continue;
         }
-        let (der, public) = (path("der"), path("public"));
-        std::fs::write(&der, exported.expose()).unwrap();
-        let read = ["pkey", "-inform", "DER", "-in", text(&der), "-pubout"];
-        succeed(&[&read[..], &["-out", text(&public)]].concat());
         let signing = SigningKey::new(kind, &stored).ok().unwrap();
-        let told = std::fs::read_to_string(&public).unwrap();
+        let told = Desk::with_private(exported.expose()).public_pem();
         assert_eq!(told, signing.public_key().pem());
     }
 }
