@@ -3,12 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 #![cfg(feature = "rocksdb")]
 
-use conclave_contract::{checkpoint, checkpoint_contract, erase, settle, store_contract, sync};
+use conclave_contract::{
+    checkpoint, checkpoint_contract, erase, fresh_in, settle, store_contract, sync,
+};
 use conclave_env::mem::{Beneath as _, Cut, Loss, MemStorage};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Batch, Database, Storage, Store, Tables};
 use proptest::prelude::*;
-use std::cell::Cell;
 use std::fs;
 use std::ops::Bound;
 use std::path::Path;
@@ -27,18 +28,10 @@ fn over(dir: &Path) -> MemStorage {
     )
 }
 
-fn each(dir: &Path, make: fn(&Path) -> Arc<dyn Storage>) -> impl Fn() -> Arc<dyn Storage> {
-    let (dir, count) = (dir.to_owned(), Cell::new(0));
-    move || {
-        count.set(count.get() + 1);
-        make(&dir.join(count.get().to_string()))
-    }
-}
-
 #[tokio::test]
 async fn rocksdb_inline_keeps_the_contracts() {
     let dir = tempfile::tempdir().unwrap();
-    let fresh = each(dir.path(), |dir| Arc::new(RocksStorage::inline(dir)));
+    let fresh = fresh_in(dir.path(), |dir| Arc::new(RocksStorage::inline(dir)));
     store_contract(&fresh).await;
     checkpoint_contract(&fresh).await;
 }
@@ -46,7 +39,7 @@ async fn rocksdb_inline_keeps_the_contracts() {
 #[tokio::test]
 async fn the_simulated_disk_over_rocksdb_keeps_the_contracts() {
     let dir = tempfile::tempdir().unwrap();
-    let fresh = each(dir.path(), |dir| Arc::new(over(dir)));
+    let fresh = fresh_in(dir.path(), |dir| Arc::new(over(dir)));
     store_contract(&fresh).await;
     checkpoint_contract(&fresh).await;
 }

@@ -13,4 +13,4 @@ pub use checkpoint::checkpoint_contract;
 pub use erasure::{Find, erasure_contract};
 pub use hsm::hsm_contract;
 pub use network::{Ends, network_contract};
-pub use store::{OPENINGS, Opening, checkpoint, erase, settle, store_contract, sync};
+pub use store::{OPENINGS, Opening, checkpoint, erase, fresh_in, settle, store_contract, sync};

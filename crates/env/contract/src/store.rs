@@ -2,7 +2,9 @@
 //! too.
 
 use conclave_env::store::{Batch, Checkpoint, Database, Row, Storage, Store, StoreError, Tables};
-use std::ops::Bound;
+use std::cell::Cell;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::path::Path;
 use std::sync::Arc;
 
 pub(super) const DATABASE: Database = Database {
@@ -42,6 +44,15 @@ pub async fn checkpoint(
     let (answer, wait) = tokio::sync::oneshot::channel();
     store.checkpoint(name, meta, Box::new(move |taken| drop(answer.send(taken))));
     wait.await.expect("a store answers every checkpoint")
+}
+
+/// Makes each storage in a new directory below `dir`, for the suites.
+pub fn fresh_in(dir: &Path, make: fn(&Path) -> Arc<dyn Storage>) -> impl Fn() -> Arc<dyn Storage> {
+    let count = Cell::new(0);
+    move || {
+        count.set(count.get() + 1);
+        make(&dir.join(count.get().to_string()))
+    }
 }
 
 /// `make` must give a new and empty storage each time.
@@ -113,9 +124,7 @@ pub(super) fn put(store: &dyn Tables, table: &'static str, key: &[u8], value: &[
 }
 
 pub(super) fn rows(store: &dyn Tables, table: &'static str) -> Vec<Row> {
-    store
-        .scan(table, Bound::Unbounded, Bound::Unbounded, usize::MAX)
-        .unwrap()
+    store.scan(table, Unbounded, Unbounded, usize::MAX).unwrap()
 }
 
 fn keys(rows: Vec<Row>) -> Vec<Vec<u8>> {
@@ -159,55 +168,27 @@ fn scans_keep_to_their_bounds(store: &dyn Tables) {
     put(store, "one", &[0xFF, 0xFF], b"last");
     let scan = |from, to, limit| keys(store.scan("one", from, to, limit).unwrap());
     let (three, four, five) = (&[3][..], &[4][..], &[5][..]);
-    let one_to = |bytes: &[u8]| -> Vec<Vec<u8>> { bytes.iter().map(|byte| vec![*byte]).collect() };
-    assert_eq!(
-        scan(Bound::Included(three), Bound::Included(five), 9),
-        one_to(&[3, 5])
-    );
-    assert_eq!(
-        scan(Bound::Excluded(three), Bound::Included(five), 9),
-        one_to(&[5])
-    );
-    assert_eq!(
-        scan(Bound::Included(three), Bound::Excluded(five), 9),
-        one_to(&[3])
-    );
-    assert_eq!(
-        scan(Bound::Excluded(three), Bound::Excluded(five), 9),
-        one_to(&[])
-    );
-    assert_eq!(
-        scan(Bound::Included(four), Bound::Unbounded, 2),
-        one_to(&[5, 7])
-    );
-    assert_eq!(
-        scan(Bound::Unbounded, Bound::Excluded(four), 9),
-        one_to(&[1, 3])
-    );
-    assert_eq!(
-        scan(Bound::Unbounded, Bound::Included(four), 9),
-        one_to(&[1, 3])
-    );
-    assert_eq!(scan(Bound::Unbounded, Bound::Unbounded, 0), one_to(&[]));
-    assert_eq!(
-        scan(Bound::Included(five), Bound::Included(three), 9),
-        one_to(&[])
-    );
-    assert_eq!(
-        scan(Bound::Included(five), Bound::Excluded(five), 9),
-        one_to(&[])
-    );
-    assert_eq!(
-        scan(Bound::Excluded(five), Bound::Included(five), 9),
-        one_to(&[])
-    );
-    assert_eq!(
-        scan(Bound::Excluded(five), Bound::Excluded(five), 9),
-        one_to(&[])
-    );
-    let end = scan(Bound::Excluded(&[0xFF]), Bound::Unbounded, 9);
+    let cases: [(_, _, _, &[u8]); 12] = [
+        (Included(three), Included(five), 9, &[3, 5]),
+        (Excluded(three), Included(five), 9, &[5]),
+        (Included(three), Excluded(five), 9, &[3]),
+        (Excluded(three), Excluded(five), 9, &[]),
+        (Included(four), Unbounded, 2, &[5, 7]),
+        (Unbounded, Excluded(four), 9, &[1, 3]),
+        (Unbounded, Included(four), 9, &[1, 3]),
+        (Unbounded, Unbounded, 0, &[]),
+        (Included(five), Included(three), 9, &[]),
+        (Included(five), Excluded(five), 9, &[]),
+        (Excluded(five), Included(five), 9, &[]),
+        (Excluded(five), Excluded(five), 9, &[]),
+    ];
+    for (from, to, limit, bytes) in cases {
+        let expected: Vec<Vec<u8>> = bytes.iter().map(|byte| vec![*byte]).collect();
+        assert_eq!(scan(from, to, limit), expected, "{from:?} to {to:?}");
+    }
+    let end = scan(Excluded(&[0xFF]), Unbounded, 9);
     assert_eq!(end, [vec![0xFF, 0xFF]], "the last element of an open range");
-    assert_eq!(scan(Bound::Included(b""), Bound::Unbounded, 9).len(), 6);
+    assert_eq!(scan(Included(b""), Unbounded, 9).len(), 6);
     assert_eq!(store.last("one").unwrap().unwrap().1, b"last");
 }
 

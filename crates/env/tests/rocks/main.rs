@@ -6,11 +6,12 @@
 mod checkpoints;
 mod journal;
 
-use conclave_contract::{checkpoint_contract, erasure_contract, settle, store_contract, sync};
+use conclave_contract::{
+    checkpoint_contract, erasure_contract, fresh_in, settle, store_contract, sync,
+};
 use conclave_env::os::RocksStorage;
 use conclave_env::{Batch, Database, Storage, StoreError};
 use rocksdb::{DB, Options};
-use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,11 +22,7 @@ const DATABASE: Database = Database {
 };
 
 fn fresh(dir: &Path) -> impl Fn() -> Arc<dyn Storage> {
-    let (dir, count) = (dir.to_owned(), Cell::new(0));
-    move || {
-        count.set(count.get() + 1);
-        Arc::new(RocksStorage::new(dir.join(count.get().to_string())))
-    }
+    fresh_in(dir, |dir| Arc::new(RocksStorage::new(dir)))
 }
 
 #[tokio::test]
@@ -60,13 +57,8 @@ async fn erasure_keeps_the_contract() {
     let dir = tempfile::tempdir().unwrap();
     let search = |storage: &dyn Storage, needle: &[u8]| find(storage.location().as_ref(), needle);
     erasure_contract(&fresh(dir.path()), &search).await;
-    let (inline, count) = (tempfile::tempdir().unwrap(), Cell::new(0));
-    let make = || -> Arc<dyn Storage> {
-        count.set(count.get() + 1);
-        Arc::new(RocksStorage::inline(
-            inline.path().join(count.get().to_string()),
-        ))
-    };
+    let inline = tempfile::tempdir().unwrap();
+    let make = fresh_in(inline.path(), |dir| Arc::new(RocksStorage::inline(dir)));
     erasure_contract(&make, &search).await;
 }
 
