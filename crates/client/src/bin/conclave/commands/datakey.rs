@@ -286,14 +286,7 @@ async fn decrypt(args: DecryptArgs, session: &Session) -> Result<(), CliError> {
 
 async fn list(args: ListArgs, session: &Session) -> Result<(), CliError> {
     let data_keys = all(&session.client()?, args).await?;
-    let json = || {
-        Value::from(
-            data_keys
-                .iter()
-                .map(show::data_key_json)
-                .collect::<Vec<_>>(),
-        )
-    };
+    let json = || data_keys.iter().map(show::data_key_json).collect::<Value>();
     session
         .output
         .print(|| list_text(&data_keys), || json!({ "data_keys": json() }))

@@ -382,15 +382,11 @@ impl From<DestroyArgs> for v1::ScheduleKeyDestructionRequest {
 }
 
 pub(super) fn creation(args: CreateArgs) -> Result<v1::CreateKeyRequest, CliError> {
-    let protection = match args.protection {
-        Protection::Hsm => v1::Protection::Hsm,
-        Protection::Software => v1::Protection::Software,
-    };
     Ok(v1::CreateKeyRequest {
         request_id: Vec::new(),
         name: args.name,
         algorithm: args.algorithm.number(),
-        protection: protection.into(),
+        protection: v1::Protection::from(args.protection).into(),
         labels: context(args.labels)?,
         pre_active: args.pre_active || args.activate_at.is_some(),
         activate_at: args.activate_at,
