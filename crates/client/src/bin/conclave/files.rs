@@ -5,6 +5,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Read, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 use zeroize::Zeroizing;
 
 /// Reads a file of at most `max` bytes; the copy is wiped when it is dropped.
@@ -16,7 +17,7 @@ pub(crate) fn read(path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, CliErr
 /// Like [`read`], but `-` is standard input.
 pub(crate) fn read_or_stdin(path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, CliError> {
     if path == Path::new("-") {
-        return read_from(std::io::stdin(), Path::new("standard input"), max);
+        return read_from(std::io::stdin(), input_name(None), max);
     }
     read(path, max)
 }
@@ -34,6 +35,23 @@ fn read_from(file: impl Read, path: &Path, max: usize) -> Result<Zeroizing<Vec<u
         });
     }
     Ok(bytes)
+}
+
+/// Reads at most one byte more than `max`, so that the caller can tell that the input is too long. `path` names the input in errors.
+pub(crate) async fn read_start(
+    input: impl AsyncRead + Unpin,
+    path: Option<&Path>,
+    max: usize,
+) -> Result<Zeroizing<Vec<u8>>, CliError> {
+    // Large enough at once: growing would leave parts of the input behind in freed memory.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(max + 1));
+    let read = input.take(max as u64 + 1).read_to_end(&mut bytes).await;
+    read.map_err(CliError::file("read", input_name(path)))?;
+    Ok(bytes)
+}
+
+pub(crate) fn input_name(path: Option<&Path>) -> &Path {
+    path.unwrap_or(Path::new("standard input"))
 }
 
 /// Writes a new file, mode 0600, and syncs it. Never overwrites.

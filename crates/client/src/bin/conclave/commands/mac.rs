@@ -2,6 +2,7 @@
 
 use super::crypt::open;
 use crate::error::CliError;
+use crate::files;
 use crate::limits::MAC_MESSAGE_BYTES_MAX;
 use crate::parse::{Bytes, hex_bytes, key_name};
 use crate::session::Session;
@@ -9,7 +10,6 @@ use clap::Args;
 use conclave_client::v1;
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncReadExt as _;
 use zeroize::Zeroizing;
 
 const HELP: &str = "\
@@ -77,18 +77,10 @@ pub(super) async fn read(
     large: &'static str,
     session: &Session,
 ) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    let limit = u64::try_from(MAC_MESSAGE_BYTES_MAX).unwrap_or(u64::MAX);
-    // Large enough at once: growing would leave parts of the message behind in freed memory.
-    let mut message = Zeroizing::new(Vec::with_capacity(MAC_MESSAGE_BYTES_MAX + 1));
-    let read = open(path, session)?
-        .take(limit + 1)
-        .read_to_end(&mut message)
-        .await;
-    let path = path.unwrap_or(Path::new("standard input"));
-    read.map_err(CliError::file("read", path))?;
+    let message = files::read_start(open(path, session)?, path, MAC_MESSAGE_BYTES_MAX).await?;
     if message.len() > MAC_MESSAGE_BYTES_MAX {
         return Err(CliError::Usage {
-            problem: format!("{} has more than 64 KiB", path.display()),
+            problem: format!("{} has more than 64 KiB", files::input_name(path).display()),
             remedy: large,
         });
     }

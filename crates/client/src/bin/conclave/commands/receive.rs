@@ -12,7 +12,6 @@ use conclave_client::v1;
 use rustls_pki_types::SubjectPublicKeyInfoDer;
 use rustls_pki_types::pem::PemObject as _;
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncReadExt as _;
 
 const DECRYPT_HELP: &str = "\
 Examples:
@@ -141,19 +140,12 @@ pub(crate) async fn agree(args: AgreeArgs, session: &Session) -> Result<(), CliE
 
 async fn read(path: Option<&Path>, session: &Session) -> Result<Vec<u8>, CliError> {
     let max = ASYMMETRIC_CIPHERTEXT_BYTES_MAX;
-    let limit = u64::try_from(max).unwrap_or(u64::MAX);
-    let mut bytes = Vec::new();
-    let read = open(path, session)?
-        .take(limit + 1)
-        .read_to_end(&mut bytes)
-        .await;
-    let path = path.unwrap_or(Path::new("standard input"));
-    read.map_err(CliError::file("read", path))?;
+    let bytes = files::read_start(open(path, session)?, path, max).await?;
     if bytes.len() > max {
-        let path = path.to_owned();
-        return Err(CliError::TooLarge { path, max: limit });
+        let (path, max) = (files::input_name(path).to_owned(), max as u64);
+        return Err(CliError::TooLarge { path, max });
     }
-    Ok(bytes)
+    Ok(bytes.to_vec())
 }
 
 /// Reads a public key as DER. The node checks the key itself.

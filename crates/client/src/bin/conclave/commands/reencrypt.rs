@@ -4,6 +4,7 @@ use super::crypt::{context, open};
 use crate::base64_io::Base64Reader;
 use crate::destination::Destination;
 use crate::error::CliError;
+use crate::files;
 use crate::parse::{key_name, pair};
 use crate::session::Session;
 use clap::Args;
@@ -11,7 +12,6 @@ use conclave_client::limits::SINGLE_CIPHERTEXT_BYTES_MAX;
 use conclave_client::v1;
 use conclave_crypto::StreamHeader;
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncReadExt as _;
 
 const HELP: &str = "\
 Examples:
@@ -63,21 +63,13 @@ pub(crate) async fn run(args: ReencryptArgs, session: &Session) -> Result<(), Cl
 }
 
 async fn read(path: Option<&Path>, base64: bool, session: &Session) -> Result<Vec<u8>, CliError> {
-    let input = open(path, session)?;
-    let limit = u64::try_from(SINGLE_CIPHERTEXT_BYTES_MAX).unwrap_or(u64::MAX);
-    let mut ciphertext = Vec::new();
-    let read = if base64 {
-        Base64Reader::new(input)
-            .take(limit + 1)
-            .read_to_end(&mut ciphertext)
-            .await
+    let (input, max) = (open(path, session)?, SINGLE_CIPHERTEXT_BYTES_MAX);
+    let ciphertext = if base64 {
+        files::read_start(Base64Reader::new(input), path, max).await?
     } else {
-        input.take(limit + 1).read_to_end(&mut ciphertext).await
+        files::read_start(input, path, max).await?
     };
-    let path = path.unwrap_or(Path::new("standard input"));
-    read.map_err(CliError::file("read", path))?;
-    let large = ciphertext.len() > SINGLE_CIPHERTEXT_BYTES_MAX;
-    if large || StreamHeader::is_stream(&ciphertext) {
+    if ciphertext.len() > max || StreamHeader::is_stream(&ciphertext) {
         return Err(CliError::Usage {
             problem:
                 "this ciphertext was encrypted in parts, under a data key bound to all of them"
@@ -85,5 +77,5 @@ async fn read(path: Option<&Path>, base64: bool, session: &Session) -> Result<Ve
             remedy: "re-encrypt it with `conclave decrypt … | conclave encrypt …`",
         });
     }
-    Ok(ciphertext)
+    Ok(ciphertext.to_vec())
 }
