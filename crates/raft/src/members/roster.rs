@@ -81,7 +81,7 @@ impl Roster {
         silent.map(|(id, _)| id.0).collect()
     }
 
-    /// Whether most voters say that a node does not answer them. These voters can elect a leader without that node.
+    /// Whether most voters say that a node does not answer them.
     pub(super) fn is_unreachable(&self, node: NodeId) -> bool {
         let (voters, answers) = (self.members().those(|seat| seat.votes), self.answers.lock());
         let complains = |id: &&NodeId| {
@@ -90,6 +90,15 @@ impl Roster {
                 .is_some_and(|it| it.silent.contains(&node.0))
         };
         voters.iter().filter(complains).count() * 2 > voters.len()
+    }
+
+    /// Whether a node says that most voters answer it. Otherwise it cannot ask them for their votes.
+    pub(super) fn reaches_most_voters(&self, node: NodeId) -> bool {
+        let (voters, answers) = (self.members().those(|seat| seat.votes), self.answers.lock());
+        answers.get(&node).is_some_and(|it| {
+            let reached = voters.iter().filter(|id| !it.silent.contains(&id.0));
+            reached.count() * 2 > voters.len()
+        })
     }
 
     pub(super) fn refuse(&self, why: String) {

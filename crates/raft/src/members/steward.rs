@@ -114,7 +114,10 @@ impl Steward {
         if !self.roster.is_unreachable(own) {
             self.reached = Instant::now();
         } else if self.reached.elapsed() > UNREACHABLE_MAX {
-            fit.retain(|it| !self.roster.is_unreachable(*it));
+            // After a transfer, this node serves nobody until the other node has won its election.
+            fit.retain(|it| {
+                !self.roster.is_unreachable(*it) && self.roster.reaches_most_voters(*it)
+            });
         }
         if std::mem::replace(&mut self.seen, wanted) != wanted {
             let to = wanted

@@ -66,3 +66,16 @@ async fn a_leader_that_nobody_can_call_hands_leadership_on() {
         assert_eq!(cluster.replica(followers[0]).status().term, term);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_nobody_can_call_goes_on_if_no_other_node_could_win() {
+    let cluster = Cluster::start(3).await;
+    cluster.converge().await;
+    let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+    cluster.wires.wall(NodeId(leader));
+    cluster
+        .wires
+        .bar(Some([NodeId(followers[0]), NodeId(followers[1])]));
+    sleep(Duration::from_secs(20)).await;
+    cluster.must(leader, grant(1)).await;
+}
