@@ -50,47 +50,6 @@ pub(crate) async fn discover(client: &Client) -> Vec<Node> {
     }
 }
 
-/// The nodes that may get a share. A tiebreaker could lie about itself, so each configured endpoint is asked.
-pub(crate) async fn key_holders(client: &Client) -> Result<Vec<Node>, CliError> {
-    let quick = client.with_deadline(client.deadline().min(DISCOVERY_MAX));
-    let endpoints = || client.endpoints().map(Node::unknown).collect();
-    let members = async |node: Client| node.members(v1::MembersRequest::default()).await;
-    let answers = ask_each(&quick, endpoints(), members).await.into_iter();
-    let lists = answers.filter_map(|(node, it)| Some((node.address, it.ok()?.members)));
-    let lists: Vec<_> = lists.filter(|(_, it)| !it.is_empty()).collect();
-    if lists.is_empty() {
-        return Ok(endpoints());
-    }
-    without_tiebreakers(&lists)
-}
-
-/// The nodes of the first list, except tiebreakers and nodes that would not have to prove an id. Each list comes with its endpoint.
-fn without_tiebreakers(lists: &[(String, Vec<v1::Member>)]) -> Result<Vec<Node>, CliError> {
-    let refuse = |problem| CliError::NothingDone {
-        problem,
-        remedy: "an endpoint lies: call the security officer, and repeat the command without that endpoint",
-    };
-    let mut said = BTreeMap::new();
-    for (endpoint, members) in lists {
-        for it in members {
-            let (first, is_one) = *said.entry(it.node_id).or_insert((endpoint, it.tiebreaker));
-            if is_one != it.tiebreaker {
-                let id = it.node_id;
-                return Err(refuse(format!(
-                    "{first} and {endpoint} disagree about whether node {id} is a tiebreaker"
-                )));
-            }
-        }
-    }
-    let (first, members) = &lists[0];
-    let mut nodes = running(members);
-    nodes.retain(|node| node.id != 0 && !node.is_tiebreaker);
-    if nodes.is_empty() {
-        return Err(refuse(format!("{first} names no node that takes shares")));
-    }
-    Ok(nodes)
-}
-
 /// Calls all nodes at the same time.
 pub(crate) async fn ask_each<T, F>(
     client: &Client,
@@ -234,24 +193,6 @@ mod tests {
                 (Some(error), Some(text)) => assert!(error.starts_with(text), "{error}"),
                 (error, text) => assert_eq!((error.is_none(), text), (true, None)),
             }
-        }
-    }
-
-    #[test]
-    fn no_share_is_sent_if_an_endpoint_lies_about_a_tiebreaker() {
-        let member = |node_id, tiebreaker| v1::Member {
-            node_id,
-            tiebreaker,
-            joined: true,
-            api_address: format!("a:{node_id}"),
-            ..v1::Member::default()
-        };
-        let list = |tiebreaker| [0, 1, 3].map(|id| member(id, id == tiebreaker)).to_vec();
-        let told = |other| without_tiebreakers(&[("a".into(), list(3)), ("b".into(), other)]);
-        assert_eq!(told(list(3)).unwrap(), [known(member(1, false))]);
-        for lie in [list(1), vec![member(3, false)]] {
-            let error = told(lie).unwrap_err().to_string();
-            assert!(error.contains("a and b disagree"), "{error}");
         }
     }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(crate) const CUSTODY_DEADLINE: Duration = Duration::from_secs(30);
 /// How long finding the members may take.
 pub(crate) const DISCOVERY_MAX: Duration = Duration::from_secs(5);
+/// If the endpoints name different members, they are asked once more after this time.
+pub(crate) const AGREEMENT_PAUSE: Duration = Duration::from_secs(1);
 /// How long a node may take to give its status.
 pub(crate) const STATUS_MAX: Duration = Duration::from_secs(3);
 

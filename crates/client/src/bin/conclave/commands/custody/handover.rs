@@ -186,8 +186,8 @@ async fn propose(
 async fn under_way(
     client: &Client,
 ) -> Result<Vec<(fleet::Node, v1::CustodyStatus, v1::Handover)>, CliError> {
-    let mut voters = fleet::key_holders(client).await?;
-    voters.retain(|node| node.votes && node.id != 0);
+    let mut voters = super::census::key_holders(client).await?;
+    voters.retain(|node| node.votes);
     voters.sort_by_key(|node| node.id);
     let answers = nodes::ask_all(client, voters).await;
     fleet::someone_answered(&answers)?;
@@ -254,15 +254,26 @@ async fn accept(
     identity: &Path,
     out: &Path,
 ) -> Result<v1::CustodyStatus, CliError> {
-    let mut shares = under_way(client)
-        .await?
-        .into_iter()
-        .map(|(.., it)| it.encrypted_share);
-    let encrypted = shares.find(|it| !it.is_empty()).unwrap_or_default();
+    let known = under_way(client).await?;
+    let shares = known.iter().map(|(.., it)| &it.encrypted_share);
+    let shares = shares.filter(|it| !it.is_empty());
+    // One voter could lie.
+    let voices = |share: &&Vec<u8>| shares.clone().filter(|it| it == share).count();
+    let encrypted = shares
+        .clone()
+        .max_by_key(voices)
+        .cloned()
+        .unwrap_or_default();
     if encrypted.is_empty() {
         return Err(CliError::NothingDone {
             problem: "there is no new share for you".to_owned(),
             remedy: "see in `conclave custody status` whether the handover names you, and whether it is approved",
+        });
+    }
+    if voices(&&encrypted) * 2 <= shares.clone().count() {
+        return Err(CliError::NothingDone {
+            problem: "the voters have different shares for you".to_owned(),
+            remedy: "repeat the command when all voters answer. If this goes on, call the security officer",
         });
     }
     let opened = decrypt_with(&read_identity(identity)?, &encrypted).map_err(wrong(identity))?;

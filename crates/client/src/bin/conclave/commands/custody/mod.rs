@@ -1,5 +1,6 @@
 //! `conclave custody`.
 
+mod census;
 mod confirm;
 mod handover;
 mod init;

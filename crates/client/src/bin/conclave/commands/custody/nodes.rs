@@ -1,5 +1,6 @@
 //! `conclave custody status`, `cancel` and `seal`: node by node.
 
+use super::census::Census;
 use super::progress;
 use crate::error::CliError;
 use crate::fleet::{self, Answer, Node};
@@ -52,10 +53,10 @@ pub(super) async fn ask_all(client: &Client, nodes: Vec<Node>) -> Vec<Answer<v1:
 /// Forgets the shares given so far, on every sealed node.
 pub(crate) async fn cancel(session: &Session) -> Result<(), CliError> {
     let client = session.custody_client()?;
-    let nodes = fleet::discover(&client).await;
-    let answers = fleet::ask_each(&client, nodes, forget).await;
+    let census = Census::take(&client).await?;
+    let answers = fleet::ask_each(&client, census.everyone(), forget).await;
     show(&answers, session)?;
-    everyone_answered(&answers)
+    everyone_answered(&answers).and(census.check_complete())
 }
 
 async fn forget(node: Client) -> Result<v1::CustodyStatus, ClientError> {
@@ -76,7 +77,7 @@ async fn forget(node: Client) -> Result<v1::CustodyStatus, ClientError> {
 
 pub(crate) async fn seal(args: SealArgs, session: &Session) -> Result<(), CliError> {
     let client = session.custody_client()?;
-    let nodes = choose(&args, &client).await?;
+    let (nodes, complete) = choose(&args, &client).await?;
     let reason = &args.reason;
     let ask = |node: Client| async move {
         let request = v1::SealRequest {
@@ -87,35 +88,41 @@ pub(crate) async fn seal(args: SealArgs, session: &Session) -> Result<(), CliErr
     };
     let answers = fleet::ask_each(&client, nodes, ask).await;
     show(&answers, session)?;
-    everyone_answered(&answers)
+    everyone_answered(&answers).and(complete)
 }
 
 pub(super) const NOTHING_SAID: ClientError = ClientError::BadAnswer {
     what: "it does not say whether the node is sealed",
 };
 
-async fn choose(args: &SealArgs, client: &Client) -> Result<Vec<Node>, CliError> {
+/// The nodes to seal, and the error to report afterwards if a node may be missing.
+async fn choose(
+    args: &SealArgs,
+    client: &Client,
+) -> Result<(Vec<Node>, Result<(), CliError>), CliError> {
     if args.all {
-        return Ok(fleet::discover(client).await);
+        let census = Census::take(client).await?;
+        return Ok((census.everyone(), census.check_complete()));
     }
     let Some(id) = args.node else {
         let mut given = client.endpoints();
         return match (given.next(), given.next()) {
-            (Some(address), None) => Ok(vec![Node::unknown(address)]),
+            (Some(address), None) => Ok((vec![Node::unknown(address)], Ok(()))),
             _ => Err(CliError::Usage {
                 problem: "you did not say which node to seal".to_owned(),
                 remedy: "add --node ID or --all; `conclave cluster members` shows the ids",
             }),
         };
     };
-    let nodes = fleet::discover(client).await;
-    match nodes.into_iter().find(|node| node.id == id) {
-        Some(node) => Ok(vec![node]),
-        None => Err(CliError::Usage {
+    let mut nodes = Census::take(client).await?.everyone();
+    nodes.retain(|node| node.id == id);
+    if nodes.is_empty() {
+        return Err(CliError::Usage {
             problem: format!("there is no node {id}, or no node returned the list of members"),
             remedy: "see `conclave cluster members`",
-        }),
+        });
     }
+    Ok((nodes, Ok(())))
 }
 
 /// An error if one of the nodes failed.

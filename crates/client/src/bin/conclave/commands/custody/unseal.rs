@@ -38,7 +38,7 @@ enum Progress {
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
     let share = args.share.open()?;
     let client = session.custody_client()?;
-    let nodes = fleet::key_holders(&client).await?;
+    let nodes = super::census::key_holders(&client).await?;
     let turn = Mutex::new(());
     let answers = fleet::ask_each(&client, nodes, |node| give(node, &share, &turn)).await;
     session.output.print(|| text(&answers), || json(&answers))?;

@@ -1,0 +1,220 @@
+//! Finds the nodes for a share or a seal. One endpoint could lie about the members, so two different nodes must name them.
+
+use crate::error::CliError;
+use crate::fleet::{self, Node};
+use crate::limits::{AGREEMENT_PAUSE, DISCOVERY_MAX};
+use conclave_client::{Client, ClientError, v1};
+use futures::future::join_all;
+use std::collections::BTreeSet;
+
+const REMEDY: &str = "repeat the command with --endpoint for a member that you trust. If the endpoints disagree, and the \
+                      members have not changed, call the security officer";
+
+/// What the configured endpoints say about the members.
+pub(super) struct Census {
+    /// Each endpoint with the id that it has proved, and the members that it names.
+    lists: Vec<(Node, Vec<Node>)>,
+    /// The endpoints that named no members.
+    silent: Vec<Node>,
+}
+
+/// The nodes that may get a share.
+pub(super) async fn key_holders(client: &Client) -> Result<Vec<Node>, CliError> {
+    if let Ok(nodes) = Census::take(client).await?.key_holders() {
+        return Ok(nodes);
+    }
+    // The members may have changed just now.
+    tokio::time::sleep(AGREEMENT_PAUSE).await;
+    Census::take(client).await?.key_holders()
+}
+
+/// The id counts only if the node's certificate proves it. So one node behind two addresses is not two witnesses.
+async fn ask(client: &Client, endpoint: Node) -> Result<(Node, Vec<Node>), ClientError> {
+    let status = v1::CustodyStatusRequest {};
+    let id = endpoint
+        .client(client)?
+        .custody_status(status)
+        .await?
+        .node_id;
+    let proved = client.member(id, &endpoint.address)?;
+    let answer = proved.members(v1::MembersRequest::default()).await?;
+    Ok((Node { id, ..endpoint }, fleet::running(&answer.members)))
+}
+
+impl Census {
+    pub(super) async fn take(client: &Client) -> Result<Self, CliError> {
+        let quick = &client.with_deadline(client.deadline().min(DISCOVERY_MAX));
+        let endpoints = client.endpoints().map(Node::unknown);
+        let answers = join_all(endpoints.map(async |it| (it.clone(), ask(quick, it).await))).await;
+        let (mut lists, mut silent) = (Vec::new(), Vec::new());
+        fleet::someone_answered(&answers)?;
+        for (endpoint, answer) in answers {
+            match answer {
+                Ok(list) if !list.1.is_empty() => lists.push(list),
+                Ok(_) | Err(_) => silent.push(endpoint),
+            }
+        }
+        Ok(Self { lists, silent })
+    }
+
+    /// A user who names only one endpoint trusts it.
+    fn has_witnesses(&self) -> bool {
+        let ids: BTreeSet<_> = self.lists.iter().map(|(it, _)| it.id).collect();
+        ids.len() >= (self.lists.len() + self.silent.len()).min(2)
+    }
+
+    /// The nodes that any endpoint names. Without enough witnesses, also the silent endpoints.
+    pub(super) fn everyone(&self) -> Vec<Node> {
+        let named = self.lists.iter().flat_map(|(_, nodes)| nodes);
+        let silent = self.silent.iter().filter(|_| !self.has_witnesses());
+        let mut all: Vec<Node> = Vec::new();
+        for node in named.chain(silent).map(|it| self.at_its_endpoint(it)) {
+            let is_same = |it: &Node| it.address == node.address && [0, it.id].contains(&node.id);
+            if !all.iter().any(is_same) {
+                all.push(node);
+            }
+        }
+        all
+    }
+
+    /// An error if [`Self::everyone`] may have missed a node.
+    pub(super) fn check_complete(&self) -> Result<(), CliError> {
+        if self.has_witnesses() {
+            return Ok(());
+        }
+        Err(CliError::Nodes {
+            problem: "too few endpoints named the members, so the command may have missed a node"
+                .to_owned(),
+            remedy: REMEDY,
+        })
+    }
+
+    /// Compares ids, because each node reports the addresses of its own configuration.
+    fn key_holders(&self) -> Result<Vec<Node>, CliError> {
+        let refuse = |problem| {
+            Err(CliError::NothingDone {
+                problem,
+                remedy: REMEDY,
+            })
+        };
+        let Some((first, nodes)) = self.lists.first().filter(|_| self.has_witnesses()) else {
+            return refuse("too few endpoints say which nodes take shares".to_owned());
+        };
+        // A node without an id would not have to prove anything.
+        let takes_shares = |it: &&Node| it.id != 0 && !it.is_tiebreaker;
+        let ids = |nodes: &[Node]| {
+            nodes
+                .iter()
+                .filter(takes_shares)
+                .map(|it| it.id)
+                .collect::<Vec<_>>()
+        };
+        let first = &first.address;
+        if let Some((other, _)) = self.lists.iter().find(|(_, it)| ids(it) != ids(nodes)) {
+            return refuse(format!(
+                "{first} and {} disagree about which nodes take shares",
+                other.address
+            ));
+        }
+        if ids(nodes).is_empty() {
+            return refuse(format!("{first} names no node that takes shares"));
+        }
+        Ok(nodes
+            .iter()
+            .filter(takes_shares)
+            .map(|it| self.at_its_endpoint(it))
+            .collect())
+    }
+
+    /// An address at which the node has answered is better than one that another node reports.
+    fn at_its_endpoint(&self, node: &Node) -> Node {
+        let mut endpoints = self.lists.iter().map(|(it, _)| it);
+        let address = endpoints
+            .find(|it| it.id == node.id)
+            .unwrap_or(node)
+            .address
+            .clone();
+        Node {
+            address,
+            ..node.clone()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(id: u64) -> Node {
+        Node {
+            id,
+            is_tiebreaker: id == 3,
+            ..Node::unknown(&format!("a:{id}"))
+        }
+    }
+
+    /// Each endpoint is a node with the members that it names. Without members, it is silent.
+    fn census(endpoints: [(u64, &[Node]); 2]) -> Census {
+        let (lists, silent): (Vec<_>, Vec<_>) =
+            endpoints.into_iter().partition(|it| !it.1.is_empty());
+        Census {
+            lists: lists
+                .iter()
+                .map(|it| (member(it.0), it.1.to_vec()))
+                .collect(),
+            silent: silent
+                .iter()
+                .map(|it| Node::unknown(&member(it.0).address))
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn no_single_endpoint_chooses_who_gets_a_share() {
+        let truth = [0, 1, 3].map(member);
+        let with_a_typo = [Node {
+            address: "typo:1".to_owned(),
+            ..member(1)
+        }];
+        for other in [&truth[..], &with_a_typo] {
+            assert_eq!(
+                census([(3, other), (1, &truth)]).key_holders().unwrap(),
+                [member(1)]
+            );
+        }
+        let posing = Node {
+            is_tiebreaker: false,
+            ..member(3)
+        };
+        let lies = [
+            vec![member(1), posing.clone()],
+            vec![posing],
+            vec![member(1), member(9)],
+            vec![member(9)],
+        ];
+        for lie in &lies {
+            for (endpoints, text) in [
+                ([(1, &truth[..]), (3, lie)], "a:1 and a:3 disagree"),
+                ([(3, lie), (1, &truth)], "a:3 and a:1 disagree"),
+                ([(3, lie), (1, &[])], "too few endpoints"),
+                ([(3, lie), (3, lie)], "too few endpoints"),
+            ] {
+                let error = census(endpoints).key_holders().unwrap_err().to_string();
+                assert!(error.contains(text), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_endpoint_hides_a_node_from_a_seal() {
+        let (lie, truth) = ([member(9)], [1, 2].map(member));
+        assert_eq!(census([(1, &truth), (2, &truth)]).everyone(), truth);
+        assert_eq!(census([(1, &truth), (2, &[])]).everyone(), truth);
+        let contradicted = census([(9, &lie), (1, &truth)]);
+        assert_eq!(contradicted.everyone(), [9, 1, 2].map(member));
+        assert!(contradicted.check_complete().is_ok());
+        let alone = census([(9, &lie), (1, &[])]);
+        assert_eq!(alone.everyone(), [member(9), Node::unknown("a:1")]);
+        assert!(alone.check_complete().is_err());
+    }
+}
