@@ -1,5 +1,5 @@
 //! The simulated lender. In a keyring of its own, it lends material, takes it back and lets it expire. It also changes labels and
-//! the policy for re-wraps. The audit log says what was done, and `crate::model` judges it.
+//! the policy for re-wraps. `crate::model` judges the loans by the audit log. Labels and policies are only compared after a restore.
 
 use super::machine::{Machine, Order};
 use super::plan::{Stream, rng};
@@ -132,7 +132,7 @@ impl Lender {
         }
     }
 
-    /// A message of an earlier loan must open under a later one.
+    /// A message of an earlier loan is still valid under a later one, but a fault or the key's state may prevent its use.
     async fn use_loan(&mut self, name: &str) -> Result<(), ClientError> {
         let made = self
             .client

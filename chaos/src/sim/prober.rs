@@ -32,10 +32,15 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
         until_answered(shared, principal, &client, asked).await;
     }
     sleep((healing_from + SERVICE_WITHIN).saturating_sub(elapsed())).await;
-    let unsealed = machines.iter().filter(|it| it.is_unsealed());
-    let uses = unsealed.map(|machine| {
+    let uses = machines.iter().map(|machine| {
         let client = shared.client_at("app", machine.id, entropy.next_u64(), DEADLINE);
         async move {
+            while !machine.is_unsealed() {
+                if shared.is_over.load(Ordering::Relaxed) {
+                    return;
+                }
+                sleep(PAUSE).await;
+            }
             shared.unserved.lock().insert(machine.id);
             until_answered(shared, "app", &client, Asked::Random).await;
             shared.unserved.lock().remove(&machine.id);
@@ -44,7 +49,7 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
     join_all(uses).await;
 }
 
-/// The audit log says what was done.
+/// Makes one use after each start of the node.
 async fn greet(shared: &Shared, machine: &Machine, mut entropy: u64) {
     let mut greeted = 0;
     loop {

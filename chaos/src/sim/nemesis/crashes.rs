@@ -62,7 +62,7 @@ impl Nemesis {
         self.took_effect(field.at, kind, &text);
     }
 
-    /// Half of the time, a new process is hit, so that the log has not seen any batch of it.
+    /// Half of the time, the fault hits a process that has committed no batch yet.
     pub(super) fn begin_late_connections(&mut self, field: &mut Field<'_, '_>) {
         let node = self.node();
         if self.rng.random() {

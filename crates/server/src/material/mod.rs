@@ -350,7 +350,7 @@ async fn finish<T: Send + 'static>(
 ) -> Result<T, HsmError> {
     // The text of a panic is not for callers. The panic hook has printed it.
     let lost = |_| HsmError::Lost {
-        detail: "the node's work with it ended early".to_owned(),
+        detail: "the node's call to the HSM ended early".to_owned(),
     };
     tokio::spawn(work).await.map_err(lost)?
 }
