@@ -5,7 +5,7 @@ use super::{Roster, membership};
 use crate::limits::{
     CAUGHT_UP_LOOKS, FAREWELL, HEARD_WITHIN, MEMBERS_STEP_MAX, STEWARD_INTERVAL, UNREACHABLE_MAX,
 };
-use crate::types::{Raft, Types};
+use crate::types::{Raft, Types, index};
 use conclave_core::members::{Members, Step};
 use conclave_core::{NodeId, Revision};
 use openraft::async_runtime::WatchReceiver;
@@ -81,15 +81,19 @@ impl Steward {
         }
     }
 
-    /// The nodes that answer, and have all entries that were applied a moment ago.
+    /// The nodes that answer, and have all entries that were applied a moment ago. A node without a vote may have been added since,
+    /// so it also needs the newest membership.
     fn ready(&mut self, metrics: &Metrics, applied: u64) -> BTreeSet<NodeId> {
         self.applied.push_back(applied);
         if self.applied.len() > CAUGHT_UP_LOOKS {
             self.applied.pop_front();
         }
+        let config = &metrics.membership_config;
         let followers = metrics.replication.iter().flatten();
         let ready = followers.filter(|(id, last)| {
-            is_heard(metrics, **id) && last.is_some_and(|it| it.index >= self.applied[0])
+            let votes = config.membership().voter_ids().any(|it| it == **id);
+            let needed = self.applied[0].max(if votes { 0 } else { index(*config.log_id()) });
+            is_heard(metrics, **id) && last.is_some_and(|it| it.index >= needed)
         });
         ready
             .map(|(id, _)| *id)
