@@ -400,10 +400,10 @@ impl Replica {
         self.step_down(start + within / 3).await;
         core.fault.end();
         core.links.close().await;
-        if timeout_at(start + within * 2 / 3, core.raft.shutdown())
-            .await
-            .is_err()
-        {
+        // In a task that outlives the timeout: if the first call that waits for openraft's end is dropped, all later calls panic.
+        let raft = core.raft.clone();
+        let stopped = tokio::spawn(async move { raft.shutdown().await });
+        if timeout_at(start + within * 2 / 3, stopped).await.is_err() {
             tracing::warn!("replication did not stop in time; closing its databases under it");
         }
         let syncs = async { tokio::join!(core.machine.slot().sync(), core.log.sync()) };

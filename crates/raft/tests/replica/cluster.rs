@@ -229,6 +229,21 @@ async fn shutdown_hands_over_leadership_and_closes_the_databases() {
     cluster.converge().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_stops_too_late_takes_further_calls_without_a_panic() {
+    const HANG: Duration = Duration::from_secs(60);
+    let mut cluster = Cluster::start(3).await;
+    let (leader, late) = (cluster.leader().await, cluster.followers().await[0]);
+    // In the election, the node waits for its disk to save a vote.
+    cluster.disks[&late].set_sync_delay(HANG);
+    cluster.kill(leader).await;
+    sleep(HANG / 4).await;
+    let replica = cluster.replica(late);
+    replica.shutdown(Duration::from_secs(3)).await;
+    sleep(HANG * 2).await;
+    replica.trigger_snapshot().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_nothing_is_acknowledged_and_no_read_succeeds() {
     let mut cluster = Cluster::start(3).await;
