@@ -241,7 +241,8 @@ async fn what_does_not_fit_is_refused_and_the_job_stays_good() {
     *changed.last_mut().unwrap() ^= 1;
     let target = || new_key(KEY, wire::Algorithm::Aes256Gcm);
     for bytes in [changed, good[1..].to_vec(), vec![1], wrap(&job, &[7; 16])] {
-        let refused = import(&world, &job, bytes, target()).await;
+        // A refusal does not use up the request id.
+        let refused = import_under(&world, vec![3; 16], &job, bytes, target()).await;
         let said = assert_refused(refused, Code::InvalidArgument, "WRAPPED_KEY_INVALID");
         assert!(said.contains("32 bytes"), "{said}");
     }
