@@ -6,7 +6,7 @@ use crate::evidence::Evidence;
 use std::collections::BTreeMap;
 
 /// The log forgets the request id of a write after this time, by the log's own clock.
-const MEMORY_MS: u64 = 600_000;
+pub(super) const MEMORY_MS: u64 = 600_000;
 
 pub(super) const INVARIANT: Invariant = Invariant {
     name: "requests_take_effect_once",

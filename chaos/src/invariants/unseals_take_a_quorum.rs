@@ -2,7 +2,9 @@
 //! says. The attempt was not cancelled, and had not unsealed the node before (P3, P4).
 
 use super::Invariant;
+use super::requests_take_effect_once::MEMORY_MS;
 use crate::evidence::Evidence;
+use conclave_core::AuditRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const INVARIANT: Invariant = Invariant {
@@ -16,6 +18,7 @@ struct Attempt<'a> {
     owners: BTreeSet<&'a str>,
     /// The attempt was cancelled, or has unsealed the node.
     is_over: bool,
+    unsealed: Option<&'a AuditRecord>,
 }
 
 fn check(evidence: &Evidence) -> Vec<String> {
@@ -35,7 +38,9 @@ fn check(evidence: &Evidence) -> Vec<String> {
                 threshold = new.parse().unwrap_or(usize::MAX);
             }
             "CancelUnseal" => attempt.is_over = true,
+            "Unseal" if attempt.unsealed.is_some_and(|it| is_repeated(it, record)) => {}
             "Unseal" => {
+                attempt.unsealed = Some(record);
                 let is_enough = attempt.owners.len() >= threshold;
                 let was_over = std::mem::replace(&mut attempt.is_over, true);
                 if is_enough && !was_over {
@@ -58,6 +63,11 @@ fn check(evidence: &Evidence) -> Vec<String> {
         }
     }
     broken
+}
+
+/// A node proposes a record again if the answer is lost. If all clocks leap meanwhile, the log has forgotten the request id (I4).
+fn is_repeated(first: &AuditRecord, second: &AuditRecord) -> bool {
+    first.request_id == second.request_id && second.time_ms >= first.time_ms + MEMORY_MS
 }
 
 /// Finds the part of `set …, attempt …` that begins with `begin`, and returns the rest of that part.
