@@ -315,5 +315,13 @@ async fn the_command_line_checks_the_id_of_each_node_that_gets_a_share() -> Resu
         ended = diverting => return ended,
     };
     ran.must_fail(1, "the share does not count on node3")?;
+    drop(in_its_place);
+    let only = async |id: u64| {
+        cluster
+            .run(&hand.name, &format!("{line} --node {id}"))
+            .await
+    };
+    assert_eq!(only(2).await?.stdout, b"node2: unsealed already\n");
+    only(9).await?.must_fail(2, "there is no node 9")?;
     cluster.finish()
 }

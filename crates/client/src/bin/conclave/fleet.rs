@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::limits::DISCOVERY_MAX;
 use conclave_client::{Client, ClientError, v1};
+use conclave_core::limits::MEMBERS_MAX;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 
@@ -44,10 +45,10 @@ pub(crate) type Answer<T> = (Node, Result<T, ClientError>);
 /// Asks any node for the members. If no node answers, uses the configured endpoints.
 pub(crate) async fn discover(client: &Client) -> Vec<Node> {
     let quick = client.with_deadline(client.deadline().min(DISCOVERY_MAX));
-    match quick.members(v1::MembersRequest::default()).await {
-        Ok(answer) if !answer.members.is_empty() => running(&answer.members),
-        Ok(_) | Err(_) => client.endpoints().map(Node::unknown).collect(),
-    }
+    let answer = quick.members(v1::MembersRequest::default()).await;
+    let nodes = answer.map(|it| running(&it.members)).ok();
+    let nodes = nodes.filter(|it| !it.is_empty());
+    nodes.unwrap_or_else(|| client.endpoints().map(Node::unknown).collect())
 }
 
 /// Calls all nodes at the same time.
@@ -140,8 +141,12 @@ pub(crate) fn someone_answered<T>(answers: &[Answer<T>]) -> Result<(), CliError>
     })
 }
 
-/// The members that have joined. If a newer member has the same address, the older one is gone.
+/// The members that have joined. If a newer member has the same address, the older one is gone. Empty if the list is longer than any
+/// true list, because a liar could keep the command busy with it.
 pub(crate) fn running(members: &[v1::Member]) -> Vec<Node> {
+    if members.len() > MEMBERS_MAX {
+        return Vec::new();
+    }
     let joined = members.iter().filter(|it| it.joined);
     let is_gone = |old: &v1::Member| {
         joined
@@ -194,6 +199,19 @@ mod tests {
                 (error, text) => assert_eq!((error.is_none(), text), (true, None)),
             }
         }
+    }
+
+    #[test]
+    fn more_members_than_a_cluster_can_have_are_a_lie() {
+        let member = v1::Member {
+            joined: true,
+            ..v1::Member::default()
+        };
+        let found = |count| running(&vec![member.clone(); count]).len();
+        assert_eq!(
+            [found(MEMBERS_MAX), found(MEMBERS_MAX + 1)],
+            [MEMBERS_MAX, 0]
+        );
     }
 
     #[test]

@@ -18,14 +18,17 @@ pub(super) struct Census {
     silent: Vec<Node>,
 }
 
-/// The nodes that may get a share.
-pub(super) async fn key_holders(client: &Client) -> Result<Vec<Node>, CliError> {
-    if let Ok(nodes) = Census::take(client).await?.key_holders() {
+/// The nodes that may get a share, among the `wanted` ones. The endpoints must agree on them.
+pub(super) async fn key_holders(
+    client: &Client,
+    wanted: impl Fn(&Node) -> bool,
+) -> Result<Vec<Node>, CliError> {
+    if let Ok(nodes) = Census::take(client).await?.key_holders(&wanted) {
         return Ok(nodes);
     }
     // The members may have changed just now.
     tokio::time::sleep(AGREEMENT_PAUSE).await;
-    Census::take(client).await?.key_holders()
+    Census::take(client).await?.key_holders(&wanted)
 }
 
 /// The id counts only if the node's certificate proves it. So one node behind two addresses is not two witnesses.
@@ -44,7 +47,11 @@ async fn ask(client: &Client, endpoint: Node) -> Result<(Node, Vec<Node>), Clien
 impl Census {
     pub(super) async fn take(client: &Client) -> Result<Self, CliError> {
         let quick = &client.with_deadline(client.deadline().min(DISCOVERY_MAX));
-        let endpoints = client.endpoints().map(Node::unknown);
+        let mut seen = BTreeSet::new();
+        let endpoints = client
+            .endpoints()
+            .filter(|it| seen.insert(*it))
+            .map(Node::unknown);
         let answers = join_all(endpoints.map(async |it| (it.clone(), ask(quick, it).await))).await;
         let (mut lists, mut silent) = (Vec::new(), Vec::new());
         fleet::someone_answered(&answers)?;
@@ -90,7 +97,7 @@ impl Census {
     }
 
     /// Compares ids, because each node reports the addresses of its own configuration.
-    fn key_holders(&self) -> Result<Vec<Node>, CliError> {
+    fn key_holders(&self, wanted: impl Fn(&Node) -> bool) -> Result<Vec<Node>, CliError> {
         let refuse = |problem| {
             Err(CliError::NothingDone {
                 problem,
@@ -98,10 +105,17 @@ impl Census {
             })
         };
         let Some((first, nodes)) = self.lists.first().filter(|_| self.has_witnesses()) else {
-            return refuse("too few endpoints say which nodes take shares".to_owned());
+            let silent = self
+                .silent
+                .iter()
+                .map(|it| format!("; {} does not", it.address));
+            return refuse(format!(
+                "too few endpoints say which nodes take shares{}",
+                silent.collect::<String>()
+            ));
         };
         // A node without an id would not have to prove anything.
-        let takes_shares = |it: &&Node| it.id != 0 && !it.is_tiebreaker;
+        let takes_shares = |it: &&Node| it.id != 0 && !it.is_tiebreaker && wanted(it);
         let ids = |nodes: &[Node]| {
             nodes
                 .iter()
@@ -146,11 +160,16 @@ mod tests {
     use super::*;
 
     fn member(id: u64) -> Node {
-        Node {
-            id,
-            is_tiebreaker: id == 3,
-            ..Node::unknown(&format!("a:{id}"))
-        }
+        let member = v1::Member {
+            node_id: id,
+            name: format!("a:{id}"),
+            api_address: format!("a:{id}"),
+            joined: true,
+            voter: true,
+            tiebreaker: id == 3,
+            ..v1::Member::default()
+        };
+        fleet::running(&[member]).remove(0)
     }
 
     /// Each endpoint is a node with the members that it names. Without members, it is silent.
@@ -178,7 +197,9 @@ mod tests {
         }];
         for other in [&truth[..], &with_a_typo] {
             assert_eq!(
-                census([(3, other), (1, &truth)]).key_holders().unwrap(),
+                census([(3, other), (1, &truth)])
+                    .key_holders(|_| true)
+                    .unwrap(),
                 [member(1)]
             );
         }
@@ -196,13 +217,37 @@ mod tests {
             for (endpoints, text) in [
                 ([(1, &truth[..]), (3, lie)], "a:1 and a:3 disagree"),
                 ([(3, lie), (1, &truth)], "a:3 and a:1 disagree"),
-                ([(3, lie), (1, &[])], "too few endpoints"),
+                (
+                    [(3, lie), (1, &[])],
+                    "too few endpoints say which nodes take shares; a:1 does not",
+                ),
                 ([(3, lie), (3, lie)], "too few endpoints"),
             ] {
-                let error = census(endpoints).key_holders().unwrap_err().to_string();
+                let error = census(endpoints)
+                    .key_holders(|_| true)
+                    .unwrap_err()
+                    .to_string();
                 assert!(error.contains(text), "{error}");
             }
         }
+    }
+
+    #[test]
+    fn no_single_endpoint_says_who_votes() {
+        let truth = [1, 2].map(member);
+        let lie = [
+            member(1),
+            Node {
+                votes: false,
+                ..member(2)
+            },
+        ];
+        let census = census([(1, &lie), (2, &truth)]);
+        let error = census.key_holders(|it| it.votes).unwrap_err();
+        assert!(
+            error.to_string().contains("a:1 and a:2 disagree"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -186,8 +186,7 @@ async fn propose(
 async fn under_way(
     client: &Client,
 ) -> Result<Vec<(fleet::Node, v1::CustodyStatus, v1::Handover)>, CliError> {
-    let mut voters = super::census::key_holders(client).await?;
-    voters.retain(|node| node.votes);
+    let mut voters = super::census::key_holders(client, |node| node.votes).await?;
     voters.sort_by_key(|node| node.id);
     let answers = nodes::ask_all(client, voters).await;
     fleet::someone_answered(&answers)?;

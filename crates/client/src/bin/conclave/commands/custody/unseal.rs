@@ -16,13 +16,17 @@ Example:
   conclave custody unseal --share share.age --identity identity.txt
 
 Your share goes to every sealed node, so each custodian does this once for the whole cluster. When
-enough custodians have done this within ten minutes, the nodes are unsealed.";
+enough custodians have done this within ten minutes, the nodes are unsealed. A node that an
+attacker controls can claim to be sealed. So if you know which nodes were restarted, name them.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct UnsealArgs {
     #[command(flatten)]
     share: ShareArgs,
+    /// The id of a node that gets the share; repeat it for several [default: every sealed node]
+    #[arg(long, value_name = "ID")]
+    node: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -38,7 +42,18 @@ enum Progress {
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
     let share = args.share.open()?;
     let client = session.custody_client()?;
-    let nodes = super::census::key_holders(&client).await?;
+    let mut nodes = super::census::key_holders(&client, |_| true).await?;
+    if let Some(id) = args
+        .node
+        .iter()
+        .find(|id| nodes.iter().all(|it| it.id != **id))
+    {
+        return Err(CliError::Usage {
+            problem: format!("there is no node {id} that takes shares"),
+            remedy: "see `conclave cluster members`",
+        });
+    }
+    nodes.retain(|it| args.node.is_empty() || args.node.contains(&it.id));
     let turn = Mutex::new(());
     let answers = fleet::ask_each(&client, nodes, |node| give(node, &share, &turn)).await;
     session.output.print(|| text(&answers), || json(&answers))?;
