@@ -16,7 +16,7 @@ use crate::invariants::inside::{
     secrets_stay_inside, states_are_equal, states_load_as_saved, tiles_are_durable,
     votes_are_on_a_quorum,
 };
-use conclave_core::NodeId;
+use conclave_core::{NodeId, State};
 use conclave_env::mem::Written;
 use conclave_env::store::Write;
 use conclave_raft::inspect::{LOG_TABLE, META_TABLE, log_entry};
@@ -188,7 +188,7 @@ impl Watch {
         self.note_snapshots(at, machine, &status);
         let applied = replica.applied().borrow().0;
         // Index 0 is a real entry, so 0 can also mean that nothing is applied yet.
-        if replica.status().committed == 0 && applied == 0 {
+        if applied == 0 && replica.with_state(|state| *state == State::default()) {
             return Ok(());
         }
         self.follow(at, machine, applied, machines)?;
