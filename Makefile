@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help dev up down status clean build test test-clients prerequisites release rolling-upgrade demo-revoke
+.PHONY: help dev up down status clean build pkcs11 test test-clients prerequisites release rolling-upgrade demo-revoke
 
 # Kept across runs and outside the checkout, since RocksDB takes long to compile.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
@@ -49,6 +49,11 @@ build: ## Builds the programs.
 		echo "conclave: the first build compiles RocksDB: about 25 minutes on two cores"
 	cargo build $(PROGRAMS) $(if $(filter yes,$(FIPS)),--features fips)
 
+# Alone, so that it needs neither RocksDB nor a compiler for C++.
+pkcs11: ## Builds the PKCS#11 module, libconclave_pkcs11.so (docs/guides/pkcs11.md).
+	cargo build --release --locked --package conclave-pkcs11 $(if $(filter yes,$(FIPS)),--features fips)
+	@echo "conclave: the module is $(CARGO_TARGET_DIR)/release/libconclave_pkcs11.so"
+
 release: ## Builds the last commit from scratch, and signs its packages with KEY=FILE (docs/install.md).
 	@cluster/release/release.sh $(KEY)
 
@@ -64,12 +69,13 @@ demo-revoke: ## Revokes a token while a node is cut off, in OpenBao and in Concl
 	@HSM=pkcs11 cluster/dev/prerequisites.sh up
 	@benches/revoke/run
 
-test-clients: prerequisites build ## Runs all unmodified clients of AWS KMS and Vault against the doors. Needs npm.
+test-clients: prerequisites ## Runs all unmodified clients of AWS KMS, Vault and PKCS#11 against the doors. Needs npm.
 	cluster/dev/prerequisites.sh test-clients
+	cargo build $(PROGRAMS) --lib
 	ALL_CLIENTS=yes crates/doors/tests/run
 
 test: prerequisites ## Runs every test, with real processes and SoftHSM.
-	cargo build --release --locked --workspace --bins --examples
+	cargo build --release --locked --workspace --lib --bins --examples
 	cargo test --release --locked --workspace --doc --quiet
 	python3 -m unittest discover --quiet benches/versus
 	crates/client/python/tests/run

@@ -113,6 +113,8 @@ find_missing() {
     fi
     if [[ $purpose == test-clients ]]; then
         [[ -e /usr/lib/mysql/plugin/hashicorp_key_management.so ]] || packages+=(mariadb-server mariadb-plugin-hashicorp-key-management)
+        [[ -x /usr/sbin/nginx ]] || packages+=(nginx-light)
+        has jarsigner || packages+=(default-jdk-headless)
     fi
     has_compiler || packages+=(g++)
     has make || packages+=(make)
@@ -138,6 +140,8 @@ find_missing() {
         has git || packages+=(git)
         has_softokn || packages+=(libnss3)
         has faketime || packages+=(faketime)
+        has pkcs11-tool || packages+=(opensc)
+        any /usr/lib/*/engines-3/pkcs11.s[o] /usr/lib64/engines-3/pkcs11.s[o] || packages+=(libengine-pkcs11-openssl)
     fi
 }
 
@@ -158,6 +162,7 @@ install_packages() {
 
     if [[ -d /run/systemd/system ]]; then
         [[ " ${packages[*]} " != *' prometheus '* ]] || new_services+=(prometheus)
+        [[ " ${packages[*]} " != *' nginx-light '* ]] || new_services+=(nginx)
         [[ " ${packages[*]} " != *' mariadb-server '* || -e /usr/sbin/mariadbd ]] || new_services+=(mariadb)
     fi
     echo "conclave: this machine lacks, and apt-get will now install: ${packages[*]}"

@@ -100,6 +100,7 @@ fn shell(cluster: &Cluster, home: &Path) -> Result<Command> {
             format!("{}:{path}:{}", bin.display(), door_clients()?),
         )
         .env("EXAMPLES", bin.join("examples"))
+        .env("CARGO_TARGET_DIR", bin.join(".."))
         .env("HOME", home)
         .env("LC_ALL", "C.UTF-8")
         .env("CONCLAVE_ENDPOINTS", endpoints.join(","))

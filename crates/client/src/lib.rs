@@ -32,7 +32,7 @@ mod testing;
 
 pub use calls::{AuditTail, BackupStream, DataKey, DataKeyPair, Decrypted, SharedSecret};
 pub use client::Client;
-pub use conclave_crypto::{SecretBytes, version};
+pub use conclave_crypto::{OVERHEAD_BYTES as MESSAGE_OVERHEAD_BYTES, SecretBytes, version};
 pub use conclave_env::os::harden_process;
 pub use conclave_proto::{Presented, store, v1};
 pub use config::ClientConfig;

@@ -10,6 +10,7 @@ from functools import partial
 
 from botocore.exceptions import ClientError
 from cluster import PATIENCE_S, conclave
+from cryptoki import MESSAGE, SECRET, ModuleCase, Refused
 from test_aws import AwsCase
 from test_azure import AzureCase
 from test_xks import XksCase
@@ -114,3 +115,18 @@ class Azure(Races, AzureCase):
 
     def users(self) -> list:
         return [partial(self.unwrap, self.wrap(b"key"), node) for node in range(len(self.urls))]
+
+
+class Pkcs11(Races, ModuleCase):
+    refusals = ["FUNCTION_REJECTED"] * 2
+
+    def decrypt(self, session, key: int, message: bytes):
+        try:
+            return {"plaintext": session.run("Decrypt", key, MESSAGE, message)}
+        except Refused as code:
+            return UNAVAILABLE if str(code) == "DEVICE_ERROR" else 0, str(code)
+
+    def users(self) -> list:
+        self.name = self.create("k", "aes-256-gcm")
+        keys = [(it, it.key(SECRET, "k")) for it in self.open_each_node()]
+        return [partial(self.decrypt, session, key, session.run("Encrypt", key, MESSAGE, b"secret")) for session, key in keys]

@@ -1,0 +1,155 @@
+//! [`Object`]: what a program sees of a key version.
+
+use crate::certificate;
+use crate::cluster::Cluster;
+use crate::error::Result;
+use crate::mechanism::Kind;
+use conclave_client::Client;
+use conclave_client::v1::{self, KeyState};
+use cryptoki_sys::{self as ck, CK_ATTRIBUTE_TYPE, CK_OBJECT_CLASS};
+use std::sync::{Arc, OnceLock};
+
+/// Attributes with their values, in the bytes of C.
+pub type Template<'a> = [(CK_ATTRIBUTE_TYPE, &'a [u8])];
+
+pub(crate) fn value_in<'a>(template: &Template<'a>, name: CK_ATTRIBUTE_TYPE) -> Option<&'a [u8]> {
+    template.iter().find(|it| it.0 == name).map(|it| it.1)
+}
+
+#[derive(Clone)]
+pub(crate) struct Object {
+    pub(crate) version: Arc<Version>,
+    pub(crate) class: Class,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Class {
+    Secret,
+    Private,
+    Public,
+    /// In DER.
+    Certificate(Arc<[u8]>),
+}
+
+impl Class {
+    pub(crate) fn number(&self) -> CK_OBJECT_CLASS {
+        match self {
+            Self::Secret => ck::CKO_SECRET_KEY,
+            Self::Private => ck::CKO_PRIVATE_KEY,
+            Self::Public => ck::CKO_PUBLIC_KEY,
+            Self::Certificate(_) => ck::CKO_CERTIFICATE,
+        }
+    }
+}
+
+/// A key version, as it was at the last search.
+pub(crate) struct Version {
+    /// With the keyring.
+    pub(crate) key: String,
+    /// 0 for a cipher's key: it has one object for all versions, because each message names its version.
+    pub(crate) number: u32,
+    pub(crate) kind: Kind,
+    /// `CKA_ID`: the key's id and the number. It never changes.
+    pub(crate) id: Vec<u8>,
+    pub(crate) is_primary: bool,
+    pub(crate) is_imported: bool,
+    pub(crate) is_exportable: bool,
+    /// `SubjectPublicKeyInfo`, once somebody has asked for it.
+    public_key: OnceLock<Vec<u8>>,
+}
+
+impl Object {
+    /// Whoever may set labels can put any certificate beside a key. And `ssh` would take the certificate's public key for a key of the token.
+    pub(crate) fn is_genuine(&self, cluster: &Cluster) -> Result<bool> {
+        let Class::Certificate(der) = &self.class else {
+            return Ok(true);
+        };
+        Ok(certificate::public_key(der)? == self.version.public_key(cluster)?)
+    }
+
+    /// Leaves out versions that have no material, or are out of use for good. The cluster decides about the others at each use.
+    pub(crate) fn all_of(key: &v1::Key) -> Vec<Self> {
+        use KeyState::{Deactivated, DestroyScheduled, Destroyed};
+        let lives = |state| !matches!(state, Deactivated | DestroyScheduled | Destroyed);
+        let Some(kind) = Kind::of(key.algorithm()).filter(|_| lives(key.state())) else {
+            return Vec::new();
+        };
+        let version = |number: u32, is_imported| Version {
+            key: key.name.clone(),
+            number,
+            kind,
+            id: [&key.key_id[..], &number.to_be_bytes()].concat(),
+            is_primary: [0, key.primary_version].contains(&number),
+            is_imported,
+            is_exportable: key.exportable,
+            public_key: OnceLock::new(),
+        };
+        // The newest first, because many programs take the first object that they find.
+        let versions = key.versions.iter().rev();
+        let versions = versions.filter(|it| lives(it.state()) && !it.lacks_material);
+        let versions = if let Kind::Cipher { .. } = kind {
+            vec![version(0, versions.clone().any(|it| it.imported))]
+        } else {
+            versions.map(|it| version(it.number, it.imported)).collect()
+        };
+        let objects = versions.into_iter().map(Arc::new).flat_map(|version| {
+            let classes = if kind.is_secret() {
+                vec![Class::Secret]
+            } else {
+                let certificate = certificate::of(key, version.number).map(Class::Certificate);
+                [Class::Private, Class::Public]
+                    .into_iter()
+                    .chain(certificate)
+                    .collect()
+            };
+            classes.into_iter().map(move |class| Self {
+                version: version.clone(),
+                class,
+            })
+        });
+        objects.collect()
+    }
+}
+
+impl Version {
+    pub(crate) fn keyring(&self) -> &str {
+        self.key.split_once('/').unwrap_or_default().0
+    }
+
+    fn name(&self) -> &str {
+        self.key.split_once('/').unwrap_or_default().1
+    }
+
+    /// `www` for the primary version, and `www@1` for an older one.
+    pub(crate) fn label(&self) -> String {
+        if self.is_primary {
+            self.name().to_owned()
+        } else {
+            self.numbered_label()
+        }
+    }
+
+    fn numbered_label(&self) -> String {
+        format!("{}@{}", self.name(), self.number)
+    }
+
+    /// A rotation changes the label. A program that has named the version, by number or by id, must still find it.
+    pub(crate) fn answers_to(&self, label: &[u8], has_id: bool) -> bool {
+        label == self.numbered_label().as_bytes()
+            || (label == self.name().as_bytes() && (self.is_primary || has_id))
+    }
+
+    pub(crate) fn public_key(&self, cluster: &Cluster) -> Result<&[u8]> {
+        if let Some(known) = self.public_key.get() {
+            return Ok(known);
+        }
+        let request = v1::GetPublicKeyRequest {
+            name: self.key.clone(),
+            version: self.number,
+            ..Default::default()
+        };
+        let answer =
+            cluster.call(async move |client: Client| client.get_public_key(request).await)?;
+        Ok(self.public_key.get_or_init(|| answer.der))
+    }
+}

@@ -1,0 +1,202 @@
+//! [`Session`]: a program's searches and operations in one token.
+
+use crate::attributes::number;
+use crate::certificate;
+use crate::error::{Error, Result, ensure};
+use crate::fork::Mutex;
+use crate::limits::{MESSAGE_BYTES_MAX, RANDOM_BYTES_PER_USE};
+use crate::mechanism::{Mechanism, Parameter};
+use crate::object::{Class, Object, Template, value_in};
+use crate::objects::Objects;
+use crate::operation::{Function, Operation, Output};
+use conclave_client::{Client, v1};
+use cryptoki_sys::{self as ck, CK_ATTRIBUTE_TYPE, CK_OBJECT_HANDLE, CK_RV, CK_SLOT_ID};
+use std::sync::Arc;
+use std::vec;
+use zeroize::Zeroizing;
+
+const NOT_BEGUN: Error = Error::Code(ck::CKR_OPERATION_NOT_INITIALIZED);
+
+pub struct Session {
+    objects: Arc<Objects>,
+    pub(crate) slot: CK_SLOT_ID,
+    keyring: String,
+    pub(crate) may_write: bool,
+    found: Mutex<Option<vec::IntoIter<CK_OBJECT_HANDLE>>>,
+    /// One for each [`Function`]. Only threads that share this session wait for these locks.
+    operations: [Mutex<Option<Operation>>; 4],
+}
+
+impl Session {
+    pub(crate) fn new(
+        objects: Arc<Objects>,
+        slot: CK_SLOT_ID,
+        keyring: String,
+        may_write: bool,
+    ) -> Self {
+        Self {
+            objects,
+            slot,
+            keyring,
+            may_write,
+            found: Mutex::default(),
+            operations: Default::default(),
+        }
+    }
+
+    pub fn begin_search(&self, template: &Template<'_>) -> Result<()> {
+        let mut found = self.found.lock();
+        ensure(found.is_none(), ck::CKR_OPERATION_ACTIVE)?;
+        let objects = self.objects.find(&self.keyring, template)?.into_iter();
+        let handles: Vec<_> = objects.map(|it| self.objects.handle(it)).collect();
+        *found = Some(handles.into_iter());
+        Ok(())
+    }
+
+    pub fn next_found(&self, count: usize) -> Result<Vec<CK_OBJECT_HANDLE>> {
+        let mut found = self.found.lock();
+        Ok(found.as_mut().ok_or(NOT_BEGUN)?.take(count).collect())
+    }
+
+    pub fn end_search(&self) -> Result<()> {
+        self.found.lock().take().map(drop).ok_or(NOT_BEGUN)
+    }
+
+    /// The value of each attribute, or why the object does not give it.
+    pub fn attributes(
+        &self,
+        handle: CK_OBJECT_HANDLE,
+        names: impl Iterator<Item = CK_ATTRIBUTE_TYPE>,
+    ) -> Result<Vec<std::result::Result<Vec<u8>, CK_RV>>> {
+        let object = self.object(handle, ck::CKR_OBJECT_HANDLE_INVALID)?;
+        let values = names.map(|name| {
+            let value = object.attribute(name, self.objects.cluster())?;
+            Ok(value.ok_or(if object.hides(name) {
+                ck::CKR_ATTRIBUTE_SENSITIVE
+            } else {
+                ck::CKR_ATTRIBUTE_TYPE_INVALID
+            }))
+        });
+        values.collect()
+    }
+
+    /// Puts a certificate beside the version that has its public key. The certificate gets the label and the id of this version.
+    pub fn create(&self, template: &Template<'_>) -> Result<CK_OBJECT_HANDLE> {
+        ensure(self.may_write, ck::CKR_SESSION_READ_ONLY)?;
+        let given = |name| value_in(template, name).ok_or(Error::Code(ck::CKR_TEMPLATE_INCOMPLETE));
+        let inconsistent = |problem| Error::explained(ck::CKR_TEMPLATE_INCONSISTENT, problem);
+        // Without CKA_TOKEN, the program wants an object that ends with the session.
+        let is_lasting = value_in(template, ck::CKA_TOKEN).is_some_and(|it| it != [0]);
+        if given(ck::CKA_CLASS)? != number(ck::CKO_CERTIFICATE) || !is_lasting {
+            return Err(inconsistent(
+                "the module stores only certificates, with CKA_TOKEN; `conclave key` makes and imports keys",
+            ));
+        }
+        let der = given(ck::CKA_VALUE)?;
+        let class = number(ck::CKO_PUBLIC_KEY);
+        let names = [ck::CKA_LABEL, ck::CKA_ID].into_iter();
+        let names = names
+            .filter_map(|name| Some((name, value_in(template, name).filter(|it| !it.is_empty())?)));
+        let wanted = [
+            (ck::CKA_CLASS, &class[..]),
+            (ck::CKA_PUBLIC_KEY_INFO, certificate::public_key(der)?),
+        ];
+        let wanted: Vec<_> = names.chain(wanted).collect();
+        let Some(Object { version, .. }) = self
+            .objects
+            .find(&self.keyring, &wanted)?
+            .into_iter()
+            .next()
+        else {
+            return Err(inconsistent(
+                "no key of this token has the certificate's public key: check the certificate, and leave out the label and the id",
+            ));
+        };
+        certificate::store(&version, Some(der), self.objects.cluster())?;
+        let class = Class::Certificate(der.into());
+        Ok(self.objects.handle(Object { version, class }))
+    }
+
+    pub fn destroy(&self, handle: CK_OBJECT_HANDLE) -> Result<()> {
+        ensure(self.may_write, ck::CKR_SESSION_READ_ONLY)?;
+        let object = self.object(handle, ck::CKR_OBJECT_HANDLE_INVALID)?;
+        if !matches!(object.class, Class::Certificate(_)) {
+            let problem =
+                "the module removes only certificates; `conclave key destroy` destroys keys";
+            return Err(Error::explained(ck::CKR_ACTION_PROHIBITED, problem));
+        }
+        certificate::store(&object.version, None, self.objects.cluster())?;
+        self.objects.forget(handle);
+        Ok(())
+    }
+
+    pub fn begin(
+        &self,
+        function: Function,
+        mechanism: &Mechanism,
+        parameter: &Parameter<'_>,
+        key: CK_OBJECT_HANDLE,
+    ) -> Result<()> {
+        let mut operation = self.operations[function as usize].lock();
+        ensure(operation.is_none(), ck::CKR_OPERATION_ACTIVE)?;
+        let key = self.object(key, ck::CKR_KEY_HANDLE_INVALID)?;
+        *operation = Some(Operation::new(function, mechanism, parameter, &key)?);
+        Ok(())
+    }
+
+    /// PKCS#11 ends an operation at each error, also at a bad pointer.
+    pub fn cancel(&self, function: Function) {
+        *self.operations[function as usize].lock() = None;
+    }
+
+    pub fn add(&self, function: Function, part: &[u8]) -> Result<()> {
+        let mut operation = self.operations[function as usize].lock();
+        operation.as_mut().ok_or(NOT_BEGUN)?.add(part)
+    }
+
+    /// Uses the key, unless the caller only asks for the length (`room` is `None`), or certainly has too little room. After an
+    /// [`Output::Length`], the caller can repeat the call.
+    pub fn finish(&self, function: Function, last: &[u8], room: Option<usize>) -> Result<Output> {
+        let mut operation = self.operations[function as usize].lock();
+        let begun = operation.as_ref().ok_or(NOT_BEGUN)?;
+        let output = begun.finish(last, room, self.objects.cluster())?;
+        operation.take_if(|_| matches!(output, Output::Bytes(_)));
+        Ok(output)
+    }
+
+    pub fn verify(&self, last: &[u8], signature: &[u8]) -> Result<()> {
+        let operation = self.operations[Function::Verify as usize].lock().take();
+        operation
+            .ok_or(NOT_BEGUN)?
+            .verify(last, signature, self.objects.cluster())
+    }
+
+    pub fn random(&self, bytes: usize) -> Result<Zeroizing<Vec<u8>>> {
+        if bytes > MESSAGE_BYTES_MAX {
+            let problem = format!("one call gives at most {MESSAGE_BYTES_MAX} random bytes");
+            return Err(Error::explained(ck::CKR_ARGUMENTS_BAD, problem));
+        }
+        let mut random = Zeroizing::new(Vec::with_capacity(bytes));
+        while random.len() < bytes {
+            let length = RANDOM_BYTES_PER_USE.min(bytes - random.len());
+            let request = v1::GenerateRandomRequest {
+                request_id: Vec::new(),
+                length: u32::try_from(length).expect("it is small"),
+            };
+            let answer = self
+                .objects
+                .cluster()
+                .call(async move |it: Client| it.generate_random(request).await);
+            let part = Zeroizing::new(answer?.random);
+            ensure(part.len() == length, ck::CKR_DEVICE_ERROR)?;
+            random.extend_from_slice(&part);
+        }
+        Ok(random)
+    }
+
+    fn object(&self, handle: CK_OBJECT_HANDLE, missing: CK_RV) -> Result<Object> {
+        self.objects
+            .get(&self.keyring, handle)
+            .ok_or(Error::Code(missing))
+    }
+}
