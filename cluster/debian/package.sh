@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Makes the Debian packages conclaved and conclave from programs that are built already.
+# Makes the Debian packages from programs that are built already.
 #
 #   package.sh PROGRAMS OUT [OPTION…]
 #
-# PROGRAMS is the folder with conclaved and conclave. The options go to cargo-deb, for example --deb-version 1.2.3-1.
+# PROGRAMS is the folder with conclaved and conclave. If it has the PKCS#11 module, the module gets a package, too.
+# The options go to cargo-deb, for example --deb-version 1.2.3-1.
 set -euo pipefail
 
 programs=$(realpath "${1:?usage: package.sh PROGRAMS OUT [OPTION…]}")
@@ -25,11 +26,17 @@ for program in conclaved conclave; do
     "$stage/$program" manual "$stage/man" >/dev/null
     cluster/release/dependencies.py licenses "$program" >"$stage/$program.licenses.txt"
 done
+crates=(conclave-server conclave-client)
+if [[ -e $programs/libconclave_pkcs11.so ]]; then
+    strip --strip-debug -o "$stage/libconclave_pkcs11.so" "$programs/libconclave_pkcs11.so"
+    cluster/release/dependencies.py licenses conclave-pkcs11 >"$stage/conclave-pkcs11.licenses.txt"
+    crates+=(conclave-pkcs11)
+fi
 gzip -9 --no-name "$stage"/man/* "$stage"/*.licenses.txt
 for shell in bash fish zsh; do
     "$stage/conclave" completions "$shell" >"$stage/completions.$shell"
 done
 
-for crate in conclave-server conclave-client; do
+for crate in "${crates[@]}"; do
     "$cargo_deb" --package "$crate" --locked --no-build --no-strip --compress-system --output "$out/" "$@"
 done

@@ -3,7 +3,7 @@
 #
 #   test.sh PROGRAMS
 #
-# PROGRAMS is the folder with conclaved and conclave.
+# PROGRAMS is the folder with conclaved, conclave and the PKCS#11 module.
 set -euo pipefail
 # shellcheck source-path=SCRIPTDIR source=machines.sh
 source "$(dirname "$0")/machines.sh"
@@ -36,6 +36,7 @@ test_install() {
         doc/conclave/operations.md doc/conclave/guides/signing.md doc/conclaved/licenses.txt.gz; do
         expect 0 '' on 1 test -s "/usr/share/$file"
     done
+    expect 1 'CONCLAVE_ENDPOINTS is not set' on 1 env --unset CONCLAVE_ENDPOINTS pkcs11-tool --module /usr/lib/conclave/libconclave_pkcs11.so --show-info
     say 'the packages install, and start nothing'
 }
 

@@ -31,9 +31,10 @@ export SOURCE_DATE_EPOCH LC_ALL=C.UTF-8 TZ=UTC CARGO_TARGET_DIR=$folder/target C
 options=(--release --locked --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
 cargo build "${options[@]}" --package conclave-server --bin conclaved
 cargo build "${options[@]}" --package conclave-client --bin conclave
+cargo build "${options[@]}" --package conclave-pkcs11
 
 cluster/debian/package.sh "$folder/target/release" "$folder/out" --deb-version "$version-1"
-for program in conclaved conclave; do
+for program in conclaved conclave conclave-pkcs11; do
     cluster/release/dependencies.py sbom "$program" "$version" >"$folder/out/$program.cdx.json"
     cluster/release/dependencies.py licenses "$program" >"$folder/out/$program.licenses.txt"
 done
