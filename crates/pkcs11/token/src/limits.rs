@@ -4,6 +4,7 @@ pub const SESSIONS_MAX: usize = 65_536;
 /// Keys that one search reads, and keys that the module reads to find the keyrings.
 pub const KEYS_LISTED_MAX: usize = 100_000;
 pub const KEYS_PER_PAGE: u32 = 1_000;
+pub const KEY_NAME_BYTES_MAX: usize = 255;
 pub const TEMPLATE_ATTRIBUTES_MAX: usize = 256;
 /// Input that goes to the cluster unhashed, additional data, and the random bytes of one call.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;

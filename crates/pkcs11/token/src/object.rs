@@ -59,7 +59,8 @@ pub(crate) struct Version {
 }
 
 impl Object {
-    /// Whoever may set labels can put any certificate beside a key. And `ssh` would take the certificate's public key for a key of the token.
+    /// False for a certificate with another public key. A caller with the act `label` can store such a certificate, and `ssh` would then
+    /// list its public key as a key of the token.
     pub(crate) fn is_genuine(&self, cluster: &Cluster) -> Result<bool> {
         let Class::Certificate(der) = &self.class else {
             return Ok(true);

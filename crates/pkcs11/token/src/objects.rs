@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::error::Result;
 use crate::fork::{Mutex, new_handle};
+use crate::limits::KEY_NAME_BYTES_MAX;
 use crate::object::{Object, Template, value_in};
 use cryptoki_sys::{self as ck, CK_OBJECT_CLASS, CK_OBJECT_HANDLE};
 use std::collections::BTreeMap;
@@ -32,10 +33,11 @@ impl Objects {
     /// Asks the cluster each time, so it finds new keys at once.
     pub(crate) fn find(&self, keyring: &str, template: &Template<'_>) -> Result<Vec<Object>> {
         let label = value_in(template, ck::CKA_LABEL).unwrap_or_default();
-        // The beginning that a name can have. So no label makes the node refuse the search.
+        // The node refuses a prefix that is too long, or has other characters than a name has.
         let is_plain = |byte: &&u8| byte.is_ascii_alphanumeric() || b"-_./".contains(byte);
         let name = label.iter().take_while(is_plain).map(|it| char::from(*it));
-        let prefix: String = keyring.chars().chain(['/']).chain(name).take(255).collect();
+        let prefix = keyring.chars().chain(['/']).chain(name);
+        let prefix: String = prefix.take(KEY_NAME_BYTES_MAX).collect();
         let mut found = Vec::new();
         for key in self.cluster.keys(&prefix, "search by CKA_LABEL")? {
             for object in Object::all_of(&key) {
