@@ -17,7 +17,8 @@ Example:
 
 Your share goes to every sealed node, so each custodian does this once for the whole cluster. When
 enough custodians have done this within ten minutes, the nodes are unsealed. A node that an
-attacker controls can claim to be sealed. So if you know which nodes were restarted, name them.";
+attacker controls can claim to be sealed. So if you know which nodes were restarted, name them.
+Take each id from the log of the restarted node, because a hostile node can lie about ids and names.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -50,7 +51,7 @@ pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliE
     {
         return Err(CliError::Usage {
             problem: format!("there is no node {id} that takes shares"),
-            remedy: "see `conclave cluster members`",
+            remedy: "take the id from the log of the restarted node",
         });
     }
     nodes.retain(|it| args.node.is_empty() || args.node.contains(&it.id));
