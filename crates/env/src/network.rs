@@ -87,6 +87,8 @@ pub enum Audience {
     Peers,
     /// Principals only.
     Clients,
+    /// Principals only, also with TLS 1.2.
+    OldClients,
     /// Anybody. The listener names nobody.
     Strangers,
 }
@@ -102,7 +104,7 @@ impl Audience {
     pub fn admits(self, identity: &RemoteIdentity) -> bool {
         match identity {
             RemoteIdentity::Node(_) => self == Self::Peers,
-            RemoteIdentity::Principal(_) => self == Self::Clients,
+            RemoteIdentity::Principal(_) => matches!(self, Self::Clients | Self::OldClients),
             RemoteIdentity::Stranger(_) => self == Self::Strangers,
         }
     }

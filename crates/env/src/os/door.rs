@@ -204,7 +204,7 @@ impl Door {
         }
         let port = match self.audience {
             Audience::Peers => "nodes",
-            Audience::Clients => "clients",
+            Audience::Clients | Audience::OldClients => "clients",
             Audience::Strangers => "strangers",
         };
         Err(format!("{identity} on the port for {port}"))

@@ -1,4 +1,4 @@
-//! Loads certificates, and makes the TLS settings from them: TLS 1.3, and ring does the cryptography.
+//! Loads certificates, and makes the TLS settings from them: TLS 1.3 unless a port allows old clients, and ring does the cryptography.
 
 use super::certificate_key::CertificateKey;
 use super::clock::OsClock;
@@ -18,7 +18,10 @@ use rustls::crypto::ring::default_provider;
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, InconsistentKeys, ServerConfig};
+use rustls::version::{TLS12, TLS13};
+use rustls::{
+    CertificateError, ClientConfig, InconsistentKeys, ServerConfig, SupportedProtocolVersion,
+};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::fmt;
@@ -214,10 +217,17 @@ impl Tls {
         let files = self.trust.clients.clone();
         let callers = match audience {
             Audience::Peers => files,
-            Audience::Clients => Arc::new(Callers::principals(files, logins)),
+            Audience::Clients | Audience::OldClients => {
+                Arc::new(Callers::principals(files, logins))
+            }
             Audience::Strangers => Arc::new(Callers::strangers()),
         };
-        let mut config = server_config(provider(), callers, self.own.key.clone());
+        let versions: &[_] = if audience == Audience::OldClients {
+            &[&TLS13, &TLS12]
+        } else {
+            &[&TLS13]
+        };
+        let mut config = server_config(versions, callers, self.own.key.clone());
         if audience == Audience::Strangers {
             config.alpn_protocols.push(b"http/1.1".to_vec());
         }
@@ -402,7 +412,7 @@ pub(super) fn client_config(
     key: Arc<dyn ResolvesClientCert>,
 ) -> ClientConfig {
     let mut config = ClientConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&[&rustls::version::TLS13])
+        .with_protocol_versions(&[&TLS13])
         .expect("ring speaks TLS 1.3")
         .with_webpki_verifier(servers)
         .with_client_cert_resolver(key);
@@ -414,13 +424,13 @@ pub(super) fn client_config(
 /// TLS sessions are not resumed. rustls does not check the certificate of a resumed session, so expired or revoked
 /// certificates would go on working.
 fn server_config(
-    provider: Arc<CryptoProvider>,
+    versions: &[&'static SupportedProtocolVersion],
     clients: Arc<dyn ClientCertVerifier>,
     key: Arc<SingleCertAndKey>,
 ) -> ServerConfig {
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("ring speaks TLS 1.3")
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(versions)
+        .expect("ring speaks both versions")
         .with_client_cert_verifier(clients)
         .with_cert_resolver(key);
     config.alpn_protocols = vec![ALPN.to_vec()];
