@@ -131,8 +131,8 @@ impl ClientError {
             }
             Self::Variable { .. } => "set the variable; docs/configuration.md explains its value",
             Self::Tls { .. } => {
-                "get a certificate for the program from the authority that signs the certificates \
-                 of the nodes"
+                "check the files of the certificate, its key and the authority. The authority that \
+                 signs the certificates of the nodes must have signed yours"
             }
             Self::Proof { .. } => "check where the token or the SVID comes from, and try again",
             Self::Login(why) => why.remedy(),
