@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 const USER: &str = "encrypt decrypt sign verify mac agree random read";
-const OPERATOR: &str = "read rotate state label audit seal leader backup";
+const OPERATOR: &str = "read rotate state label change-data-key audit seal leader backup";
 const ADMIN: &str = "create import export alias destroy delete-data-key access ceremony custody time level forget members";
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 const DAY_MINUTES: u64 = 1_440;

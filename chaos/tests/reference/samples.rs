@@ -7,9 +7,10 @@ use conclave_core::login::LoginRefusal;
 use conclave_core::members::MemberRefusal;
 use conclave_core::outcome::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
-    Act, Algorithm, AuditSequence, DataKeyId, Denial, Ended, Generation, ImportJobId, KeyName,
-    KeyState, KeyringName, Level, LoanRefusal, Missing, NodeId, Operation, PrincipalName,
-    ProposalId, Protection, Purpose, Refusal, Rule, TimeMs, Transition, VersionNumber,
+    Act, Algorithm, AuditSequence, DataKeyId, DataKeyRefusal, Denial, Ended, Generation,
+    ImportJobId, KeyName, KeyState, KeyringName, Level, LoanRefusal, Missing, NodeId, Operation,
+    PrincipalName, ProposalId, Protection, Purpose, Refusal, Rule, TimeMs, Transition,
+    VersionNumber,
 };
 use conclave_crypto::CryptoError;
 use conclave_env::HsmError;
@@ -262,7 +263,11 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         },
         It::RecentlyUsed { .. } => It::DataKeysLeft { what, count: 17 },
         It::DataKeysLeft { .. } => It::DataKeyNotFound(DataKeyId([0x8f; 16])),
-        It::DataKeyNotFound(_) => It::Destroyed(name),
+        It::DataKeyNotFound(id) => It::DataKey(DataKeyRefusal::Changed(*id)),
+        It::DataKey(DataKeyRefusal::Changed(_)) => {
+            It::DataKey(DataKeyRefusal::LabelTaken("unique:disk".to_owned()))
+        }
+        It::DataKey(_) => It::Destroyed(name),
         It::Destroyed(_) => It::AliasNotFound(alias),
         It::AliasNotFound(_) => It::AliasExists { alias, key: name },
         It::AliasExists { .. } => It::NamedByAlias { alias, key: name },

@@ -45,8 +45,8 @@ fn of_keys(reason: &str) -> Option<&'static str> {
         }
         "LIMIT_REACHED" => "remove what is not needed; docs/configuration.md lists the limits",
         "KEY_STATE" => {
-            "see the states with `conclave key get`; docs/lifecycle.md explains what each state \
-             allows, and which states can follow"
+            "see the states with `conclave key get` or `conclave datakey get`; docs/lifecycle.md \
+             explains what each state allows, and which states can follow"
         }
         "KEY_PURPOSE" => "name a key with an algorithm for this operation: see `conclave key list`",
         "KEY_COMPROMISED" => {
@@ -181,6 +181,10 @@ fn of_rules(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "LAST_ADMIN" => "see who is an admin with `conclave access list`",
         "RULE_NOT_FOUND" => "copy the whole rule from `conclave access list`",
+        "DATA_KEY_CHANGED" => "read the data key again, and repeat your change",
+        "LABEL_TAKEN" => {
+            "choose another label, or remove it from the other data key: see `conclave datakey list`"
+        }
         "RULES_CHANGED" => "read the rules again, and repeat your change",
         "QUOTA_EXCEEDED" => {
             "see your limits with `conclave access whoami`; an administrator can raise them"

@@ -13,7 +13,7 @@ use crate::backup::BackupStep;
 use crate::codec::{self, Later};
 use crate::context::Labels;
 use crate::custody::{Custody, CustodyEvent};
-use crate::data_key::{RewrapPolicy, Rewrapped};
+use crate::data_key::{DataKeyChange, RewrapPolicy, Rewrapped};
 use crate::handover::HandoverStep;
 use crate::ids::{
     AttemptId, AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, TimeMs, VersionNumber,
@@ -164,6 +164,7 @@ pub enum Change {
     RemoveMaterial {
         name: KeyName,
     },
+    DataKey(Box<DataKeyChange>),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -296,6 +297,7 @@ impl Change {
 
             // There may be millions of registered data keys, so their changes are not in the key's history.
             Self::DeleteDataKey { id } => of("DeleteDataKey", May::DeleteDataKey, About::DataKey(*id)).not_in_history(),
+            Self::DataKey(change) => change.describe(),
             Self::RewrapDataKeys { name, to, .. } =>
                 of("RewrapDataKeys", May::RotateKey, version(name, Some(*to))).by(By::Node).not_in_history(),
             Self::RequestRewrap { name } => of("RequestRewrap", May::RotateKey, key(name)),

@@ -8,6 +8,7 @@ use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, NodeId, RequestId, TimeMs};
 use crate::level::Level;
 use crate::names::PrincipalName;
+use crate::uses::UseRecord;
 use serde::{Deserialize, Serialize};
 
 /// One entry of the replicated log.
@@ -71,7 +72,7 @@ impl Command {
         match &self.body {
             Body::Write(write) | Body::Refused { first: write, .. } => write.change.since(),
             Body::Uses(batch) => {
-                let levels = batch.patterns().iter().map(|it| it.operation.since());
+                let levels = batch.patterns().iter().map(UseRecord::since);
                 levels.max().unwrap_or_default()
             }
             Body::NewKeys(writes) => {

@@ -1,10 +1,19 @@
 //! Registered data keys. The cluster keeps them for their owners, wrapped by a version of a key, and re-wraps them when
 //! this version is replaced.
 
+mod life;
+
+pub(crate) use life::unique_labels;
+pub use life::{
+    DataKeyChange, DataKeyFields, DataKeyLife, DataKeyRefusal, LifeStep, UNIQUE_PREFIX,
+};
+
 use crate::codec::{self, Later};
 use crate::context::{EncryptionContext, Labels};
 use crate::ids::{DataKeyId, KeyId, RequestId, Revision, TimeMs, VersionNumber};
-use crate::limits::{DATA_KEY_BYTES, DATA_KEY_WRAPPED_BYTES_INCLUDED, DATA_KEY_WRAPPED_BYTES_MAX};
+use crate::limits::{
+    DATA_KEY_BYTES, DATA_KEY_WRAPPED_BYTES_INCLUDED, DATA_KEY_WRAPPED_BYTES_MAX, LIFE_BYTES,
+};
 use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,19 +30,32 @@ pub struct DataKey {
     pub context: EncryptionContext,
     pub labels: Labels,
     pub created_at: TimeMs,
-    /// The revision at which it was registered. Re-wrapping does not change this revision, because the data key stays the
-    /// same.
+    /// The revision of its registration or last change. Re-wrapping does not change this revision, because the data key
+    /// stays the same.
     pub revision: Revision,
-    pub later: Later<()>,
+    pub later: Later<DataKeyFields>,
 }
 
 impl DataKey {
+    pub fn life(&self) -> Option<&DataKeyLife> {
+        self.later.0.life.as_deref()
+    }
+
+    pub(crate) fn unique_labels(&self) -> impl Iterator<Item = &str> {
+        unique_labels(&self.labels).filter(|_| self.life().is_some())
+    }
+
     /// The memory that the data key takes, as counted for [`crate::limits::ENTRIES_BYTES_MAX`]. Re-wrapping does not
     /// change it.
     pub(crate) fn bytes(&self) -> usize {
         let texts = self.context.bytes().saturating_add(self.labels.bytes());
         let material = extra_bytes(&self.wrapped);
+        let rows = self
+            .unique_labels()
+            .count()
+            .saturating_add(self.life().into_iter().len());
         DATA_KEY_BYTES
+            .saturating_add(rows.saturating_mul(LIFE_BYTES))
             .saturating_add(texts)
             .saturating_add(material)
     }
@@ -80,7 +102,7 @@ pub struct NewDataKey {
     /// At most [`DATA_KEY_WRAPPED_BYTES_MAX`] bytes.
     pub wrapped: Box<[u8]>,
     pub labels: Labels,
-    pub later: Later<()>,
+    pub later: Later<DataKeyFields>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,8 @@ pub struct Level(u32);
 
 impl Level {
     pub const FIRST: Self = Self(1);
-    /// Brought new keys that share an entry, the origins of keys, two operations, and import jobs with 2,048 bits.
+    /// Brought new keys that share an entry, the origins of keys, two operations, import jobs with 2,048 bits, and the
+    /// lives of data keys.
     pub const SECOND: Self = Self(2);
     /// The highest level that this version of the program supports.
     #[cfg(not(feature = "next-level"))]

@@ -58,7 +58,10 @@ pub use codec::{DecodeError, Later, sha256};
 pub use command::{Actor, Body, Command, Write};
 pub use context::{EncryptionContext, Labels, Pairs, PairsError};
 pub use custody::{Custodian, Custody, CustodyEvent, Missing, RootWrapped};
-pub use data_key::{DataKey, DataKeyUse, NewDataKey, RewrapPolicy, Rewrapped};
+pub use data_key::{
+    DataKey, DataKeyChange, DataKeyFields, DataKeyLife, DataKeyRefusal, DataKeyUse, LifeStep,
+    NewDataKey, RewrapPolicy, Rewrapped,
+};
 pub use destruction::{Destroyed, Destruction};
 pub use ids::{
     AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Generation, ImportJobId,

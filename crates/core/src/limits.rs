@@ -16,6 +16,8 @@ pub const KEY_BYTES: usize = 1_280;
 pub const VERSION_BYTES: usize = 384;
 /// Memory of a registered data key without context and labels.
 pub const DATA_KEY_BYTES: usize = 1_024;
+/// Memory of the life of a data key, and of each of its unique labels in their index.
+pub const LIFE_BYTES: usize = 96;
 /// Memory of a pair without its texts.
 pub const PAIR_BYTES: usize = 96;
 /// No key, version or registered data key takes more memory than this.

@@ -10,6 +10,7 @@ use crate::alias::AliasView;
 use crate::approval::ApprovalRefusal;
 use crate::codec::{self, DecodeError};
 use crate::custody::Missing;
+use crate::data_key::DataKeyRefusal;
 use crate::handover::HandoverRefusal;
 use crate::ids::{AuditSequence, DataKeyId, ImportJobId, LogIndex, TimeMs, VersionNumber};
 use crate::key::KeyView;
@@ -261,6 +262,8 @@ pub enum Refusal {
     NameCase(KeyName, KeyName),
     #[error(transparent)]
     Loan(#[from] LoanRefusal),
+    #[error(transparent)]
+    DataKey(#[from] DataKeyRefusal),
 }
 
 struct Length(u64);
@@ -401,6 +404,7 @@ impl Refusal {
             Self::Login(it) => it.reason(),
             Self::NameCase(..) => "NAME_CASE",
             Self::Loan(it) => it.reason(),
+            Self::DataKey(it) => it.reason(),
         }
     }
 }

@@ -223,6 +223,13 @@ pub struct UseRecord {
 }
 
 impl UseRecord {
+    pub(crate) fn since(&self) -> Level {
+        match self.data_key.as_deref() {
+            Some(DataKeyUse::Register(new)) if new.later.0.life.is_some() => Level::SECOND,
+            Some(_) | None => self.operation.since(),
+        }
+    }
+
     /// `apply` will accept the decision only at these times.
     pub fn hold_during(&mut self, times: Range<TimeMs>) {
         let known = self.holds.take().unwrap_or(times.clone());

@@ -76,7 +76,8 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     from_end label labels lifetime method newest page_size page_token pre_active prefix protection public_key purpose \
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
     learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key \
-    expected_revision source time after nanos with_details only_leaves origin loan vault_context";
+    expected_revision source time after nanos with_details only_leaves origin loan vault_context life intent \
+    take_from unique_label";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

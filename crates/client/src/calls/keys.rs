@@ -53,6 +53,8 @@ unary! { KeyServiceClient<_>:
     get_data_key = get_data_key(GetDataKeyRequest) -> DataKey;
     /// One page of the registered data keys of a key, in the order of their ids.
     list_data_keys = list_data_keys(ListDataKeysRequest) -> ListDataKeysResponse;
+    /// Changes the labels or the state of a registered data key that has a life.
+    change_data_key = change_data_key(ChangeDataKeyRequest) -> ChangeDataKeyResponse;
     /// Deletes a registered data key.
     delete_data_key = delete_data_key(DeleteDataKeyRequest) -> DeleteDataKeyResponse;
     /// Makes an import job: its public key wraps the material for one import.

@@ -81,6 +81,7 @@ acts! {
     Approve,            "approve",         0,                       Nothing,    "act on this proposal";
     RefreshIssuer,      "refresh",         0,                       Cluster,    "replace the keys of an issuer";
     LogIn,              "login",           0,                       Nothing,    "log in";
+    ChangeDataKey,      "change-data-key", ADMIN | OPERATOR,        Key,        "change this data key";
 }
 
 impl Act {

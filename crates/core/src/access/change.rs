@@ -4,6 +4,7 @@ use super::{Act, Rule, Scope};
 use crate::change::{About, Change, Descriptor};
 use crate::codec::Later;
 use crate::ids::Revision;
+use crate::level::Level;
 use crate::limits::RULES_PER_CHANGE_MAX;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -44,7 +45,15 @@ impl RulesChange {
             0 => format!("{verb} `{first}`"),
             more => format!("{verb} `{first}`, and change {more} more"),
         };
-        Descriptor::new("ChangeRules", Act::ManageAccess, About::Scope(self.home())).detail(detail)
+        let mut named = self.rules().flat_map(|it| it.acts.named());
+        let since = if named.any(|it| it == Act::ChangeDataKey) {
+            Level::SECOND
+        } else {
+            Level::FIRST
+        };
+        Descriptor::new("ChangeRules", Act::ManageAccess, About::Scope(self.home()))
+            .detail(detail)
+            .since(since)
     }
 
     pub fn rules(&self) -> impl Iterator<Item = &Rule> {

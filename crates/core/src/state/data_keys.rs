@@ -2,10 +2,11 @@
 
 use super::writes::Answer;
 use super::{Place, State};
-use crate::codec::{self, Later};
+use crate::codec;
 use crate::context::Labels;
-use crate::data_key::{DataKey, DataKeyUse, NewDataKey, is_bounded};
+use crate::data_key::{DataKey, DataKeyRefusal, DataKeyUse, NewDataKey, is_bounded};
 use crate::ids::{DataKeyId, KeyId, Revision, VersionNumber};
+use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::outcome::{Refusal, SharedThing, Written};
 use crate::uses::{UseRecord, UsedKey};
@@ -19,6 +20,12 @@ pub(super) struct DataKeys {
     of_versions: BTreeSet<(KeyId, VersionNumber, DataKeyId)>,
     /// How many data keys each version wraps. Versions without data keys have no entry.
     counts: BTreeMap<(KeyId, VersionNumber), u64>,
+    /// By the digest of the key and of the label's name.
+    by_unique_label: BTreeMap<[u8; 16], DataKeyId>,
+}
+
+fn label_digest(key: KeyId, label: &str) -> [u8; 16] {
+    codec::digest(&(key, label))
 }
 
 impl DataKeys {
@@ -37,12 +44,18 @@ impl DataKeys {
         self.of_versions.insert((key, version, id));
         let count = self.counts.entry((key, version)).or_default();
         *count = count.saturating_add(1);
+        let labels = data_key.unique_labels();
+        self.by_unique_label
+            .extend(labels.map(|it| (label_digest(key, it), id)));
         self.by_id.insert(id, data_key);
     }
 
     pub(super) fn remove(&mut self, id: DataKeyId) -> Option<DataKey> {
         let removed = self.by_id.remove(&id)?;
         let (key, version) = (removed.key, removed.version);
+        for label in removed.unique_labels() {
+            self.by_unique_label.remove(&label_digest(key, label));
+        }
         self.of_keys.remove(&(key, id));
         self.of_versions.remove(&(key, version, id));
         if let Some(count) = self.counts.get_mut(&(key, version)) {
@@ -87,6 +100,14 @@ impl State {
         self.data_keys.get(id)
     }
 
+    /// The data key of `key` that has this unique label.
+    pub fn data_key_labelled(&self, key: KeyId, label: &str) -> Option<DataKeyId> {
+        self.data_keys
+            .by_unique_label
+            .get(&label_digest(key, label))
+            .copied()
+    }
+
     /// The registered data keys of a key after `after`, sorted by id.
     pub fn data_keys_of(
         &self,
@@ -120,7 +141,11 @@ impl State {
         match record.data_key.as_deref() {
             None => true,
             Some(DataKeyUse::Register(new)) => {
-                let has_room = |key: &UsedKey| self.check_room_for_data_key(&key.name).is_ok();
+                let has_room = |key: &UsedKey| {
+                    let is_free = |id| self.check_unique_labels(id, &new.labels).is_ok();
+                    self.check_room_for_data_key(&key.name).is_ok()
+                        && (new.later.0.life.is_none() || key.id.is_some_and(is_free))
+                };
                 record.refusal.is_some()
                     || (self.data_keys.get(new.id).is_none()
                         && record.key.as_ref().is_some_and(has_room))
@@ -162,7 +187,7 @@ impl State {
             labels: new.labels.clone(),
             created_at: place.time,
             revision: place.revision,
-            later: Later::default(),
+            later: new.later.clone(),
         };
         self.put_data_key(new.id, data_key);
     }
@@ -188,11 +213,16 @@ impl State {
         self.data_keys.insert(id, data_key);
     }
 
-    pub(super) fn delete_data_key(&mut self, id: DataKeyId) -> Answer {
-        match self.remove_data_key(id) {
-            Some(_) => Ok(Written::Done),
-            None => Err(Refusal::DataKeyNotFound(id)),
+    pub(super) fn delete_data_key(&mut self, place: Place, id: DataKeyId) -> Answer {
+        let data_key = self.data_key(id).ok_or(Refusal::DataKeyNotFound(id))?;
+        if data_key
+            .life()
+            .is_some_and(|it| it.state(place.time) == KeyState::Active)
+        {
+            return Err(DataKeyRefusal::Active(id).into());
         }
+        self.remove_data_key(id);
+        Ok(Written::Done)
     }
 
     pub(super) fn remove_data_key(&mut self, id: DataKeyId) -> Option<DataKey> {

@@ -26,13 +26,7 @@ impl State {
             .keys
             .get_mut(name)
             .ok_or_else(|| Refusal::KeyNotFound(name.clone()))?;
-        let changed = key.info.labels.changed(set, remove);
-        let labels = changed.map_err(|error| match error {
-            PairsError::Bytes { .. } => limit(LimitedThing::LabelBytes, PAIRS_BYTES_MAX),
-            PairsError::Count { .. } | PairsError::EmptyName | PairsError::Control { .. } => {
-                limit(LimitedThing::Labels, PAIRS_MAX)
-            }
-        })?;
+        let labels = changed(&key.info.labels, set, remove)?;
         if labels.bytes() > key.info.labels.bytes() {
             room?;
         }
@@ -47,6 +41,19 @@ impl State {
         (note.set_labels, note.removed_labels) = (set.clone(), remove.iter().cloned().collect());
         self.key_answer(name)
     }
+}
+
+pub(super) fn changed(
+    labels: &Labels,
+    set: &Labels,
+    remove: &BTreeSet<String>,
+) -> Result<Labels, Refusal> {
+    labels.changed(set, remove).map_err(|error| match error {
+        PairsError::Bytes { .. } => limit(LimitedThing::LabelBytes, PAIRS_BYTES_MAX),
+        PairsError::Count { .. } | PairsError::EmptyName | PairsError::Control { .. } => {
+            limit(LimitedThing::Labels, PAIRS_MAX)
+        }
+    })
 }
 
 pub(super) fn check_change(set: &Labels, remove: &BTreeSet<String>) -> Result<(), Refusal> {

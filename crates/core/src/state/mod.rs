@@ -9,6 +9,7 @@ mod approvals;
 mod batches;
 mod correct;
 mod custody;
+mod data_key_lives;
 mod data_keys;
 mod decide;
 mod destruction;

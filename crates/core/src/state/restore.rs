@@ -143,6 +143,9 @@ impl State {
                 [Operation::GenerateDataKey, Operation::RegisterDataKey].contains(operation);
             return (registers && !record.data_key_id.is_empty()).then_some(Replayed::Lost);
         }
+        if let Some(replayed) = self.change_data_key_again(place, record) {
+            return Some(replayed);
+        }
         match operation {
             "ChangeRules" => {
                 let read = |lines: &[String]| lines.iter().map(|it| it.parse()).collect();

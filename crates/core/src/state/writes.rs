@@ -67,7 +67,7 @@ impl State {
         let mut note = self.note(&first.change);
         if matches!(
             first.change,
-            Change::SetLabels { .. } | Change::Rules(_) | Change::Login(_)
+            Change::SetLabels { .. } | Change::DataKey(_) | Change::Rules(_) | Change::Login(_)
         ) {
             // Anybody can cause this record, and the log keeps it for ever. So labels and rules are left out.
             note.detail = String::new();
@@ -322,7 +322,8 @@ impl State {
                 ..
             } => self.import(place, *job, target, material, note),
             Change::RemoveMaterial { name } => self.end_loan(place, name, note),
-            Change::DeleteDataKey { id } => self.delete_data_key(*id),
+            Change::DeleteDataKey { id } => self.delete_data_key(place, *id),
+            Change::DataKey(change) => self.change_data_key(place, change, note),
             Change::SetRotation { name, every } => self.set_rotation(place, name, *every),
             Change::SetLabels { name, set, remove } => {
                 self.set_labels(place, name, set, remove, note)

@@ -13,8 +13,10 @@ use conclave_core::Transition::{Disable, Enable};
 use conclave_core::approval::no_signatures;
 use conclave_core::{
     AuditOutcome, AuditRecord, AuditSequence, Body, Change, ClusterId, Command, CreatedKey,
-    ImportJobId, ImportTarget, KeyId, KeyName, Later, Level, Loan, LogIndex, Origin, Outcome,
-    Protection, State, Table, TimeMs, Verdict, VersionNumber, Wrapped, Written,
+    DataKeyChange, DataKeyFields, DataKeyId, DataKeyLife, DataKeyRefusal, DataKeyUse, ImportJobId,
+    ImportTarget, KeyId, KeyName, KeyState, Later, Level, LifeStep, Loan, LogIndex, Origin,
+    Outcome, Pairs, Protection, Revision, State, Table, TimeMs, Verdict, VersionNumber, Wrapped,
+    Written,
 };
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -259,6 +261,55 @@ fn the_second_level_is_read_and_written_as_before() {
     }
     assert!(written.iter().any(|it| it.0 == Table::Versions.name()));
     golden("second-level.txt", &written);
+}
+
+#[test]
+fn the_lives_of_data_keys_are_written_as_before() {
+    let life = DataKeyLife {
+        compromised_at: Some(TimeMs(3)),
+        changed_at: Some(TimeMs(4)),
+        ..DataKeyLife::new(Some(TimeMs(1)), Some(TimeMs(2)))
+    };
+    let (id, mut record) = (DataKeyId([8; 16]), commands::data_key_uses().remove(0));
+    if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref_mut() {
+        new.later = DataKeyFields::with(Some(life));
+    }
+    let mut written = vec![(
+        "register",
+        values::command(commands::batch(1, vec![record])).encode(),
+    )];
+    for step in [
+        LifeStep::Activate(None),
+        LifeStep::Deactivate(Some(TimeMs(5))),
+        LifeStep::MarkCompromised,
+    ] {
+        let change = Change::DataKey(Box::new(DataKeyChange {
+            id,
+            expected: Some(Revision(6)),
+            set: Pairs::new([("a".to_owned(), "b".to_owned())].into()).unwrap(),
+            remove: ["c".to_owned()].into(),
+            take_from: Some(DataKeyId([9; 16])),
+            step: Some(step),
+            later: Later(()),
+        }));
+        written.push((
+            "change",
+            values::write(1, values::by("root"), change).encode(),
+        ));
+    }
+    let refusals = [
+        DataKeyRefusal::Lifeless(id),
+        DataKeyRefusal::Changed(id),
+        DataKeyRefusal::LabelTaken("a".to_owned()),
+        DataKeyRefusal::WrongState(id, KeyState::Active),
+        DataKeyRefusal::Active(id),
+    ];
+    written.extend(refusals.map(|it| ("refusal", Outcome::Written(Err(it.into())).encode())));
+    let written: Vec<_> = written
+        .into_iter()
+        .map(|(name, it)| (name.to_owned(), it))
+        .collect();
+    golden("data-key-lives.txt", &written);
 }
 
 #[test]

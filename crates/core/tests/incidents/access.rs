@@ -109,6 +109,7 @@ fn wrong_permission_checked() {
         | Act::TakeBackup
         | Act::Seal
         | Act::ReadAudit
+        | Act::ChangeDataKey
         | Act::LabelKey => matches!(role, "admin" | "operator"),
     };
     for role in ROLES {

@@ -133,6 +133,7 @@ impl Model {
             | Change::CreateKey { .. }
             | Change::RewrapDataKeys { .. }
             | Change::DeleteDataKey { .. }
+            | Change::DataKey(_)
             | Change::CreateImportJob(_)
             | Change::Import { .. }
             | Change::Erased { .. }

@@ -418,6 +418,7 @@ pub(crate) fn roles(act: Act) -> &'static [Role] {
         | Act::TakeBackup
         | Act::Seal
         | Act::ReadAudit
+        | Act::ChangeDataKey
         | Act::LabelKey => &["admin", "operator"],
     }
 }

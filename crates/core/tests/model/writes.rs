@@ -124,6 +124,7 @@ impl Model {
             | Change::RewrapDataKeys { .. }
             | Change::CreateImportJob(_)
             | Change::RemoveMaterial { .. }
+            | Change::DataKey(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
             Change::Rules(it) => (&["admin"], Some(it.home().to_string())),
             Change::InitCustody(_)
@@ -229,6 +230,7 @@ impl Model {
             Change::CreateImportJob(_)
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
+            | Change::DataKey(_)
             | Change::Archived(_) => {
                 unreachable!("not drawn")
             }
@@ -368,6 +370,7 @@ fn asked(change: &Change) -> String {
         | Change::CreateImportJob(_)
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }
+        | Change::DataKey(_)
         | Change::Rules(_)
         | Change::JoinCustody { .. }
         | Change::ConfirmShare { .. }

@@ -3,7 +3,7 @@
 use super::ServiceError;
 use conclave_core::login::LoginRefusal;
 use conclave_core::members::MemberRefusal;
-use conclave_core::{Denial, Forbidden, Refusal, UseRefusal};
+use conclave_core::{DataKeyRefusal, Denial, Forbidden, Refusal, UseRefusal};
 use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -135,6 +135,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::RecordNotFound { .. } => Code::NotFound,
         Refusal::KeyExists(_)
         | Refusal::NameCase(..)
+        | Refusal::DataKey(DataKeyRefusal::LabelTaken(_))
         | Refusal::Login(LoginRefusal::Twice(_))
         | Refusal::Members(MemberRefusal::Exists(_) | MemberRefusal::Claimed(_))
         | Refusal::AliasExists { .. } => Code::AlreadyExists,
@@ -168,6 +169,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::RulesChanged
         | Refusal::Approval(_)
         | Refusal::Loan(_)
+        | Refusal::DataKey(_)
         | Refusal::NamedByAlias { .. }
         | Refusal::AliasPurpose { .. }
         | Refusal::TimeIsRight

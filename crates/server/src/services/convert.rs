@@ -86,7 +86,8 @@ pub(super) fn data_key_id(bytes: &[u8]) -> Result<DataKeyId, ServiceError> {
     DataKeyId::from_slice(bytes).ok_or_else(|| ServiceError::invalid("data_key_id", rule))
 }
 
-pub(super) fn data_key(name: &KeyName, id: DataKeyId, it: &DataKey) -> wire::DataKey {
+pub(super) fn data_key(name: &KeyName, id: DataKeyId, it: &DataKey, now: TimeMs) -> wire::DataKey {
+    let life = it.life();
     wire::DataKey {
         data_key_id: id.as_bytes().to_vec(),
         key: name.to_string(),
@@ -94,6 +95,14 @@ pub(super) fn data_key(name: &KeyName, id: DataKeyId, it: &DataKey) -> wire::Dat
         context: it.context.clone().into(),
         labels: it.labels.clone().into(),
         created_at: Some(timestamp(it.created_at)),
+        revision: it.revision.0,
+        life: life.map(|it| wire::DataKeyLife {
+            activate_at: it.activate_at.map(timestamp),
+            deactivate_at: it.deactivate_at.map(timestamp),
+            state: state(it.state(now)).into(),
+            compromised_at: it.compromised_at.map(timestamp),
+        }),
+        changed_at: life.and_then(|it| it.changed_at).map(timestamp),
     }
 }
 
@@ -204,6 +213,14 @@ pub(super) fn page_size(asked: u32) -> Result<usize, ServiceError> {
     let size = if asked == 0 { PAGE_SIZE_DEFAULT } else { asked };
     let size = usize::try_from(size).ok().filter(|_| size <= PAGE_SIZE_MAX);
     size.ok_or_else(|| ServiceError::invalid("page_size", format!("1 to {PAGE_SIZE_MAX}")))
+}
+
+pub(super) fn optional_time(
+    field: &'static str,
+    stamp: Option<Timestamp>,
+) -> Result<Option<TimeMs>, ServiceError> {
+    let time = stamp.map(time).transpose();
+    time.map_err(|_| ServiceError::invalid(field, "a time after 1970"))
 }
 
 pub(super) fn time(stamp: Timestamp) -> Result<TimeMs, ServiceError> {

@@ -1,4 +1,4 @@
-//! Shows, lists and deletes registered data keys, and sets what happens to them when their key is
+//! Shows, lists, changes and deletes registered data keys, and sets what happens to them when their key is
 //! rotated.
 
 use super::convert;
@@ -9,7 +9,8 @@ use crate::callers::{Caller, parallel};
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::DATA_KEYS_SEEN_PER_PAGE;
 use conclave_core::{
-    Act, Change, DataKey, DataKeyId, Denial, KeyName, Labels, State, VersionNumber,
+    Act, Change, DataKey, DataKeyChange, DataKeyId, Denial, KeyName, Labels, Later, LifeStep,
+    Revision, State, TimeMs, VersionNumber,
 };
 use conclave_proto::v1 as wire;
 
@@ -18,6 +19,8 @@ struct Wanted {
     key: KeyName,
     version: Option<VersionNumber>,
     labels: Labels,
+    /// Empty: any data key.
+    unique_label: String,
     token: String,
     size: usize,
 }
@@ -29,10 +32,21 @@ impl Wanted {
     }
 
     /// One page, and where the next one begins if there may be more.
-    fn page(&self, state: &State) -> Result<wire::ListDataKeysResponse, ServiceError> {
+    fn page(&self, state: &State, now: TimeMs) -> Result<wire::ListDataKeysResponse, ServiceError> {
         let (key, _) = state
             .named(&self.key)
             .ok_or_else(|| Denial::KeyNotFound(self.key.clone()))?;
+        if !self.unique_label.is_empty() {
+            let id = state.data_key_labelled(key.info.id, &self.unique_label);
+            let found =
+                id.and_then(|id| Some((id, state.data_key(id).filter(|it| self.fits(it))?)));
+            return Ok(wire::ListDataKeysResponse {
+                data_keys: Vec::from_iter(
+                    found.map(|(id, it)| convert::data_key(&key.info.name, id, it, now)),
+                ),
+                next_page_token: String::new(),
+            });
+        }
         let digest = State::data_key_list_digest(key.info.id, self.version, &self.labels);
         let after = page_token::read(digest, &self.token)?;
         let after = after.map(|place| {
@@ -51,7 +65,7 @@ impl Wanted {
                 });
             }
             if self.fits(data_key) {
-                page.push(convert::data_key(&key.info.name, id, data_key));
+                page.push(convert::data_key(&key.info.name, id, data_key, now));
             }
             last = Some(id);
         }
@@ -63,6 +77,11 @@ impl Wanted {
 }
 
 impl KeyApi {
+    /// Recorded time stands still while nothing is written.
+    fn now(&self, state: &State) -> TimeMs {
+        self.0.env.clock.now().max(state.time())
+    }
+
     pub(super) async fn set_rewrap_policy(
         &self,
         caller: &Caller,
@@ -99,7 +118,7 @@ impl KeyApi {
             let found = found.and_then(|it| Some((it, &state.key_by_id(it.key)?.info.name)));
             let (found, name) = found.ok_or(ServiceError::UnknownDataKey(id))?;
             caller.may(state, Act::ReadKey, state.target(name))?;
-            Ok(convert::data_key(name, id, found))
+            Ok(convert::data_key(name, id, found, self.now(state)))
         })
     }
 
@@ -112,6 +131,7 @@ impl KeyApi {
             key: self.0.key_name(caller, &asked.key).await?,
             version: convert::version(asked.version),
             labels: convert::labels(asked.labels)?,
+            unique_label: asked.unique_label,
             token: asked.page_token,
             size: convert::page_size(asked.page_size)?,
         };
@@ -119,9 +139,47 @@ impl KeyApi {
         let replica = self.0.read(caller, consistency).await?;
         let page = |state: &State| {
             caller.may(state, Act::ReadKey, state.target(&wanted.key))?;
-            wanted.page(state)
+            wanted.page(state, self.now(state))
         };
+        if !wanted.unique_label.is_empty() {
+            return replica.with_state(page);
+        }
         parallel::long(&caller.asker(), || replica.with_state(page)).await?
+    }
+
+    pub(super) async fn change_data_key(
+        &self,
+        caller: &Caller,
+        asked: wire::ChangeDataKeyRequest,
+    ) -> Result<wire::ChangeDataKeyResponse, ServiceError> {
+        let step = match (
+            asked.state.try_into(),
+            convert::optional_time("time", asked.time)?,
+        ) {
+            (Ok(wire::KeyState::Unspecified), None) => None,
+            (Ok(wire::KeyState::Active), time) => Some(LifeStep::Activate(time)),
+            (Ok(wire::KeyState::Deactivated), time) => Some(LifeStep::Deactivate(time)),
+            (Ok(wire::KeyState::Compromised), None) => Some(LifeStep::MarkCompromised),
+            _ => {
+                let rule =
+                    "ACTIVE or DEACTIVATED, with or without `time`, or COMPROMISED without it";
+                return Err(ServiceError::invalid("state", rule));
+            }
+        };
+        let other = Some(&asked.take_from).filter(|it| !it.is_empty());
+        let change = DataKeyChange {
+            id: convert::data_key_id(&asked.data_key_id)?,
+            expected: Some(Revision(asked.expected_revision)).filter(|it| it.0 != 0),
+            take_from: other.map(|it| convert::data_key_id(it)).transpose()?,
+            set: convert::labels(asked.set)?,
+            remove: super::finding::removed(asked.remove)?,
+            step,
+            later: Later(()),
+        };
+        self.0
+            .write(caller, Change::DataKey(Box::new(change)))
+            .await?;
+        Ok(wire::ChangeDataKeyResponse {})
     }
 
     pub(super) async fn delete_data_key(

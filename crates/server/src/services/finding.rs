@@ -91,7 +91,7 @@ impl KeyApi {
     }
 }
 
-fn removed(names: Vec<String>) -> Result<BTreeSet<String>, ServiceError> {
+pub(super) fn removed(names: Vec<String>) -> Result<BTreeSet<String>, ServiceError> {
     let bytes: usize = names.iter().map(String::len).sum();
     if names.len() > PAIRS_MAX || bytes > PAIRS_BYTES_MAX {
         let rule = format!("at most {PAIRS_MAX} names with {PAIRS_BYTES_MAX} bytes together");

@@ -234,6 +234,7 @@ calls! {
     request_rewrap(RequestRewrapRequest)                          -> Key                    = request_rewrap;
     get_data_key(GetDataKeyRequest)                               -> DataKey                = data_key;
     list_data_keys(ListDataKeysRequest)                           -> ListDataKeysResponse   = list_data_keys;
+    change_data_key(ChangeDataKeyRequest)                         -> ChangeDataKeyResponse  = change_data_key;
     delete_data_key(DeleteDataKeyRequest)                         -> DeleteDataKeyResponse  = delete_data_key;
     update_key_labels(UpdateKeyLabelsRequest)                     -> Key                    = update_labels;
     create_alias(CreateAliasRequest)                              -> Alias                  = make_alias;

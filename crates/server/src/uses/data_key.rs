@@ -10,8 +10,8 @@ use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::limits::REQUEST_MEMORY_MS;
 use conclave_core::{
-    DataKey, DataKeyId, DataKeyUse, Direction, EncryptionContext, KeyName, Labels, Later,
-    NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
+    Call, DataKey, DataKeyFields, DataKeyId, DataKeyLife, DataKeyUse, Direction, EncryptionContext,
+    KeyName, Labels, Level, NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
 };
 use conclave_crypto::{SecretBytes, mac};
 use conclave_env::{Entropy, Env};
@@ -25,6 +25,13 @@ pub(crate) enum Origin<'a> {
     Given(&'a [u8]),
 }
 
+/// How the cluster keeps a new data key.
+pub(crate) struct Kept {
+    pub(crate) id: DataKeyId,
+    pub(crate) labels: Labels,
+    pub(crate) life: Option<DataKeyLife>,
+}
+
 /// Makes a data key, or takes the caller's.
 pub(crate) struct DrawDataKey<'a> {
     pub(crate) key: &'a KeyName,
@@ -32,7 +39,7 @@ pub(crate) struct DrawDataKey<'a> {
     pub(crate) aad: &'a [u8],
     pub(crate) origin: Origin<'a>,
     /// Only if the cluster keeps the data key.
-    pub(crate) register: Option<(DataKeyId, Labels)>,
+    pub(crate) register: Option<Kept>,
     pub(crate) done: Option<DataKeyUse>,
 }
 
@@ -58,7 +65,7 @@ impl Use for DrawDataKey<'_> {
     ) -> Result<Self::Permit, ServiceError> {
         record.context = self.context.clone();
         let register = self.register.as_ref();
-        let earlier = register.and_then(|(id, _)| Some((*id, state.data_key(*id)?.clone())));
+        let earlier = register.and_then(|it| Some((it.id, state.data_key(it.id)?.clone())));
         let (direction, version) = match &earlier {
             None => (Direction::Protect, None),
             Some((_, it)) => (Direction::Process, Some(it.version)),
@@ -82,8 +89,12 @@ impl Use for DrawDataKey<'_> {
             }
             record.hold_during(TimeMs(0)..end);
         }
-        if register.is_some() && earlier.is_none() {
+        if let Some(kept) = register.filter(|_| earlier.is_none()) {
             state.check_room_for_data_key(self.key)?;
+            if kept.life.is_some() {
+                state.check_level(Level::SECOND)?;
+                state.check_unique_labels(chosen.id, &kept.labels)?;
+            }
         }
         Ok((chosen, earlier))
     }
@@ -109,14 +120,14 @@ impl Use for DrawDataKey<'_> {
             aad: self.aad,
         };
         let encrypted = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
-        let Some((id, labels)) = &self.register else {
+        let Some(kept) = &self.register else {
             return Ok(vec![Ok((plaintext, encrypted))]);
         };
         self.done = Some(DataKeyUse::Register(NewDataKey {
-            id: *id,
+            id: kept.id,
             wrapped: encrypted.into(),
-            labels: labels.clone(),
-            later: Later::default(),
+            labels: kept.labels.clone(),
+            later: DataKeyFields::with(kept.life),
         }));
         Ok(vec![Ok((plaintext, Vec::new()))])
     }
@@ -134,10 +145,13 @@ impl DrawDataKey<'_> {
         chosen: &Chosen,
         earlier: &DataKey,
     ) -> Result<SecretBytes, ServiceError> {
-        let labels = self.register.as_ref().map(|(_, labels)| labels);
+        let kept = self
+            .register
+            .as_ref()
+            .map(|it| (&it.labels, it.life.as_ref()));
         if earlier.key == chosen.id
             && earlier.context == *self.context
-            && Some(&earlier.labels) == labels
+            && Some((&earlier.labels, earlier.life())) == kept
         {
             let plaintext = open(unsealed, chosen, earlier).await?;
             let is_same = match self.origin {
@@ -157,6 +171,8 @@ pub(crate) struct OpenDataKey {
     pub(crate) id: DataKeyId,
     /// Empty if the caller gave none.
     pub(crate) context: EncryptionContext,
+    /// `None` if the caller only fetches the data key.
+    pub(crate) intent: Option<Direction>,
 }
 
 #[async_trait]
@@ -183,7 +199,9 @@ impl Use for OpenDataKey {
         record.context = found.context.clone();
         let (id, revision) = (self.id, found.revision);
         record.data_key = Some(Box::new(DataKeyUse::Of { id, revision }));
-        let (operation, direction) = (self.operation(), Direction::Process);
+        // A suspended key lets none of its data keys protect new data either.
+        let intent = self.intent.filter(|_| found.life().is_some());
+        let (operation, direction) = (self.operation(), intent.unwrap_or(Direction::Process));
         let decision = decide(
             state,
             caller,
@@ -197,6 +215,11 @@ impl Use for OpenDataKey {
         if !self.context.is_empty() && self.context != found.context {
             return Err(ServiceError::ContextMismatch(id));
         }
+        let call = Call {
+            context: Some(&found.context),
+            ..caller.call(state)
+        };
+        state.decide_life(&call, (id, found), self.intent, record)?;
         Ok((chosen, found.clone()))
     }
 

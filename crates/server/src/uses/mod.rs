@@ -16,7 +16,7 @@ mod reencrypt;
 mod run;
 mod sign;
 
-pub(crate) use data_key::{DrawDataKey, OpenDataKey, Origin, rewrap};
+pub(crate) use data_key::{DrawDataKey, Kept, OpenDataKey, Origin, rewrap};
 pub(crate) use data_key_pair::DrawPair;
 pub(crate) use decision::{Chosen, Named};
 pub(crate) use decrypt::{Decrypt, Message, version_of};

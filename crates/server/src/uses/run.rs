@@ -3,15 +3,15 @@
 
 use crate::callers::Caller;
 use crate::context::NodeContext;
-use crate::error::ServiceError;
+use crate::error::ServiceError::{self, UnknownDataKey, UnknownKeyId};
 use crate::limits::DECISIONS_MAX;
 use crate::material::Unsealed;
 use crate::pipeline::{Judged, Refused};
 use crate::watch::{Stage, Stopwatch};
 use async_trait::async_trait;
 use conclave_core::{
-    DataKeyUse, EncryptionContext, KeyName, Later, Level, Operation, State, UseRecord, UseRefusal,
-    UsedKey, Verdict,
+    DataKeyUse, EncryptionContext, KeyName, Later, Level, Operation, Refusal, State, UseRecord,
+    UseRefusal, UsedKey, Verdict,
 };
 use conclave_env::Env;
 use conclave_raft::Replica;
@@ -226,13 +226,16 @@ impl NodeContext {
             let (mut record, decided) = self.decide((&unsealed, &replica), caller, &it, round)?;
             stopwatch.note_key(&record);
             stopwatch.lap(Stage::Decide);
-            if let Err(unknown @ (ServiceError::UnknownKeyId | ServiceError::UnknownDataKey(_))) =
-                decided
+            if let Err(
+                unknown @ (UnknownKeyId
+                | UnknownDataKey(_)
+                | ServiceError::Refused(Refusal::DataKey(_))),
+            ) = decided
             {
                 if has_caught_up {
                     return Err(unknown);
                 }
-                // This node may lag: it catches up before it says that something does not exist.
+                // This node may lag: it catches up before it says that something exists or does not exist.
                 self.catch_up(&replica, caller.deadline).await?;
                 has_caught_up = true;
                 continue;

@@ -146,7 +146,10 @@ pub(crate) struct Identifier(pub(crate) Vec<u8>);
 
 /// 32 hexadecimal digits.
 pub(crate) fn identifier(text: &str) -> Result<Identifier, String> {
-    let id = hex::decode(text).ok().filter(|id| id.len() == 16);
+    // KMIP shows ids with hyphens.
+    let id = hex::decode(text.replace('-', ""))
+        .ok()
+        .filter(|id| id.len() == 16);
     let rule = "write 32 hexadecimal digits, as the list shows them";
     id.map(Identifier).ok_or_else(|| rule.to_owned())
 }

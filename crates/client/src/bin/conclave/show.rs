@@ -115,6 +115,10 @@ pub(crate) fn data_key_text(it: &v1::DataKey) -> String {
         format!("key:         {}", key_and_version(&it.key, it.version)),
         format!("created:     {}", time(it.created_at.as_ref())),
     ];
+    lines.extend(
+        it.life
+            .map(|it| format!("state:       {}", key_state(it.state))),
+    );
     let context = it
         .context
         .iter()
@@ -132,6 +136,7 @@ pub(crate) fn data_key_json(it: &v1::DataKey) -> Value {
         "data_key_id": hex::encode(&it.data_key_id),
         "key": it.key,
         "version": it.version,
+        "state": it.life.map(|it| key_state(it.state)),
         "context": it.context,
         "labels": it.labels,
         "created_at": time(it.created_at.as_ref()),

@@ -5,8 +5,8 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{DATA_KEY_BYTES, OWN_DATA_KEY_BYTES_MAX, RANDOM_BYTES_MAX};
 use crate::services::convert;
-use crate::uses::{Chosen, DrawDataKey, DrawPair, DrawRandom, OpenDataKey, Origin, Use};
-use conclave_core::DataKeyId;
+use crate::uses::{Chosen, DrawDataKey, DrawPair, DrawRandom, Kept, OpenDataKey, Origin, Use};
+use conclave_core::{DataKeyId, DataKeyLife, Direction, KeyState};
 use conclave_crypto::SecretBytes;
 use conclave_proto::v1 as wire;
 use zeroize::Zeroizing;
@@ -20,6 +20,25 @@ fn length(asked: u32) -> Result<usize, ServiceError> {
     Ok(usize::try_from(length).expect("the length is small"))
 }
 
+fn life(asked: wire::DataKeyLife) -> Result<DataKeyLife, ServiceError> {
+    let time = |it| convert::optional_time("life", it);
+    let reached = match (asked.state.try_into(), asked.compromised_at) {
+        (Ok(wire::KeyState::Unspecified | wire::KeyState::PreActive), None) => KeyState::PreActive,
+        (Ok(wire::KeyState::Active), None) => KeyState::Active,
+        (Ok(wire::KeyState::Deactivated), None) => KeyState::Deactivated,
+        (Ok(wire::KeyState::Compromised), _) => KeyState::Compromised,
+        _ => {
+            let rule = "the state must be PRE_ACTIVE, ACTIVE, DEACTIVATED or COMPROMISED, and only the last has `compromised_at`";
+            return Err(ServiceError::invalid("life", rule));
+        }
+    };
+    Ok(DataKeyLife {
+        reached,
+        compromised_at: time(asked.compromised_at)?,
+        ..DataKeyLife::new(time(asked.activate_at)?, time(asked.deactivate_at)?)
+    })
+}
+
 impl CryptoApi {
     pub(super) async fn generate_data_key(
         &self,
@@ -31,6 +50,11 @@ impl CryptoApi {
         let name = self.0.key_name(caller, &asked.key).await?;
         let context = convert::context(asked.context)?;
         let labels = convert::labels(asked.labels)?;
+        let life = asked.life.map(life).transpose()?;
+        if !asked.register && life.is_some() {
+            let rule = "only registered data keys have a life: set `register`, or give no life";
+            return Err(ServiceError::invalid("life", rule));
+        }
         if asked.register && !asked.aad.is_empty() {
             let rule = "a registered data key can have a context, but no aad";
             return Err(ServiceError::invalid("aad", rule));
@@ -45,7 +69,7 @@ impl CryptoApi {
             context: &context,
             aad: &asked.aad,
             origin: Origin::Drawn { bytes },
-            register: asked.register.then_some((id, labels)),
+            register: asked.register.then_some(Kept { id, labels, life }),
             done: None,
         };
         let answer = |(plaintext, ciphertext): (SecretBytes, _), (chosen, _): &(Chosen, _)| {
@@ -89,7 +113,11 @@ impl CryptoApi {
             context: &convert::context(asked.context)?,
             aad: &[],
             origin: Origin::Given(&material),
-            register: Some((id, convert::labels(asked.labels)?)),
+            register: Some(Kept {
+                id,
+                labels: convert::labels(asked.labels)?,
+                life: asked.life.map(life).transpose()?,
+            }),
             done: None,
         };
         let answer = |_, (chosen, _): &(Chosen, _)| wire::RegisterDataKeyResponse {
@@ -108,6 +136,15 @@ impl CryptoApi {
     ) -> Result<wire::DecryptDataKeyResponse, ServiceError> {
         let open = OpenDataKey {
             id: convert::data_key_id(&asked.data_key_id)?,
+            intent: match asked
+                .intent
+                .try_into()
+                .map_err(|_| convert::unknown("intent"))?
+            {
+                wire::DataKeyIntent::Unspecified => None,
+                wire::DataKeyIntent::Protect => Some(Direction::Protect),
+                wire::DataKeyIntent::Process => Some(Direction::Process),
+            },
             context: convert::context(asked.context)?,
         };
         let answer =

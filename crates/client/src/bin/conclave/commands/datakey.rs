@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::{show, table};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::Algorithm;
 use conclave_crypto::PublicKey;
@@ -62,6 +62,17 @@ Examples:
   conclave datakey list home/backup
   conclave datakey list home/backup --version 3 --label disk=7")]
     List(ListArgs),
+    /// Change the state of a data key that has a life, such as an object of KMIP; nobody can undo this
+    #[command(
+        after_help = "Example:\n  conclave datakey mark 8f14e45fceea167a5a36dedd4bea2543 compromised"
+    )]
+    Mark {
+        /// Its id, 32 hexadecimal digits
+        #[arg(value_parser = identifier)]
+        id: Identifier,
+        /// Its next state
+        state: NextState,
+    },
     /// Delete a registered data key; then only people with a copy of the data key can decrypt its data
     #[command(after_help = "Example:\n  conclave datakey delete 8f14e45fceea167a5a36dedd4bea2543")]
     Delete {
@@ -69,6 +80,13 @@ Examples:
         #[arg(value_parser = identifier)]
         id: Identifier,
     },
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum NextState {
+    Active,
+    Deactivated,
+    Compromised,
 }
 
 #[derive(Debug, Args)]
@@ -173,6 +191,7 @@ pub(crate) async fn run(command: DatakeyCommand, session: &Session) -> Result<()
             )
         }
         DatakeyCommand::List(args) => list(args, session).await,
+        DatakeyCommand::Mark { id, state } => mark(id, state, session).await,
         DatakeyCommand::Delete { id } => {
             let request = v1::DeleteDataKeyRequest {
                 request_id: Vec::new(),
@@ -184,6 +203,25 @@ pub(crate) async fn run(command: DatakeyCommand, session: &Session) -> Result<()
             session.output.print(text, || json!({ "deleted": id }))
         }
     }
+}
+
+async fn mark(id: Identifier, state: NextState, session: &Session) -> Result<(), CliError> {
+    let state = match state {
+        NextState::Active => v1::KeyState::Active,
+        NextState::Deactivated => v1::KeyState::Deactivated,
+        NextState::Compromised => v1::KeyState::Compromised,
+    };
+    let request = v1::ChangeDataKeyRequest {
+        data_key_id: id.0.clone(),
+        state: state.into(),
+        ..v1::ChangeDataKeyRequest::default()
+    };
+    session.client()?.change_data_key(request).await?;
+    let (id, state) = (hex::encode(id.0), show::key_state(state.into()));
+    let text = || format!("data key {id} is {state}");
+    session
+        .output
+        .print(text, || json!({ "data_key_id": id, "state": state }))
 }
 
 async fn generate(args: GenerateArgs, session: &Session) -> Result<(), CliError> {
@@ -241,6 +279,7 @@ async fn register(args: RegisterArgs, session: &Session) -> Result<(), CliError>
         context: context(args.context)?,
         labels: context(args.labels)?,
         plaintext: files::read_or_stdin(&args.input, MATERIAL_BYTES_MAX)?.to_vec(),
+        life: None,
     };
     let made = session.client()?.register_data_key(request).await?;
     let id = hex::encode(&made.data_key_id);
@@ -276,9 +315,9 @@ async fn generate_pair(args: PairArgs, session: &Session) -> Result<(), CliError
 async fn decrypt(args: DecryptArgs, session: &Session) -> Result<(), CliError> {
     let out = Destination::open(args.out.as_deref(), false)?;
     let request = v1::DecryptDataKeyRequest {
-        request_id: Vec::new(),
         data_key_id: args.id.0,
         context: context(args.context)?,
+        ..v1::DecryptDataKeyRequest::default()
     };
     let opened = session.client()?.decrypt_data_key(request).await?;
     out.put(opened.plaintext.expose()).await
