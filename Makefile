@@ -69,7 +69,7 @@ demo-revoke: ## Revokes a token while a node is cut off, in OpenBao and in Concl
 	@HSM=pkcs11 cluster/dev/prerequisites.sh up
 	@benches/revoke/run
 
-test-clients: prerequisites ## Runs all unmodified clients of AWS KMS, Vault and PKCS#11 against the doors. Needs npm.
+test-clients: prerequisites ## Runs all unmodified clients of AWS KMS, Vault, KMIP and PKCS#11 against the doors. Needs npm, and mongod or micromamba.
 	cluster/dev/prerequisites.sh test-clients
 	cargo build $(PROGRAMS) --lib
 	ALL_CLIENTS=yes crates/doors/tests/run

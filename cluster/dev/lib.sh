@@ -41,6 +41,10 @@ web_address() {
     printf '127.0.0.1:730%s' "$1"
 }
 
+kmip_address() {
+    printf '127.0.0.1:750%s' "$1"
+}
+
 metrics_address() {
     printf '127.0.0.1:740%s' "$1"
 }

@@ -5,7 +5,7 @@
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh test-clients      for `make test-clients`
 #   prerequisites.sh packages          for making and testing Debian packages
-#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny or kubernetes-validate
+#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, kubernetes-validate or mongod
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
 #   prerequisites.sh clients           prints the folder with the clients of the doors, and installs them if needed
@@ -101,6 +101,16 @@ python_tool() {
     echo "$venv/bin/$1"
 }
 
+# conda_tool NAME PACKAGE: for a program that Debian lacks.
+conda_tool() {
+    command -v "$1" && return
+    if [[ ! -x $tools/$2/bin/$1 ]]; then
+        has micromamba || fail "$1 is missing: install it, or install micromamba, which fetches it from conda-forge"
+        micromamba create --quiet --yes --prefix "$tools/$2" --channel conda-forge "$2" >&2
+    fi
+    echo "$tools/$2/bin/$1"
+}
+
 # Sets `packages` to the Debian packages that are missing.
 find_missing() {
     packages=()
@@ -192,7 +202,8 @@ tool)
     cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
     cargo-deny) cargo_tool cargo-deny 0.20.2 --debug ;;
     kubernetes-validate) python_tool kubernetes-validate 1.37.0 ;;
-    *) fail "usage: $0 tool cargo-deb|cargo-deny|kubernetes-validate" ;;
+    mongod) conda_tool mongod mongodb ;;
+    *) fail "usage: $0 tool cargo-deb|cargo-deny|kubernetes-validate|mongod" ;;
     esac
     exit
     ;;

@@ -68,6 +68,7 @@ write_config() {
         printf '# For development only: lets grpcurl list the services.\nreflection = true\n'
         printf '\n[log]\nformat = "text"\nlevel = "info"\n'
         printf '\n[web]\nlisten = "%s"\ndoors = ["aws", "xks", "vault"]\n' "$(web_address "$node")"
+        printf '\n[kmip]\nlisten = "%s"\nallow_tls_1_2 = true\n' "$(kmip_address "$node")"
         printf '\n[metrics]\nlisten = "%s"\n' "$(metrics_address "$node")"
         key=../pki/node$node.key
         [[ $hsm != pkcs11 ]] || key=hsm:node$node
@@ -110,6 +111,7 @@ write_env() {
             "$(quote "$run_dir/bin")" "$(quote "$run_dir/bin")"
         printf 'export CONCLAVE_ENDPOINTS=%s\n' "$(quote "$(all_endpoints)")"
         printf 'export CONCLAVE_WEB=%s\n' "$(quote "$(all_endpoints web_address)")"
+        printf 'export CONCLAVE_KMIP=%s\n' "$(quote "$(all_endpoints kmip_address)")"
         printf 'export CONCLAVE_METRICS=%s\n' "$(quote "$(all_endpoints metrics_address)")"
         printf 'export CONCLAVE_CA=%s\n' "$(quote "$pki_dir/ca.pem")"
         printf 'export CONCLAVE_CERT=%s\n' "$(quote "$pki_dir/admin.pem")"
@@ -171,6 +173,7 @@ start_node() {
     check_port "$node" "$(api_address "$node")"
     check_port "$node" "$(peer_address "$node")"
     check_port "$node" "$(web_address "$node")"
+    check_port "$node" "$(kmip_address "$node")"
     check_port "$node" "$(metrics_address "$node")"
     [[ $hsm != pkcs11 ]] || export SOFTHSM2_CONF=$dir/softhsm2.conf
     if [[ -z $(ls -A "$dir/data" 2>/dev/null) ]]; then

@@ -23,7 +23,12 @@ _numbers = itertools.count()
 @cache
 def variables() -> dict[str, str]:
     """Starts the cluster, which runs until the tests end."""
-    command = [PROGRAMS / "conclaved", "dev", "--nodes", "3", "--port", "0"]
+    return start("--nodes", "3")[1]
+
+
+def start(*options: str | Path) -> tuple[subprocess.Popen, dict[str, str]]:
+    """Starts a cluster, and returns its process and its variables."""
+    command = [PROGRAMS / "conclaved", "dev", "--port", "0", *options]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     atexit.register(process.communicate)
     atexit.register(process.terminate)
@@ -33,7 +38,7 @@ def variables() -> dict[str, str]:
     try:
         for line in process.stdout:
             if line.startswith("# Ready"):
-                return found
+                return process, found
             if line.startswith("export CONCLAVE_"):
                 name, _, value = shlex.split(line)[1].partition("=")
                 found[name] = value

@@ -13,7 +13,9 @@ from cluster import PATIENCE_S, conclave
 from cryptoki import MESSAGE, SECRET, ModuleCase, Refused
 from test_aws import AwsCase
 from test_azure import AzureCase
+from test_kmip import BLOCK, ECB
 from test_xks import XksCase
+from ttlv import ACTIVE, KmipCase, T
 
 KEY_RACES, ACCESS_RACES = (940, 30) if os.environ.get("ALL_CLIENTS") == "yes" else (8, 2)
 ATTEMPTS_MAX = 100
@@ -130,3 +132,28 @@ class Pkcs11(Races, ModuleCase):
         self.name = self.create("k", "aes-256-gcm")
         keys = [(it, it.key(SECRET, "k")) for it in self.open_each_node()]
         return [partial(self.decrypt, session, key, session.run("Encrypt", key, MESSAGE, b"secret")) for session, key in keys]
+
+
+class Kmip(Races, KmipCase):
+    refusals = ["WRONG_KEY_LIFECYCLE_STATE", "PERMISSION_DENIED"]
+
+    def use(self, kmip, operation: str, id: str):
+        (answer,) = kmip.batch([(operation, T.UNIQUE_IDENTIFIER(id), ECB, BLOCK)])
+        if isinstance(answer, Exception):
+            return UNAVAILABLE if answer.reason == "GENERAL_FAILURE" else 0, answer.reason
+        return {}
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.clients = [self.connect((2, 0), node) for node in range(len(self.addresses))]
+
+    def users(self, operation: str = "DECRYPT") -> list:
+        self.id = self.kmip.create(ACTIVE)
+        return [partial(self.use, it, operation, self.id) for it in self.clients]
+
+    def test_revoking_and_destroying_the_object(self):
+        for _ in range(KEY_RACES // 2):
+            self.race(self.users("ENCRYPT"), partial(self.kmip.revoke, self.id), self.refusals[0])
+            users = [partial(self.use, it, "GET", self.id) for it in self.clients]
+            self.race(users, partial(self.kmip, "DESTROY", self.id), "OBJECT_NOT_FOUND")
+            self.race(self.users("GET"), partial(self.kmip.revoke, self.id, "KEY_COMPROMISE"), self.refusals[1])

@@ -15,7 +15,7 @@ from test_vault_openbao import POLL_S, Children, OpenBaoCase
 
 
 @cluster.needs_download
-class FromOpenBao(OpenBaoCase):
+class FromOpenBao(OpenBaoCase, VaultCase):
     def setUp(self) -> None:
         super().setUp()
         self.serve_for_development()

@@ -85,7 +85,7 @@ def script(client: hvac.Client, mount: str) -> list[tuple]:
     return seen
 
 
-class OpenBaoCase(VaultCase):
+class OpenBaoCase(cluster.Case):
     maxDiff = None
 
     def setUp(self) -> None:
@@ -124,7 +124,7 @@ class OpenBaoCase(VaultCase):
 
 
 @cluster.needs_download
-class OpenBao(OpenBaoCase):
+class OpenBao(OpenBaoCase, VaultCase):
     def test_the_command_line(self) -> None:
         def bao(*arguments: str) -> str:
             variables = {"BAO_ADDR": self.urls[0], "BAO_CACERT": self.ca, "BAO_TOKEN": self.token, "HOME": str(self.directory)}

@@ -85,6 +85,8 @@ pub const HTTP1_BUFFER_BYTES_MAX: usize = 16 * 1024;
 pub const HTTP1_IDLE_MAX: Duration = Duration::from_secs(120);
 /// A door's request counts as this many times its body: the door parses it, and makes calls and an answer from it.
 pub const DOOR_MEMORY_FACTOR: usize = 8;
+/// A node closes a connection of KMIP after so long without a request. Some clients keep theirs, and do not connect again by themselves.
+pub const KMIP_IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// For a body that the node must read before it can verify the caller's signature.
 pub const UNPROVED_BYTES_MAX: usize = 64 * 1024;
 /// Most bodies are shorter. The largest plaintext of AWS KMS fits.

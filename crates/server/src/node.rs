@@ -34,7 +34,7 @@ pub enum StartError {
 pub struct Node {
     context: Arc<NodeContext>,
     stop: watch::Sender<bool>,
-    /// The client port, the web port and the jobs.
+    /// The ports for callers, and the jobs.
     tasks: JoinSet<()>,
     /// The peer port. Other nodes need it until this node has stopped replicating.
     peer_port: JoinHandle<()>,
@@ -84,6 +84,11 @@ impl Node {
             Some(web) => Some(listen(&web.listen, Audience::Strangers).await?),
             None => None,
         };
+        let kmip = match &config.kmip {
+            Some(it) if it.allow_tls_1_2 => Some(listen(&it.listen, Audience::OldClients).await?),
+            Some(it) => Some(listen(&it.listen, Audience::Clients).await?),
+            None => None,
+        };
         let replica = Replica::start(&env, replica_config(&config, draw(&env))).await?;
         let slot = ReplicaSlot::new(replica, env.entropy.clone());
         let (pipeline, committer) = UsePipeline::start(slot.clone(), config.node, draw(&env));
@@ -105,6 +110,9 @@ impl Node {
         tasks.spawn(serve::clients(context.clone(), clients, stopping.clone()));
         if let Some(web) = web {
             tasks.spawn(serve::web(context.clone(), web, stopping.clone()));
+        }
+        if let Some(kmip) = kmip {
+            tasks.spawn(serve::kmip(context.clone(), kmip, stopping.clone()));
         }
         let peer_port = tokio::spawn(serve::peers(context.clone(), peers));
         jobs::spawn(&context, &stopping, &mut tasks);

@@ -1,6 +1,6 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Archive, Hsm, JoinFile, Keys, Log, Port, Raft, Tls, TlsKey, Traces, Web};
+use super::{Archive, Hsm, JoinFile, Keys, Kmip, Log, Port, Raft, Tls, TlsKey, Traces, Web};
 use conclave_core::limits::VOTERS_MAX;
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
@@ -22,6 +22,7 @@ pub(super) struct File {
     #[serde(default)]
     pub(super) keys: Keys,
     pub(super) web: Option<Web>,
+    pub(super) kmip: Option<Kmip>,
     pub(super) metrics: Option<Port>,
     pub(super) traces: Option<Traces>,
     pub(super) archive: Option<Archive>,
@@ -34,7 +35,12 @@ impl File {
         check_tls_key(&self.tls.key, &self.hsm).map_err(|rule| ("tls.key", rule))?;
         let web = self.web.as_ref().map(|it| &it.listen);
         let metrics = self.metrics.as_ref().map(|it| &it.listen);
-        for (field, address) in [("web.listen", web), ("metrics.listen", metrics)] {
+        let kmip = self.kmip.as_ref().map(|it| &it.listen);
+        for (field, address) in [
+            ("web.listen", web),
+            ("kmip.listen", kmip),
+            ("metrics.listen", metrics),
+        ] {
             if address.is_some_and(|it| !is_address(it)) {
                 return Err((field, "write host:port".to_owned()));
             }

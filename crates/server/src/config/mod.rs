@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thiserror::Error;
-pub use web::{DoorName, Web, WebCertificate};
+pub use web::{DoorName, Kmip, Web, WebCertificate};
 
 #[derive(Debug, Error)]
 pub enum ConfigError {
@@ -70,6 +70,8 @@ pub struct Config {
     pub keys: Keys,
     /// `None`: the node has no web port.
     pub web: Option<Web>,
+    /// `None`: the node does not speak KMIP.
+    pub kmip: Option<Kmip>,
     pub metrics: Option<Port>,
     pub traces: Option<Traces>,
     /// `None`: the node keeps its whole audit log.
@@ -365,6 +367,7 @@ impl Config {
             hsm: file::locate(file.hsm, base),
             raft: file.raft,
             keys: file.keys,
+            kmip: file.kmip,
             web: web.map_err(|rule| wrong("web.certificates", rule))?,
             metrics: file.metrics,
             traces: file.traces,

@@ -1,4 +1,4 @@
-//! The configuration of the web port.
+//! The configuration of the ports for doors: the web port, and the port for KMIP.
 
 use conclave_core::PrincipalName;
 use conclave_env::os::is_authority;
@@ -63,4 +63,14 @@ impl Web {
         }
         Ok(self)
     }
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Kmip {
+    /// `host:port`.
+    pub listen: String,
+    /// For appliances that lack TLS 1.3.
+    #[serde(default)]
+    pub allow_tls_1_2: bool,
 }

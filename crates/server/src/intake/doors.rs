@@ -200,9 +200,7 @@ impl Passage<'_> {
     }
 
     async fn admit(&self, party: Party) -> Result<Admitted, ServiceError> {
-        if self.context.has_ended(&party).is_some() {
-            Box::pin(self.context.recognise_late(&party)).await?;
-        }
+        self.context.recognise(&party).await?;
         let holder = match party.authentication() {
             Authentication::Credential(id) => Some(self.holder(party.principal(), id)?),
             Authentication::Certificate(_) | Authentication::Login(_) => None,

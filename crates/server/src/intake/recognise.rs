@@ -107,6 +107,14 @@ impl NodeContext {
         }
     }
 
+    /// Refuses a caller whose proof has ended.
+    pub(crate) async fn recognise(&self, party: &Party) -> Result<(), ServiceError> {
+        if self.has_ended(party).is_some() {
+            Box::pin(self.recognise_late(party)).await?;
+        }
+        Ok(())
+    }
+
     /// For a caller who seems to have ended. This node may only lag behind a login.
     pub(super) async fn recognise_late(&self, party: &Party) -> Result<(), ServiceError> {
         let mut kept = Kept(Some(self.strangers_turn(party.source(), true).await?));

@@ -1,4 +1,8 @@
-//! The three ports: for clients, for nodes, and the web port for callers without a certificate.
+//! The ports: for clients, for nodes, for KMIP, and the web port for callers without a certificate.
+
+mod kmip;
+
+pub(crate) use kmip::kmip;
 
 use crate::context::NodeContext;
 use crate::intake::{CertifiedLayer, Intake, watched};
@@ -10,7 +14,7 @@ use crate::services::{
     AccessApi, AuditApi, ClusterApi, CryptoApi, CustodyApi, KeyApi, PeerGate, health,
 };
 use crate::stopping::stopped;
-use conclave_env::Incoming;
+use conclave_env::{Incoming, Io};
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
 use conclave_proto::v1::access_service_server::AccessServiceServer;
 use conclave_proto::v1::audit_service_server::AuditServiceServer;
@@ -20,8 +24,10 @@ use conclave_proto::v1::custody_service_server::CustodyServiceServer;
 use conclave_proto::v1::key_service_server::KeyServiceServer;
 use conclave_raft::limits::{MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES};
 use conclave_raft::serve_direct;
+use futures::StreamExt as _;
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tonic::transport::Server;
 use tower::layer::layer_fn;
 use tower::layer::util::{Identity, Stack};
@@ -86,6 +92,26 @@ pub(crate) async fn clients(
         tracing::error!(%error, "the client port failed");
     }
     watcher.abort();
+}
+
+/// Serves each connection in its own task until the node stops, and then waits for these tasks.
+async fn each_connection<F: Future<Output = ()> + Send + 'static>(
+    context: Arc<NodeContext>,
+    incoming: Incoming,
+    stopping: watch::Receiver<bool>,
+    serve: impl Fn(Io, watch::Receiver<bool>) -> F,
+) {
+    let mut incoming = Box::pin(watched(context, incoming).take_until(stopped(stopping.clone())));
+    let mut connections = JoinSet::new();
+    while let Some(io) = incoming.next().await {
+        while connections.try_join_next().is_some() {}
+        match io {
+            Ok(io) => drop(connections.spawn(serve(io, stopping.clone()))),
+            Err(error) => tracing::debug!(%error, "a port lost a new connection"),
+        }
+    }
+    drop(incoming);
+    while connections.join_next().await.is_some() {}
 }
 
 /// Serves the other nodes until it is aborted, because their streams never end.

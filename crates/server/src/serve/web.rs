@@ -3,7 +3,7 @@
 
 use crate::config::DoorName;
 use crate::context::NodeContext;
-use crate::intake::{Arriving, CertifiedLayer, Door, Intake, Strangers, watched};
+use crate::intake::{Arriving, CertifiedLayer, Door, Intake, Strangers};
 use crate::limits::{
     HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES_MAX, HTTP1_IDLE_MAX, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
@@ -17,7 +17,6 @@ use conclave_door_vault as vault;
 use conclave_env::{Incoming, Io};
 use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
 use conclave_proto::v1::login_service_server::LoginServiceServer;
-use futures::StreamExt as _;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode};
 use hyper::service::service_fn;
@@ -28,7 +27,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -51,17 +49,8 @@ pub(crate) async fn web(
     stopping: watch::Receiver<bool>,
 ) {
     let port = Arc::new(Port::new(&context));
-    let mut incoming = Box::pin(watched(context, incoming).take_until(stopped(stopping.clone())));
-    let mut connections = JoinSet::new();
-    while let Some(io) = incoming.next().await {
-        while connections.try_join_next().is_some() {}
-        match io {
-            Ok(io) => drop(connections.spawn(port.clone().serve(io, stopping.clone()))),
-            Err(error) => tracing::debug!(%error, "the web port lost a new connection"),
-        }
-    }
-    drop(incoming);
-    while connections.join_next().await.is_some() {}
+    let serve = |io, stopping| port.clone().serve(io, stopping);
+    super::each_connection(context, incoming, stopping, serve).await;
 }
 
 fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {

@@ -40,8 +40,8 @@ pub(super) struct Files {
     _temporary: Option<TempDir>,
 }
 
-/// The addresses of one node: API, peer, web and metrics.
-type Addresses = [String; 4];
+/// The addresses of one node: API, peer, web, metrics and KMIP.
+type Addresses = [String; 5];
 
 impl Files {
     pub(super) fn open(args: &DevArgs) -> Result<Self> {
@@ -128,6 +128,7 @@ impl Files {
                 "METRICS",
                 list(&|it| Some(it.metrics.as_ref()?.listen.clone())),
             ),
+            ("KMIP", list(&|it| Some(it.kmip.as_ref()?.listen.clone()))),
             ("CA", path("ca.pem")),
             ("CERT", path("admin.pem")),
             ("CERT_KEY", path("admin.key")),
@@ -189,13 +190,14 @@ impl Files {
                 "\n[[cluster.members]]\nid = {id}\nname = 'node{id}'\napi = '{api}'\npeer = '{peer}'\n"
             )?;
         }
-        for (id, [.., web, metrics]) in (1..).zip(nodes) {
+        for (id, [.., web, metrics, kmip]) in (1..).zip(nodes) {
             let config = format!(
                 "[cluster]\nid = '{cluster}'\nadmins = ['admin']\n{members}\n\
                  [node]\nid = {id}\ndata_dir = 'node{id}'\nreflection = true\n\n\
                  [tls]\nca = 'ca.pem'\ncert = 'node{id}.pem'\nkey = 'node{id}.key'\n\n\
                  [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\ndoors = ['aws', 'xks', 'azure', 'vault']\n\
-                 certificates = [{{ principal = 'app', common_name = 'app', ca = 'ca.pem' }}]\n\n[metrics]\nlisten = '{metrics}'\n"
+                 certificates = [{{ principal = 'app', common_name = 'app', ca = 'ca.pem' }}]\n\n[metrics]\nlisten = '{metrics}'\n\n\
+                 [kmip]\nlisten = '{kmip}'\nallow_tls_1_2 = true\n"
             );
             self.write(&format!("node{id}.toml"), config)?;
         }
@@ -272,6 +274,14 @@ fn free_addresses(args: &DevArgs) -> Result<Vec<Addresses>> {
     };
     let nodes = 0..args.nodes.unwrap_or(1);
     nodes
-        .map(|it| Ok([take(it)?, take(it + 100)?, take(it + 200)?, take(it + 300)?]))
+        .map(|it| {
+            Ok([
+                take(it)?,
+                take(it + 100)?,
+                take(it + 200)?,
+                take(it + 300)?,
+                take(it + 400)?,
+            ])
+        })
         .collect()
 }

@@ -1,0 +1,348 @@
+//! One request on its way through the door, and its calls that read and write objects.
+
+use crate::attribute::Attributes;
+use crate::failure::{Failure, Reason, Result};
+use crate::label::{self, Labels};
+use crate::limits::{ATTEMPTS_MAX, NAME_BYTES_MAX};
+use crate::object::{self, Home, Object, timestamp};
+use crate::spec::{Enumeration as _, ObjectType, State, Tag, Version};
+use crate::ttlv::{Item, Kind};
+use conclave_proto::Presented;
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::v1::{self, DataKeyIntent};
+use conclave_proto::web::uuid;
+use tonic::{Code, Status};
+use zeroize::Zeroizing;
+
+pub(crate) type Secret = Zeroizing<Vec<u8>>;
+
+/// What the door needs from the node, for one caller.
+pub trait Node: Sync {
+    /// Counts against the caller until it is dropped.
+    type Memory: Send;
+
+    fn crypto(&self) -> &impl CryptoService;
+
+    fn keys(&self) -> &impl KeyService;
+
+    /// In seconds since 1970.
+    fn now(&self) -> i64;
+
+    /// Fills with random bytes.
+    fn fill(&self, bytes: &mut [u8]);
+
+    /// Whether the node stops. It waits only a moment for requests under way.
+    fn is_stopping(&self) -> bool;
+
+    fn hold(&self, bytes: usize) -> std::result::Result<Self::Memory, Status>;
+
+    /// Runs work that takes up to seconds, in a queue that quick work does not wait in.
+    fn grind<T>(
+        &self,
+        work: impl FnOnce() -> T + Send,
+    ) -> impl Future<Output = std::result::Result<T, Status>> + Send;
+
+    /// Runs work that takes milliseconds, when it is the caller's turn.
+    fn compute<T>(
+        &self,
+        work: impl FnOnce() -> T + Send,
+    ) -> impl Future<Output = std::result::Result<T, Status>> + Send;
+}
+
+pub(crate) struct Call<'a, N> {
+    pub(crate) node: &'a N,
+    pub(crate) caller: &'a Presented,
+    /// The key that wraps the caller's objects.
+    pub(crate) wrapping_key: String,
+    /// How the names of the keys begin that the caller sees as objects.
+    pub(crate) folder: String,
+    pub(crate) version: Version,
+    /// The id of the object that the batch has made or found last.
+    pub(crate) placeholder: Option<String>,
+}
+
+/// The material of a new data key.
+#[derive(Clone, Copy)]
+pub(crate) enum Material<'a> {
+    Drawn { bytes: usize },
+    Given(&'a [u8]),
+}
+
+/// Calls the node as the caller: `ask!(self.keys.get_key(GetKeyRequest { name }))`. The other fields have their defaults.
+macro_rules! ask {
+    ($call:ident.$service:ident.$method:ident($request:ident { $($field:ident $(: $value:expr)?),* $(,)? })) => {{
+        let request = conclave_proto::v1::$request { $($field $(: $value)?,)* ..Default::default() };
+        $call.node.$service().$method($call.caller.request(request)).await.map(tonic::Response::into_inner)
+    }};
+}
+pub(crate) use ask;
+
+impl<'a, N: Node> Call<'a, N> {
+    /// The principal's name says its keyring. If rules said it, another tenant could make a client store its keys with him.
+    pub(crate) fn new(
+        node: &'a N,
+        caller: &'a Presented,
+        principal: &str,
+        version: Version,
+    ) -> Self {
+        let keyring = principal
+            .split_once('.')
+            .map_or(principal, |(keyring, _)| keyring);
+        Self {
+            node,
+            caller,
+            wrapping_key: format!("{keyring}/kmip"),
+            folder: format!("{keyring}/kmip/"),
+            version,
+            placeholder: None,
+        }
+    }
+
+    /// The id in a field of the payload, or else the placeholder.
+    pub(crate) fn id_in(&self, payload: Item<'_>, tag: Tag) -> Result<String> {
+        match payload.get(tag) {
+            Some(it) if it.kind() == Kind::TextString && it.bytes().len() <= NAME_BYTES_MAX => Ok(it.text().to_owned()),
+            // In KMIP 2, this value names the placeholder.
+            Some(it) if (it.kind(), it.number()) != (Kind::Enumeration, 1) => {
+                Err(Reason::InvalidField.because(format!("{tag} must be a text of at most {NAME_BYTES_MAX} bytes")))
+            }
+            Some(_) | None => self.placeholder.clone().ok_or_else(|| {
+                Reason::NotFound.because(format!("the request has no {tag}, and the batch has not made or found exactly one object"))
+            }),
+        }
+    }
+
+    pub(crate) async fn object_in(&self, payload: Item<'_>) -> Result<Object> {
+        self.object(&self.id_in(payload, Tag::UniqueIdentifier)?)
+            .await
+    }
+
+    pub(crate) async fn object(&self, id: &str) -> Result<Object> {
+        if let Some(object) = self.find(id).await? {
+            return Ok(object);
+        }
+        if !id.starts_with(&self.folder) {
+            self.wrapping_key().await?;
+        }
+        Err(Reason::NotFound.because(format!(
+            "there is no object {id:?} in {}",
+            self.wrapping_key
+        )))
+    }
+
+    /// Refuses an alias, because all objects would seem to be gone when it moves.
+    pub(crate) async fn wrapping_key(&self) -> Result<v1::Key> {
+        let name = &self.wrapping_key;
+        let key = ask!(self.keys.get_key(GetKeyRequest { name: name.clone() }))?;
+        if key.name != *name {
+            return Err(Reason::General.because(format!(
+                "{name} is an alias: an administrator must replace it with a key"
+            )));
+        }
+        Ok(key)
+    }
+
+    pub(crate) async fn find(&self, id: &str) -> Result<Option<Object>> {
+        if let Some(name) = id.strip_prefix(&self.folder) {
+            return Ok(self.key(name).await?);
+        }
+        if let Some(data_key_id) = uuid::parse(id).map(Vec::from) {
+            match ask!(self.keys.get_data_key(GetDataKeyRequest { data_key_id })) {
+                Ok(it) if it.key == self.wrapping_key => {
+                    return Ok(Object::of_data_key(it).filter(|it| it.id == id));
+                }
+                Err(it) if !matches!(it.code(), Code::NotFound | Code::PermissionDenied) => {
+                    return Err(it.into());
+                }
+                // The caller may have imported another keyring's object, with its id.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        self.labelled(format!("{}{id}", label::IMPORTED)).await
+    }
+
+    /// The object that is a key with this `Name`.
+    pub(crate) async fn key(&self, name: &str) -> std::result::Result<Option<Object>, Status> {
+        let name = format!("{}{name}", self.folder);
+        match ask!(self.keys.get_key(GetKeyRequest { name: name.clone() })) {
+            // An alias can move, and must not lead a client to another key.
+            Ok(it) => Ok(Object::of_key(it, &self.folder).filter(|it| it.id == name)),
+            Err(status) if matches!(status.code(), Code::NotFound | Code::InvalidArgument) => {
+                Ok(None)
+            }
+            Err(status) => Err(status),
+        }
+    }
+
+    /// The same, but a key that the caller may not see counts as none.
+    pub(crate) async fn visible_key(&self, name: &str) -> Result<Option<Object>> {
+        match self.key(name).await {
+            Err(status) if status.code() == Code::PermissionDenied => Ok(None),
+            found => Ok(found?),
+        }
+    }
+
+    pub(crate) async fn labelled(&self, unique_label: String) -> Result<Option<Object>> {
+        let page = ask!(self.keys.list_data_keys(ListDataKeysRequest {
+            key: self.wrapping_key.clone(),
+            unique_label
+        }))?;
+        Ok(page.data_keys.into_iter().find_map(Object::of_data_key))
+    }
+
+    /// Like [`Self::object`], for a use. A refused read leaves no audit record, so the door then asks for the use itself.
+    pub(crate) async fn object_to_use(&self, id: &str) -> Result<Object> {
+        let found = self.object(id).await;
+        if found
+            .as_ref()
+            .is_err_and(|it| it.reason == Reason::PermissionDenied)
+            && let Some(id) = uuid::parse(id)
+        {
+            // No object has this context, so the record is always a refusal.
+            let (data_key_id, context) =
+                (id.to_vec(), [("refused".to_owned(), String::new())].into());
+            drop(ask!(self.crypto.decrypt_data_key(DecryptDataKeyRequest {
+                data_key_id,
+                context
+            })));
+        }
+        found
+    }
+
+    /// The audit log has this use before the door gets the material.
+    pub(crate) async fn open(&self, object: &Object, intent: DataKeyIntent) -> Result<Secret> {
+        let Home::DataKey { id, .. } = &object.home else {
+            let why = format!("{} is a key that never leaves the cluster", object.id);
+            return Err(Reason::NotExtractable.because(why));
+        };
+        let opened = ask!(self.crypto.decrypt_data_key(DecryptDataKeyRequest {
+            data_key_id: id.clone(),
+            intent: intent.into()
+        }))?;
+        Ok(Zeroizing::new(opened.plaintext))
+    }
+
+    /// Checks that no key has one of these names. The cluster itself checks the names of data keys.
+    pub(crate) async fn check_names(&self, attributes: &Attributes) -> Result<()> {
+        for name in attributes.names() {
+            if self.visible_key(name).await?.is_some() {
+                return Err(name_taken(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Registers a new object, and returns its id.
+    pub(crate) async fn keep(
+        &self,
+        kind: ObjectType,
+        mut attributes: Attributes,
+        material: Material<'_>,
+    ) -> Result<String> {
+        if attributes.take(Tag::Sensitive) == Some(1)
+            || attributes.take(Tag::Extractable) == Some(0)
+        {
+            let why = "only Create and Create Key Pair take Extractable = false, or Sensitive = true without Extractable: leave \
+                out both attributes, or use `conclave key import`";
+            return Err(Reason::FeatureNotSupported.because(why));
+        }
+        self.check_names(&attributes).await?;
+        self.wrapping_key().await?;
+        let activate_at = attributes.take(Tag::ActivationDate);
+        // The cluster's time can be a moment behind this node's clock.
+        let by_date = activate_at
+            .filter(|it| *it <= self.node.now())
+            .map(|_| State::Active);
+        let state = attributes.take(Tag::State).and_then(State::of).or(by_date);
+        let life = Some(v1::DataKeyLife {
+            activate_at: activate_at.map(timestamp),
+            deactivate_at: attributes.take(Tag::DeactivationDate).map(timestamp),
+            state: state.map_or(0, |it| object::key_state(it).into()),
+            compromised_at: attributes.take(Tag::CompromiseDate).map(timestamp),
+        });
+        let imported = attributes
+            .get(Tag::UniqueIdentifier)
+            .map(|it| it.text().to_owned());
+        attributes.take(Tag::UniqueIdentifier);
+        let mut labels = label::write_all(&attributes);
+        labels.extend(
+            imported
+                .iter()
+                .map(|id| (format!("{}{id}", label::IMPORTED), String::new())),
+        );
+        let (key, context) = (self.wrapping_key.clone(), object::context(kind));
+        let id = match material {
+            Material::Drawn { bytes } => {
+                let length = u32::try_from(bytes).unwrap_or(u32::MAX);
+                let made = ask!(self.crypto.generate_data_key(GenerateDataKeyRequest {
+                    key,
+                    length,
+                    context,
+                    labels,
+                    life,
+                    register: true,
+                    without_plaintext: true
+                }));
+                made?.data_key_id
+            }
+            Material::Given(bytes) => {
+                ask!(self.crypto.register_data_key(RegisterDataKeyRequest {
+                    key,
+                    context,
+                    labels,
+                    life,
+                    plaintext: bytes.to_vec()
+                }))?
+                .data_key_id
+            }
+        };
+        Ok(imported.unwrap_or_else(|| uuid::format(&id)))
+    }
+
+    /// Fails with [`Reason::Changed`] if a data key is no longer as the door has read it.
+    pub(crate) async fn relabel(
+        &self,
+        object: &Object,
+        set: Labels,
+        remove: Vec<String>,
+    ) -> Result<()> {
+        match &object.home {
+            Home::DataKey { id, revision } => {
+                ask!(self.keys.change_data_key(ChangeDataKeyRequest {
+                    data_key_id: id.clone(),
+                    expected_revision: *revision,
+                    set,
+                    remove
+                }))?;
+            }
+            Home::Key => drop(ask!(self.keys.update_key_labels(UpdateKeyLabelsRequest {
+                name: object.id.clone(),
+                set,
+                remove
+            }))?),
+        }
+        Ok(())
+    }
+
+    /// Reads an object and changes it. Begins again if somebody else was faster.
+    pub(crate) async fn change<T, F: Future<Output = Result<T>>>(
+        &self,
+        id: &str,
+        change: impl Fn(Object) -> F,
+    ) -> Result<T> {
+        for _ in 0..ATTEMPTS_MAX {
+            match change(self.object(id).await?).await {
+                Err(failure) if failure.reason == Reason::Changed => {}
+                done => return done,
+            }
+        }
+        Err(Reason::General.because(format!(
+            "others keep changing object {id:?}, so nothing was done: try again"
+        )))
+    }
+}
+
+pub(crate) fn name_taken(name: &str) -> Failure {
+    Reason::NameTaken.because(format!("another object has the name {name:?} already"))
+}

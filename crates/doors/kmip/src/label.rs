@@ -1,0 +1,93 @@
+//! Attributes as labels, which the cluster replicates. These forms are stored, so they never change:
+//!
+//! | attribute | label |
+//! |---|---|
+//! | a text, or a number of a standard attribute | `kmip:Cryptographic Length` = `256` |
+//! | any other value | `kmip:Link` = `#`, and the type and the value in hexadecimal digits |
+//! | a later instance | `kmip:Link#2` |
+//! | a name | `unique:name:NAME` = its index and its type |
+//! | the id of an imported object | `unique:id:ID` |
+
+use crate::attribute::{self, Attribute, Attributes, Id, Setter};
+use crate::spec::{Enumeration as _, NameType, Tag};
+use crate::ttlv::{Item, Kind, Ttlv};
+use std::collections::BTreeMap;
+
+pub(crate) type Labels = BTreeMap<String, String>;
+
+const ATTRIBUTE: &str = "kmip:";
+pub(crate) const NAME: &str = "unique:name:";
+pub(crate) const IMPORTED: &str = "unique:id:";
+
+pub(crate) fn write(attribute: &Attribute) -> (String, String) {
+    let (value, index) = (attribute.value.item(), attribute.index);
+    if attribute.is(Tag::Name) {
+        let name = value
+            .get(Tag::NameValue)
+            .map(Item::text)
+            .unwrap_or_default();
+        let kind = value.get(Tag::NameType).map_or(0, Item::number);
+        return (format!("{NAME}{name}"), format!("{index},{kind}"));
+    }
+    let mut name = format!("{ATTRIBUTE}{}", attribute.id);
+    if index > 0 || name.contains('#') {
+        name = format!("{name}#{index}");
+    }
+    let is_plain = |text: &str| !text.starts_with('#') && !text.contains(char::is_control);
+    let text = if value.kind() == Kind::TextString && is_plain(value.text()) {
+        value.text().to_owned()
+    } else if value.kind().width().is_some() && matches!(attribute.id, Id::Standard(_)) {
+        value.number().to_string()
+    } else {
+        format!("#{:02x}{}", value.kind() as u8, hex::encode(value.bytes()))
+    };
+    (name, text)
+}
+
+pub(crate) fn write_all(attributes: &Attributes) -> Labels {
+    attributes.0.iter().map(write).collect()
+}
+
+/// Leaves out the labels of others, and those that are not well-formed: anybody with the right can set labels through the API.
+pub(crate) fn read_all(labels: &Labels) -> Attributes {
+    let mut all: Vec<_> = labels
+        .iter()
+        .filter_map(|(name, text)| read(name, text))
+        .collect();
+    all.sort_by_key(|it| it.index);
+    Attributes(all)
+}
+
+fn read(name: &str, text: &str) -> Option<Attribute> {
+    if let Some(name) = name.strip_prefix(NAME) {
+        let (index, kind) = text.split_once(',')?;
+        let value = attribute::name(name, NameType::of(kind.parse().ok()?)?);
+        return Some(Attribute {
+            index: index.parse().ok()?,
+            ..value.into()
+        });
+    }
+    let name = name.strip_prefix(ATTRIBUTE)?;
+    let (name, index) = name.rsplit_once('#').unwrap_or((name, "0"));
+    let id = Some(Id::named(name)).filter(|it| {
+        it.setter().is_ok_and(|it| it != Setter::Nobody) && *it != Id::Standard(Tag::Name)
+    })?;
+    let kind = if let Id::Standard(tag) = id {
+        tag.kind()
+    } else {
+        None
+    };
+    let value = if let Some(digits) = text.strip_prefix('#') {
+        let bytes = hex::decode(digits).ok()?;
+        let (kind, value) = bytes.split_first()?;
+        Ttlv::new(0, Kind::of(*kind)?, &[value])
+    } else if let Some(kind) = kind.filter(|it| it.width().is_some()) {
+        Ttlv::number(0, kind, text.parse().ok()?)
+    } else {
+        Tag::AttributeValue.text(text)
+    };
+    Attribute::new(id, index.parse().ok()?, Item::decode(value.bytes()).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests;

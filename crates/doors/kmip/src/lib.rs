@@ -1,0 +1,19 @@
+//! The door for KMIP 1.0 to 2.1 (docs/doors/kmip.md). It translates one message at a time into calls of `conclave.v1`. The node reads
+//! the message, names the caller and limits it.
+
+mod attribute;
+mod call;
+mod crypto;
+mod failure;
+mod key_block;
+mod label;
+pub mod limits;
+mod message;
+mod object;
+mod operations;
+mod rsa;
+mod spec;
+pub mod ttlv;
+
+pub use call::Node;
+pub use message::{answer, is_request, refuse};

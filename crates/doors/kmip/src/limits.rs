@@ -1,0 +1,34 @@
+//! The limits of the door. docs/doors/kmip.md lists them for users.
+
+pub const REQUEST_BYTES_MAX: usize = 256 * 1024;
+pub const ANSWER_BYTES_MAX: usize = 1024 * 1024;
+/// An operation that changes something begins only if the answer has this much room left.
+pub(crate) const CHANGE_ANSWER_BYTES: usize = 200;
+/// Levels of structures in a message.
+pub(crate) const DEPTH_MAX: usize = 16;
+pub(crate) const BATCH_ITEMS_MAX: usize = 256;
+/// After this time, no more items of a batch begin.
+pub(crate) const BATCH_SECONDS_MAX: i64 = 30;
+/// The bytes of `Unique Batch Item ID` and of `Client Correlation Value`, which the answer repeats.
+pub(crate) const ECHO_BYTES_MAX: usize = 256;
+/// Attributes in one operation.
+pub(crate) const ATTRIBUTES_MAX: usize = 128;
+/// The items in the value of one attribute, and in all attributes of one Locate. Comparing them takes quadratic time.
+pub(crate) const VALUE_ITEMS_MAX: usize = 64;
+/// The cluster's limit.
+pub(crate) const LABELS_MAX: usize = 32;
+/// The bytes of an attribute's name, and of an id.
+pub(crate) const NAME_BYTES_MAX: usize = 512;
+/// Objects that match one Locate.
+pub(crate) const LOCATED_MAX: usize = 100_000;
+/// Objects that one Locate opens to compare their digests.
+pub(crate) const DIGESTS_MAX: usize = 64;
+pub(crate) const PAGE_SIZE: u32 = 200;
+/// The memory of a page whose objects have all the labels that they may have.
+pub(crate) const PAGE_BYTES: usize = PAGE_SIZE as usize * 12 * 1024;
+/// How often the door reads an object again, if others change it meanwhile.
+pub(crate) const ATTEMPTS_MAX: usize = 16;
+/// Iterations of PBKDF2, times the blocks of its result.
+pub(crate) const ITERATIONS_MAX: usize = 600_000;
+/// The length of a symmetric key that the door makes or derives.
+pub(crate) const KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=1024;

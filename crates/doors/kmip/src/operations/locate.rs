@@ -1,0 +1,226 @@
+//! Locate. An object matches only if it has every attribute of the request: no condition is ever ignored.
+
+use super::Fields;
+use super::attributes::digest;
+use crate::attribute::{Attribute, Attributes, Id, covers};
+use crate::call::{Call, Node, ask};
+use crate::failure::{Reason, Result};
+use crate::label;
+use crate::limits::{
+    BATCH_SECONDS_MAX, DIGESTS_MAX, LOCATED_MAX, PAGE_BYTES, PAGE_SIZE, VALUE_ITEMS_MAX,
+};
+use crate::object::Object;
+use crate::spec::Tag;
+use crate::ttlv::{Item, Kind};
+use conclave_proto::v1::DataKeyIntent;
+use conclave_proto::v1::key_service_server::KeyService as _;
+use std::cmp::Reverse;
+
+/// The bit of `Storage Status Mask` for objects that are neither archived nor destroyed.
+const ONLINE: i64 = 1;
+
+/// The newest object sorts first.
+type Found = Vec<(Reverse<i64>, String)>;
+
+fn matches(object: &Object, wanted: &Attributes) -> bool {
+    wanted.0.iter().all(|it| {
+        object
+            .attributes
+            .named(&it.id)
+            .any(|its| fits(its.value.item(), it, wanted))
+    })
+}
+
+fn fits(value: Item<'_>, wanted: &Attribute, all: &Attributes) -> bool {
+    let asked = wanted.value.item();
+    if wanted.is(Tag::CryptographicUsageMask) {
+        return value.number() & asked.number() == asked.number();
+    }
+    if asked.kind() == Kind::DateTime && matches!(wanted.id, Id::Standard(_)) {
+        // Two dates are the ends of a range.
+        let dates = || all.named(&wanted.id).map(|it| it.value.item().number());
+        return (dates().min()..=dates().max()).contains(&Some(value.number()));
+    }
+    covers(value, asked)
+}
+
+fn take_matching(found: &mut Found, objects: impl Iterator<Item = Object>, wanted: &Attributes) {
+    found.extend(
+        objects
+            .filter(|it| matches(it, wanted))
+            .map(|it| (Reverse(it.created_at), it.id)),
+    );
+}
+
+fn too_many(what: &str) -> crate::failure::Failure {
+    Reason::Limit.because(format!("{what}: add attributes to narrow the search"))
+}
+
+impl<N: Node> Call<'_, N> {
+    pub(super) async fn locate(&self, payload: Item<'_>) -> Fields {
+        let fields = [
+            Tag::MaximumItems,
+            Tag::OffsetItems,
+            Tag::StorageStatusMask,
+            Tag::Attribute,
+            Tag::Attributes,
+            Tag::TemplateAttribute,
+        ];
+        if payload
+            .children()
+            .any(|it| !fields.iter().any(|tag| it.is(*tag)))
+        {
+            let why = "Locate takes attributes, Maximum Items, Offset Items and Storage Status Mask, and no other field";
+            return Err(Reason::FeatureNotSupported.because(why));
+        }
+        let (offset, count) = (
+            payload.count_of(Tag::OffsetItems)?,
+            payload.count_of(Tag::MaximumItems)?,
+        );
+        let (digests, wanted) = Attributes::of(payload)?
+            .0
+            .into_iter()
+            .partition(|it| it.is(Tag::Digest));
+        let (digests, wanted) = (Attributes(digests), Attributes(wanted));
+        if wanted.0.iter().chain(&digests.0).any(|it| {
+            it.value.item().kind() == Kind::Structure && it.value.item().bytes().is_empty()
+        }) {
+            return Err(Reason::InvalidField
+                .because("an empty structure would match any object: give its fields"));
+        }
+        if wanted
+            .0
+            .iter()
+            .map(|it| it.value.item().size())
+            .sum::<usize>()
+            > VALUE_ITEMS_MAX
+        {
+            let why =
+                format!("the attributes of Locate have at most {VALUE_ITEMS_MAX} fields together");
+            return Err(Reason::Limit.because(why));
+        }
+        self.wrapping_key().await?;
+        let mut found = self.candidates(&wanted).await?;
+        if payload
+            .get(Tag::StorageStatusMask)
+            .is_some_and(|it| it.number() & ONLINE == 0)
+        {
+            found.clear();
+        }
+        if !digests.0.is_empty() {
+            found = self.with_digest(found, &digests).await?;
+        }
+        found.sort();
+        let tells = offset.or(count).is_some() && self.version.has(Tag::LocatedItems as u32);
+        let total = tells.then(|| Tag::LocatedItems.count(found.len()));
+        let ids = found
+            .iter()
+            .skip(offset.unwrap_or(0))
+            .take(count.unwrap_or(usize::MAX));
+        Ok(total
+            .into_iter()
+            .chain(ids.map(|(_, id)| Tag::UniqueIdentifier.text(id)))
+            .collect())
+    }
+
+    async fn candidates(&self, wanted: &Attributes) -> Result<Found> {
+        let few = if let Some(id) = wanted.get(Tag::UniqueIdentifier) {
+            self.find(id.text()).await?
+        } else if let Some(name) = wanted.names().next() {
+            let data_key = self.labelled(format!("{}{name}", label::NAME)).await?;
+            match (data_key, self.visible_key(name).await?) {
+                (Some(one), Some(other)) => {
+                    let why = format!(
+                        "both {} and {} have this Name: rename the first",
+                        one.id, other.id
+                    );
+                    return Err(Reason::General.because(why));
+                }
+                (one, other) => one.or(other),
+            }
+        } else {
+            return self.search(wanted).await;
+        };
+        let mut found = Found::new();
+        take_matching(&mut found, few.into_iter(), wanted);
+        Ok(found)
+    }
+
+    /// Looks at all objects of the caller, page after page.
+    async fn search(&self, wanted: &Attributes) -> Result<Found> {
+        let (mut found, end) = (
+            Found::new(),
+            self.node.now().saturating_add(BATCH_SECONDS_MAX),
+        );
+        let (mut data_keys, mut keys) = (Some(String::new()), Some(String::new()));
+        let next = |token: String| Some(token).filter(|it| !it.is_empty());
+        let mut memory = vec![self.node.hold(PAGE_BYTES)?];
+        loop {
+            let known = found.len();
+            if let Some(page_token) = data_keys {
+                let page = ask!(self.keys.list_data_keys(ListDataKeysRequest {
+                    key: self.wrapping_key.clone(),
+                    page_size: PAGE_SIZE,
+                    page_token
+                }))?;
+                let objects = page.data_keys.into_iter().filter_map(Object::of_data_key);
+                self.node
+                    .compute(|| take_matching(&mut found, objects, wanted))
+                    .await?;
+                data_keys = next(page.next_page_token);
+            } else if let Some(page_token) = keys {
+                let page = ask!(self.keys.list_keys(ListKeysRequest {
+                    prefix: self.folder.clone(),
+                    page_size: PAGE_SIZE,
+                    page_token
+                }))?;
+                let objects = page
+                    .keys
+                    .into_iter()
+                    .filter_map(|it| Object::of_key(it, &self.folder));
+                self.node
+                    .compute(|| take_matching(&mut found, objects, wanted))
+                    .await?;
+                keys = next(page.next_page_token);
+            } else {
+                return Ok(found);
+            }
+            memory.push(
+                self.node.hold(
+                    found[known..]
+                        .iter()
+                        .map(|(_, id)| 2 * size_of::<(i64, String)>() + id.len())
+                        .sum(),
+                )?,
+            );
+            if found.len() > LOCATED_MAX {
+                return Err(too_many(&format!("more than {LOCATED_MAX} objects match")));
+            }
+            if self.node.now() > end {
+                return Err(Reason::Limit.because(format!(
+                    "the search has run for more than {BATCH_SECONDS_MAX} s: locate the object by its Name"
+                )));
+            }
+        }
+    }
+
+    async fn with_digest(&self, candidates: Found, digests: &Attributes) -> Result<Found> {
+        if candidates.len() > DIGESTS_MAX {
+            return Err(too_many(&format!(
+                "Conclave compares the Digest of at most {DIGESTS_MAX} objects"
+            )));
+        }
+        let mut found = Found::new();
+        for (created_at, id) in candidates {
+            let Some(object) = self.find(&id).await?.filter(|it| !it.is_key()) else {
+                continue;
+            };
+            let material = self.open(&object, DataKeyIntent::Unspecified).await?;
+            let (digest, mut wanted) = (digest(&object, &material, self.version), digests.0.iter());
+            if wanted.all(|it| covers(digest.item(), it.value.item())) {
+                found.push((created_at, id));
+            }
+        }
+        Ok(found)
+    }
+}

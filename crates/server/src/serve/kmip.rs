@@ -1,0 +1,207 @@
+//! The port for KMIP. Its callers have the same certificates as those of the API port. A connection carries one request at a time.
+
+use crate::callers::{Asker, Party, Portion, give_way, parallel};
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{
+    DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR, KMIP_IDLE_MAX, MESSAGE_TIME_MAX, SMALL_ANSWER_BYTES_MAX,
+};
+use crate::services::{CryptoApi, KeyApi};
+use crate::stopping::stopped;
+use conclave_door_kmip as door;
+use conclave_env::{Incoming, Io, Remote};
+use conclave_proto::Presented;
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
+use door::limits::REQUEST_BYTES_MAX;
+use door::ttlv::{HEAD_BYTES, Ttlv, read_head};
+use http::HeaderMap;
+use std::sync::Arc;
+use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tonic::{Code, Status};
+use zeroize::Zeroizing;
+
+struct Port {
+    context: Arc<NodeContext>,
+    crypto: CryptoApi,
+    keys: KeyApi,
+}
+
+/// The node as the door sees it.
+struct Connection {
+    port: Arc<Port>,
+    party: Party,
+    remote: Remote,
+}
+
+/// Serves until the node stops, and then finishes the requests under way.
+pub(crate) async fn kmip(
+    context: Arc<NodeContext>,
+    incoming: Incoming,
+    stopping: watch::Receiver<bool>,
+) {
+    let port = Arc::new(Port {
+        crypto: CryptoApi::new(context.clone()),
+        keys: KeyApi(context.clone()),
+        context: context.clone(),
+    });
+    super::each_connection(context, incoming, stopping, |io, stopping| {
+        port.clone().serve(io, stopping)
+    })
+    .await;
+}
+
+impl Port {
+    async fn serve(self: Arc<Self>, mut io: Io, stopping: watch::Receiver<bool>) {
+        let remote = io.remote().clone();
+        let Ok(party) = self.context.party_at(Some(&remote), &HeaderMap::new()) else {
+            return;
+        };
+        let connection = Connection {
+            port: self,
+            party,
+            remote,
+        };
+        loop {
+            let mut head = [0; HEAD_BYTES];
+            // Errors are the caller's, and must not fill the node's log.
+            tokio::select! {
+                biased;
+                () = stopped(stopping.clone()) => break,
+                read = timeout(KMIP_IDLE_MAX, io.read_exact(&mut head)) => if !matches!(read, Ok(Ok(_))) {
+                    break;
+                },
+            }
+            if !matches!(connection.exchange(&mut io, head).await, Ok(true)) {
+                break;
+            }
+        }
+        drop(timeout(DEADLINE_DEFAULT, io.shutdown()).await);
+    }
+}
+
+impl Connection {
+    /// Reads the rest of a request, and answers it. Returns whether another request may follow.
+    async fn exchange(&self, io: &mut Io, head: [u8; HEAD_BYTES]) -> io::Result<bool> {
+        let (context, principal) = (&self.port.context, self.party.principal());
+        let bytes = read_head(head).2.saturating_add(HEAD_BYTES);
+        let _shares = match self.admit(head, bytes).await {
+            Ok(shares) => shares,
+            Err(error) => {
+                let goes_on = door::is_request(head) && bytes <= crate::limits::REQUEST_BYTES_MAX;
+                if goes_on {
+                    // A connection that closes with unread bytes can lose its answer.
+                    let mut rest = (&mut *io).take((bytes - HEAD_BYTES) as u64);
+                    timeout(MESSAGE_TIME_MAX, io::copy(&mut rest, &mut io::sink())).await??;
+                }
+                let goes_on = goes_on && error.code() != Code::Unauthenticated;
+                return send(io, &self.refusal(error)).await.map(|()| goes_on);
+            }
+        };
+        let mut message = Zeroizing::new(vec![0; bytes]);
+        message[..HEAD_BYTES].copy_from_slice(&head);
+        timeout(MESSAGE_TIME_MAX, io.read_exact(&mut message[HEAD_BYTES..])).await??;
+        give_way(&context.reading, principal, bytes).await;
+        let mut call = tonic::Request::new(());
+        call.extensions_mut().insert(self.party.clone());
+        let (answer, _memory) = door::answer(
+            self,
+            principal.as_str(),
+            &Presented::split(call).0,
+            &message,
+        )
+        .await;
+        context.watch.counters.call("kmip", Code::Ok);
+        send(io, &answer).await.map(|()| true)
+    }
+
+    /// The request counts against the caller's open calls and memory until its answer is sent.
+    async fn admit(
+        &self,
+        head: [u8; HEAD_BYTES],
+        bytes: usize,
+    ) -> Result<[Portion; 2], ServiceError> {
+        let (context, principal) = (&self.port.context, self.party.principal());
+        if !door::is_request(head) {
+            return Err(ServiceError::invalid(
+                "request",
+                "this port speaks only KMIP in TTLV, not HTTP, JSON or XML",
+            ));
+        }
+        if context.env.clock.now() > self.remote.certified_until {
+            return Err(ServiceError::CertificateEnded {
+                at: self.remote.certified_until,
+            });
+        }
+        context.recognise(&self.party).await?;
+        if bytes > REQUEST_BYTES_MAX {
+            return Err(ServiceError::BodyTooLong {
+                bytes_max: REQUEST_BYTES_MAX,
+            });
+        }
+        let open = context.open_call(principal)?;
+        if bytes > SMALL_ANSWER_BYTES_MAX {
+            context.check_role(principal).await?;
+        }
+        Ok([open, context.memory(principal, bytes * DOOR_MEMORY_FACTOR)?])
+    }
+
+    fn asker(&self) -> Asker {
+        Asker {
+            principal: Some(self.party.principal().clone()),
+            deadline: Instant::now() + DEADLINE_DEFAULT,
+        }
+    }
+
+    fn refusal(&self, error: ServiceError) -> Ttlv {
+        self.port.context.watch.counters.call("kmip", error.code());
+        door::refuse(error.into(), door::Node::now(self))
+    }
+}
+
+async fn send(io: &mut Io, answer: &Ttlv) -> io::Result<()> {
+    let send = async {
+        io.write_all(answer.bytes()).await?;
+        io.flush().await
+    };
+    timeout(MESSAGE_TIME_MAX, send).await?
+}
+
+impl door::Node for Connection {
+    type Memory = Portion;
+
+    fn crypto(&self) -> &impl CryptoService {
+        &self.port.crypto
+    }
+
+    fn keys(&self) -> &impl KeyService {
+        &self.port.keys
+    }
+
+    fn now(&self) -> i64 {
+        i64::try_from(self.port.context.env.clock.now().0 / 1_000).unwrap_or(i64::MAX)
+    }
+
+    fn fill(&self, bytes: &mut [u8]) {
+        self.port.context.env.entropy.fill(bytes);
+    }
+
+    fn is_stopping(&self) -> bool {
+        *self.port.context.stopping.borrow()
+    }
+
+    fn hold(&self, bytes: usize) -> Result<Portion, Status> {
+        Ok(self.port.context.memory(self.party.principal(), bytes)?)
+    }
+
+    async fn grind<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+        let _turn = parallel::turn_at_primes(&self.asker()).await?;
+        Ok(parallel::aside(work))
+    }
+
+    async fn compute<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+        Ok(parallel::long(&self.asker(), work).await?)
+    }
+}
