@@ -111,20 +111,23 @@ class Life(KmipCase):
         self.kmip.revoke(old)
         self.kmip("ENCRYPT", self.kmip("REKEY", old).UNIQUE_IDENTIFIER, ECB, BLOCK)
 
-    def test_rekey_happens_once_and_a_repeated_one_finishes_it(self):
+    def test_rekey_happens_once(self):
         clients = [self.connect(node=it) for it in range(3)]
         old = self.kmip.create(ACTIVE, name("master"))
         with ThreadPoolExecutor(len(clients)) as threads:
             for round in range(10):
                 answers = threads.map(lambda it: it.batch([("REKEY", T.UNIQUE_IDENTIFIER(old))])[0], clients)
-                (new,) = {it.UNIQUE_IDENTIFIER for it in answers if not isinstance(it, Refused)}
+                (new,) = [it.UNIQUE_IDENTIFIER for it in answers if not isinstance(it, Refused)]
                 self.assertEqual((self.kmip.locate(name("master")), len(self.kmip.locate())), ([new], round + 2))
                 self.refuses("PERMISSION_DENIED", self.kmip, "REKEY", old, saying=new)
                 old = new
-        # As after a crash between the second and the third step.
-        new = self.kmip.create(T.LINK(T.LINK_TYPE(LinkType.REPLACED_OBJECT_LINK), T.LINKED_OBJECT_IDENTIFIER(old)))
-        self.kmip.add(old, T.LINK(T.LINK_TYPE(LinkType.REPLACEMENT_OBJECT_LINK), T.LINKED_OBJECT_IDENTIFIER(new)))
-        self.assertEqual((self.kmip("REKEY", old).UNIQUE_IDENTIFIER, self.kmip.locate(name("master")), self.kmip.state(new)), (new, [new], "ACTIVE"))
+        self.kmip.add(self.kmip.locate()[-1], name("archive"))
+        self.refuses("PERMISSION_DENIED", self.kmip, "REKEY", self.kmip.locate(name("archive"))[0])
+
+    def test_a_rekey_that_does_not_fit_changes_nothing(self):
+        old = self.kmip.create(ACTIVE, name("full"), *(custom(str(it), "v") for it in range(26)))
+        self.refuses("GENERAL_FAILURE", self.kmip, "REKEY", old, saying="too many attributes")
+        self.assertEqual((self.kmip.locate(), self.kmip.locate(name("full"))), ([old], [old]))
 
     def test_a_suspended_key_lets_its_objects_only_process(self):
         id = self.kmip.create(ACTIVE)
@@ -309,6 +312,8 @@ class Transfer(KmipCase):
         conclave("access", "add", f"deny {self.principal} change-data-key on {self.keyring}")
         self.kmip("IMPORT", "17", *self.kmip.listed(T.STATE(State.COMPROMISED)), T.SYMMETRIC_KEY(key_block(bytes(16), *aes(128))))
         self.assertEqual(self.kmip.state("17"), "COMPROMISED")
+        conclave("access", "remove", f"deny {self.principal} change-data-key on {self.keyring}")
+        self.assertEqual(self.kmip.state(self.kmip("REKEY", "17").UNIQUE_IDENTIFIER), "ACTIVE")
 
     def test_a_symmetric_key_has_three_formats_and_its_true_length(self):
         id = self.kmip.register(bytes(range(24)))

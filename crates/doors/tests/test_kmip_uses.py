@@ -158,6 +158,20 @@ class Pairs(KmipCase):
             self.public_key(new[1]).verify(kmip("SIGN", new[0], T.DATA(TEXT)).SIGNATURE_DATA, TEXT, ec.ECDSA(hashes.SHA384()))
             self.assertNotEqual(self.public_key(new[1]), self.public_key(old[1]))
 
+    def test_a_repeated_rekey_mends_a_split_pair(self):
+        old = self.pair(self.kmip, P384, [name("private")], [name("public")])
+        rekey = ["REKEY_KEY_PAIR", T.PRIVATE_KEY_UNIQUE_IDENTIFIER(old[0])]
+        new = [it.value for it in self.kmip(*rekey).value]
+        # As after a crash between the two writes: the private key links to a public key that replaces nothing.
+        self.kmip.revoke(new[1])
+        self.kmip("DESTROY", new[1])
+        self.kmip.add(old[1], name("public"))
+        pending = self.pair(self.kmip, P384)[1]
+        link = T.LINK(T.LINK_TYPE(enums.LinkType.PUBLIC_KEY_LINK), T.LINKED_OBJECT_IDENTIFIER(pending))
+        self.kmip("MODIFY_ATTRIBUTE", new[0], self.kmip.attribute(link, 1))
+        self.refuses("PERMISSION_DENIED", self.kmip, *rekey, saying=new[0])
+        self.assertEqual([self.kmip.locate(name(it)) for it in ["private", "public"]], [[new[0]], [pending]])
+
     def test_a_pair_that_does_not_fit_leaves_nothing(self):
         with self.assertRaisesRegex(Exception, "32 attributes"):
             self.pair(self.kmip, P384, [], [T.OBJECT_GROUP(str(it)) for it in range(40)])

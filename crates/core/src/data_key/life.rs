@@ -51,7 +51,7 @@ pub struct DataKeyChange {
     pub expected: Option<Revision>,
     pub set: Labels,
     pub remove: BTreeSet<String>,
-    /// The data key that has the unique labels of `set` now, and loses them.
+    /// The data key that loses the unique labels of `set`, if it has them.
     pub take_from: Option<DataKeyId>,
     pub step: Option<LifeStep>,
     pub later: Later<()>,

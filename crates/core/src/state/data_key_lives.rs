@@ -114,12 +114,11 @@ impl State {
         for label in unique_labels(&change.set) {
             match (self.data_key_labelled(key, label), change.take_from) {
                 (Some(holder), _) if holder == change.id => {}
-                (None, None) => {}
+                (None, _) => {}
                 (Some(holder), Some(other)) if holder == other => {
                     taken.insert(label.to_owned());
                 }
-                (_, Some(other)) => return Err(DataKeyRefusal::Changed(other).into()),
-                (Some(_), None) => return Err(DataKeyRefusal::LabelTaken(label.to_owned()).into()),
+                (Some(_), _) => return Err(DataKeyRefusal::LabelTaken(label.to_owned()).into()),
             }
         }
         Ok(taken)

@@ -7,6 +7,7 @@
 //! | a later instance | `kmip:Link#2` |
 //! | a name | `unique:name:NAME` = its index and its type |
 //! | the id of an imported object | `unique:id:ID` |
+//! | the object that this one has replaced | `unique:replaces:ID` |
 
 use crate::attribute::{self, Attribute, Attributes, Id, Setter};
 use crate::spec::{Enumeration as _, NameType, Tag};
@@ -17,6 +18,7 @@ pub(crate) type Labels = BTreeMap<String, String>;
 
 const ATTRIBUTE: &str = "kmip:";
 pub(crate) const NAME: &str = "unique:name:";
+pub(crate) const REPLACES: &str = "unique:replaces:";
 pub(crate) const IMPORTED: &str = "unique:id:";
 
 pub(crate) fn write(attribute: &Attribute) -> (String, String) {

@@ -15,8 +15,9 @@ pub(crate) const ECHO_BYTES_MAX: usize = 256;
 pub(crate) const ATTRIBUTES_MAX: usize = 128;
 /// The items in the value of one attribute, and in all attributes of one Locate. Comparing them takes quadratic time.
 pub(crate) const VALUE_ITEMS_MAX: usize = 64;
-/// The cluster's limit.
+/// The cluster's limits for the labels of one object.
 pub(crate) const LABELS_MAX: usize = 32;
+pub(crate) const LABEL_BYTES_MAX: usize = 8 * 1024;
 /// The bytes of an attribute's name, and of an id.
 pub(crate) const NAME_BYTES_MAX: usize = 512;
 /// Objects that match one Locate.

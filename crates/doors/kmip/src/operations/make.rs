@@ -298,6 +298,9 @@ impl<N: Node> Call<'_, N> {
 
     pub(super) async fn add_link(&self, id: &str, kind: LinkType, to: &str) -> Result<()> {
         self.change(id, |object| async move {
+            if object.attributes.linked(kind) == Some(to) {
+                return Ok(());
+            }
             let new = label::write(&object.attributes.next(link(kind, to)));
             self.relabel(&object, [new].into(), Vec::new()).await
         })

@@ -1,15 +1,15 @@
 //! Rekey and Rekey Key Pair: a new object replaces an old one, and takes its names. The old object keeps its state.
 //!
-//! 1. The door makes the new object, Pre-Active and without the old names.
-//! 2. It gives the old object a link to the new one. Of several clients, only one succeeds in this.
-//! 3. It moves the names, and activates the new object, in one write. If this fails, the next Rekey of the old object does it.
+//! The door makes the new object Pre-Active, and without the old names. Then one write moves the names, activates the new object, and
+//! gives it a unique label that says what it replaces. So an object has one replacement, and a failed Rekey changes nothing.
 
 use super::Fields;
 use super::make::{pair_attributes, pair_fields};
 use crate::attribute::{Attributes, Setter, link};
 use crate::call::{Call, Node, ask};
 use crate::failure::{Failure, Reason, Result};
-use crate::label;
+use crate::label::{self, Labels};
+use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::object::{Home, Object, timestamp};
 use crate::spec::{LinkType, ObjectType, State, Tag};
 use crate::ttlv::Item;
@@ -23,11 +23,55 @@ const DATES: [Tag; 4] = [
     Tag::ProtectStopDate,
 ];
 
-fn replaced(old: &Object, new: &str) -> Failure {
-    Reason::WrongState.because(format!(
-        "{new} has replaced {} already: rekey that object",
-        old.id
-    ))
+fn replaced(old: &Object, new: &Object) -> Failure {
+    let why = format!(
+        "{} has replaced {} already: rekey that object",
+        new.id, old.id
+    );
+    Reason::WrongState.because(why)
+}
+
+fn replaces(old: &Object) -> String {
+    format!("{}{}", label::REPLACES, old.id)
+}
+
+/// The labels of the write that puts the new object in the place of the old one.
+fn handed_over(old: &Object, new: &Attributes) -> Labels {
+    let names = old
+        .attributes
+        .0
+        .iter()
+        .chain(&new.0)
+        .filter(|it| it.is(Tag::Name));
+    let names = Attributes::default().under(Attributes(names.cloned().collect()));
+    let mut labels = label::write_all(&names);
+    labels.insert(replaces(old), String::new());
+    labels
+}
+
+/// Checks beforehand, so that the write for a public key cannot fail after the one for its private key.
+fn check_room(old: &Object, new: &Attributes) -> Result<()> {
+    let mut labels = label::write_all(new);
+    // Stands for the link to the other half.
+    labels.extend([label::write(
+        &new.next(link(LinkType::PublicKey, &"0".repeat(36))),
+    )]);
+    labels.extend(handed_over(old, new));
+    let bytes: usize = labels
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum();
+    if labels.len() > LABELS_MAX || bytes > LABEL_BYTES_MAX {
+        return Err(Reason::Limit.because(
+            "the new object would have too many attributes: delete some of the old one's",
+        ));
+    }
+    Ok(())
+}
+
+fn public_id(private: &Object) -> Result<&str> {
+    let id = private.attributes.linked(LinkType::PublicKey);
+    id.ok_or_else(|| Reason::NotFound.because("the private key needs a Link to its public key"))
 }
 
 impl<N: Node> Call<'_, N> {
@@ -36,48 +80,47 @@ impl<N: Node> Call<'_, N> {
         let asked = Attributes::of(payload)?.for_new_object()?;
         let mut attributes = self.inherited(&old, ObjectType::SymmetricKey, payload, asked)?;
         let begins = attributes.take(Tag::ActivationDate);
-        let id = if let Some(new) = self.unfinished(&[&old]).await? {
-            new.id
-        } else {
-            let id = self.make_symmetric(attributes).await?;
-            self.or_discard(self.claim(&old, &id).await, &[&id]).await?;
-            id
-        };
-        self.finish(&old, &id, begins).await?;
+        if let Some(new) = self.labelled(replaces(&old)).await? {
+            return Err(replaced(&old, &new));
+        }
+        check_room(&old, &attributes)?;
+        let id = self.make_symmetric(attributes).await?;
+        self.or_discard(self.replace(&old, &id, begins).await, &[&id])
+            .await?;
         Ok(vec![Tag::UniqueIdentifier.text(&id)])
     }
 
     pub(super) async fn rekey_key_pair(&self, payload: Item<'_>) -> Fields {
-        let public_of = |private: &Object| {
-            let id = private
-                .attributes
-                .linked(LinkType::PublicKey)
-                .map(str::to_owned);
-            id.ok_or_else(|| {
-                Reason::NotFound.because("the private key needs a Link to its public key")
-            })
-        };
         let id = self.id_in(payload, Tag::PrivateKeyUniqueIdentifier)?;
         let (private, [one, other]) = (self.object(&id).await?, pair_attributes(payload)?);
         let first = self.inherited(&private, ObjectType::PrivateKey, payload, one)?;
-        let public = self.object(&public_of(&private)?).await?;
+        let public = self.object(public_id(&private)?).await?;
         let mut pair = [
             first,
             self.inherited(&public, ObjectType::PublicKey, payload, other)?,
         ];
         let begins = pair.each_mut().map(|it| it.take(Tag::ActivationDate));
-        let ids = if let Some(new) = self.unfinished(&[&private, &public]).await? {
-            [new.id.clone(), public_of(&new)?]
-        } else {
-            let ids = self.make_pair(pair).await?;
-            let claimed = self.claim(&private, &ids[0]).await;
-            self.or_discard(claimed, &[&ids[0], &ids[1]]).await?;
-            ids
-        };
-        self.finish(&private, &ids[0], begins[0]).await?;
-        self.finish(&public, &ids[1], begins[1]).await?;
-        // The pair is replaced, also if the old public key has no room for its link.
-        drop(self.claim(&public, &ids[1]).await);
+        if let Some(new) = self.labelled(replaces(&private)).await? {
+            // An earlier Rekey may have stopped between its two writes. The public key then begins with its private key.
+            if self.labelled(replaces(&public)).await?.is_none() {
+                let begins = new.attributes.number(Tag::ActivationDate);
+                self.replace(&public, public_id(&new)?, begins).await?;
+            }
+            return Err(replaced(&private, &new));
+        }
+        check_room(&private, &pair[0]).and(check_room(&public, &pair[1]))?;
+        let ids = self.make_pair(pair).await?;
+        let replaced = self.replace(&private, &ids[0], begins[0]).await;
+        self.or_discard(replaced, &[&ids[0], &ids[1]]).await?;
+        self.replace(&public, &ids[1], begins[1])
+            .await
+            .map_err(|it| {
+                let why = format!(
+                    "{}. {} has replaced only the private key: send the request again",
+                    it.message, ids[0]
+                );
+                it.reason.because(why)
+            })?;
         Ok(pair_fields(&ids))
     }
 
@@ -113,6 +156,10 @@ impl<N: Node> Call<'_, N> {
             new.put(Tag::UsageLimits.around(fresh.map(|it| it.copy_as(it.tag()))));
         }
         let now = self.node.now();
+        // An imported object may lack its date.
+        if old.state != State::PreActive && new.get(Tag::ActivationDate).is_none() {
+            new.put(Tag::ActivationDate.number(now));
+        }
         // Otherwise the new object would be useless from its start.
         new.0.retain(|it| {
             let ends = it.is(Tag::DeactivationDate) || it.is(Tag::ProtectStopDate);
@@ -140,74 +187,30 @@ impl<N: Node> Call<'_, N> {
         Ok(new.under(asked))
     }
 
-    /// The replacement of the first old object, if an earlier Rekey has not moved all names.
-    async fn unfinished(&self, old: &[&Object]) -> Result<Option<Object>> {
-        let Some(id) = old[0].attributes.linked(LinkType::Replacement) else {
-            return Ok(None);
+    async fn replace(&self, old: &Object, new: &str, begins: Option<i64>) -> Result<()> {
+        let new = self.object(new).await?;
+        let (Home::DataKey { id: from, .. }, Home::DataKey { id, .. }) = (&old.home, &new.home)
+        else {
+            return Err(Reason::WrongType
+                .because("the Link to the public key leads to a key that is not extractable"));
         };
-        let has_names = old.iter().any(|it| it.attributes.names().next().is_some());
-        match self.find(id).await? {
-            Some(new)
-                if !has_names || new.attributes.linked(LinkType::Replaced) != Some(&old[0].id) =>
-            {
-                Err(replaced(old[0], id))
+        let begins = begins.filter(|_| new.state == State::PreActive);
+        let written = ask!(self.keys.change_data_key(ChangeDataKeyRequest {
+            data_key_id: id.clone(),
+            set: handed_over(old, &new.attributes),
+            take_from: from.clone(),
+            state: begins.map_or(0, |_| KeyState::Active.into()),
+            time: begins.filter(|it| *it > self.node.now()).map(timestamp),
+        }));
+        if let Err(status) = written {
+            match self.labelled(replaces(old)).await? {
+                None => return Err(status.into()),
+                Some(winner) if winner.id != new.id => return Err(replaced(old, &winner)),
+                Some(_) => {}
             }
-            new => Ok(new),
         }
-    }
-
-    /// Links the old object to the new one, unless another client was faster. A link to a destroyed object is overwritten.
-    async fn claim(&self, old: &Object, new: &str) -> Result<()> {
-        let known = old.attributes.linked(LinkType::Replacement);
-        let write = |now: Object| async move {
-            let mut attribute = now.attributes.next(link(LinkType::Replacement, new));
-            if let Some(id) = now.attributes.linked(LinkType::Replacement) {
-                let stale = link(LinkType::Replacement, known.unwrap_or_default());
-                let stale = now
-                    .attributes
-                    .0
-                    .iter()
-                    .find(|it| it.value.bytes() == stale.bytes());
-                attribute.index = stale.ok_or_else(|| replaced(old, id))?.index;
-            }
-            self.relabel(&now, [label::write(&attribute)].into(), Vec::new())
-                .await
-        };
-        self.change(&old.id, write).await
-    }
-
-    /// One write, so that Locate always finds one of the two objects by its name, and never one that is not ready.
-    async fn finish(&self, old: &Object, new: &str, begins: Option<i64>) -> Result<()> {
-        let write = |new: Object| async move {
-            let (Home::DataKey { id: from, .. }, Home::DataKey { id, revision }) =
-                (&old.home, &new.home)
-            else {
-                return Err(replaced(old, &new.id));
-            };
-            let names = old
-                .attributes
-                .0
-                .iter()
-                .chain(&new.attributes.0)
-                .filter(|it| it.is(Tag::Name));
-            let names = Attributes::default().under(Attributes(names.cloned().collect()));
-            let begins = begins.filter(|_| new.state == State::PreActive);
-            ask!(self.keys.change_data_key(ChangeDataKeyRequest {
-                data_key_id: id.clone(),
-                expected_revision: *revision,
-                set: label::write_all(&names),
-                take_from: from.clone(),
-                state: begins.map_or(0, |_| KeyState::Active.into()),
-                time: begins.filter(|it| *it > self.node.now()).map(timestamp),
-            }))?;
-            Ok(())
-        };
-        self.change(new, write).await.map_err(|it| {
-            let why = format!(
-                "{}. The new object {new} lacks its names or its state: send the request again",
-                it.message
-            );
-            it.reason.because(why)
-        })
+        // The object is replaced, also if it has no room for its link.
+        drop(self.add_link(&old.id, LinkType::Replacement, &new.id).await);
+        Ok(())
     }
 }
