@@ -86,18 +86,12 @@ impl<N: Node> Call<'_, N> {
         iv
     }
 
-    pub(super) async fn seal(&self, cipher: Cipher<'_>, input: Input<'_>) -> Result<Secret> {
-        let (
-            Cipher {
-                object,
-                parameters,
-                usage,
-                mode,
-            },
-            key,
-        ) = (cipher, cipher.object.id.clone());
+    pub(super) async fn encrypt_by(&self, cipher: Cipher<'_>, input: Input<'_>) -> Result<Secret> {
+        let (object, parameters, mode) = (cipher.object, cipher.parameters, cipher.mode);
         if !object.is_key() {
-            let key = self.open_for(object, usage, input.data.len()).await?;
+            let key = self
+                .open_for(object, cipher.usage, input.data.len())
+                .await?;
             let by_rsa = || asymmetric::encrypt(parameters, &key, input.data);
             return match mode {
                 Some(mode) => symmetric::encrypt(mode, parameters, &key, input),
@@ -109,7 +103,7 @@ impl<N: Node> Call<'_, N> {
                 "P Source works only with the Public Key object: use that object",
             ));
         }
-        let plaintext = input.data.to_vec();
+        let (key, plaintext) = (object.id.clone(), input.data.to_vec());
         Ok(Zeroizing::new(match mode {
             Some(_) => {
                 ask!(self.crypto.encrypt(EncryptRequest {
@@ -129,25 +123,19 @@ impl<N: Node> Call<'_, N> {
         }))
     }
 
-    pub(super) async fn unseal(&self, cipher: Cipher<'_>, input: Input<'_>) -> Result<Secret> {
-        let (
-            Cipher {
-                object,
-                parameters,
-                usage,
-                mode,
-            },
-            key,
-        ) = (cipher, cipher.object.id.clone());
+    pub(super) async fn decrypt_by(&self, cipher: Cipher<'_>, input: Input<'_>) -> Result<Secret> {
+        let (object, parameters, mode) = (cipher.object, cipher.parameters, cipher.mode);
         if !object.is_key() {
-            let key = self.open_for(object, usage, input.data.len()).await?;
+            let key = self
+                .open_for(object, cipher.usage, input.data.len())
+                .await?;
             let by_rsa = || asymmetric::decrypt(parameters, &key, input.data);
             return match mode {
                 Some(mode) => symmetric::decrypt(mode, parameters, &key, input),
                 None => self.node.compute(by_rsa).await?,
             };
         }
-        let ciphertext = input.data.to_vec();
+        let (key, ciphertext) = (object.id.clone(), input.data.to_vec());
         Ok(Zeroizing::new(if mode.is_some() {
             ask!(self.crypto.decrypt(DecryptRequest {
                 key,
@@ -186,11 +174,11 @@ impl<N: Node> Call<'_, N> {
             aad: payload.bytes_of(Tag::AuthenticatedEncryptionAdditionalData),
             data: payload.need(Tag::Data)?.bytes(),
         };
-        let sealed = self.seal(cipher, input).await?;
+        let encrypted = self.encrypt_by(cipher, input).await?;
         // Before KMIP 1.4, the tag is the end of the data.
         let has_tag = cipher.mode == Some(Mode::Gcm)
             && self.version.has(Tag::AuthenticatedEncryptionTag as u32);
-        let (data, tag) = sealed.split_at(sealed.len() - if has_tag { TAG_BYTES } else { 0 });
+        let (data, tag) = encrypted.split_at(encrypted.len() - if has_tag { TAG_BYTES } else { 0 });
         let more = [
             (Tag::IvCounterNonce, &drawn[..]),
             (Tag::AuthenticatedEncryptionTag, tag),
@@ -223,7 +211,7 @@ impl<N: Node> Call<'_, N> {
         };
         Ok(vec![
             object.write_id(),
-            Tag::Data.bytes(&self.unseal(cipher, input).await?),
+            Tag::Data.bytes(&self.decrypt_by(cipher, input).await?),
         ])
     }
 }

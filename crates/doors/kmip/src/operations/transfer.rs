@@ -157,7 +157,7 @@ impl<N: Node> Call<'_, N> {
             data: value.get(Tag::KeyMaterial).unwrap_or(value).bytes(),
         };
         let clear = self
-            .unseal(Cipher::new(&key, information, Usage::UnwrapKey)?, input)
+            .decrypt_by(Cipher::new(&key, information, Usage::UnwrapKey)?, input)
             .await?;
         if encoding == Encoding::None {
             return key_block::read(
@@ -254,7 +254,7 @@ impl<N: Node> Call<'_, N> {
             },
         );
         let wrapped = self
-            .seal(
+            .encrypt_by(
                 cipher,
                 Input {
                     iv: &iv,
