@@ -1,0 +1,252 @@
+//! Follows the life of each key through the log, and notes what breaks its rules.
+
+use crate::limits::ROTATION_GRACE_MS;
+use crate::population::protects;
+use crate::report::Exceptions;
+use crate::scope::{Scope, Side};
+use crate::words::{self, DAY_MS};
+use conclave_proto::store::v1::AuditRecord;
+use std::collections::BTreeMap;
+
+const ACTIVE: &str = "ACTIVE";
+const DESTROYED: &str = "DESTROYED";
+
+#[derive(Default)]
+pub(crate) struct Keys {
+    pub(crate) all: BTreeMap<String, Key>,
+    pub(crate) late: Exceptions,
+    /// Uses that protected data with a key or a version that was not ACTIVE, and any use of a destroyed one.
+    pub(crate) misused: Exceptions,
+    pub(crate) protecting_uses: u64,
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct Key {
+    pub(crate) created_by: u64,
+    pub(crate) is_in_hsm: bool,
+    pub(crate) is_exportable: bool,
+    /// Whether the key had material at some time of the period.
+    pub(crate) is_of_period: bool,
+    /// The state of the key as a whole, and of each version that has changed. 0 stands for the key.
+    states: BTreeMap<u32, String>,
+    /// The present one is the last. A restore can take the later ones back.
+    plans: Vec<Plan>,
+    pub(crate) is_lent: bool,
+    /// Since when the key has had its present state, period and primary version.
+    since_ms: u64,
+    /// Whether the key was ACTIVE without a rotation period at some time of the period.
+    pub(crate) has_lacked_period: bool,
+}
+
+/// What decides when a key is due.
+#[derive(Clone, Copy, Default)]
+struct Plan {
+    /// The record that has brought this plan.
+    record: u64,
+    primary: u32,
+    rotated_ms: u64,
+    /// 0 if there is none.
+    period_ms: u64,
+}
+
+impl Keys {
+    /// Takes an allowed record that is no use.
+    pub(crate) fn change(&mut self, record: &AuditRecord, scope: &Scope) {
+        let (now, side) = (record.time_ms, scope.side(record.time_ms));
+        if let Some(new) = &record.created_key {
+            let key = Key {
+                created_by: record.sequence,
+                is_in_hsm: new.protection == "HSM",
+                is_exportable: new.exportable,
+                is_of_period: side != Side::After,
+                states: BTreeMap::new(),
+                plans: vec![Plan {
+                    record: record.sequence,
+                    primary: 1,
+                    rotated_ms: now,
+                    period_ms: new.rotation_period_ms,
+                }],
+                is_lent: record.detail.ends_with("origin lent"),
+                since_ms: now,
+                has_lacked_period: false,
+            };
+            self.all.insert(record.key.clone(), key);
+            return;
+        }
+        let Some(key) = self.all.get_mut(&record.key) else {
+            return;
+        };
+        let step = record
+            .detail
+            .split(',')
+            .next()
+            .and_then(|it| it.split_once(" -> "));
+        let old = key.plan();
+        match (record.operation.as_str(), step) {
+            ("RotateKey" | "ImportKey", _) if record.version > old.primary => {
+                key.settle(&record.key, now, scope, &mut self.late);
+                key.plans.push(Plan {
+                    record: record.sequence,
+                    primary: record.version,
+                    rotated_ms: now,
+                    ..old
+                });
+            }
+            ("SetKeyRotation", _) => {
+                let new = Plan {
+                    record: record.sequence,
+                    period_ms: period_ms(&record.detail).unwrap_or(0),
+                    ..old
+                };
+                // Otherwise a new period every hour would hide an overdue key.
+                if ![old, new]
+                    .iter()
+                    .all(|it| it.due().is_some_and(|due| due <= now))
+                {
+                    key.settle(&record.key, now, scope, &mut self.late);
+                }
+                key.plans.push(new);
+            }
+            (_, Some((from, to))) => {
+                if record.version == 0 {
+                    // Only this record tells that the key did not begin ACTIVE.
+                    key.has_lacked_period &= from != "PRE_ACTIVE";
+                    key.states.insert(0, from.to_owned());
+                    key.settle(&record.key, now, scope, &mut self.late);
+                    key.is_of_period &= to != DESTROYED || side != Side::Before;
+                }
+                key.states.insert(record.version, to.to_owned());
+            }
+            (_, None) => {}
+        }
+    }
+
+    /// Takes an allowed use of the period.
+    pub(crate) fn check_use(&mut self, record: &AuditRecord) {
+        let first = (&record.key, record.version, protects(&record.operation));
+        for (name, version, protects) in [
+            first,
+            (&record.destination_key, record.destination_version, true),
+        ] {
+            if name.is_empty() {
+                continue;
+            }
+            self.protecting_uses += u64::from(protects);
+            let Some(key) = self.all.get(name) else {
+                self.misused.add(record.sequence, || {
+                    format!(
+                        "{} used {name}, and no record shows its creation",
+                        record.operation
+                    )
+                });
+                continue;
+            };
+            let is_wrong = |it: &&String| {
+                if protects {
+                    *it != ACTIVE
+                } else {
+                    *it == DESTROYED
+                }
+            };
+            if let Some(state) = [0, version]
+                .iter()
+                .filter_map(|it| key.states.get(it))
+                .find(is_wrong)
+            {
+                self.misused.add(record.sequence, || {
+                    format!(
+                        "{} used {name} v{version} while it was {state}",
+                        record.operation
+                    )
+                });
+            }
+        }
+    }
+
+    /// Recorded time was set back to `now`. Like the cluster, gives this time to all that lies in the future.
+    pub(crate) fn correct(&mut self, now: u64, scope: &Scope) {
+        for key in self.all.values_mut().filter(|it| it.since_ms > now) {
+            key.since_ms = now;
+            key.is_of_period |= scope.side(now) != Side::After;
+            key.plans
+                .iter_mut()
+                .for_each(|it| it.rotated_ms = it.rotated_ms.min(now));
+        }
+    }
+
+    /// A restore keeps all records. But from record `first` on, it loses new keys, new versions and new periods.
+    pub(crate) fn restore(&mut self, first: u64, now: u64, scope: &Scope) {
+        for (name, key) in self
+            .all
+            .iter_mut()
+            .filter(|(_, it)| it.plan().record >= first)
+        {
+            key.settle(name, now, scope, &mut self.late);
+            key.plans.retain(|it| it.record < first);
+            if key.plans.is_empty() {
+                key.states.insert(0, DESTROYED.to_owned());
+                key.is_of_period &= scope.side(now) != Side::Before;
+            }
+        }
+    }
+
+    /// Judges the time after each key's last change.
+    pub(crate) fn finish(&mut self, end_ms: u64, scope: &Scope) {
+        for (name, key) in &mut self.all {
+            key.settle(name, end_ms, scope, &mut self.late);
+        }
+    }
+}
+
+impl Plan {
+    fn due(self) -> Option<u64> {
+        (self.period_ms > 0).then(|| self.rotated_ms.saturating_add(self.period_ms))
+    }
+}
+
+impl Key {
+    fn plan(&self) -> Plan {
+        self.plans.last().copied().unwrap_or_default()
+    }
+
+    /// Judges the time from the last change until `now`, as far as it lies in the period.
+    fn settle(&mut self, name: &str, now: u64, scope: &Scope, late: &mut Exceptions) {
+        let (since, end) = (
+            std::mem::replace(&mut self.since_ms, now),
+            now.min(scope.until_ms),
+        );
+        if self.states.get(&0).is_some_and(|it| it != ACTIVE)
+            || since >= scope.until_ms
+            || end < scope.from_ms
+        {
+            return;
+        }
+        let plan = self.plan();
+        let Some(due) = plan.due() else {
+            self.has_lacked_period = true;
+            return;
+        };
+        // A key that is resumed, or gets a shorter period, is due only from then on.
+        if end > due.max(since).saturating_add(ROTATION_GRACE_MS) {
+            late.add(plan.record, || {
+                let (version, by) = (plan.primary, words::length(end - due));
+                format!(
+                    "{name} v{version} was due on {}, and stayed the primary version for {by} more",
+                    words::day(due)
+                )
+            });
+        }
+    }
+}
+
+/// Reads `every 90d`.
+fn period_ms(detail: &str) -> Option<u64> {
+    let text = detail.strip_prefix("every ")?;
+    let units = [("ms", 1), ("s", 1_000), ("h", 3_600_000), ("d", DAY_MS)];
+    units.into_iter().find_map(|(unit, unit_ms)| {
+        text.strip_suffix(unit)?
+            .parse::<u64>()
+            .ok()?
+            .checked_mul(unit_ms)
+    })
+}

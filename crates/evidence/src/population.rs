@@ -1,0 +1,140 @@
+//! [`Population`]: the kinds of records from which an auditor draws samples.
+
+use crate::limits::SAMPLE_MAX;
+use crate::scope::Scope;
+use conclave_proto::store::v1::{AuditRecord, Outcome};
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
+
+/// Each record of the period belongs to exactly one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Population {
+    Keys,
+    Rotations,
+    States,
+    Destructions,
+    Exports,
+    Custody,
+    Access,
+    Approvals,
+    Backups,
+    Uses,
+    Refusals,
+    Others,
+}
+
+/// The records of one population, while they pass.
+#[derive(Default)]
+pub(crate) struct Drawing {
+    pub(crate) count: u64,
+    /// The records with the lowest lots so far.
+    pub(crate) drawn: BTreeMap<[u8; 32], AuditRecord>,
+}
+
+impl Population {
+    #[rustfmt::skip]
+    pub const ALL: [(Self, &str); 12] = [
+        (Self::Keys, "keys"), (Self::Rotations, "rotations"), (Self::States, "states"), (Self::Destructions, "destructions"),
+        (Self::Exports, "exports"), (Self::Custody, "custody"), (Self::Access, "access"), (Self::Approvals, "approvals"),
+        (Self::Backups, "backups"), (Self::Uses, "uses"), (Self::Refusals, "refusals"), (Self::Others, "others"),
+    ];
+
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].1
+    }
+
+    pub fn of(record: &AuditRecord) -> Self {
+        if record.outcome() != Outcome::Allowed {
+            return if record.statement.is_empty() {
+                Self::Refusals
+            } else {
+                Self::Approvals
+            };
+        }
+        match record.operation.as_str() {
+            it if protects(it) => Self::Uses,
+            "Decrypt" | "ReEncrypt" | "GenerateRandom" | "VerifyMac" | "Verify"
+            | "DecryptDataKey" | "AsymmetricDecrypt" | "Decapsulate" | "DeriveSharedSecret"
+            | "DecryptForeign" => Self::Uses,
+            "CreateKey" | "ImportKey" => Self::Keys,
+            "RotateKey" | "SetKeyRotation" => Self::Rotations,
+            "ActivateKey"
+            | "SuspendKey"
+            | "ResumeKey"
+            | "DisableKey"
+            | "EnableKey"
+            | "DeactivateKey"
+            | "MarkKeyCompromised"
+            | "MarkDataKeyCompromised" => Self::States,
+            "ScheduleKeyDestruction"
+            | "CancelKeyDestruction"
+            | "DestroyKey"
+            | "RemoveKeyMaterial"
+            | "EraseKeyMaterial"
+            | "DeleteDataKey" => Self::Destructions,
+            "ExportKey" => Self::Exports,
+            "InitCustody"
+            | "JoinCustody"
+            | "ConfirmShare"
+            | "SubmitShare"
+            | "Unseal"
+            | "ResumeUnsealed"
+            | "CancelUnseal"
+            | "Seal"
+            | "ProposeHandover"
+            | "ApproveHandover"
+            | "DrawHandover"
+            | "CompleteHandover"
+            | "AbandonHandover"
+            | "DeclareCustodianLost"
+            | "DiscardShare" => Self::Custody,
+            "ChangeRules" | "RefreshIssuer" | "InvitePasskey" | "AddPasskey" | "RenewPasskey"
+            | "RevokePasskeys" => Self::Access,
+            "Approve" | "WithdrawProposal" | "PermitExport" => Self::Approvals,
+            "TakeBackup" | "ConfirmBackup" | "RestoreCluster" => Self::Backups,
+            _ => Self::Others,
+        }
+    }
+}
+
+/// Whether a use protects new data with its first key.
+pub(crate) fn protects(operation: &str) -> bool {
+    matches!(
+        operation,
+        "Encrypt"
+            | "GenerateDataKey"
+            | "GenerateDataKeyPair"
+            | "RegisterDataKey"
+            | "GenerateMac"
+            | "Sign"
+            | "AsymmetricEncrypt"
+    )
+}
+
+impl Drawing {
+    /// A record's lot is the SHA-256 of the seed and its number. So any program can repeat the draw.
+    pub(crate) fn push(&mut self, record: &AuditRecord, scope: &Scope) {
+        self.count += 1;
+        if scope.sample == 0 {
+            return;
+        }
+        let lot: [u8; 32] = Sha256::new()
+            .chain_update(scope.seed.to_be_bytes())
+            .chain_update(record.sequence.to_be_bytes())
+            .finalize()
+            .into();
+        if self.drawn.len() >= scope.sample.min(SAMPLE_MAX).into() {
+            if self
+                .drawn
+                .last_key_value()
+                .is_some_and(|(highest, _)| *highest < lot)
+            {
+                return;
+            }
+            self.drawn.pop_last();
+        }
+        self.drawn.insert(lot, record.clone());
+    }
+}
