@@ -80,6 +80,7 @@ test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	python3 -m unittest discover --quiet benches/versus
 	crates/client/python/tests/run
 	crates/doors/tests/run
+	crates/doors/console/tests/run
 	"$$(dirname "$$(cluster/dev/prerequisites.sh tool kubernetes-validate)")/python" cluster/kubernetes/test.py $(CARGO_TARGET_DIR)/release
 	cluster/debian/test.sh $(CARGO_TARGET_DIR)/release
 	python3 -m unittest discover --quiet cluster/monitoring/tests

@@ -55,11 +55,16 @@ impl Token {
     }
 
     pub fn sign_on_page(&self, statement: &str, host: &str) -> ApprovalSignature {
-        let challenge = URL_SAFE_NO_PAD.encode(sha256(statement.as_bytes()));
+        self.answer(&sha256(statement.as_bytes()), host, host)
+    }
+
+    /// Signs as a passkey of `domain` does on a page of `host`.
+    pub fn answer(&self, challenge: &[u8], host: &str, domain: &str) -> ApprovalSignature {
+        let challenge = URL_SAFE_NO_PAD.encode(challenge);
         let client = format!(
             r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"https://{host}","crossOrigin":false}}"#
         );
-        let authenticator_data = [&sha256(host.as_bytes())[..], &[5, 0, 0, 0, 1]].concat();
+        let authenticator_data = [&sha256(domain.as_bytes())[..], &[5, 0, 0, 0, 1]].concat();
         let assertion = self
             .0
             .sign(&[&authenticator_data[..], &sha256(client.as_bytes())].concat())

@@ -45,6 +45,14 @@ kmip_address() {
     printf '127.0.0.1:750%s' "$1"
 }
 
+console_address() {
+    printf '127.0.0.1:760%s' "$1"
+}
+
+console_url() {
+    printf 'https://node%s.conclave.localhost:760%s' "$1" "$1"
+}
+
 metrics_address() {
     printf '127.0.0.1:740%s' "$1"
 }

@@ -72,8 +72,18 @@ issue() {
     mv "$dir/$name.pem.new" "$dir/$name.pem"
 }
 
+# Signed by itself and no authority, so a browser that trusts it trusts nothing else.
+make_console() {
+    is_good console && return
+    make_key "$dir/console.key"
+    openssl req -x509 -new -sha256 -key "$dir/console.key" -days "$days" -out "$dir/console.pem" \
+        -subj '/CN=Conclave development console' -addext 'basicConstraints=critical,CA:FALSE' \
+        -addext 'subjectAltName=DNS:*.conclave.localhost'
+}
+
 mkdir -p "$dir"
 make_authority
+make_console
 for node in "${nodes[@]}"; do
     issue "node$node" "URI:$cluster/node/$node,DNS:localhost,IP:127.0.0.1" 'serverAuth,clientAuth'
 done

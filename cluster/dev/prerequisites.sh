@@ -9,6 +9,7 @@
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
 #   prerequisites.sh clients           prints the folder with the clients of the doors, and installs them if needed
+#   prerequisites.sh browser           prints the folder with the modules for the tests of the console, and installs them if needed
 set -euo pipefail
 shopt -s nullglob
 
@@ -81,6 +82,20 @@ make_venv() {
     touch "$venv/complete"
 }
 
+# Sets `modules`. Like a virtual environment, they lie beside cargo's output.
+make_modules() {
+    local list folder
+    list=$(dirname "$0")/../../crates/doors/console/tests/package.json
+    folder=${CARGO_TARGET_DIR:-$HOME/.cache/conclave/target}/node-$(cksum <"$list" | cut -d' ' -f1)
+    modules=$folder/node_modules
+    [[ -e $folder/complete ]] && return
+    node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || fail "the tests of the console need Node.js 20 or newer"
+    echo "conclave: npm will now install what the tests of the console need, into $folder" >&2
+    install -D -m 644 "$list" "$folder/package.json"
+    npm install --prefix "$folder" --ignore-scripts --no-audit --no-fund >&2 </dev/null || fail "npm could not install $list"
+    touch "$folder/complete"
+}
+
 # cargo_tool NAME VERSION [OPTION…]: compiling takes some minutes, once on each machine.
 cargo_tool() {
     if [[ $("$tools/bin/$1" --version 2>/dev/null || true) != "$1 $2" ]]; then
@@ -125,6 +140,11 @@ find_missing() {
         [[ -e /usr/lib/mysql/plugin/hashicorp_key_management.so ]] || packages+=(mariadb-server mariadb-plugin-hashicorp-key-management)
         [[ -x /usr/sbin/nginx ]] || packages+=(nginx-light)
         has jarsigner || packages+=(default-jdk-headless)
+    fi
+    if [[ $purpose == test ]]; then
+        has chromium || packages+=(chromium)
+        has certutil || packages+=(libnss3-tools)
+        has npm || packages+=(nodejs npm)
     fi
     has_compiler || packages+=(g++)
     has make || packages+=(make)
@@ -222,7 +242,12 @@ clients)
     echo "$venv/bin"
     exit
     ;;
-*) fail "usage: $0 up|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients" ;;
+browser)
+    make_modules
+    echo "$modules"
+    exit
+    ;;
+*) fail "usage: $0 up|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients|browser" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
@@ -232,4 +257,5 @@ find_missing
 if [[ $purpose == test ]]; then
     make_venv client/python/tests
     make_venv doors/tests
+    make_modules
 fi

@@ -69,6 +69,8 @@ write_config() {
         printf '\n[log]\nformat = "text"\nlevel = "info"\n'
         printf '\n[web]\nlisten = "%s"\ndoors = ["aws", "xks", "vault"]\n' "$(web_address "$node")"
         printf '\n[kmip]\nlisten = "%s"\nallow_tls_1_2 = true\n' "$(kmip_address "$node")"
+        printf '\n[console]\nlisten = "%s"\ndomain = "conclave.localhost"\n' "$(console_address "$node")"
+        printf 'cert = "../pki/console.pem"\nkey = "../pki/console.key"\n'
         printf '\n[metrics]\nlisten = "%s"\n' "$(metrics_address "$node")"
         key=../pki/node$node.key
         [[ $hsm != pkcs11 ]] || key=hsm:node$node
@@ -112,6 +114,7 @@ write_env() {
         printf 'export CONCLAVE_ENDPOINTS=%s\n' "$(quote "$(all_endpoints)")"
         printf 'export CONCLAVE_WEB=%s\n' "$(quote "$(all_endpoints web_address)")"
         printf 'export CONCLAVE_KMIP=%s\n' "$(quote "$(all_endpoints kmip_address)")"
+        printf 'export CONCLAVE_CONSOLE=%s\n' "$(quote "$(all_endpoints console_url)")"
         printf 'export CONCLAVE_METRICS=%s\n' "$(quote "$(all_endpoints metrics_address)")"
         printf 'export CONCLAVE_CA=%s\n' "$(quote "$pki_dir/ca.pem")"
         printf 'export CONCLAVE_CERT=%s\n' "$(quote "$pki_dir/admin.pem")"
@@ -174,6 +177,7 @@ start_node() {
     check_port "$node" "$(peer_address "$node")"
     check_port "$node" "$(web_address "$node")"
     check_port "$node" "$(kmip_address "$node")"
+    check_port "$node" "$(console_address "$node")"
     check_port "$node" "$(metrics_address "$node")"
     [[ $hsm != pkcs11 ]] || export SOFTHSM2_CONF=$dir/softhsm2.conf
     if [[ -z $(ls -A "$dir/data" 2>/dev/null) ]]; then
@@ -381,6 +385,7 @@ The cluster is up. Try next, in a shell of your own:
   echo hello | conclave encrypt $demo_key > hello.enc
   CONCLAVE_ENDPOINTS=$(api_address 3) conclave decrypt < hello.enc
   conclave audit list
+  conclave console enrol                          # for the browser: see docs/console.md
   kill -9 "\$(cat cluster/dev/run/node1/pid)"     # the others go on; make up brings it back
 
 make status, make down (keeps the data), make clean (deletes it). Logs: cluster/dev/run/node{1,2,3}/log

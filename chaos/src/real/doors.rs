@@ -129,6 +129,8 @@ pub struct WebConnection(BufReader<Io>);
 pub struct WebAnswer {
     pub status: u16,
     pub body: String,
+    /// The name and the value of the cookie that the answer sets.
+    pub cookie: Option<String>,
 }
 
 impl WebConnection {
@@ -146,17 +148,24 @@ impl WebConnection {
     pub async fn ask(&mut self, request: &str) -> Result<WebAnswer> {
         self.send(request).await?;
         let status = self.status().await?;
-        let (mut line, mut length) = (String::new(), 0);
+        let (mut line, mut length, mut cookie) = (String::new(), 0, None);
         while self.0.read_line(&mut line).await? > "\r\n".len() {
             if let Some(value) = line.strip_prefix("content-length:") {
                 length = value.trim().parse()?;
+            }
+            if let Some(value) = line.strip_prefix("set-cookie: ") {
+                cookie = value.split(';').next().map(str::to_owned);
             }
             line.clear();
         }
         let mut body = vec![0; length];
         self.0.read_exact(&mut body).await?;
         let body = String::from_utf8(body)?;
-        Ok(WebAnswer { status, body })
+        Ok(WebAnswer {
+            status,
+            body,
+            cookie,
+        })
     }
 
     /// Reads only the first line of an answer.

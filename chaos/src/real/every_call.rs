@@ -26,7 +26,10 @@ pub enum Must {
 pub type Made = (String, Must, Result<bool, Refusal>);
 
 /// Everybody may make these calls. `GenerateRandom` takes a role on any keyring.
-const OPEN: [&str; 7] = [
+const OPEN: [&str; 10] = [
+    "AccessService.InvitePasskey",
+    "AccessService.RenewPasskey",
+    "AccessService.SignOut",
     "AccessService.WhoAmI",
     "ClusterService.Level",
     "ClusterService.Members",

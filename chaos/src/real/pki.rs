@@ -13,6 +13,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// A node's certificate can also serve a console in this domain.
+pub(crate) const CONSOLE_DOMAIN: &str = "console.test";
+
 /// The files of a certificate and its private key, in PEM.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Credentials {
@@ -56,9 +59,11 @@ impl Pki {
 
     pub fn node(&self, id: u64, host: Ipv4Addr) -> Result<Credentials> {
         let mut params = named(&self.uri(&format!("node/{id}")), 2099)?;
-        params
-            .subject_alt_names
-            .push(SanType::DnsName("localhost".try_into()?));
+        for name in ["localhost".to_owned(), format!("node{id}.{CONSOLE_DOMAIN}")] {
+            params
+                .subject_alt_names
+                .push(SanType::DnsName(name.try_into()?));
+        }
         params
             .subject_alt_names
             .push(SanType::IpAddress(IpAddr::V4(host)));

@@ -214,19 +214,8 @@ impl World {
     /// Says in words who may call. Callers with the fewest rights come first, because a refused call changes nothing.
     async fn takes(&self, node: u64, call: &str, good: &Examples) -> Result<String> {
         let seen = self.call("nobody", node, call, good).await?;
-        if ["AccessService.Approve", "AccessService.WithdrawProposal"].contains(&call) {
-            ensure!(seen.contains(DENIED));
-            return Ok("a principal whom the proposal names".to_owned());
-        }
-        if call == "AccessService.RefreshIssuer" {
-            ensure!(
-                seen.contains(DENIED)
-                    && self
-                        .call("admin-of-all", node, call, good)
-                        .await?
-                        .contains(DENIED)
-            );
-            return Ok("the act `refresh` on `*`".to_owned());
+        if let Some(takes) = self.takes_no_role(node, call, good, &seen).await? {
+            return Ok(takes);
         }
         if seen.is_empty() {
             return Ok("nothing".to_owned());
@@ -267,6 +256,48 @@ impl World {
         }
         ensure!(!who.is_empty(), "nobody may call it");
         Ok(who.join(", or "))
+    }
+
+    /// For the calls that no role describes. `seen` is what somebody without a role was told.
+    async fn takes_no_role(
+        &self,
+        node: u64,
+        call: &str,
+        good: &Examples,
+        seen: &Seen,
+    ) -> Result<Option<String>> {
+        if ["AccessService.Approve", "AccessService.WithdrawProposal"].contains(&call) {
+            ensure!(seen.contains(DENIED));
+            return Ok(Some("a principal whom the proposal names".to_owned()));
+        }
+        if call == "AccessService.RefreshIssuer" {
+            ensure!(
+                seen.contains(DENIED)
+                    && self
+                        .call("admin-of-all", node, call, good)
+                        .await?
+                        .contains(DENIED)
+            );
+            return Ok(Some("the act `refresh` on `*`".to_owned()));
+        }
+        if ["AccessService.ListPasskeys", "AccessService.RevokePasskeys"].contains(&call) {
+            ensure!(
+                seen.contains(DENIED)
+                    && !self
+                        .call("admin-of-all", node, call, good)
+                        .await?
+                        .contains(DENIED)
+            );
+            let roles = if call.ends_with("ListPasskeys") {
+                "operator or admin"
+            } else {
+                "admin"
+            };
+            return Ok(Some(format!(
+                "nothing for your own passkeys; for those of others, {roles} on `*`"
+            )));
+        }
+        Ok(None)
     }
 
     /// Requests with one thing wrong each.

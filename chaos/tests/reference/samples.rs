@@ -97,7 +97,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::CertificateEnded { .. } => Ended::Certificate.into(),
         It::Ended(Ended::Certificate) => Ended::Login.into(),
         It::Ended(Ended::Login) => Ended::Credential.into(),
-        It::Ended(Ended::Credential) => LoginProblem::Expired.into(),
+        It::Ended(Ended::Credential) => Ended::Session.into(),
+        It::Ended(Ended::Session) => LoginProblem::Expired.into(),
         It::Login(LoginProblem::Expired) => LoginProblem::Audience.into(),
         It::Login(LoginProblem::Audience) => LoginProblem::Unbound("00u1a2b3c4".to_owned()).into(),
         It::Login(_) => It::NoCredential,
@@ -324,7 +325,11 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
             LoginRefusal::NoIssuer("https://login.example.com".to_owned()).into()
         }
         It::Login(LoginRefusal::NoIssuer(_)) => LoginRefusal::Twice(rule(CREDENTIAL).into()).into(),
-        It::Login(LoginRefusal::Twice(_)) => ApprovalRefusal::Expired.into(),
+        It::Login(LoginRefusal::Twice(_)) => LoginRefusal::NoCertificate.into(),
+        It::Login(LoginRefusal::NoCertificate) => {
+            LoginRefusal::NoPasskey(principal("guest")).into()
+        }
+        It::Login(LoginRefusal::NoPasskey(_)) => ApprovalRefusal::Expired.into(),
         It::Approval(it) => after_approval_refusal(it)?.into(),
     })
 }

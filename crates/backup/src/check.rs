@@ -47,14 +47,7 @@ impl Trust {
 
     /// Takes a bare checkpoint, or what `conclave audit root` prints in either format.
     pub fn read_checkpoint(&mut self, path: &Path) -> Result<(), BackupError> {
-        let text = read_text(path)?.replace('\r', "");
-        let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        let printed = text
-            .strip_prefix("size:")
-            .and_then(|it| it.split_once("\n\n"))
-            .map(|(_, it)| it);
-        let checkpoint = json["checkpoint"].as_str().or(printed).unwrap_or(&text);
-        self.add_checkpoint(&format!("{}\n", checkpoint.trim()))
+        self.add_checkpoint(&bare_checkpoint(&read_text(path)?))
             .map_err(BackupError::at(path.display()))
     }
 
@@ -72,6 +65,24 @@ impl Trust {
             found => Ok(found.is_some()),
         }
     }
+}
+
+/// Finds the checkpoint in what `conclave audit root` prints, in either format. Leaves a bare checkpoint as it is.
+pub fn bare_checkpoint(text: &str) -> String {
+    let text = text.replace('\r', "");
+    let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+    let printed = text
+        .strip_prefix("size:")
+        .and_then(|it| it.split_once("\n\n"))
+        .map(|(_, it)| it);
+    format!(
+        "{}\n",
+        json["checkpoint"]
+            .as_str()
+            .or(printed)
+            .unwrap_or(&text)
+            .trim()
+    )
 }
 
 /// A state whose audit log was read from the end of its archive to its last record.

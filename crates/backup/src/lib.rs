@@ -17,7 +17,7 @@ mod source;
 mod tiles;
 
 pub use archive::{Archive, ArchiveError, Growing};
-pub use check::{Trust, Verified};
+pub use check::{Trust, Verified, bare_checkpoint};
 pub use deposit::{Deposit, Deposited};
 pub use error::BackupError;
 pub use file::Writer;

@@ -199,6 +199,10 @@ fn of_rules(reason: &str) -> Option<&'static str> {
         "BINDING_NOT_FOUND" => {
             "ask an administrator for a `bind` rule; if you have several, choose one with --as"
         }
+        "CERTIFICATE_NEEDED" => {
+            "ask your certificate authority for a certificate in your name, and call with it"
+        }
+        "PASSKEY_NOT_FOUND" => "see the fingerprints with `conclave console passkeys`",
         "ISSUER_NOT_FOUND" => "see the issuers with `conclave access issuer list`",
         "CREDENTIAL_EXISTS" => "change the rule with `conclave access edit '*'`",
         "CREDENTIAL_INVALID" => "check the credential, and that you call the right port",

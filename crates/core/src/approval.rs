@@ -75,7 +75,7 @@ pub struct Signed {
     pub key: [u8; 32],
     /// `None` for a key in a file.
     pub touched: Option<bool>,
-    /// For a passkey: the host that served the page.
+    /// For a passkey: the host that served the page. In a proposal: [`crate::members::Member::page`].
     pub page: Option<String>,
 }
 
@@ -182,6 +182,16 @@ impl ApprovalStep {
             ),
             Self::Approve(id, _) => of("Approve", id),
             Self::Withdraw(id) => of("WithdrawProposal", id),
+        }
+    }
+}
+
+impl Proposal {
+    /// The key that the change is about.
+    pub fn key(&self) -> Option<&KeyName> {
+        match self.write.change.describe().about {
+            About::Key(name, _) => Some(name),
+            About::Alias(..) | About::DataKey(_) | About::Scope(_) => None,
         }
     }
 }

@@ -15,10 +15,13 @@ pub enum Authentication {
     Login([u8; 32]),
     /// A shared secret.
     Credential(CredentialId),
+    /// The SHA-256 of a browser's secret: of its session, or of its one-time code while it adds a passkey.
+    Console([u8; 32]),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing<'a> {
+    /// Also a session of the console, because only the holder of a certificate gets a passkey.
     Certified,
     /// An admin on `*` can give this to any name. So it counts neither for custodians nor in closed keyrings.
     LoggedIn,
@@ -36,6 +39,8 @@ pub enum Ended {
     Login,
     #[error("the credential has expired or is revoked")]
     Credential,
+    #[error("the session has ended")]
+    Session,
 }
 
 impl Authentication {
@@ -45,13 +50,14 @@ impl Authentication {
             Self::Certificate(_) => "mtls",
             Self::Login(_) => "login",
             Self::Credential(_) => "credential",
+            Self::Console(_) => "console",
         }
     }
 
     /// Identifies the proof among all proofs of its kind.
     pub fn id(&self) -> &[u8] {
         match self {
-            Self::Certificate(key) | Self::Login(key) => key,
+            Self::Certificate(key) | Self::Login(key) | Self::Console(key) => key,
             Self::Credential(id) => id.as_bytes(),
         }
     }

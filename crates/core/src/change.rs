@@ -11,6 +11,7 @@ use crate::approval::ApprovalStep;
 use crate::audit::Reach;
 use crate::backup::BackupStep;
 use crate::codec::{self, Later};
+use crate::console::ConsoleStep;
 use crate::context::Labels;
 use crate::custody::{Custody, CustodyEvent};
 use crate::data_key::{DataKeyChange, RewrapPolicy, Rewrapped};
@@ -165,6 +166,7 @@ pub enum Change {
         name: KeyName,
     },
     DataKey(Box<DataKeyChange>),
+    Console(ConsoleStep),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -335,6 +337,7 @@ impl Change {
             Self::Backup(step) => step.describe(),
             Self::Approval(step) => step.describe(),
             Self::Login(step) => step.describe(),
+            Self::Console(step) => step.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),

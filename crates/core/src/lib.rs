@@ -25,6 +25,7 @@ mod batch;
 pub mod change;
 mod codec;
 pub mod command;
+pub mod console;
 pub mod context;
 pub mod custody;
 pub mod data_key;

@@ -120,6 +120,24 @@ pub const LOGIN_LIFE_MS: u64 = 3_600_000;
 pub const LOGIN_KEPT_MS: u64 = LOGIN_LIFE_MS + 300_000;
 /// Bindings share this room.
 pub const LOGINS_MAX: usize = 200_000;
+/// Principals with a passkey or a one-time code for the console.
+pub const ACCOUNTS_MAX: usize = 10_000;
+/// A passkey works for this long after it was added or renewed.
+pub const PASSKEY_LIFE_MS: u64 = 365 * 86_400_000;
+/// How long a one-time code works.
+pub const INVITATION_LIFE_MS: u64 = 600_000;
+/// Passkeys of one principal.
+pub const PASSKEYS_MAX: usize = 8;
+/// For a passkey's id, and for its public key.
+pub const PASSKEY_PART_BYTES_MAX: usize = 512;
+pub const FINGERPRINT_BYTES_MAX: usize = 64;
+/// Sessions of one principal. One more ends the oldest.
+pub const SESSIONS_MAX: usize = 16;
+pub const SESSION_LIFE_MS: u64 = 8 * 3_600_000;
+/// How long a browser may take to sign a challenge.
+pub const CHALLENGE_LIFE_MS: u64 = 300_000;
+/// The clock of the node that made a challenge may be this far ahead of the leader's.
+pub const CHALLENGE_AHEAD_MS: u64 = 15_000;
 /// Issuers with keys.
 pub const ISSUERS_MAX: usize = 256;
 /// The keys of one issuer, without the members that Conclave does not read. An RSA key has about 420 bytes.

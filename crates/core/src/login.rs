@@ -6,6 +6,7 @@ use crate::change::{About, Descriptor};
 use crate::codec::{Later, sha256};
 use crate::ids::{Revision, TimeMs};
 use crate::limits::{KEY_SET_BYTES_MAX, RULE_BYTES_MAX};
+use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -35,7 +36,7 @@ pub struct KeySet {
     pub later: Later<()>,
 }
 
-/// Why a change of issuers, bindings or credentials was refused.
+/// Why a change of issuers, bindings, credentials or passkeys was refused.
 #[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LoginRefusal {
     #[error("no rule names the issuer {0}: add the rule `issuer {0}` first")]
@@ -44,6 +45,10 @@ pub enum LoginRefusal {
         "another rule has the same credential as `{0}`: remove the other rule in the same change"
     )]
     Twice(Box<Rule>),
+    #[error("only a certificate from your certificate authority can do this, and not a login")]
+    NoCertificate,
+    #[error("{0} has no such passkey")]
+    NoPasskey(PrincipalName),
 }
 
 impl LoginRefusal {
@@ -51,6 +56,8 @@ impl LoginRefusal {
         match self {
             Self::NoIssuer(_) => "ISSUER_NOT_FOUND",
             Self::Twice(_) => "CREDENTIAL_EXISTS",
+            Self::NoCertificate => "CERTIFICATE_NEEDED",
+            Self::NoPasskey(_) => "PASSKEY_NOT_FOUND",
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::limits::ADDRESS_BYTES_MAX;
 use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 /// What never changes about a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,23 @@ impl Member {
     pub fn is_well_formed(&self) -> bool {
         let is_name = PrincipalName::new(&self.name).is_ok() && self.name.parse::<u64>().is_err();
         is_name && is_address(&self.api) && is_address(&self.peer) && self.api != self.peer
+    }
+
+    /// The host of the API address. `None` if this is an IP address, on which passkeys do not work.
+    pub fn host(&self) -> Option<&str> {
+        let (host, _) = self.api.rsplit_once(':')?;
+        (!host.starts_with('[') && host.parse::<Ipv4Addr>().is_err()).then_some(host)
+    }
+
+    /// The host of this member's console, if passkeys are made for `domain`.
+    pub fn console_host(&self, domain: &str) -> String {
+        self.host()
+            .map_or_else(|| format!("{}.{domain}", self.name), str::to_owned)
+    }
+
+    /// Stands for this member's console in an approval.
+    pub fn page(&self) -> &str {
+        self.host().unwrap_or(&self.name)
     }
 }
 

@@ -302,6 +302,8 @@ pub enum LimitedThing {
     StatementBytes,
     Issuers,
     Logins,
+    Accounts,
+    Passkeys,
 }
 
 impl std::fmt::Display for LimitedThing {
@@ -323,6 +325,8 @@ impl std::fmt::Display for LimitedThing {
             Self::Logins => {
                 "logins under this binding in an hour: keep a certificate until it ends"
             }
+            Self::Accounts => "principals with passkeys: revoke those of people who have left",
+            Self::Passkeys => "passkeys for one principal: revoke one",
             Self::Joined => "principals who have joined as custodians",
         })
     }

@@ -31,6 +31,16 @@ pub fn fingerprint(public: &[u8]) -> String {
     format!("SHA256:{}", STANDARD_NO_PAD.encode(sha256(public)))
 }
 
+/// Whether this has the form of a passkey's `SubjectPublicKeyInfo`: P-256 or Ed25519.
+pub fn is_passkey(public: &[u8]) -> bool {
+    let has = |prefix, bytes| {
+        public
+            .strip_prefix(prefix)
+            .is_some_and(|it| it.len() == bytes)
+    };
+    has(P256_PREFIX, 65) || has(ED25519_PREFIX, 32)
+}
+
 /// Strings as SSH writes them: each after its length.
 pub fn ssh_strings(parts: &[&[u8]]) -> Vec<u8> {
     let length = |it: &[u8]| u32::try_from(it.len()).unwrap_or(u32::MAX).to_be_bytes();

@@ -78,6 +78,8 @@ pub enum CredentialKind {
     /// The certificate of an authority that we trust.
     Authority,
     RevocationList,
+    /// Our certificate for browsers.
+    Console,
 }
 
 /// Who may connect to a listener.
@@ -91,6 +93,8 @@ pub enum Audience {
     OldClients,
     /// Anybody. The listener names nobody.
     Strangers,
+    /// Like `Strangers`, but under the certificate for browsers. The listener asks for no certificate.
+    Browsers,
 }
 
 /// The node that a caller wants to reach. The connection fails if another node answers.
@@ -105,7 +109,7 @@ impl Audience {
         match identity {
             RemoteIdentity::Node(_) => self == Self::Peers,
             RemoteIdentity::Principal(_) => matches!(self, Self::Clients | Self::OldClients),
-            RemoteIdentity::Stranger(_) => self == Self::Strangers,
+            RemoteIdentity::Stranger(_) => matches!(self, Self::Strangers | Self::Browsers),
         }
     }
 }

@@ -24,10 +24,12 @@ static VALUES: &[(&str, &[u8])] = &[
     ("api_address", b"kms9:7101"),
     ("ciphertext", &[1; 120]),
     ("cluster_id", &[1; 16]),
+    ("code_hash", &[1; 32]),
     ("custodian", b"custodian-1"),
     ("custodians", b"custodian-1,custodian-2"),
     ("data_key_id", &[1; 16]),
     ("expires_at", b"filled"),
+    ("fingerprint", b"SHA256:a"),
     ("format", b"1"),
     ("generation", b"1"),
     ("goal", b"1"),
@@ -77,7 +79,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
     learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key \
     expected_revision source time after nanos with_details only_leaves origin loan vault_context life intent \
-    take_from unique_label";
+    take_from unique_label name_part everywhere";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

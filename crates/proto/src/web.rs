@@ -41,6 +41,10 @@ pub enum Proof {
     Signed(SignatureOf),
     /// The caller's certificate of TLS. `web.certificates` in the node's configuration says whom it names.
     Certificate,
+    /// The cookie of a session in the console.
+    Session(Zeroizing<String>),
+    /// The caller has no name yet, and proves one in a short body. The node limits such requests like logins.
+    Stranger,
 }
 
 pub type SignatureOf = Box<dyn FnOnce(&[u8]) -> Signature + Send>;

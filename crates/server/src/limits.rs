@@ -292,3 +292,5 @@ pub const ARCHIVED_EVENTS_PER_PAGE: usize = 32;
 pub const LOG_READERS_EACH: usize = 2;
 /// The same for all principals together.
 pub const LOG_READERS_MAX: usize = 16;
+/// The console's chart shows this many seconds.
+pub const PULSE_SECONDS: usize = 60;

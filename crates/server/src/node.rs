@@ -14,6 +14,7 @@ use crate::replica::{Reads, ReplicaSlot, Slot};
 use crate::serve;
 use crate::watch::Watch;
 use conclave_core::State;
+use conclave_core::members::Member;
 use conclave_env::{Audience, Env, Turns};
 use conclave_raft::{RaftError, Replica, ReplicaConfig};
 use std::io;
@@ -67,10 +68,7 @@ pub(crate) fn draw(env: &Env) -> u64 {
 impl Node {
     /// Starts a node. It is sealed, unless its HSM kept the KEKs. After an error, nothing is left running.
     pub async fn start(env: Env, config: Config) -> Result<Self, StartError> {
-        let (api, peer) = (
-            config.this_member().api.clone(),
-            config.this_member().peer.clone(),
-        );
+        let Member { api, peer, .. } = config.this_member().clone();
         let listen = async |address: &str, audience| {
             let incoming = env.network.listen(address, audience).await;
             incoming.map_err(|source| StartError::Listen {
@@ -85,8 +83,14 @@ impl Node {
             None => None,
         };
         let kmip = match &config.kmip {
-            Some(it) if it.allow_tls_1_2 => Some(listen(&it.listen, Audience::OldClients).await?),
-            Some(it) => Some(listen(&it.listen, Audience::Clients).await?),
+            Some(it) => Some(listen(&it.listen, it.audience()).await?),
+            None => None,
+        };
+        let console = match &config.console {
+            Some(it) => Some((
+                it.domain.clone(),
+                listen(&it.listen, Audience::Browsers).await?,
+            )),
             None => None,
         };
         let replica = Replica::start(&env, replica_config(&config, draw(&env))).await?;
@@ -113,6 +117,14 @@ impl Node {
         }
         if let Some(kmip) = kmip {
             tasks.spawn(serve::kmip(context.clone(), kmip, stopping.clone()));
+        }
+        if let Some((domain, port)) = console {
+            tasks.spawn(serve::console(
+                context.clone(),
+                domain,
+                port,
+                stopping.clone(),
+            ));
         }
         let peer_port = tokio::spawn(serve::peers(context.clone(), peers));
         jobs::spawn(&context, &stopping, &mut tasks);

@@ -22,6 +22,16 @@ unary! { AccessServiceClient<_>:
     refresh_issuer = refresh_issuer(RefreshIssuerRequest) -> Issuer;
     /// Makes a shared secret, and the rule that you must add for it.
     draw_credential = draw_credential(DrawCredentialRequest) -> DrawCredentialResponse;
+    /// Lets the caller add one passkey in the console.
+    invite_passkey = invite_passkey(InvitePasskeyRequest) -> InvitePasskeyResponse;
+    /// Lets one of the caller's passkeys work for another year.
+    renew_passkey = renew_passkey(RenewPasskeyRequest) -> RenewPasskeyResponse;
+    /// One page of passkeys.
+    list_passkeys = list_passkeys(ListPasskeysRequest) -> ListPasskeysResponse;
+    /// Removes passkeys, and ends their sessions.
+    revoke_passkeys = revoke_passkeys(RevokePasskeysRequest) -> RevokePasskeysResponse;
+    /// Ends sessions of the caller in the console.
+    sign_out = sign_out(SignOutRequest) -> SignOutResponse;
     /// The caller's principal.
     who_am_i = who_am_i(WhoAmIRequest) -> WhoAmIResponse;
 }

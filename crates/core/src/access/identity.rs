@@ -72,7 +72,7 @@ impl Rule {
         }
     }
 
-    pub(super) fn is_revocation(&self) -> bool {
+    pub(crate) fn is_revocation(&self) -> bool {
         matches!(self.identity(), Some(Identity::Revoked(_)))
     }
 }

@@ -3,6 +3,7 @@
 
 use super::{ApprovalStep, Export, ExportedTo, Proposal};
 use crate::change::Change;
+use crate::console::ConsoleStep;
 use crate::ids::{ClusterId, ProposalId, VersionNumber};
 use crate::lifecycle::Transition;
 use crate::login::LoginStep;
@@ -95,6 +96,12 @@ fn lines(change: &Change) -> Vec<String> {
         Change::Login(LoginStep::Refresh { issuer, keys }) => {
             vec![format!("trust these keys of issuer {issuer}: {keys}")]
         }
+        Change::Console(ConsoleStep::Revoke {
+            principal, passkey, ..
+        }) => vec![match passkey {
+            Some(it) => format!("revoke the passkey {it} of {principal}"),
+            None => format!("revoke all passkeys of {principal}"),
+        }],
         other => vec![other.describe().operation.to_owned()],
     }
 }

@@ -32,7 +32,7 @@ pub struct AuditRecord {
     pub attempt: u32,
     #[prost(string, tag = "6")]
     pub principal: String,
-    /// How the caller proved its name: `mtls`, `login` or `credential`. `node` for the cluster itself.
+    /// How the caller proved its name: `mtls`, `login`, `credential` or `console`. `node` for the cluster itself.
     #[prost(string, tag = "7")]
     pub authentication: String,
     #[prost(string, tag = "9")]
@@ -86,7 +86,8 @@ pub struct AuditRecord {
     /// Only for a re-encryption: a message is now bound to other additional data than before.
     #[prost(bool, tag = "27")]
     pub aad_replaced: bool,
-    /// For `mtls` and `login`: the SHA-256 of the certificate's public key. For `credential`: its id.
+    /// For `mtls` and `login`: the SHA-256 of the certificate's public key. For `credential`: its id. For `console`: the SHA-256 of
+    /// the browser's secret.
     #[prost(bytes = "vec", tag = "28")]
     pub credential_id: Vec<u8>,
     /// The key that was created or imported, or that the caller wanted to create.

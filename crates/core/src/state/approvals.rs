@@ -4,7 +4,10 @@ use super::{Place, State};
 use crate::access::{Act, Effect, Rule, Target};
 use crate::approval::{ACTS, ApprovalRefusal, Proposal, Signature, Signed};
 use crate::change::Change;
+use crate::codec::sha256;
+use crate::level::Level;
 use crate::limits::APPROVALS_MAX;
+use crate::members::Member;
 use crate::names::PrincipalName;
 use std::collections::BTreeSet;
 
@@ -113,16 +116,62 @@ impl State {
     }
 
     pub(super) fn is_met(&self, rule: &Rule, proposal: &Proposal) -> bool {
+        // A hostile node could show another act on its page. So the pages of one node are not enough.
+        self.has_signers(rule, proposal, |pages| {
+            pages.len() > 1 || pages.contains(&None)
+        })
+    }
+
+    /// Whether enough people have signed for some rule, but all on the pages of one node.
+    pub fn needs_another_page(&self, proposal: &Proposal) -> bool {
+        self.unmet(proposal)
+            .any(|it| self.has_signers(it, proposal, |_| true))
+    }
+
+    fn has_signers(
+        &self,
+        rule: &Rule,
+        proposal: &Proposal,
+        are_enough: impl Fn(BTreeSet<&Option<String>>) -> bool,
+    ) -> bool {
         self.panels(rule, Some(&proposal.requester))
             .any(|(people, needed)| {
                 let valid = proposal.approvals.iter().filter(|(who, signed)| {
                     people.contains(&who) && self.is_enrolled(who, signed, rule)
                 });
-                let (signers, pages): (BTreeSet<_>, BTreeSet<_>) =
+                let (signers, pages): (BTreeSet<_>, _) =
                     valid.map(|(who, signed)| (who, &signed.page)).unzip();
-                // A hostile node could show another act on its page. So the pages of one node are not enough.
-                signers.len() >= needed && (pages.len() > 1 || pages.contains(&None))
+                signers.len() >= needed && are_enough(pages)
             })
+    }
+
+    /// Finds the member that serves this host, and returns the name under which its page counts.
+    fn page_of<'a>(&'a self, host: &'a str, signature: &Signature) -> Option<&'a str> {
+        let members = || {
+            self.members
+                .seats()
+                .values()
+                .filter(|it| it.has_joined())
+                .map(|it| &it.member)
+        };
+        if members().any(|it| it.api.rsplit_once(':').is_some_and(|(own, _)| own == host)) {
+            return Some(host);
+        }
+        // A member without a host name is at `NAME.DOMAIN`. The domain is the passkey's own, so no member can choose a second one.
+        let is_domain = |it: &str| {
+            self.level >= Level::SECOND
+                && signature
+                    .authenticator_data
+                    .starts_with(&sha256(it.as_bytes()))
+        };
+        let serves = |it: &&Member| {
+            it.host().is_none()
+                && host
+                    .strip_prefix(&it.name)
+                    .and_then(|it| it.strip_prefix('.'))
+                    .is_some_and(is_domain)
+        };
+        members().find(serves).map(Member::page)
     }
 
     pub(super) fn check_approval(
@@ -138,7 +187,7 @@ impl State {
         if rules.is_empty() {
             return Err(ApprovalRefusal::Own);
         }
-        let signed =
+        let mut signed =
             (place.verify)(signature, &proposal.statement).ok_or(ApprovalRefusal::Invalid)?;
         rules.retain(|it| self.is_enrolled(who, &signed, it));
         if rules.is_empty() {
@@ -148,14 +197,11 @@ impl State {
         if !signed.touched.unwrap_or(!is_touch) {
             return Err(ApprovalRefusal::NotTouched);
         }
-        if let Some(page) = &signed.page {
-            let members = self.members.seats().values().filter(|it| it.has_joined());
-            if !members
-                .filter_map(|it| it.member.api.rsplit_once(':'))
-                .any(|(host, _)| host == page)
-            {
-                return Err(ApprovalRefusal::ForeignPage);
-            }
+        if let Some(page) = &mut signed.page {
+            *page = self
+                .page_of(page, signature)
+                .ok_or(ApprovalRefusal::ForeignPage)?
+                .to_owned();
             if is_touch {
                 return Err(ApprovalRefusal::TouchOnPage);
             }

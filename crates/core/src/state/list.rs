@@ -31,6 +31,8 @@ impl LabelFilter {
 /// A key must match every given condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct KeyFilter {
+    /// The name must have this text in it. Capitals do not matter.
+    pub name_part: String,
     /// The key must have all these labels.
     pub labels: BTreeSet<LabelFilter>,
     /// The state of the key as a whole.
@@ -43,7 +45,12 @@ pub struct KeyFilter {
 impl KeyFilter {
     pub fn fits(&self, key: &Key) -> bool {
         let info = &key.info;
-        self.state.is_none_or(|it| it == info.state)
+        let (name, part) = (info.name.as_str().as_bytes(), self.name_part.as_bytes());
+        (part.is_empty()
+            || name
+                .windows(part.len())
+                .any(|it| it.eq_ignore_ascii_case(part)))
+            && self.state.is_none_or(|it| it == info.state)
             && self.purpose.is_none_or(|it| it == info.algorithm.purpose())
             && self.algorithm.is_none_or(|it| it == info.algorithm)
             && self.protection.is_none_or(|it| it == info.protection)

@@ -10,6 +10,7 @@ use crate::backup::Replayed;
 use crate::change::Change;
 use crate::codec::{self, DecodeError, Later};
 use crate::command::Actor;
+use crate::console::Account;
 use crate::ids::TimeMs;
 use crate::limits::{ISSUERS_MAX, LOGIN_KEPT_MS, LOGINS_MAX, TICK_WORK_MAX};
 use crate::login::{KeySet, LoginRefusal, LoginStep, describe_keys};
@@ -31,6 +32,7 @@ pub(super) struct Logins {
     by_holder: BTreeMap<Holder, Login>,
     by_end: BTreeSet<(TimeMs, Holder)>,
     counts: BTreeMap<Binding, usize>,
+    pub(super) accounts: BTreeMap<PrincipalName, Account>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,10 +44,11 @@ struct Login {
 
 /// The name of a row in [`Table::Logins`].
 #[derive(Serialize, Deserialize)]
-enum Row {
+pub(super) enum Row {
     Authority,
     KeySet(String),
     Login(Holder),
+    Account(PrincipalName),
 }
 
 impl Logins {
@@ -57,6 +60,7 @@ impl Logins {
             }
             Row::KeySet(issuer) => drop(self.key_sets.insert(issuer, codec::decode(value)?)),
             Row::Login(holder) => self.insert(holder, codec::decode(value)?),
+            Row::Account(name) => drop(self.accounts.insert(name, codec::decode(value)?)),
         }
         Ok(())
     }
@@ -69,7 +73,9 @@ impl Logins {
         let key_sets = key_sets.map(|(url, it)| (Row::KeySet(url.clone()), codec::encode(it)));
         let logins = self.by_holder.iter();
         let logins = logins.map(|(who, it)| (Row::Login(who.clone()), codec::encode(it)));
-        let rows = authority.chain(key_sets).chain(logins);
+        let accounts = self.accounts.iter();
+        let accounts = accounts.map(|(name, it)| (Row::Account(name.clone()), codec::encode(it)));
+        let rows = authority.chain(key_sets).chain(logins).chain(accounts);
         rows.map(|(name, value)| (codec::encode(&name), value))
             .collect()
     }
@@ -117,6 +123,10 @@ impl State {
             Authentication::Credential(id) => match self.access.credential(principal, *id) {
                 Some((scope, until)) if time < until => Standing::Credential(scope),
                 Some(_) | None => Standing::Ended(Ended::Credential),
+            },
+            Authentication::Console(secret) => match self.accounts().get(principal) {
+                Some(account) if account.has_session(secret, time) => Standing::Certified,
+                Some(_) | None => Standing::Ended(Ended::Session),
             },
         }
     }
@@ -198,6 +208,7 @@ impl State {
 
     pub(super) fn end_all_logins(&mut self) {
         self.end_logins(|_| true);
+        self.end_all_sessions();
     }
 
     /// The record of a refresh does not have the keys. If they differ from the backup's, the issuer may have withdrawn a stolen key.

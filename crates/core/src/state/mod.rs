@@ -7,6 +7,7 @@
 mod aliases;
 mod approvals;
 mod batches;
+mod console;
 mod correct;
 mod custody;
 mod data_key_lives;

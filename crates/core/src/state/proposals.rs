@@ -9,6 +9,7 @@ use crate::authentication::Ended;
 use crate::change::{About, Change};
 use crate::codec::{self, Later};
 use crate::command::{Actor, Write};
+use crate::console::ConsoleStep;
 use crate::ids::{ProposalId, RequestId, Revision, TimeMs};
 use crate::limits::{
     FORGOTTEN_RECORDS_MAX, PROPOSAL_KEPT_MS, PROPOSAL_LIFE_MS, PROPOSALS_MAX,
@@ -224,7 +225,7 @@ impl State {
 
     fn is_revoked(&self, proposal: &Proposal) -> bool {
         matches!(&proposal.write.actor, Actor::Principal(name, proof)
-            if self.standing(name, proof, self.time).check().is_err_and(|it| it != Ended::Login))
+            if self.standing(name, proof, self.time).check().is_err_and(|it| !matches!(it, Ended::Login | Ended::Session)))
     }
 
     /// Finds the usual mistakes before anybody is asked to sign.
@@ -246,6 +247,11 @@ impl State {
                 unused_for_ms,
                 ..
             } => self.check_destruction(place, name, *version, *unused_for_ms),
+            Change::Console(ConsoleStep::Revoke {
+                principal, passkey, ..
+            }) => self
+                .without_passkeys(principal, passkey.as_deref())
+                .map(drop),
             Change::RemoveMaterial { name } => self.lent_key(name).map(drop),
             Change::SetLabels { set, remove, .. } => super::labels::check_change(set, remove),
             Change::ForgetPersonalData { records } if records.len() > FORGOTTEN_RECORDS_MAX => {

@@ -8,6 +8,7 @@ use super::{Place, State};
 use crate::audit::{AuditOutcome, AuditRecord};
 use crate::backup::{Backup, BackupStep, Replayed};
 use crate::change::REMOVE_MATERIAL;
+use crate::console;
 use crate::context::Labels;
 use crate::destruction::Destruction;
 use crate::handover::{HandoverKind, HandoverRefusal};
@@ -24,7 +25,7 @@ use crate::uses::Operation;
 /// These records are about the old nodes, or change nothing.
 const NEEDLESS: &str = "AddMember CancelUnseal ConfirmArchive ConfirmBackup ConfirmShare DemoteMembers JoinCluster Login MemberDemoted \
     MemberPromoted MemberRemoved PromoteMembers RemoveMembers RenewNode RestoreCluster ResumeUnsealed RewrapVersions Seal \
-    QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal";
+    QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal InvitePasskey SignIn SignOut";
 
 impl State {
     /// Refuses a backup while the new root key wraps the old KEK. With this backup, the new shares would open all older ones.
@@ -171,6 +172,7 @@ impl State {
                 }
                 return Some(Replayed::ToRepeat);
             }
+            console::REVOKE => self.revoke_again(&record.detail)?,
             "AbandonHandover" => self.abandon_handover(place),
             "ForgetPersonalData" => {
                 let records = record

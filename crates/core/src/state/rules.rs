@@ -51,12 +51,13 @@ impl State {
             return Err(it.act.into());
         }
         let refuse = |why| Forbidden { act: it.act, why };
-        if it.act == Act::LogIn {
-            // The node has verified a token. `step_login` checks the rest.
+        let has_name = matches!(change, Change::Console(step) if !step.is_by_stranger());
+        if it.act == Act::LogIn && !has_name {
+            // The node has verified a token or a passkey. The step checks the rest.
             return Ok(());
         }
         call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
-        if self.is_about_own_proposal(call, change) {
+        if it.act == Act::LogIn || self.is_about_own_proposal(call, change) {
             return Ok(());
         }
         let is_custodian = it.by == By::Anybody
@@ -192,6 +193,9 @@ impl State {
             self.remove_rule(rule);
         }
         self.end_logins_of(remove);
+        if add.iter().any(Rule::is_revocation) {
+            self.end_passkeys_of_the_revoked();
+        }
         if first.scope.keyring() == "*" {
             self.end_proposals_of_the_revoked();
         }

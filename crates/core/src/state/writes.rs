@@ -255,9 +255,11 @@ impl State {
             };
         };
         let mut call = self.call(principal, authentication, source);
-        // Approvals can take a day, and a login lasts for an hour.
+        // Approvals can take a day. A login and a session end sooner.
         if is_approved && call.standing == Standing::Ended(Ended::Login) {
             call.standing = Standing::LoggedIn;
+        } else if is_approved && call.standing == Standing::Ended(Ended::Session) {
+            call.standing = Standing::Certified;
         }
         Ok(self.authorise_principal(&call, change)?)
     }
@@ -344,6 +346,7 @@ impl State {
             Change::Backup(step) => self.step_backup(step),
             Change::Approval(step) => self.step_approval(place, principal_of(actor)?, step, note),
             Change::Login(step) => self.step_login(place, actor, step),
+            Change::Console(step) => self.step_console(place, actor, step),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => self.forget_records(place, records, note),
@@ -394,6 +397,7 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Rules(change) if !change.is_well_formed())
         || matches!(&write.change, Change::Approval(step) if !step.is_bounded())
         || matches!(&write.change, Change::Login(step) if !step.is_bounded())
+        || matches!(&write.change, Change::Console(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod commands;
+mod console;
 mod refusals;
 mod rules;
 mod values;

@@ -13,14 +13,14 @@ use conclave_core::{
 };
 
 const REQUIRE: &str = "require 2 of ciso,dpo,lead or custodians for export,state,access on a";
-const COUNTS: Result<Written, Refusal> = Ok(Written::Done);
-const DONE: Result<Written, Refusal> = Ok(Written::Approved);
+pub(crate) const COUNTS: Result<Written, Refusal> = Ok(Written::Done);
+pub(crate) const DONE: Result<Written, Refusal> = Ok(Written::Approved);
 
-fn enrol(name: &str, key: &str, keyring: &str) -> String {
+pub(crate) fn enrol(name: &str, key: &str, keyring: &str) -> String {
     format!("enrol {name} SHA256:{key:0<43} on {keyring}")
 }
 
-fn suspend() -> Change {
+pub(crate) fn suspend() -> Change {
     transition("a/k", Transition::Suspend)
 }
 
@@ -56,7 +56,7 @@ impl Cluster {
         it
     }
 
-    fn propose(&mut self, change: Change) -> ProposalId {
+    pub(crate) fn propose(&mut self, change: Change) -> ProposalId {
         match self.write("lead", change) {
             Err(Refusal::Approval(No::Needed { id, .. })) => id,
             other => panic!("no proposal: {other:?}"),
@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// `how` is the name of the key, and perhaps `@` and the host of a page.
-    fn sign(&mut self, id: ProposalId, by: &str, how: &str) -> Result<Written, Refusal> {
+    pub(crate) fn sign(&mut self, id: ProposalId, by: &str, how: &str) -> Result<Written, Refusal> {
         let statement = self
             .state
             .proposals_for(&who("lead"))
@@ -80,7 +80,7 @@ impl Cluster {
         )
     }
 
-    fn pass(&mut self, change: Change) {
+    pub(crate) fn pass(&mut self, change: Change) {
         let id = self.propose(change);
         assert_eq!(
             ["ciso", "dpo"].map(|it| self.sign(id, it, it)),

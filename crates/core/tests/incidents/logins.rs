@@ -52,7 +52,7 @@ impl Cluster {
         })
     }
 
-    fn logged_in() -> Self {
+    pub(crate) fn logged_in() -> Self {
         let mut it = Self::with_issuer();
         it.write_by(("ann", LOGIN), it.login(BINDING))
             .expect("ann has a binding");

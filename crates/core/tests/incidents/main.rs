@@ -5,6 +5,7 @@ mod aliases;
 mod approvals;
 mod ceremony;
 mod cluster;
+mod console;
 mod data_key_lives;
 mod destruction;
 mod disabling;

@@ -148,6 +148,7 @@ impl Model {
             | Change::Handover(_)
             | Change::Backup(_)
             | Change::Approval(_)
+            | Change::Console(_)
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(_) => return Ok(()),

@@ -90,9 +90,11 @@ fn filter() -> impl Strategy<Value = KeyFilter> {
         prop::option::weighted(0.2, purpose),
         prop::option::weighted(0.2, algorithm),
         prop::option::weighted(0.2, protection),
+        prop_oneof![3 => Just(String::new()), 1 => "[abkAK/1]{1,2}"],
     )
         .prop_map(
-            |(labels, state, purpose, algorithm, protection)| KeyFilter {
+            |(labels, state, purpose, algorithm, protection, name_part)| KeyFilter {
+                name_part,
                 labels,
                 state,
                 purpose,
@@ -117,6 +119,11 @@ fn is_wanted(it: &New, wanted: &KeyListing, rings: &[usize]) -> bool {
     };
     rings.contains(&it.keyring)
         && it.name().as_str().starts_with(&wanted.prefix)
+        && it
+            .name()
+            .as_str()
+            .to_lowercase()
+            .contains(&filter.name_part.to_lowercase())
         && filter.labels.iter().all(has)
         && filter.state.is_none_or(|it| it == state)
         && filter.purpose.is_none_or(|purpose| {

@@ -135,6 +135,7 @@ impl Model {
             | Change::Handover(_)
             | Change::Backup(_)
             | Change::Approval(_)
+            | Change::Console(_)
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(CustodyEvent::Resumed) => (&["admin"], None),
@@ -251,6 +252,7 @@ impl Model {
             | Change::Handover(_)
             | Change::Backup(_)
             | Change::Approval(_)
+            | Change::Console(_)
             | Change::Login(_) => {
                 unreachable!("the model does not draw these changes")
             }
@@ -381,6 +383,7 @@ fn asked(change: &Change) -> String {
         | Change::Handover(_)
         | Change::Backup(_)
         | Change::Approval(_)
+        | Change::Console(_)
         | Change::Login(_)
         | Change::Archived(_)
         | Change::Custody(_) => {

@@ -4,6 +4,7 @@ use super::connection::{Connection, Peer, denied};
 use super::credentials::Credentials;
 use super::places::{Place, Places};
 use super::refusals::Refusals;
+use super::site::Site;
 use super::tls::{Side, Tls};
 use crate::limits::{
     ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, SECOND_GREETINGS_MAX,
@@ -28,6 +29,8 @@ use tokio_rustls::server::TlsStream;
 pub(super) struct Door {
     credentials: Arc<Credentials>,
     audience: Audience,
+    /// Only for browsers.
+    site: Option<Arc<Site>>,
     ready: mpsc::Sender<Io>,
     refusals: Arc<Refusals>,
     handshakes: Arc<Places<IpAddr>>,
@@ -46,7 +49,7 @@ enum Holder {
 impl Door {
     pub(super) fn new(
         credentials: Arc<Credentials>,
-        audience: Audience,
+        (audience, site): (Audience, Option<Arc<Site>>),
         ready: mpsc::Sender<Io>,
         refusals: Arc<Refusals>,
         connections_max: usize,
@@ -54,6 +57,7 @@ impl Door {
         Arc::new(Self {
             credentials,
             audience,
+            site: site.filter(|_| audience == Audience::Browsers),
             ready,
             refusals,
             handshakes: Places::new(HANDSHAKES_MAX),
@@ -102,7 +106,7 @@ impl Door {
         let tls = self.credentials.current();
         let shaken = self.shake_hands(tcp, address, &tls).await;
         let mut stream = shaken.map_err(|error| error.to_string())?;
-        if self.audience == Audience::Strangers {
+        if matches!(self.audience, Audience::Strangers | Audience::Browsers) {
             return self.greet_stranger(stream, address);
         }
         let peer = Peer::new(stream.get_ref().1.peer_certificates(), Side::Client, tls);
@@ -182,7 +186,10 @@ impl Door {
         let greeting = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
         let turn = self.answers.take(network, 1).await;
         let mut kind = None;
-        let config = tls.server(self.audience, self.credentials.logins.lock().clone());
+        let config = match &self.site {
+            Some(site) => site.config(),
+            None => tls.server(self.audience, self.credentials.logins.lock().clone()),
+        };
         let accepting = greeting.into_stream_with(config, |it| {
             kind = it.handshake_kind();
         });
@@ -205,7 +212,7 @@ impl Door {
         let port = match self.audience {
             Audience::Peers => "nodes",
             Audience::Clients | Audience::OldClients => "clients",
-            Audience::Strangers => "strangers",
+            Audience::Strangers | Audience::Browsers => "strangers",
         };
         Err(format!("{identity} on the port for {port}"))
     }

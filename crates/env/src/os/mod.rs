@@ -21,7 +21,9 @@ mod priority;
 mod refusals;
 #[cfg(feature = "rocksdb")]
 mod rocks;
+mod site;
 mod tls;
+mod tls_error;
 mod trust;
 
 pub use certificate_key::CertificateKey;
@@ -39,4 +41,6 @@ pub use pkcs11::{Escape, Import, Pin, Pkcs11Config, Pkcs11Hsm, Residency};
 pub use priority::stand_back;
 #[cfg(feature = "rocksdb")]
 pub use rocks::RocksStorage;
-pub use tls::{PrivateKey, TlsError, TlsFiles, share_tls_provider};
+pub use site::Site;
+pub use tls::{PrivateKey, TlsFiles, share_tls_provider};
+pub use tls_error::TlsError;

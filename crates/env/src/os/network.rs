@@ -4,6 +4,7 @@ use super::connection::{Connection, Peer, denied, explain};
 use super::credentials::Credentials;
 use super::door::Door;
 use super::refusals::Refusals;
+use super::site::Site;
 use super::tls::{PrivateKey, Side, TlsError, TlsFiles};
 use crate::limits::{CONNECT_TIMEOUT, CONNECTIONS_MAX_DEFAULT, HANDSHAKES_MAX};
 use crate::network::{
@@ -28,6 +29,7 @@ use tokio_rustls::client::TlsStream;
 /// Makes and accepts connections with our certificate. Loads the files again when they change.
 pub struct TlsNetwork {
     credentials: Arc<Credentials>,
+    site: Option<Arc<Site>>,
     connections_max: usize,
     refusals: Arc<Refusals>,
     /// Watches the files, from the first connection on.
@@ -49,6 +51,7 @@ impl TlsNetwork {
     pub fn open(files: TlsFiles) -> Result<Self, TlsError> {
         Ok(Self {
             credentials: Credentials::load(files)?,
+            site: None,
             connections_max: CONNECTIONS_MAX_DEFAULT,
             refusals: Arc::default(),
             watcher: Mutex::default(),
@@ -58,6 +61,13 @@ impl TlsNetwork {
     #[must_use]
     pub fn with_connections_max(mut self, connections_max: usize) -> Self {
         self.connections_max = connections_max;
+        self
+    }
+
+    /// Listeners for browsers show this certificate.
+    #[must_use]
+    pub fn with_site(mut self, site: Option<Site>) -> Self {
+        self.site = site.map(Arc::new);
         self
     }
 
@@ -114,7 +124,7 @@ impl Network for TlsNetwork {
         let (ready, mut accepted) = mpsc::channel(HANDSHAKES_MAX);
         let door = Door::new(
             self.credentials.clone(),
-            audience,
+            (audience, self.site.clone()),
             ready,
             self.refusals.clone(),
             self.connections_max,
@@ -138,7 +148,9 @@ impl Network for TlsNetwork {
     }
 
     fn credentials(&self) -> Vec<Credential> {
-        self.credentials.current().credentials()
+        let mut all = self.credentials.current().credentials();
+        all.extend(self.site.as_ref().map(|it| it.credential()));
+        all
     }
 }
 

@@ -4,9 +4,10 @@ use super::certificate_key::CertificateKey;
 use super::clock::OsClock;
 use super::identity::{Subject, subject_of, time_of};
 use super::logins::Callers;
+pub(super) use super::tls_error::TlsError;
 use super::trust::Trust;
 use crate::network::LoginAuthority;
-use crate::{Audience, Clock, Credential, CredentialKind, HsmError};
+use crate::{Audience, Clock, Credential, CredentialKind};
 use conclave_core::TimeMs;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
@@ -29,7 +30,6 @@ use std::iter;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thiserror::Error;
 use x509_parser::prelude::{FromDer, Validity, X509Certificate};
 use zeroize::Zeroizing;
 
@@ -63,60 +63,6 @@ impl fmt::Display for PrivateKey {
             Self::InHsm(key) => fmt::Debug::fmt(key, f),
         }
     }
-}
-
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum TlsError {
-    #[error("{path} cannot be read ({detail}): check the path, and who may read the file")]
-    Unreadable { path: PathBuf, detail: String },
-    #[error("{path} contains no usable {expected}: replace it with a PEM file that contains one")]
-    Broken {
-        path: PathBuf,
-        expected: &'static str,
-    },
-    #[error(
-        "the certificate in {path} is valid from {not_before} to {not_after}, not now: renew it, or set the clock"
-    )]
-    Expired {
-        path: PathBuf,
-        not_before: String,
-        not_after: String,
-    },
-    #[error(
-        "{path}: {reason}; issue one with the name conclave://CLUSTER/node/ID or conclave://CLUSTER/principal/NAME"
-    )]
-    Nameless { path: PathBuf, reason: String },
-    #[error(
-        "the certificate in {path} names {found}, but this is {expected}: use a certificate that \
-         names {expected}"
-    )]
-    Renamed {
-        path: PathBuf,
-        found: String,
-        expected: String,
-    },
-    #[error(
-        "the certificate in {cert} does not belong to the key {key}: give the key of this \
-         certificate, or get a certificate for this key"
-    )]
-    Mismatch {
-        cert: PathBuf,
-        /// The key's file, or its name in the HSM.
-        key: String,
-    },
-    #[error(
-        "tls.key names the label {label}, but the HSM has no certificate key with this label: \
-         correct tls.key, or make the key with `conclaved certificate-request`"
-    )]
-    KeyMissing { label: String },
-    /// The HSM failed when it was asked for the key, or when it had to make the key.
-    #[error(transparent)]
-    Hsm(#[from] HsmError),
-    #[error(
-        "the revocation lists of tls.crl cannot be used ({detail}): give a list from every \
-         authority that signs certificates of this cluster, also from intermediate authorities"
-    )]
-    Lists { detail: String },
 }
 
 /// The role of the other end.
@@ -154,7 +100,7 @@ pub(super) struct Own {
 
 /// Changes when a file is changed or replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Stamp(Option<(u64, u64, u64, i64, i64)>);
+pub(super) struct Stamp(Option<(u64, u64, u64, i64, i64)>);
 
 impl Stamp {
     fn of(path: &Path) -> Self {
@@ -164,7 +110,7 @@ impl Stamp {
 }
 
 impl TlsFiles {
-    fn stamps(&self) -> Vec<Stamp> {
+    pub(super) fn stamps(&self) -> Vec<Stamp> {
         let key = match &self.key {
             PrivateKey::File(path) => Some(path),
             PrivateKey::InHsm(_) => None,
@@ -220,7 +166,7 @@ impl Tls {
             Audience::Clients | Audience::OldClients => {
                 Arc::new(Callers::principals(files, logins))
             }
-            Audience::Strangers => Arc::new(Callers::strangers()),
+            Audience::Strangers | Audience::Browsers => Arc::new(Callers::strangers()),
         };
         let versions: &[_] = if audience == Audience::OldClients {
             &[&TLS13, &TLS12]
@@ -369,7 +315,7 @@ pub(super) fn check_valid(path: &Path, validity: &Validity, now: TimeMs) -> Resu
 }
 
 /// Our chain with the private key of its first certificate.
-fn certified_key(
+pub(super) fn certified_key(
     files: &TlsFiles,
     chain: Vec<CertificateDer<'static>>,
     provider: &CryptoProvider,
@@ -423,7 +369,7 @@ pub(super) fn client_config(
 
 /// TLS sessions are not resumed. rustls does not check the certificate of a resumed session, so expired or revoked
 /// certificates would go on working.
-fn server_config(
+pub(super) fn server_config(
     versions: &[&'static SupportedProtocolVersion],
     clients: Arc<dyn ClientCertVerifier>,
     key: Arc<SingleCertAndKey>,

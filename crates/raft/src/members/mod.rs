@@ -11,6 +11,7 @@ use crate::types::RaftMembership;
 use conclave_core::NodeId;
 use conclave_core::limits::MEMBERS_MAX;
 use conclave_core::members::{Members, Membership};
+use conclave_proto::v1::NodeCondition;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
@@ -47,6 +48,11 @@ impl Replica {
     /// From the replicated state. Until this state knows of this node, from the configuration.
     pub fn members(&self) -> Arc<Members> {
         self.core().roster.members()
+    }
+
+    /// What another member has just said about itself. `None` if it does not answer.
+    pub fn condition_of(&self, node: NodeId) -> Option<NodeCondition> {
+        self.core().roster.condition_of(node)
     }
 
     /// Whether this node has just heard from a leader, or leads with a quorum. A node that is cut off remembers its last leader for

@@ -4,6 +4,7 @@ use crate::config::ReplicaConfig;
 use conclave_core::members::{Members, Seat};
 use conclave_core::{Level, NodeId};
 use conclave_proto::peer::v1::ClockReply;
+use conclave_proto::v1::NodeCondition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -72,6 +73,11 @@ impl Roster {
     /// The highest level that another member supports. `None` if the member does not answer.
     pub(crate) fn level_of(&self, node: NodeId) -> Option<Level> {
         Level::new(self.answers.lock().get(&node)?.level)
+    }
+
+    pub(super) fn condition_of(&self, node: NodeId) -> Option<NodeCondition> {
+        let answers = self.answers.lock();
+        Some(answers.get(&node)?.condition.clone().unwrap_or_default())
     }
 
     /// The ids of the members that did not answer in the last round.

@@ -300,6 +300,7 @@ impl PeerService for PeerApi {
             level,
             caller_is_removed,
             silent: self.0.roster.silent(),
+            condition: None,
         }))
     }
 

@@ -1,6 +1,8 @@
 //! The configuration file as it is written, and the rules for its values.
 
-use super::{Archive, Hsm, JoinFile, Keys, Kmip, Log, Port, Raft, Tls, TlsKey, Traces, Web};
+use super::{
+    Archive, Console, Hsm, JoinFile, Keys, Kmip, Log, Port, Raft, Tls, TlsKey, Traces, Web,
+};
 use conclave_core::limits::VOTERS_MAX;
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId};
@@ -23,6 +25,7 @@ pub(super) struct File {
     pub(super) keys: Keys,
     pub(super) web: Option<Web>,
     pub(super) kmip: Option<Kmip>,
+    pub(super) console: Option<Console>,
     pub(super) metrics: Option<Port>,
     pub(super) traces: Option<Traces>,
     pub(super) archive: Option<Archive>,
@@ -39,6 +42,7 @@ impl File {
         for (field, address) in [
             ("web.listen", web),
             ("kmip.listen", kmip),
+            ("console.listen", self.console.as_ref().map(|it| &it.listen)),
             ("metrics.listen", metrics),
         ] {
             if address.is_some_and(|it| !is_address(it)) {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thiserror::Error;
-pub use web::{DoorName, Kmip, Web, WebCertificate};
+pub use web::{Console, DoorName, Kmip, Web, WebCertificate};
 
 #[derive(Debug, Error)]
 pub enum ConfigError {
@@ -70,6 +70,8 @@ pub struct Config {
     pub keys: Keys,
     /// `None`: the node has no web port.
     pub web: Option<Web>,
+    /// `None`: the node serves no console.
+    pub console: Option<Console>,
     /// `None`: the node does not speak KMIP.
     pub kmip: Option<Kmip>,
     pub metrics: Option<Port>,
@@ -328,8 +330,7 @@ impl Config {
             .map_err(|e| wrong("cluster.admins", e.to_string()))?;
         let joins = file.cluster.members.is_empty();
         if admins.is_empty() && !joins {
-            let rule = "name at least one principal: a cluster needs an administrator";
-            return Err(wrong("cluster.admins", rule.to_owned()));
+            return Err(wrong("cluster.admins", NO_ADMIN.to_owned()));
         }
         let base = path.parent().unwrap_or(Path::new("."));
         let data_dir = base.join(file.node.data_dir);
@@ -346,6 +347,7 @@ impl Config {
             ..
         } = place.map_err(|(field, rule)| wrong(field, rule))?;
         let web = file.web.map(|it| it.complete(base)).transpose();
+        let console = file.console.map(|it| it.complete(base, &members[&node]));
         let hours = |it: u16| Duration::from_secs(u64::from(it) * 3_600);
 
         Ok(Self {
@@ -369,6 +371,9 @@ impl Config {
             keys: file.keys,
             kmip: file.kmip,
             web: web.map_err(|rule| wrong("web.certificates", rule))?,
+            console: console
+                .transpose()
+                .map_err(|rule| wrong("console.domain", rule))?,
             metrics: file.metrics,
             traces: file.traces,
             archive: file.archive.map(|it| file::locate_archive(it, base)),
@@ -379,6 +384,8 @@ impl Config {
         self.members.get(&self.node).expect("checked when parsed")
     }
 }
+
+const NO_ADMIN: &str = "name at least one principal: a cluster needs an administrator";
 
 fn read(path: &Path) -> Result<String, ConfigError> {
     std::fs::read_to_string(path).map_err(|source| ConfigError::Read {

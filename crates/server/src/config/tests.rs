@@ -100,3 +100,33 @@ fn an_even_number_of_members_is_refused() {
     let two = format!("{}{}", &text[..cut], &text[end..]);
     assert!(parse(&two).unwrap_err().to_string().contains("odd"));
 }
+
+#[test]
+fn a_console_needs_a_host_on_which_passkeys_work() {
+    let console = |domain: &str, api: &str| {
+        let section = format!(
+            "[console]\nlisten = '0.0.0.0:7602'\ndomain = '{domain}'\ncert = 'c.pem'\nkey = 'c.key'\n[hsm]"
+        );
+        parse(
+            &text()
+                .replace("[hsm]", &section)
+                .replace("127.0.0.1:7102", api),
+        )
+        .map(|it| it.console.unwrap().port())
+    };
+    assert_eq!(console("kms.example", "127.0.0.1:7102").unwrap(), 7602);
+    assert_eq!(console("kms.example", "b.kms.example:7102").unwrap(), 7602);
+    for (domain, api) in [
+        ("127.0.0.1", "127.0.0.1:7102"),
+        ("KMS.example", "127.0.0.1:7102"),
+        ("kms.example", "bkms.example:7102"),
+    ] {
+        assert!(
+            console(domain, api)
+                .unwrap_err()
+                .to_string()
+                .contains("console.domain"),
+            "{domain}"
+        );
+    }
+}

@@ -1,11 +1,15 @@
-//! The configuration of the ports for doors: the web port, and the port for KMIP.
+//! The configuration of the ports for doors: the web port, and those for KMIP and for the console.
 
 use conclave_core::PrincipalName;
+use conclave_core::members::Member;
+use conclave_env::Audience;
 use conclave_env::os::is_authority;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::Deserialize;
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, Deserialize)]
@@ -73,4 +77,59 @@ pub struct Kmip {
     /// For appliances that lack TLS 1.3.
     #[serde(default)]
     pub allow_tls_1_2: bool,
+}
+
+impl Kmip {
+    pub(crate) fn audience(&self) -> Audience {
+        if self.allow_tls_1_2 {
+            Audience::OldClients
+        } else {
+            Audience::Clients
+        }
+    }
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Console {
+    /// `host:port`.
+    pub listen: String,
+    /// The port that browsers use, if it differs from that of `listen`.
+    pub public_port: Option<NonZeroU16>,
+    /// Passkeys are made for this domain. It is the same on all nodes.
+    pub domain: String,
+    /// PEM files with a certificate that browsers trust, and its key.
+    pub cert: PathBuf,
+    pub key: PathBuf,
+}
+
+impl Console {
+    pub fn port(&self) -> u16 {
+        let own = || self.listen.rsplit_once(':')?.1.parse().ok();
+        self.public_port.map(u16::from).or_else(own).unwrap_or(0)
+    }
+
+    /// Checks that passkeys can work on this member's host.
+    pub(super) fn complete(self, base: &Path, member: &Member) -> Result<Self, String> {
+        let (domain, host) = (&self.domain, member.console_host(&self.domain));
+        let is_label = |it: &str| {
+            !it.is_empty()
+                && it
+                    .bytes()
+                    .all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        };
+        if !domain.split('.').all(is_label) || domain.parse::<Ipv4Addr>().is_ok() {
+            return Err("write a DNS name in small letters, such as kms.example.com: passkeys do not work on IP addresses".to_owned());
+        }
+        if !host.split('.').all(is_label) || !format!(".{host}").ends_with(&format!(".{domain}")) {
+            return Err(format!(
+                "this node's console is at {host}, which must be a DNS name in small letters below {domain}: see docs/console.md"
+            ));
+        }
+        Ok(Self {
+            cert: base.join(&self.cert),
+            key: base.join(&self.key),
+            ..self
+        })
+    }
 }

@@ -130,7 +130,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::ImportJobNotFound(_)
         | Refusal::AliasNotFound(_)
         | Refusal::RuleNotFound(_)
-        | Refusal::Login(LoginRefusal::NoIssuer(_))
+        | Refusal::Login(LoginRefusal::NoIssuer(_) | LoginRefusal::NoPasskey(_))
         | Refusal::Members(MemberRefusal::NotFound(_))
         | Refusal::RecordNotFound { .. } => Code::NotFound,
         Refusal::KeyExists(_)
@@ -168,6 +168,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::LastAdmin
         | Refusal::RulesChanged
         | Refusal::Approval(_)
+        | Refusal::Login(LoginRefusal::NoCertificate)
         | Refusal::Loan(_)
         | Refusal::DataKey(_)
         | Refusal::NamedByAlias { .. }

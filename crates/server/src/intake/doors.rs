@@ -2,6 +2,7 @@
 //! against the same limits as a gRPC call. Only then does the door read the request.
 
 use super::arriving::{Arriving, Wiped};
+use super::strangers::Kept;
 use super::unread;
 use crate::callers::{Party, Portion, give_way};
 use crate::context::NodeContext;
@@ -10,6 +11,7 @@ use crate::limits::{
     DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR, SHORT_BODY_BYTES, SHORT_BODY_TIME,
     SMALL_ANSWER_BYTES_MAX, SMALL_REQUEST_BYTES_MAX, UNPROVED_BYTES_MAX,
 };
+use crate::login::read_secret;
 use bytes::Bytes;
 use conclave_core::access::Scope;
 use conclave_core::{Authentication, CredentialId, Ended, PrincipalName, TimeMs};
@@ -107,6 +109,26 @@ impl Passage<'_> {
                 let party = self.context.party_by_certificate(&self.remote).await?;
                 self.admit_known(party, body, bytes_max).await?
             }
+            Ok(Proof::Session(cookie)) => {
+                let (name, secret) = read_secret(&cookie).ok_or(Ended::Session)?;
+                let party = Party::new(
+                    name,
+                    Authentication::Console(secret),
+                    self.remote.address.clone(),
+                );
+                self.admit_known(party, body, bytes_max).await?
+            }
+            Ok(Proof::Stranger) => {
+                let body = self.read_unproved(body, bytes_max).await?;
+                // Each keeps its turn for a moment, also if it succeeds: a person signs in rarely.
+                let _turn = Kept(Some(
+                    self.context
+                        .strangers_turn(&self.remote.address, false)
+                        .await?,
+                ));
+                let visit = self.visit(head, body, None, now);
+                return Ok(send(self.door.answer(visit).await, [None, None]));
+            }
             Ok(Proof::Signed(signature)) => self.admit_signed(signature, body, bytes_max).await?,
         };
         let principal = admitted.party.principal();
@@ -203,7 +225,9 @@ impl Passage<'_> {
         self.context.recognise(&party).await?;
         let holder = match party.authentication() {
             Authentication::Credential(id) => Some(self.holder(party.principal(), id)?),
-            Authentication::Certificate(_) | Authentication::Login(_) => None,
+            Authentication::Certificate(_)
+            | Authentication::Login(_)
+            | Authentication::Console(_) => None,
         };
         self.context.note_bearer(&party);
         Ok(Admitted {

@@ -23,7 +23,7 @@ pub(crate) fn warnings(credentials: &[Credential], now: TimeMs) -> Vec<String> {
         let verb = if it.ends < now { "ended" } else { "ends" };
         let is_soon = it.ends.0 < now.0.saturating_add(notice_ms);
         match it.kind {
-            CredentialKind::Certificate => is_soon.then(|| {
+            CredentialKind::Certificate | CredentialKind::Console => is_soon.then(|| {
                 format!(
                     "the certificate in {path} {verb} at {at}: replace the file, and the node \
                      loads the new certificate by itself"

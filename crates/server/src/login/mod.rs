@@ -2,6 +2,7 @@
 
 mod certificate;
 mod keys;
+mod passkey;
 mod token;
 
 use crate::callers::{Asker, parallel};
@@ -16,6 +17,7 @@ use conclave_core::{
 };
 use conclave_env::os::{spiffe_id, verify_chain};
 pub(crate) use keys::Keys;
+pub(crate) use passkey::{Passkeys, read_secret};
 use std::collections::BTreeMap;
 use token::Claims;
 

@@ -1,7 +1,9 @@
-//! The ports: for clients, for nodes, for KMIP, and the web port for callers without a certificate.
+//! The ports: for clients, for nodes, for KMIP, for browsers, and the web port for callers without a certificate.
 
+mod console;
 mod kmip;
 
+pub(crate) use console::console;
 pub(crate) use kmip::kmip;
 
 use crate::context::NodeContext;

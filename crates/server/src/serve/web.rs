@@ -35,10 +35,11 @@ use tower::{Layer as _, ServiceExt as _};
 const NOT_FOUND: &str = "This is the web port of a Conclave node. No door takes this request. Paths for Vault begin with /v1/, \
     and calls for Azure need ?api-version=. Also check `web.doors` in the node's configuration.\n";
 
-struct Port {
+pub(super) struct Port {
     context: Arc<NodeContext>,
     http: Builder<TokioExecutor>,
-    grpc: Routes,
+    /// `None` at the console's port.
+    grpc: Option<Routes>,
     doors: Vec<Door>,
 }
 
@@ -48,9 +49,20 @@ pub(crate) async fn web(
     incoming: Incoming,
     stopping: watch::Receiver<bool>,
 ) {
-    let port = Arc::new(Port::new(&context));
-    let serve = |io, stopping| port.clone().serve(io, stopping);
-    super::each_connection(context, incoming, stopping, serve).await;
+    let logins = LoginServiceServer::new(LoginApi::new(context.clone()));
+    let grpc = Routes::new(Strangers {
+        context: context.clone(),
+        inner: logins.max_decoding_message_size(LOGIN_BYTES_MAX),
+    })
+    .add_service(Intake {
+        context: context.clone(),
+        inner: bounded!(CryptoServiceServer, CryptoApi::new(context.clone())),
+    });
+    let names = context.config.web.iter().flat_map(|it| &it.doors);
+    let doors = names.map(|it| door(*it, &context)).collect();
+    Port::new(&context, Some(grpc.prepare()), doors)
+        .run(incoming, stopping)
+        .await;
 }
 
 fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
@@ -65,7 +77,7 @@ fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
 }
 
 impl Port {
-    fn new(context: &Arc<NodeContext>) -> Self {
+    pub(super) fn new(context: &Arc<NodeContext>, grpc: Option<Routes>, doors: Vec<Door>) -> Self {
         let mut http = Builder::new(TokioExecutor::new());
         http.http1()
             .timer(TokioTimer::new())
@@ -80,22 +92,18 @@ impl Port {
             .max_concurrent_streams(WEB_CALLS_PER_CONNECTION_MAX)
             .initial_connection_window_size(WEB_WINDOW_BYTES)
             .initial_stream_window_size(WEB_WINDOW_BYTES);
-        let logins = LoginServiceServer::new(LoginApi::new(context.clone()));
-        let grpc = Routes::new(Strangers {
-            context: context.clone(),
-            inner: logins.max_decoding_message_size(LOGIN_BYTES_MAX),
-        })
-        .add_service(Intake {
-            context: context.clone(),
-            inner: bounded!(CryptoServiceServer, CryptoApi::new(context.clone())),
-        });
-        let names = context.config.web.iter().flat_map(|it| &it.doors);
         Self {
             context: context.clone(),
             http,
-            grpc: grpc.prepare(),
-            doors: names.map(|it| door(*it, context)).collect(),
+            grpc,
+            doors,
         }
+    }
+
+    pub(super) async fn run(self, incoming: Incoming, stopping: watch::Receiver<bool>) {
+        let port = Arc::new(self);
+        let serve = |io, stopping| port.clone().serve(io, stopping);
+        super::each_connection(port.context.clone(), incoming, stopping, serve).await;
     }
 
     async fn serve(self: Arc<Self>, io: Io, stopping: watch::Receiver<bool>) {
@@ -124,9 +132,11 @@ impl Port {
 
     async fn answer(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
         let kind = request.headers().get(CONTENT_TYPE);
-        if kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
+        if let Some(grpc) = &self.grpc
+            && kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+        {
             let gate = CertifiedLayer(self.context.env.clock.clone());
-            return gate.layer(self.grpc.clone()).oneshot(request).await;
+            return gate.layer(grpc.clone()).oneshot(request).await;
         }
         let (head, body) = request.into_parts();
         let Some(door) = self.doors.iter().find(|it| it.protocol.takes(&head)) else {

@@ -1,12 +1,12 @@
 //! `AccessService`: who may do what, and who has approved it.
 
 use super::page::Page;
-use super::{convert, page_token};
+use super::{convert, page_token, proposals};
 use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
 use crate::error::{PageTokenError, ServiceError};
-use crate::time::timestamp;
-use conclave_core::approval::{ApprovalStep, Proposal, Signature};
+use conclave_core::approval::ApprovalStep;
+use conclave_core::console::ConsoleStep;
 use conclave_core::limits::SIGNATURE_BYTES_MAX;
 use conclave_core::outcome::Malformation;
 use conclave_core::{
@@ -94,7 +94,12 @@ impl AccessService for AccessApi {
         let fill = |state: &State| {
             for (id, proposal) in state.proposals_for(&caller.principal) {
                 if id.0 >= asked.start && !page.is_full() {
-                    page.push(shown(state, id, proposal));
+                    page.push(proposals::shown(
+                        state,
+                        id,
+                        proposal,
+                        self.0.config.this_member().page(),
+                    ));
                 }
             }
         };
@@ -110,20 +115,7 @@ impl AccessService for AccessApi {
     ) -> Result<Response<wire::ApproveResponse>, Status> {
         let caller = self.0.admit(&request)?;
         let asked = request.into_inner();
-        let conclave_proto::store::v1::ApprovalSignature {
-            ssh,
-            passkey,
-            client_data,
-            authenticator_data,
-            assertion,
-        } = asked.signature.unwrap_or_default();
-        let signature = Signature {
-            ssh,
-            passkey,
-            client_data,
-            authenticator_data,
-            assertion,
-        };
+        let signature = convert::approval_signature(asked.signature.unwrap_or_default());
         let step = ApprovalStep::Approve(ProposalId(asked.proposal_id), signature.into());
         if !step.is_bounded() {
             return Err(ServiceError::invalid(
@@ -172,6 +164,59 @@ impl AccessService for AccessApi {
     ) -> Result<Response<wire::DrawCredentialResponse>, Status> {
         let caller = self.0.admit(&request)?;
         Ok(Response::new(self.draw(&caller, request.get_ref()).await?))
+    }
+
+    async fn invite_passkey(
+        &self,
+        request: Request<wire::InvitePasskeyRequest>,
+    ) -> Result<Response<wire::InvitePasskeyResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.invite(&caller, request.get_ref()).await?,
+        ))
+    }
+
+    async fn renew_passkey(
+        &self,
+        request: Request<wire::RenewPasskeyRequest>,
+    ) -> Result<Response<wire::RenewPasskeyResponse>, Status> {
+        let (caller, passkey) = (self.0.admit(&request)?, request.into_inner().fingerprint);
+        self.change_passkey(&caller, ConsoleStep::Renew { passkey })
+            .await?;
+        Ok(Response::new(wire::RenewPasskeyResponse {}))
+    }
+
+    async fn list_passkeys(
+        &self,
+        request: Request<wire::ListPasskeysRequest>,
+    ) -> Result<Response<wire::ListPasskeysResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(
+            self.passkeys(&caller, request.get_ref()).await?,
+        ))
+    }
+
+    async fn revoke_passkeys(
+        &self,
+        request: Request<wire::RevokePasskeysRequest>,
+    ) -> Result<Response<wire::RevokePasskeysResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        self.revoke(&caller, request.into_inner()).await?;
+        Ok(Response::new(wire::RevokePasskeysResponse {}))
+    }
+
+    async fn sign_out(
+        &self,
+        request: Request<wire::SignOutRequest>,
+    ) -> Result<Response<wire::SignOutResponse>, Status> {
+        let (caller, everywhere) = (self.0.admit(&request)?, request.get_ref().everywhere);
+        self.0
+            .write(
+                &caller,
+                Change::Console(ConsoleStep::SignOut { everywhere }),
+            )
+            .await?;
+        Ok(Response::new(wire::SignOutResponse {}))
     }
 }
 
@@ -362,24 +407,4 @@ fn test(
             |rule| format!("the rule `{rule}` allows `{}`", act.as_str()),
         ),
     })
-}
-
-fn shown(state: &State, id: ProposalId, proposal: &Proposal) -> wire::Proposal {
-    let signers: BTreeSet<_> = proposal
-        .approvals
-        .iter()
-        .map(|(who, _)| who.to_string())
-        .collect();
-    wire::Proposal {
-        proposal_id: id.0,
-        statement: proposal.statement.clone(),
-        expires_at: Some(timestamp(proposal.expires_at)),
-        approved_by: signers.into_iter().collect(),
-        waits_for: state.unmet(proposal).map(Rule::to_string).collect(),
-        void_because: state
-            .check_open(proposal)
-            .err()
-            .map(|it| it.to_string())
-            .unwrap_or_default(),
-    }
 }

@@ -1,7 +1,7 @@
 //! `ClusterService`: the nodes, their status, and the level of the cluster.
 
 use super::backup::Pieces;
-use super::custody_status::warning;
+use super::custody_status::{attempt, warning};
 use crate::callers::{Caller, parallel};
 use crate::config::Hsm;
 use crate::context::NodeContext;
@@ -31,6 +31,25 @@ fn role(role: Role) -> wire::RaftRole {
 }
 
 impl NodeContext {
+    pub(super) fn condition(&self) -> wire::NodeCondition {
+        let set = self
+            .replica
+            .any()
+            .and_then(|it| it.with_state(|state| Some(state.custody()?.set)));
+        let attempt = set.and_then(|it| attempt(self, &self.seal.attempt, it));
+        wire::NodeCondition {
+            seal: self.seal_state(set.is_some()).into(),
+            is_ready: self.why_not_ready().is_none(),
+            recent_uses: self.watch.pulse.condition().recent_uses,
+            submitted_by: attempt.map(|it| it.submitted_by).unwrap_or_default(),
+            console_port: self
+                .config
+                .console
+                .as_ref()
+                .map_or(0, |it| it.port().into()),
+        }
+    }
+
     pub(super) fn status(&self) -> wire::NodeStatus {
         let (config, space) = (&self.config, self.env.storage.space().unwrap_or_default());
         let credentials = self.env.network.credentials();

@@ -346,6 +346,18 @@ pub(super) fn optional_keyring(text: &str) -> Result<Option<&str>, ServiceError>
     Ok((!text.is_empty()).then_some(text))
 }
 
+pub(super) fn approval_signature(
+    it: conclave_proto::store::v1::ApprovalSignature,
+) -> conclave_core::approval::Signature {
+    conclave_core::approval::Signature {
+        ssh: it.ssh,
+        passkey: it.passkey,
+        client_data: it.client_data,
+        authenticator_data: it.authenticator_data,
+        assertion: it.assertion,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

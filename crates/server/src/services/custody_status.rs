@@ -162,7 +162,7 @@ fn handover(context: &NodeContext, it: &Handover, caller: &PrincipalName) -> wir
     }
 }
 
-fn attempt(
+pub(super) fn attempt(
     context: &NodeContext,
     slot: &Mutex<Option<Attempt>>,
     set: SetId,

@@ -7,7 +7,7 @@ use super::page_token;
 use crate::callers::{Caller, parallel};
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::KEYS_EXAMINED_PER_PAGE;
-use conclave_core::limits::{PAIRS_BYTES_MAX, PAIRS_MAX};
+use conclave_core::limits::{KEY_NAME_BYTES_MAX, PAIRS_BYTES_MAX, PAIRS_MAX};
 use conclave_core::{
     Change, Key, KeyFilter, KeyId, KeyListing, KeyName, KeyState, LabelFilter, Purpose, State,
 };
@@ -103,9 +103,16 @@ pub(super) fn removed(names: Vec<String>) -> Result<BTreeSet<String>, ServiceErr
 fn listing(asked: wire::ListKeysRequest) -> Result<KeyListing, ServiceError> {
     let algorithm = (asked.algorithm != 0).then_some(asked.algorithm);
     let protection = (asked.protection != 0).then_some(asked.protection);
+    if asked.name_part.len() > KEY_NAME_BYTES_MAX {
+        return Err(ServiceError::invalid(
+            "name_part",
+            format!("may have at most {KEY_NAME_BYTES_MAX} bytes"),
+        ));
+    }
     Ok(KeyListing {
         prefix: asked.prefix,
         filter: KeyFilter {
+            name_part: asked.name_part,
             labels: label_filters(asked.labels)?,
             state: state(asked.state)?,
             purpose: purpose(asked.purpose)?,

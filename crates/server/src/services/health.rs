@@ -11,14 +11,19 @@ use tonic_health::server::HealthReporter;
 
 const CRYPTO_SERVICE: &str = "conclave.v1.CryptoService";
 
-/// Keeps the answers of the health service up to date until the node stops.
+/// Keeps the answers of the health service and the pulse up to date until the node stops.
 pub(crate) async fn watch(
     context: Arc<NodeContext>,
     reporter: HealthReporter,
     mut stopping: watch::Receiver<bool>,
 ) {
     loop {
-        let serves = context.why_not_ready().is_none();
+        let condition = context.condition();
+        let serves = condition.is_ready;
+        context
+            .watch
+            .pulse
+            .note(condition, context.pipeline.recorded());
         let status = if serves {
             ServingStatus::Serving
         } else {

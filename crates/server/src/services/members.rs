@@ -2,7 +2,7 @@
 
 use super::ClusterApi;
 use crate::callers::Caller;
-use crate::config::JoinFile;
+use crate::config::{Console, JoinFile};
 use crate::error::ServiceError;
 use crate::limits::LEADER_TRANSFER_MAX;
 use conclave_core::limits::MEMBERS_MAX;
@@ -26,7 +26,29 @@ impl ClusterApi {
                 Goal::Learn => wire::MemberGoal::Learner,
                 Goal::Leave => wire::MemberGoal::Removed,
             };
+            let condition = if *id == self.0.config.node {
+                Some(self.0.condition())
+            } else {
+                replica.condition_of(*id)
+            };
+            // Only the port is the other node's word. So no node can put a link to a foreign site on our pages.
+            let port = condition
+                .as_ref()
+                .and_then(|it| u16::try_from(it.console_port).ok())
+                .filter(|it| *it != 0);
+            let url = |(console, port): (&Console, u16)| {
+                format!("https://{}:{port}", member.console_host(&console.domain))
+            };
             wire::Member {
+                console_url: self
+                    .0
+                    .config
+                    .console
+                    .as_ref()
+                    .zip(port)
+                    .map(url)
+                    .unwrap_or_default(),
+                condition,
                 node_id: id.0,
                 name: member.name,
                 api_address: member.api,

@@ -81,7 +81,7 @@ impl Scrape {
         self.gauges("fault", "1 if `conclave status` warns of this", "kind", faults.map(|(kind, is_so)| (kind, is_so.into())));
         self.counter("connections_refused", "Connections that were refused or ended", status.refused_connections_total);
         let (credentials, now) = (context.env.network.credentials(), context.env.clock.now());
-        let kinds = [("node", CredentialKind::Certificate), ("authority", CredentialKind::Authority), ("crl", CredentialKind::RevocationList)];
+        let kinds = [("node", CredentialKind::Certificate), ("authority", CredentialKind::Authority), ("console", CredentialKind::Console), ("crl", CredentialKind::RevocationList)];
         let left = kinds.into_iter().filter_map(|(name, kind)| {
             let ends = credentials.iter().filter(|it| it.kind == kind).map(|it| it.ends).min()?;
             Some((name, (signed(ends.0) - signed(now.0)) / 1_000))

@@ -22,8 +22,10 @@ mod metrics;
 mod naming;
 mod page;
 mod page_token;
+mod passkeys;
 mod peer_gate;
 mod proofs;
+mod proposals;
 
 pub(crate) use access::AccessApi;
 pub(crate) use audit::AuditApi;

@@ -2,6 +2,7 @@
 
 mod counters;
 mod names;
+mod pulse;
 mod recent;
 mod trace;
 
@@ -20,6 +21,7 @@ use trace::{Trace, Tracer};
 
 pub struct Watch {
     pub(crate) counters: Counters,
+    pub(crate) pulse: pulse::Pulse,
     pub traces: Option<Tracer>,
 }
 
@@ -35,6 +37,7 @@ impl Watch {
     pub(crate) fn new(env: &Env, config: &Config) -> Self {
         Self {
             counters: Counters::new(),
+            pulse: pulse::Pulse::default(),
             traces: Tracer::new(env, config),
         }
     }

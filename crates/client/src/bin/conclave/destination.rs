@@ -92,14 +92,14 @@ fn buffered(
 }
 
 /// A temporary file next to the final path. Removed unless it is published.
-struct PendingFile {
+pub(crate) struct PendingFile {
     temporary: PathBuf,
     target: PathBuf,
     published: bool,
 }
 
 impl PendingFile {
-    fn create(target: &Path) -> Result<(fs::File, Self), CliError> {
+    pub(crate) fn create(target: &Path) -> Result<(fs::File, Self), CliError> {
         // Follows a symbolic link, so that the link stays.
         let target = fs::canonicalize(target).unwrap_or_else(|_| target.to_owned());
         let mut name = std::ffi::OsString::from(".");
@@ -118,7 +118,7 @@ impl PendingFile {
     }
 
     /// Syncs the file to the disk, and renames it to its final path.
-    fn publish(mut self) -> Result<(), CliError> {
+    pub(crate) fn publish(mut self) -> Result<(), CliError> {
         fs::File::open(&self.temporary)
             .and_then(|file| file.sync_all())
             .and_then(|()| fs::rename(&self.temporary, &self.target))

@@ -48,6 +48,8 @@ pub(crate) enum CliError {
     },
     #[error("{}: {why}", path.display())]
     Proof { path: PathBuf, why: ProofError },
+    #[error("{}: {why}", path.display())]
+    Pack { path: PathBuf, why: String },
     /// A profile file or a setting is wrong.
     #[error("{problem}")]
     Settings {
@@ -140,6 +142,7 @@ impl CliError {
             Self::Custody { .. } => "SHARE_UNREADABLE",
             Self::NoKey { .. } => "KEY_UNREADABLE",
             Self::Proof { .. } => "PROOF_INVALID",
+            Self::Pack { .. } => "PACK_INVALID",
             Self::Settings { .. } => "BAD_SETTINGS",
             Self::Tls { .. } => "TLS_FAILED",
             Self::Issuer(_) => "ISSUER_FAILED",
@@ -168,6 +171,9 @@ impl CliError {
             Self::Proof { .. } => {
                 "do not trust this proof: ask the person who gave it to you for another one, and \
                  check that the verifier key belongs to this cluster"
+            }
+            Self::Pack { .. } => {
+                "do not trust this pack or its report: ask for a new pack, and keep this one"
             }
             Self::Settings { remedy, .. }
             | Self::Usage { remedy, .. }
@@ -219,6 +225,7 @@ impl CliError {
             | Self::Archive(_)
             | Self::Witness { .. }
             | Self::Proof { .. }
+            | Self::Pack { .. }
             | Self::Nodes { .. }
             | Self::NothingDone { .. }
             | Self::BrokenPipe

@@ -96,3 +96,5 @@ pub(crate) const AWS_PAUSES: [Duration; 5] = [
 /// A plaintext of AWS KMS has at most 4 KiB.
 pub(crate) const AWS_ANSWER_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const AWS_CA_BUNDLE_BYTES_MAX: usize = 1024 * 1024;
+/// A record in a pack of evidence. Nodes write none of more than 64 KiB.
+pub(crate) const LEAF_BYTES_MAX: usize = 1 << 20;

@@ -52,7 +52,7 @@ impl Vector {
             .proof(&head, UNIX_EPOCH + Duration::from_secs(now))
         {
             Ok(Proof::Signed(signature_of)) => signature_of(self.body.as_bytes()),
-            Ok(Proof::Needless | Proof::Token(_) | Proof::Certificate) => {
+            Ok(_) => {
                 panic!("only signatures count")
             }
             Err(answer) => return json_of(&answer)["__type"].as_str().unwrap().into(),

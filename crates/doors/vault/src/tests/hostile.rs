@@ -15,7 +15,7 @@ fn proof(line: &str, headers: &[(&str, &str)]) -> Result<Option<String>, u16> {
         .proof(&head(line, headers), UNIX_EPOCH)
     {
         Ok(Proof::Token(token)) => Ok(Some(token.as_str().to_owned())),
-        Ok(Proof::Needless | Proof::Signed(_) | Proof::Certificate) => Ok(None),
+        Ok(_) => Ok(None),
         Err(answer) => Err(answer.status().as_u16()),
     }
 }

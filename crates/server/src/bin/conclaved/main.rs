@@ -377,7 +377,7 @@ async fn env_with(hsm: Arc<dyn Hsm>, config: &Config) -> anyhow::Result<Env> {
             .transpose()?,
         clock: Arc::new(OsClock),
         entropy: Arc::new(OsEntropy::new()),
-        network: Arc::new(network.with_connections_max(config.connections_max)),
+        network: Arc::new(running::with_ports(network, config)?),
         storage: Arc::new(RocksStorage::new(&config.data_dir)),
         hsm,
     })

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use conclave_backup::ArchiveReader;
 use conclave_env::os::{HttpAnswer, HttpRequest, serve_http, share_tls_provider};
+use conclave_env::os::{Site, TlsNetwork};
 use conclave_env::{Archive, Env};
 use conclave_server::limits::{SCRAPE_PAUSE, TRACES_DEADLINE, TRACES_INTERVAL};
 use conclave_server::{Config, Node, NodeContext, config};
@@ -165,4 +166,18 @@ async fn send_traces(context: Arc<NodeContext>, client: Client, url: String) {
         }
         was_taken = is_taken;
     }
+}
+
+/// Adds what the configuration says about the ports.
+pub(crate) fn with_ports(network: TlsNetwork, config: &Config) -> Result<TlsNetwork> {
+    let site = config.console.as_ref().map(|it| {
+        Site::open(
+            &it.cert,
+            &it.key,
+            &config.this_member().console_host(&it.domain),
+        )
+    });
+    Ok(network
+        .with_connections_max(config.connections_max)
+        .with_site(site.transpose()?))
 }

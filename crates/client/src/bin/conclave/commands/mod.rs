@@ -8,10 +8,12 @@ mod backup;
 mod catching_up;
 pub(crate) mod cluster;
 pub(crate) mod completions;
+mod console;
 pub(crate) mod crypt;
 pub(crate) mod custody;
 pub(crate) mod datakey;
 mod debug;
+mod evidence;
 pub(crate) mod finding;
 pub(crate) mod history;
 pub(crate) mod import;
@@ -79,6 +81,8 @@ pub(crate) enum Command {
     /// The audit log: every use of every key
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Make a pack of evidence for an auditor, or verify one
+    Evidence(evidence::EvidenceArgs),
     /// The nodes, and backups of the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -95,6 +99,9 @@ pub(crate) enum Command {
     /// Changes that wait for approval
     #[command(subcommand)]
     Proposal(approve::ProposalCommand),
+    /// Passkeys and sessions of the console in the browser
+    #[command(subcommand)]
+    Console(console::ConsoleCommand),
     /// Help to find a fault
     #[command(subcommand)]
     Debug(debug::DebugCommand),
@@ -135,6 +142,8 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Approve(args) => approve::approve(args, session).await,
         Command::Proposal(command) => approve::run(command, session).await,
         Command::Access(command) => access::run(command, session).await,
+        Command::Console(command) => console::run(command, session).await,
+        Command::Evidence(args) => evidence::run(args, session).await,
         Command::Debug(command) => debug::run(command, session).await,
         Command::Manual { dir } => completions::manual(&dir),
         Command::Completions(args) => completions::run(&args),

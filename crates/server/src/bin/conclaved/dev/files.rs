@@ -30,6 +30,8 @@ const PROFILES: &str = "profiles.toml";
 const UNFINISHED: &str = "unfinished";
 /// Written after the first rules and the first key.
 const EXPORTS: &str = "env";
+/// Browsers find all names below `localhost` on this machine.
+const DOMAIN: &str = "conclave.localhost";
 const PORT_DEFAULT: u16 = 7101;
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -40,8 +42,8 @@ pub(super) struct Files {
     _temporary: Option<TempDir>,
 }
 
-/// The addresses of one node: API, peer, web, metrics and KMIP.
-type Addresses = [String; 5];
+/// The addresses of one node: API, peer, web, metrics, KMIP and console.
+type Addresses = [String; 6];
 
 impl Files {
     pub(super) fn open(args: &DevArgs) -> Result<Self> {
@@ -129,6 +131,17 @@ impl Files {
                 list(&|it| Some(it.metrics.as_ref()?.listen.clone())),
             ),
             ("KMIP", list(&|it| Some(it.kmip.as_ref()?.listen.clone()))),
+            (
+                "CONSOLE",
+                list(&|it| {
+                    let console = it.console.as_ref()?;
+                    Some(format!(
+                        "https://{}:{}",
+                        it.this_member().console_host(&console.domain),
+                        console.port()
+                    ))
+                }),
+            ),
             ("CA", path("ca.pem")),
             ("CERT", path("admin.pem")),
             ("CERT_KEY", path("admin.key")),
@@ -190,14 +203,15 @@ impl Files {
                 "\n[[cluster.members]]\nid = {id}\nname = 'node{id}'\napi = '{api}'\npeer = '{peer}'\n"
             )?;
         }
-        for (id, [.., web, metrics, kmip]) in (1..).zip(nodes) {
+        for (id, [.., web, metrics, kmip, console]) in (1..).zip(nodes) {
             let config = format!(
                 "[cluster]\nid = '{cluster}'\nadmins = ['admin']\n{members}\n\
                  [node]\nid = {id}\ndata_dir = 'node{id}'\nreflection = true\n\n\
                  [tls]\nca = 'ca.pem'\ncert = 'node{id}.pem'\nkey = 'node{id}.key'\n\n\
                  [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\ndoors = ['aws', 'xks', 'azure', 'vault']\n\
                  certificates = [{{ principal = 'app', common_name = 'app', ca = 'ca.pem' }}]\n\n[metrics]\nlisten = '{metrics}'\n\n\
-                 [kmip]\nlisten = '{kmip}'\nallow_tls_1_2 = true\n"
+                 [kmip]\nlisten = '{kmip}'\nallow_tls_1_2 = true\n\n\
+                 [console]\nlisten = '{console}'\ndomain = '{DOMAIN}'\ncert = 'console.pem'\nkey = 'console.key'\n"
             );
             self.write(&format!("node{id}.toml"), config)?;
         }
@@ -231,6 +245,14 @@ impl Files {
         let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
         self.write("ca.pem", authority.pem())?;
         self.write("ca.key", authority.key().serialize_pem())?;
+        // Signed by itself and no authority, so a browser that trusts it trusts nothing else.
+        let (mut site, key) = (
+            named("Conclave development console", &[format!("*.{DOMAIN}")])?,
+            KeyPair::generate()?,
+        );
+        site.is_ca = IsCa::ExplicitNoCa;
+        self.write("console.pem", site.self_signed(&key)?.pem())?;
+        self.write("console.key", key.serialize_pem())?;
 
         let nodes = (1..=nodes).map(|id| (format!("node{id}"), format!("node/{id}"), true));
         let people = USERS
@@ -281,6 +303,7 @@ fn free_addresses(args: &DevArgs) -> Result<Vec<Addresses>> {
                 take(it + 200)?,
                 take(it + 300)?,
                 take(it + 400)?,
+                take(it + 500)?,
             ])
         })
         .collect()

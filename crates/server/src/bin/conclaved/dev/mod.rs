@@ -34,8 +34,8 @@ pub(crate) struct DevArgs {
     /// How many nodes a new cluster has: 1, 3 or 5 [default: 1].
     #[arg(long, value_name = "COUNT", value_parser = nodes)]
     nodes: Option<u16>,
-    /// The API port of a new cluster's first node. Peers, logins, metrics and KMIP use the ports 100 to 400 above it. 0 chooses
-    /// free ports [default: 7101].
+    /// The API port of a new cluster's first node. Peers, logins, metrics, KMIP and the console use the ports 100 to 500 above it.
+    /// 0 chooses free ports [default: 7101].
     #[arg(long, value_parser = clap::value_parser!(u16).range(..=65_000))]
     port: Option<u16>,
     /// What the nodes log, for example info.

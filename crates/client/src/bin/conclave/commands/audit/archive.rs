@@ -136,7 +136,7 @@ impl Archiver<'_> {
 }
 
 /// The records in order. Other tasks read the next ones while the caller waits for its files.
-fn read_ahead(
+pub(crate) fn read_ahead(
     client: &Client,
     records: Range<u64>,
 ) -> impl Stream<Item = Result<Vec<v1::AuditEntry>, ClientError>> + Unpin {

@@ -30,7 +30,7 @@ pub(super) struct Witness {
 pub(super) struct Witnesses(Vec<(Client, Witness)>);
 
 /// The name of each witness that has signed, and when it signed.
-pub(super) type Witnessed<'a> = BTreeSet<(&'a str, String)>;
+pub(crate) type Witnessed<'a> = BTreeSet<(&'a str, String)>;
 
 /// The witnesses whose signatures a checkpoint must have.
 #[derive(Debug, Args)]
@@ -199,7 +199,7 @@ fn failed(url: &str, why: impl Display, remedy: &'static str) -> CliError {
 
 impl QuorumArgs {
     /// One key under two names counts once.
-    pub(super) fn check(&self, checkpoint: &str) -> Result<Witnessed<'_>, CliError> {
+    pub(crate) fn check(&self, checkpoint: &str) -> Result<Witnessed<'_>, CliError> {
         let (keys, needed) = self.quorum();
         if needed > keys.len() {
             return Err(CliError::Usage {
@@ -232,7 +232,7 @@ impl QuorumArgs {
         Ok(signed.into_iter().collect())
     }
 
-    pub(super) fn warn_if_weak(&self, output: Output) {
+    pub(crate) fn warn_if_weak(&self, output: Output) {
         let (keys, needed) = self.quorum();
         if !keys.is_empty() && needed <= keys.len() / 2 {
             output.note("warning: demand more than half of your witnesses, or two histories can each have their own witnesses");

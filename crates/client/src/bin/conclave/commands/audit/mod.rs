@@ -1,7 +1,7 @@
 //! `conclave audit`.
 
-mod archive;
-mod cosign;
+pub(super) mod archive;
+pub(super) mod cosign;
 mod export;
 mod ocsf;
 pub(crate) mod proof;

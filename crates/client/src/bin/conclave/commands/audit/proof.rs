@@ -202,14 +202,14 @@ fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(
     )
 }
 
-fn witnesses_text(witnessed: &Witnessed<'_>) -> String {
+pub(crate) fn witnesses_text(witnessed: &Witnessed<'_>) -> String {
     let lines = witnessed
         .iter()
         .map(|(name, at)| format!("\nwitness:   {name}, {at}"));
     lines.collect::<Vec<_>>().concat()
 }
 
-fn with_witnesses(mut shown: Value, witnessed: &Witnessed<'_>) -> Value {
+pub(crate) fn with_witnesses(mut shown: Value, witnessed: &Witnessed<'_>) -> Value {
     shown["witnesses"] = witnessed
         .iter()
         .map(|(name, at)| json!({ "name": name, "time": at }))

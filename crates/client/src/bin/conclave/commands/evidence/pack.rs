@@ -1,0 +1,232 @@
+//! The files of a pack, and their check (docs/format/evidence.md).
+
+use super::log::{Item, Reader, wrong};
+use crate::error::CliError;
+use crate::limits::WRITE_BYTES;
+use conclave_crypto::audit::verify_checkpoint;
+use conclave_evidence::{FRAMEWORK_BYTES_MAX, Framework, Report, Scope, Side, Tally};
+use conclave_proto::store::v1::AuditRecord;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write};
+use std::path::Path;
+use tar::{Archive, Builder, Entries, Entry, EntryType, Header};
+
+const FORMAT: u32 = 1;
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(super) const LOG: &str = "log";
+
+/// The small files, which come before the log.
+pub(super) struct Head {
+    pub(super) scope: Scope,
+    pub(super) framework: String,
+    pub(super) verifier_key: String,
+    pub(super) checkpoint: String,
+}
+
+/// `pack.json`
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct About {
+    format: u32,
+    /// The version of `conclave`.
+    made_by: String,
+    scope: Scope,
+}
+
+impl Head {
+    pub(super) fn report(&self, tally: Tally, framework: &Framework) -> Report {
+        Report::new(tally, framework, (&self.verifier_key, &self.checkpoint))
+    }
+
+    pub(super) fn write(&self, pack: &mut Builder<impl Write>) -> io::Result<()> {
+        let about = About {
+            format: FORMAT,
+            made_by: VERSION.to_owned(),
+            scope: self.scope,
+        };
+        append(
+            pack,
+            "pack.json",
+            &(serde_json::to_string_pretty(&about)? + "\n"),
+        )?;
+        append(pack, "framework.toml", &self.framework)?;
+        append(pack, "verifier-key", &format!("{}\n", self.verifier_key))?;
+        append(pack, "checkpoint", &self.checkpoint)
+    }
+
+    /// Also returns the version that made the pack.
+    fn read(files: &mut Entries<'_, impl Read>) -> io::Result<(Self, String)> {
+        let mut text = |name| {
+            let mut text = String::new();
+            let file = next(files, name)?;
+            if file.size() > FRAMEWORK_BYTES_MAX as u64 {
+                return Err(wrong(format!("{name} is too long")));
+            }
+            { file }.read_to_string(&mut text).map(|_| text)
+        };
+        let about = serde_json::from_str::<About>(&text("pack.json")?).ok();
+        let about = about.filter(|it| it.format == FORMAT && it.scope.from_ms < it.scope.until_ms);
+        let about = about.ok_or_else(|| {
+            wrong("pack.json is malformed, or needs a newer `conclave`".to_owned())
+        })?;
+        let (framework, verifier_key) = (
+            text("framework.toml")?,
+            text("verifier-key")?.trim().to_owned(),
+        );
+        Ok((
+            Self {
+                scope: about.scope,
+                framework,
+                verifier_key,
+                checkpoint: text("checkpoint")?,
+            },
+            about.made_by,
+        ))
+    }
+}
+
+/// The files after the log.
+pub(super) fn reports(report: &Report) -> io::Result<[(&'static str, String); 2]> {
+    Ok([
+        ("report.json", serde_json::to_string_pretty(report)? + "\n"),
+        ("report.html", report.to_html()),
+    ])
+}
+
+pub(super) fn header() -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(EntryType::Regular);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header
+}
+
+pub(super) fn append(pack: &mut Builder<impl Write>, name: &str, text: &str) -> io::Result<()> {
+    let mut header = header();
+    header.set_size(text.len() as u64);
+    pack.append_data(&mut header, name, text.as_bytes())
+}
+
+/// Checks a whole pack, and gives each leaf to `look` before this check has ended. `earlier` is a signed checkpoint.
+pub(super) fn read(
+    path: &Path,
+    verifier_key: Option<&str>,
+    earlier: Option<&str>,
+    mut look: impl FnMut(&[u8], &AuditRecord, Side) -> Result<(), CliError>,
+) -> Result<(Head, Report), CliError> {
+    let invalid = |why: String| CliError::Pack {
+        path: path.to_owned(),
+        why,
+    };
+    let failed = |error: io::Error| match error {
+        it if it.raw_os_error().is_some() => CliError::file("read", path)(it),
+        it if it.kind() == ErrorKind::InvalidData => invalid(it.to_string()),
+        _ => invalid("the file is cut off, compressed, or not a pack".to_owned()),
+    };
+    let mut pack = Archive::new(File::open(path).map_err(failed)?);
+    // Raw, so that no extended header can give a file another name than `tar` will.
+    let mut files = pack.entries().map_err(failed)?.raw(true);
+    let (head, made_by) = Head::read(&mut files).map_err(failed)?;
+    if verifier_key.is_some_and(|it| it != head.verifier_key) {
+        return Err(invalid(format!(
+            "its verifier key differs from yours: {}",
+            head.verifier_key
+        )));
+    }
+    let signed = |name, it| {
+        verify_checkpoint(&head.verifier_key, it).map_err(|why| invalid(format!("{name}: {why}")))
+    };
+    let (signed, mut earlier) = (
+        signed("its checkpoint", &head.checkpoint)?,
+        earlier
+            .map(|it| signed("your checkpoint", it))
+            .transpose()?,
+    );
+    let framework = Framework::parse(&head.framework).map_err(|it| invalid(it.to_string()))?;
+
+    let mut log = Reader::new(
+        BufReader::with_capacity(WRITE_BYTES, next(&mut files, LOG).map_err(failed)?),
+        head.scope,
+    );
+    while let Some(item) = log.next().map_err(failed)? {
+        if let Item::Leaf(side) = item {
+            look(&log.leaf, &log.record, side)?;
+        }
+        if let Some((size, root)) = earlier.take_if(|(size, _)| *size == log.tree.size())
+            && root != log.tree.root()
+        {
+            return Err(invalid(format!(
+                "its first {size} records are not those of your checkpoint"
+            )));
+        }
+    }
+    if (log.tree.size(), log.tree.root()) != signed {
+        return Err(invalid("the records do not match the signed checkpoint: somebody has changed, added or removed one".to_owned()));
+    }
+    if let Some((size, _)) = earlier {
+        return Err(CliError::Usage {
+            problem: format!(
+                "your checkpoint ends at record {}, and the pack does not have this record",
+                size.saturating_sub(1)
+            ),
+            remedy: "give a checkpoint from the period, or ask for a newer pack that is made with --whole-log",
+        });
+    }
+    let report = head.report(log.tally, &framework);
+    compare(&mut files, &report, &made_by).map_err(failed)?;
+    // `tar --ignore-zeros` would find more files behind the end.
+    if files.next().is_some() || !is_blank(pack.into_inner()).map_err(failed)? {
+        return Err(invalid("something follows report.html".to_owned()));
+    }
+    Ok((head, report))
+}
+
+fn compare(files: &mut Entries<'_, impl Read>, report: &Report, made_by: &str) -> io::Result<()> {
+    for (name, expected) in reports(report)? {
+        let mut found = Vec::new();
+        next(files, name)?
+            .take(expected.len() as u64 + 1)
+            .read_to_end(&mut found)?;
+        if found != expected.as_bytes() {
+            let hint = format!(
+                ". The pack says that version {made_by} made it, and this is version {VERSION}: try that version"
+            );
+            return Err(wrong(format!(
+                "{name} differs from the report that the records produce{}",
+                if made_by == VERSION { "" } else { &hint }
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn next<'a, R: Read>(files: &mut Entries<'a, R>, name: &str) -> io::Result<Entry<'a, R>> {
+    // Programs read unusual headers differently. Then `tar` could find another report in the pack than we have checked.
+    let is_it = |it: &Entry<'_, R>| {
+        let mut ours = header();
+        ours.set_size(it.size());
+        let is_named = ours.set_path(name).is_ok();
+        ours.set_cksum();
+        is_named && ours.as_bytes() == it.header().as_bytes()
+    };
+    files.next().transpose()?.filter(is_it).ok_or_else(|| {
+        wrong(format!(
+            "the file {name} is missing, or is not stored as `conclave evidence` stores it"
+        ))
+    })
+}
+
+fn is_blank(rest: File) -> io::Result<bool> {
+    let mut rest = BufReader::new(rest);
+    loop {
+        let bytes = rest.fill_buf()?;
+        let length = bytes.len();
+        if length == 0 || bytes.iter().any(|it| *it != 0) {
+            return Ok(length == 0);
+        }
+        rest.consume(length);
+    }
+}

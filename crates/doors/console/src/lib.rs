@@ -1,0 +1,16 @@
+//! The console: pages for custodians, approvers and auditors (docs/console.md). Each page is made of calls of `conclave.v1`, in the
+//! name of the person who has signed in. A node serves the console at its own port.
+
+mod call;
+mod door;
+mod entrance;
+mod error;
+mod frame;
+mod limits;
+mod pages;
+mod reply;
+mod services;
+
+pub use door::{Door, Site};
+pub use entrance::{Challenge, Entrance, SignIn};
+pub use services::Services;

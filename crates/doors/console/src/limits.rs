@@ -1,0 +1,20 @@
+//! All limits of this crate.
+
+/// The longest form has a passkey's signature.
+pub(crate) const BODY_BYTES_MAX: usize = 8 * 1024;
+/// Rows of a list on one page.
+pub(crate) const ROWS_MAX: u32 = 50;
+/// Versions, events and labels on the page of a key.
+pub(crate) const KEY_ROWS_MAX: usize = 20;
+/// Characters that a page shows of a text that others have chosen, such as a label.
+pub(crate) const TEXT_SHOWN_MAX: usize = 160;
+/// Calls for one page of keys. A node examines 10,000 keys in each.
+pub(crate) const KEY_CALLS_MAX: usize = 12;
+/// Calls for the history of a key.
+pub(crate) const HISTORY_CALLS_MAX: usize = 5;
+/// Records that one page of the audit log examines.
+pub(crate) const RECORDS_EXAMINED_MAX: u64 = 10_000;
+/// The longest page of the API.
+pub(crate) const API_PAGE_MAX: u32 = 1_000;
+/// The longest log for which a node computes a report. This takes about a minute.
+pub(crate) const REPORT_RECORDS_MAX: u64 = 20_000_000;

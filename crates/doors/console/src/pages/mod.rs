@@ -1,0 +1,12 @@
+//! The pages, in a file for each.
+
+mod access;
+mod account;
+mod approvals;
+mod audit;
+mod custody;
+mod evidence;
+mod key;
+mod keys;
+mod now;
+mod record;

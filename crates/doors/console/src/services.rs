@@ -1,0 +1,62 @@
+//! [`Services`]: the calls that the console makes.
+
+use conclave_proto::v1;
+use conclave_proto::v1::access_service_server::AccessService;
+use conclave_proto::v1::audit_service_server::AuditService;
+use conclave_proto::v1::cluster_service_server::ClusterService;
+use conclave_proto::v1::custody_service_server::CustodyService;
+use conclave_proto::v1::key_service_server::KeyService;
+use tonic::{Request, Response, Status};
+
+pub struct Services {
+    pub(crate) access: Box<dyn AccessService>,
+    pub(crate) audit: Box<dyn Audit>,
+    pub(crate) cluster: Box<dyn Cluster>,
+    pub(crate) custody: Box<dyn CustodyService>,
+    pub(crate) keys: Box<dyn KeyService>,
+}
+
+impl Services {
+    pub fn new(
+        access: impl AccessService,
+        audit: impl AuditService,
+        cluster: impl ClusterService,
+        custody: impl CustodyService,
+        keys: impl KeyService,
+    ) -> Self {
+        Self {
+            access: Box::new(access),
+            audit: Box::new(audit),
+            cluster: Box::new(cluster),
+            custody: Box::new(custody),
+            keys: Box::new(keys),
+        }
+    }
+}
+
+/// A service with a stream has a type for it, so it cannot be a trait object. A trait with only some of its calls can.
+macro_rules! part {
+    ($part:ident of $service:ident: $($call:ident($request:ident) -> $answer:ident;)+) => {
+        #[tonic::async_trait]
+        pub(crate) trait $part: Send + Sync {
+            $(async fn $call(&self, request: Request<v1::$request>) -> Result<Response<v1::$answer>, Status>;)+
+        }
+
+        #[tonic::async_trait]
+        impl<T: $service> $part for T {
+            $(async fn $call(&self, request: Request<v1::$request>) -> Result<Response<v1::$answer>, Status> {
+                $service::$call(self, request).await
+            })+
+        }
+    };
+}
+
+part! { Audit of AuditService:
+    list(ListAuditRequest) -> ListAuditResponse;
+    prove_records(ProveRecordsRequest) -> RecordProofs;
+}
+
+part! { Cluster of ClusterService:
+    status(ClusterStatusRequest) -> NodeStatus;
+    members(MembersRequest) -> MembersResponse;
+}
