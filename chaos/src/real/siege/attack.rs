@@ -34,6 +34,10 @@ pub enum Attack {
     UnreadWebBatches,
     /// At Vault's door: another tenant's bodies of 100 MiB.
     HugeWebBodies,
+    /// At the console: wrong codes, invented cookies and forged signatures.
+    ForgedSignIns,
+    /// At the console: another tenant asks for the pages that make a node work most.
+    HeavyPages,
     /// Streams that are reset as soon as they are opened.
     RapidResets,
     /// Headers without an end.
@@ -102,6 +106,8 @@ impl Attack {
             | Self::HalfHttp1 => (300, OPEN, 300),
             Self::HalfSignedBodies => (300, OPEN, 32),
             Self::ForgedProofs => (1_000, NOT_PROVED, 1_000),
+            Self::ForgedSignIns => (96, NOT_PROVED, 96),
+            Self::HeavyPages => (96, DONE, 32),
             Self::HalfWebBatches => (48, OVERLOADED, 1),
             Self::UnreadWebBatches => (24, UNREAD, 1),
             Self::HugeWebBodies => (12, TOO_LONG, 6),

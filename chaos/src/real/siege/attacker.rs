@@ -120,6 +120,8 @@ pub async fn attack(target: &Target, attack: Attack, length: Duration) -> Result
         Attack::HalfHttp1 => web::half_headers(it).await?,
         Attack::HalfSignedBodies => web::half_signed_bodies(it).await?,
         Attack::ForgedProofs => web::forged_proofs(it).await?,
+        Attack::ForgedSignIns => super::console::forged_sign_ins(it).await?,
+        Attack::HeavyPages => super::console::heavy_pages(it).await?,
         Attack::HalfWebBatches => web::half_batches(it).await?,
         Attack::UnreadWebBatches => web::unread_batches(it).await?,
         Attack::HugeWebBodies => web::huge_bodies(it).await?,

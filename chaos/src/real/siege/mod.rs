@@ -8,6 +8,7 @@ mod attacker;
 mod budget;
 mod calls;
 mod certificates;
+mod console;
 mod frames;
 mod good;
 mod heavy;

@@ -2,7 +2,7 @@
 
 use super::certificates::Bad;
 use super::peers::THIEF;
-use super::{good, heavy};
+use super::{console, good, heavy};
 use crate::real::every_call;
 use crate::real::{Bearer, Cluster, Credentials, NODES, Options};
 use anyhow::Result;
@@ -18,6 +18,8 @@ pub struct Target {
     pub peer: Vec<String>,
     /// The nodes' addresses for doors.
     pub web: Vec<String>,
+    /// The nodes' addresses for browsers.
+    pub console: Vec<String>,
     pub cluster_id: [u8; 16],
     /// The authority's certificate.
     pub ca: PathBuf,
@@ -27,6 +29,8 @@ pub struct Target {
     pub tenant: Credentials,
     /// The same administrator's credential.
     pub(super) tenants_bearer: Bearer,
+    /// The same administrator's session in the console.
+    pub(super) tenants_cookie: String,
     /// The good client's credential. The attacker uses it only with a wrong secret.
     pub(super) good_bearer: Bearer,
     /// The certificate of node 3.
@@ -47,6 +51,7 @@ impl Target {
         for id in NODES {
             layout.edit_config(id, "[raft]", &crl)?;
         }
+        let console = console::configure(layout)?;
         cluster.boot_all().await?;
         cluster.found().await?;
         cluster.create_key(good::KEY).await?;
@@ -65,6 +70,8 @@ impl Target {
             stranger: layout.principal("stranger")?,
             tenant: layout.principal("eve")?,
             tenants_bearer: Bearer::draw(&cluster, "eve", "eve").await?,
+            tenants_cookie: console::sign_in(&cluster, &console[0], "eve").await?,
+            console,
             good_bearer: Bearer::draw(&cluster, "app", "demo").await?,
             node: Credentials {
                 key: node.with_extension("key"),
