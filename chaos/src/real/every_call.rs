@@ -39,9 +39,10 @@ const OPEN: [&str; 10] = [
     "CustodyService.Status",
 ];
 /// Lists with only those things that the caller may see.
-const LISTS: [&str; 5] = [
+const LISTS: [&str; 6] = [
     "AccessService.ListProposals",
     "AccessService.ListRules",
+    "CloudService.ListCloudTargets",
     "KeyService.ListAliases",
     "KeyService.ListImportJobs",
     "KeyService.ListKeys",

@@ -87,7 +87,7 @@ pub(crate) async fn find_out(api: &Api) -> Result<BTreeMap<(String, String), Kno
 impl World {
     async fn prepare(&self) -> Result<Examples> {
         let admin = self.cluster.client("admin")?;
-        for role in ["user", "operator", "refresh"] {
+        for role in ["user", "operator", "refresh", "bridge"] {
             admin
                 .change_rules(requests::grant(MASTER, "*", role))
                 .await?;
@@ -279,6 +279,16 @@ impl World {
                         .contains(DENIED)
             );
             return Ok(Some("the act `refresh` on `*`".to_owned()));
+        }
+        if call == "CloudService.ReportCloud" {
+            ensure!(
+                seen.contains(DENIED)
+                    && self
+                        .call("admin-of-all", node, call, good)
+                        .await?
+                        .contains(DENIED)
+            );
+            return Ok(Some("the act `bridge` on the keyring".to_owned()));
         }
         if ["AccessService.ListPasskeys", "AccessService.RevokePasskeys"].contains(&call) {
             ensure!(

@@ -1,7 +1,11 @@
 //! One sample of each kind of error that a call can end with. A new kind does not compile until it is added here,
 //! behind another one.
 
+mod clouds;
+
+use clouds::{next_of_clouds, target};
 use conclave_core::approval::ApprovalRefusal;
+use conclave_core::cloud::CloudRefusal;
 use conclave_core::handover::HandoverRefusal;
 use conclave_core::login::LoginRefusal;
 use conclave_core::members::MemberRefusal;
@@ -205,7 +209,16 @@ fn after_denial(it: &Denial) -> Option<Denial> {
         },
         It::NoPublicKey { .. } => It::NotExportable(name),
         It::NotExportable(_) => It::NoMaterial(name),
-        It::NoMaterial(_) => It::Quota {
+        It::NoMaterial(_) => It::NotDue {
+            name,
+            version: VERSION,
+            target: target(),
+        },
+        It::NotDue { .. } => It::Untrusted {
+            target: target(),
+            why: "the target names another key",
+        },
+        It::Untrusted { .. } => It::Quota {
             rule: rule("limit portal decrypt 200/s on payments").into(),
             advice: "try again in a second",
         },
@@ -268,7 +281,8 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::DataKey(DataKeyRefusal::Changed(_)) => {
             It::DataKey(DataKeyRefusal::LabelTaken("unique:disk".to_owned()))
         }
-        It::DataKey(_) => It::Destroyed(name),
+        It::DataKey(_) => It::Cloud(CloudRefusal::NoTarget(target())),
+        It::Cloud(it) => next_of_clouds(it).map_or(It::Destroyed(name), It::Cloud),
         It::Destroyed(_) => It::AliasNotFound(alias),
         It::AliasNotFound(_) => It::AliasExists { alias, key: name },
         It::AliasExists { .. } => It::NamedByAlias { alias, key: name },

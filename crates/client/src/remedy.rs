@@ -209,6 +209,20 @@ fn of_rules(reason: &str) -> Option<&'static str> {
         "AUTHENTICATION_ENDED" => {
             "run `conclave login` again, or ask an administrator for a new certificate or credential"
         }
+        "TARGET_NOT_FOUND" => "see the targets with `conclave cloud target list`",
+        "TARGET_STATE" => "see `conclave cloud target list` and `conclave cloud target add --help`",
+        "COPY_NOT_FOUND" | "COPY_STATE" | "COPIES_LEFT" => {
+            "see the copies with `conclave cloud list`"
+        }
+        "KEY_DOES_NOT_FIT" => {
+            "use another key or target: `conclave cloud push --help` says what a target takes"
+        }
+        "APPROVAL_RULE_MISSING" => {
+            "add a rule such as `require 2 of A,B,C for export,state,destroy,access on KEYRING`"
+        }
+        "DELIVERY_REFUSED" => {
+            "see whom the target trusts with `conclave cloud target list`; the audit log has the hash of the refused key"
+        }
         "KEYRING_OPEN" => "see `conclave access close --help`",
         "PROPOSAL_VOID" => "ask the requester to repeat the command",
         "APPROVAL_NOT_COUNTED" => "ask another approver: see `conclave proposal list`",

@@ -10,6 +10,7 @@ use crate::alias::ExpectedAlias;
 use crate::approval::ApprovalStep;
 use crate::audit::Reach;
 use crate::backup::BackupStep;
+use crate::cloud::CloudStep;
 use crate::codec::{self, Later};
 use crate::console::ConsoleStep;
 use crate::context::Labels;
@@ -167,6 +168,7 @@ pub enum Change {
     },
     DataKey(Box<DataKeyChange>),
     Console(ConsoleStep),
+    Cloud(Box<CloudStep>),
     #[cfg(feature = "next-level")]
     SetNote(crate::next_level::SetNote),
 }
@@ -338,6 +340,7 @@ impl Change {
             Self::Approval(step) => step.describe(),
             Self::Login(step) => step.describe(),
             Self::Console(step) => step.describe(),
+            Self::Cloud(step) => step.describe(),
             Self::CorrectTime => of("CorrectTime", May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of("RaiseLevel", May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(format!("to level {to}")),
@@ -411,6 +414,11 @@ impl Change {
         }
         if let Self::Handover(HandoverStep::Propose { id, .. }) = self {
             *id = SetId::default();
+        }
+        if let Self::Cloud(step) = self
+            && let CloudStep::Order(order) = &mut **step
+        {
+            (order.place, order.again) = (None, BTreeSet::new());
         }
         // The length of this time is left out, because nodes may have different settings.
         if let Self::ScheduleDestruction { unused_for_ms, .. } = self {

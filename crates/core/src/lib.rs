@@ -23,6 +23,7 @@ mod authentication;
 pub mod backup;
 mod batch;
 pub mod change;
+pub mod cloud;
 mod codec;
 pub mod command;
 pub mod console;
@@ -82,6 +83,6 @@ pub use period::{
 };
 pub use state::{
     AliasPage, CorruptRow, Denial, DueRewrap, KeyFilter, KeyListing, KeyPage, LabelFilter,
-    RowChange, RowsDigest, State, Table, UsePermit,
+    RowChange, RowsDigest, State, Table, TargetKeys, UsePermit,
 };
-pub use uses::{Direction, Operation, UseRecord, UseRefusal, UsedKey, Verdict};
+pub use uses::{Direction, Operation, UseFields, UseRecord, UseRefusal, UsedKey, Verdict};

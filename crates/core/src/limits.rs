@@ -156,3 +156,25 @@ pub const SIGNATURE_BYTES_MAX: usize = 2 * 1024;
 /// A statement is part of an audit record, and a tile of 256 records must fit into one message between nodes.
 pub const STATEMENT_BYTES_MAX: usize = 32 * 1024;
 pub const NEW_KEYS_PER_COMMAND_MAX: usize = 1_024;
+pub const CLOUD_TARGETS_MAX: usize = 1_000;
+pub const CLOUD_TARGETS_PER_KEYRING_MAX: usize = 64;
+/// Copies and other keys in all clouds together.
+pub const CLOUD_KEYS_MAX: usize = 200_000;
+/// Versions of one key in a cloud.
+pub const CLOUD_VERSIONS_MAX: usize = 128;
+/// Memory of a key in a cloud, without its texts and versions.
+pub const CLOUD_KEY_BYTES: usize = 1_280;
+/// Memory of a version in a cloud, without its id.
+pub const CLOUD_VERSION_BYTES: usize = 128;
+/// Google takes no longer name for a key.
+pub const CLOUD_NAME_BYTES_MAX: usize = 63;
+/// For the id of a version in a cloud, the name of an algorithm, and the value of a tag.
+pub const CLOUD_ID_BYTES_MAX: usize = 64;
+pub const CLOUD_ROOTS_MAX: usize = 4;
+pub const CLOUD_REPORT_KEYS_MAX: usize = 64;
+/// Differences that one audit record names.
+pub const CLOUD_DRIFT_RECORDED_MAX: usize = 8;
+/// The first material of a key, and 25 rotations.
+pub const AWS_MATERIALS_MAX: usize = 26;
+/// Keys of one target that are no copies.
+pub const CLOUD_OTHERS_PER_TARGET_MAX: usize = 50_000;

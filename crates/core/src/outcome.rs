@@ -264,6 +264,8 @@ pub enum Refusal {
     Loan(#[from] LoanRefusal),
     #[error(transparent)]
     DataKey(#[from] DataKeyRefusal),
+    #[error(transparent)]
+    Cloud(#[from] crate::cloud::CloudRefusal),
 }
 
 struct Length(u64);
@@ -304,6 +306,7 @@ pub enum LimitedThing {
     Logins,
     Accounts,
     Passkeys,
+    Targets,
 }
 
 impl std::fmt::Display for LimitedThing {
@@ -327,6 +330,7 @@ impl std::fmt::Display for LimitedThing {
             }
             Self::Accounts => "principals with passkeys: revoke those of people who have left",
             Self::Passkeys => "passkeys for one principal: revoke one",
+            Self::Targets => "targets for one keyring: remove one",
             Self::Joined => "principals who have joined as custodians",
         })
     }
@@ -345,6 +349,8 @@ pub enum SharedThing {
     Rules,
     /// In KiB: keys, versions and registered data keys, with their texts.
     Memory,
+    CloudTargets,
+    CloudKeys,
 }
 
 impl std::fmt::Display for SharedThing {
@@ -356,6 +362,8 @@ impl std::fmt::Display for SharedThing {
             Self::Aliases => "aliases",
             Self::ImportJobs => "import jobs",
             Self::Rules => "rules",
+            Self::CloudTargets => "targets in clouds",
+            Self::CloudKeys => "keys in clouds",
             Self::Memory => "KiB of keys, data keys, labels and encryption contexts",
         })
     }
@@ -409,6 +417,7 @@ impl Refusal {
             Self::NameCase(..) => "NAME_CASE",
             Self::Loan(it) => it.reason(),
             Self::DataKey(it) => it.reason(),
+            Self::Cloud(it) => it.reason(),
         }
     }
 }

@@ -138,6 +138,8 @@ pub enum UseRefusal {
     QuotaExceeded,
     /// The caller's certificate, login or credential counts no more.
     AuthenticationEnded,
+    /// The bridge has asked for a version that is not due, or for a wrapping key that the target does not trust.
+    DeliveryRefused,
 }
 
 impl UseRefusal {
@@ -161,6 +163,7 @@ impl UseRefusal {
             Self::PublicKeyInvalid => "PUBLIC_KEY_INVALID",
             Self::QuotaExceeded => "QUOTA_EXCEEDED",
             Self::AuthenticationEnded => "AUTHENTICATION_ENDED",
+            Self::DeliveryRefused => "DELIVERY_REFUSED",
         }
     }
 
@@ -175,6 +178,7 @@ impl UseRefusal {
             | Self::KeyPurpose
             | Self::QuotaExceeded
             | Self::AuthenticationEnded
+            | Self::DeliveryRefused
             | Self::KeyNotExportable => true,
             Self::CiphertextInvalid
             | Self::MaterialTampered
@@ -219,6 +223,13 @@ pub struct UseRecord {
     pub exported_to: Option<[u8; 32]>,
     /// If the decision depends on the time: the recorded times at which it is right.
     pub holds: Option<Range<TimeMs>>,
+    pub later: Later<UseFields>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UseFields {
+    /// Only for an export by the bridge.
+    pub target: Option<KeyName>,
     pub later: Later<()>,
 }
 
@@ -226,6 +237,7 @@ impl UseRecord {
     pub(crate) fn since(&self) -> Level {
         match self.data_key.as_deref() {
             Some(DataKeyUse::Register(new)) if new.later.0.life.is_some() => Level::SECOND,
+            _ if self.later.0.target.is_some() => Level::SECOND,
             Some(_) | None => self.operation.since(),
         }
     }

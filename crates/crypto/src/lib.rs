@@ -26,6 +26,7 @@ extern crate aws_lc_rs as ring;
 pub mod age_file;
 pub mod agree;
 pub mod approval;
+pub mod attestation;
 pub mod audit;
 pub mod context;
 pub mod credential;

@@ -91,7 +91,8 @@ impl Population {
             | "DeclareCustodianLost"
             | "DiscardShare" => Self::Custody,
             "ChangeRules" | "RefreshIssuer" | "InvitePasskey" | "AddPasskey" | "RenewPasskey"
-            | "RevokePasskeys" => Self::Access,
+            | "RevokePasskeys" | "AddCloudTarget" | "RemoveCloudTarget" | "PushKey"
+            | "RetireCopy" => Self::Access,
             "Approve" | "WithdrawProposal" | "PermitExport" => Self::Approvals,
             "TakeBackup" | "ConfirmBackup" | "RestoreCluster" => Self::Backups,
             _ => Self::Others,

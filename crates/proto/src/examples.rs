@@ -19,7 +19,10 @@ pub use prost_reflect::{DynamicMessage, MethodDescriptor, Value};
 static VALUES: &[(&str, &[u8])] = &[
     ("AddMemberRequest.name", b"node9"),
     ("GenerateDataKeyPairRequest.algorithm", b"6"),
+    ("CloudTarget.name", b"demo/cloud"),
+    ("account", b"123456789012"),
     ("act", b"encrypt"),
+    ("aws", b"filled"),
     ("add", b"allow guest user on demo"),
     ("api_address", b"kms9:7101"),
     ("ciphertext", &[1; 120]),
@@ -53,6 +56,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("proof", &[1; 32]),
     ("recipient", RECIPIENT),
     ("proposal_id", b"1"),
+    ("region", b"eu-central-1"),
     ("scope", b"demo"),
     ("seconds", b"4000000000"),
     ("sequences", b"1"),
@@ -60,7 +64,9 @@ static VALUES: &[(&str, &[u8])] = &[
     ("set_id", &[1; 16]),
     ("share", &[1; 113]),
     ("signature", &[1; 64]),
+    ("target", b"demo/cloud"),
     ("threshold", b"2"),
+    ("wanted", b"1"),
     ("wrapped_key", &[1; 400]),
     // With these, the calls would mean something else, or need another right.
     ("ImportKeyRequest.key", b""),
@@ -69,6 +75,8 @@ static VALUES: &[(&str, &[u8])] = &[
     ("ListAuditRequest.keyring", b""),
     ("ApproveRequest.signature", b""),
     ("ListImportJobsRequest.keyring", b""),
+    ("ExportKeyRequest.target", b""),
+    ("ListCloudTargetsRequest.keyring", b""),
     ("handover_digest", b""),
 ];
 
@@ -79,7 +87,8 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \
     learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key \
     expected_revision source time after nanos with_details only_leaves origin loan vault_context life intent \
-    take_from unique_label name_part everywhere";
+    take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
+    attestation_roots without_approvals only_different copies others ends_round problem";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [
@@ -134,6 +143,8 @@ impl Examples {
             .fold(Self::default(), |it, field| it.with(field, key));
         let named = named
             .with("keyring", keyring)
+            .with("target", format!("{keyring}/cloud"))
+            .with("CloudTarget.name", format!("{keyring}/cloud"))
             .with("add", format!("allow guest user on {keyring}"));
         named
             .with("alias", format!("{key}-alias"))

@@ -294,3 +294,7 @@ pub const LOG_READERS_EACH: usize = 2;
 pub const LOG_READERS_MAX: usize = 16;
 /// The console's chart shows this many seconds.
 pub const PULSE_SECONDS: usize = 60;
+/// A target gets a warning if the bridge has finished no round for so long. Rounds are five minutes apart.
+pub const CLOUD_LIST_FRESH_MS: u64 = 15 * 60_000;
+pub const ATTESTATION_BYTES_MAX: usize = 8 * 1024;
+pub const ATTESTATION_CERTIFICATES_MAX: usize = 8;

@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod cloud;
 mod cluster;
 mod custody;
 mod keys;

@@ -1,5 +1,6 @@
 //! What callers do, and the roles: names for sets of acts.
 
+use crate::level::Level;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -82,6 +83,7 @@ acts! {
     RefreshIssuer,      "refresh",         0,                       Cluster,    "replace the keys of an issuer";
     LogIn,              "login",           0,                       Nothing,    "log in";
     ChangeDataKey,      "change-data-key", ADMIN | OPERATOR,        Key,        "change this data key";
+    Bridge,             "bridge",          0,                       Keyring,    "act as the bridge to clouds";
 }
 
 impl Act {
@@ -95,6 +97,14 @@ impl Act {
 
     pub fn as_str(self) -> &'static str {
         self.row().0
+    }
+
+    pub(super) fn since(self) -> Level {
+        if self >= Self::ChangeDataKey {
+            Level::SECOND
+        } else {
+            Level::FIRST
+        }
     }
 
     /// Custodians need no rule for this act.

@@ -45,12 +45,8 @@ impl RulesChange {
             0 => format!("{verb} `{first}`"),
             more => format!("{verb} `{first}`, and change {more} more"),
         };
-        let mut named = self.rules().flat_map(|it| it.acts.named());
-        let since = if named.any(|it| it == Act::ChangeDataKey) {
-            Level::SECOND
-        } else {
-            Level::FIRST
-        };
+        let named = self.rules().flat_map(|it| it.acts.named());
+        let since = named.map(Act::since).fold(Level::FIRST, Level::max);
         Descriptor::new("ChangeRules", Act::ManageAccess, About::Scope(self.home()))
             .detail(detail)
             .since(since)

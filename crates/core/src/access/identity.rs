@@ -105,7 +105,7 @@ impl Access {
     /// Whether a rule denies this principal every act, everywhere. Such a principal cannot log in.
     pub fn is_shut_out(&self, principal: &PrincipalName) -> bool {
         // Only the acts of the first level count, so that all versions agree.
-        let acts = || Act::in_rules().filter(|it| *it != Act::ChangeDataKey);
+        let acts = || Act::in_rules().filter(|it| it.since() == crate::Level::FIRST);
         let denies_all =
             |it: &Rule| it.effect == Effect::Deny && acts().all(|act| it.acts.contains(act));
         self.above.about(principal).any(denies_all)

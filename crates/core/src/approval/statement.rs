@@ -93,6 +93,7 @@ fn lines(change: &Change) -> Vec<String> {
             )]
         }
         Change::Approval(ApprovalStep::Export(it)) => export(it),
+        Change::Cloud(step) => step.lines(),
         Change::Login(LoginStep::Refresh { issuer, keys }) => {
             vec![format!("trust these keys of issuer {issuer}: {keys}")]
         }

@@ -212,7 +212,14 @@ pub(crate) fn use_leaf(
     leaf.text(16, it.refusal.map_or("", |refusal| refusal.as_str()));
     leaf.number(17, key.map_or(0, |used| used.revision.0));
     leaf.number(18, key.map_or(0, |used| used.access_revision.0));
-    leaf.text(19, &words_for(outcome, it.count));
+    let words = words_for(outcome, it.count);
+    match &it.later.0.target {
+        None => leaf.text(19, &words),
+        Some(target) => leaf.text(
+            19,
+            format!("for target {target}; {words}").trim_end_matches("; "),
+        ),
+    }
     leaf.text(20, destination.map_or("", |used| used.name.as_str()));
     leaf.number(21, version(destination));
     let data_key = it.data_key.as_ref().map(|it| it.id());

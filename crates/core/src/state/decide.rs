@@ -91,6 +91,14 @@ pub enum Denial {
         "key {0} is a lent key, and has no material at the moment: its owner must import the material, for example with `conclave key import --lent`"
     )]
     NoMaterial(KeyName),
+    #[error("target {target} does not wait for version {version} of key {name}")]
+    NotDue {
+        name: KeyName,
+        version: VersionNumber,
+        target: KeyName,
+    },
+    #[error("target {target} does not trust this wrapping key: {why}")]
+    Untrusted { target: KeyName, why: &'static str },
 }
 
 /// The kind of key that the operation needs instead.
@@ -109,6 +117,7 @@ impl Denial {
             Self::Permission { why, .. } => why.refusal(),
             Self::Quota { .. } => UseRefusal::QuotaExceeded,
             Self::NotExportable(_) => UseRefusal::KeyNotExportable,
+            Self::NotDue { .. } | Self::Untrusted { .. } => UseRefusal::DeliveryRefused,
             Self::KeyNotFound(_) => UseRefusal::KeyNotFound,
             Self::VersionNotFound { .. } => UseRefusal::VersionNotFound,
             Self::State { .. } | Self::NoMaterial(_) => UseRefusal::KeyState,
@@ -166,7 +175,7 @@ impl State {
         self.permit(call, (key, alias), Direction::Process, version)
     }
 
-    fn find_for(
+    pub(super) fn find_for(
         &self,
         call: &Call<'_>,
         act: Act,
@@ -185,7 +194,7 @@ impl State {
 
     /// Permits the use of a version, if the states of the key and of the version allow it. The default is the primary
     /// version.
-    fn permit<'a>(
+    pub(super) fn permit<'a>(
         &self,
         call: &Call<'_>,
         (key, alias): (&'a Key, Option<&'a KeyName>),

@@ -6,6 +6,7 @@ use super::writes::Answer;
 use super::{Place, State};
 use crate::access::Act;
 use crate::change::{Change, ImportTarget};
+use crate::cloud::CloudStep;
 use crate::destruction::{Destroyed, Destruction};
 use crate::ids::{AuditSequence, NodeId, Revision, TimeMs, VersionNumber};
 use crate::key::Key;
@@ -51,6 +52,7 @@ impl State {
     ) -> Result<(), Refusal> {
         self.check_step(name, version, Transition::ScheduleDestruction)?;
         if let (Some(unused_for_ms), Some(key)) = (unused_for_ms, self.keys.get(name)) {
+            self.check_no_copies(name, version)?;
             check_unused(key, version, place.time, unused_for_ms)?;
             self.check_no_data_keys(name, version)?;
         }
@@ -66,6 +68,7 @@ impl State {
             life.is_some_and(|it| it.state.allows(Transition::Deactivate))
         };
         let needs_state = matches!(change, Change::RemoveMaterial { .. })
+            || matches!(change, Change::Cloud(step) if matches!(&**step, CloudStep::Order(it) if self.order_changes_state(it)))
             || matches!(change, Change::ScheduleDestruction { name, version, .. } if is_in_service(name, *version));
         let shortens = matches!(change, Change::Import { target: ImportTarget::Loan { name, loan, .. }, .. } if self.shortens_loan(name, loan));
         let destroy = shortens.then_some(Act::DestroyKey);

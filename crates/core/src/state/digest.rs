@@ -94,6 +94,9 @@ impl State {
         for (id, data_key) in self.data_keys.by_id() {
             rows.add(Table::DataKeys, id.as_bytes(), data_key);
         }
+        super::clouds::rows(&self.clouds, |name, value| {
+            (rows.0)(Table::Aliases, name, value);
+        });
         for (name, alias) in self.aliases.by_name() {
             rows.add(Table::Aliases, name.as_str().as_bytes(), alias);
         }

@@ -4,6 +4,7 @@ mod joins;
 
 use super::State;
 use super::batches::{AppliedBatch, Incarnations};
+use super::clouds::{self, CLOUD_ROW};
 use super::quotas::Meters;
 use super::requests::{Remembered, RequestMemory};
 use super::rows::{CUSTODY_ROW, JOINED_ROW, MEMBERS_ROW, META_ROW, Meta, SUCCESSION_ROW, Table};
@@ -77,6 +78,7 @@ struct Loader {
     data_keys: BTreeMap<DataKeyId, DataKey>,
     aliases: BTreeMap<KeyName, Alias>,
     imports: BTreeMap<ImportJobId, ImportJob>,
+    clouds: BTreeMap<Vec<u8>, Vec<u8>>,
     rules: Vec<Rule>,
     rules_changed: BTreeMap<String, Revision>,
     meters: Meters,
@@ -162,6 +164,9 @@ impl Loader {
                 let id = DataKeyId::from_slice(key).ok_or_else(bad_name)?;
                 self.data_keys.insert(id, parse(table, key, value)?);
             }
+            Table::Aliases if key.starts_with(CLOUD_ROW) => {
+                drop(self.clouds.insert(key.to_vec(), value.to_vec()));
+            }
             Table::Aliases => {
                 let name = text(key).and_then(|name| KeyName::new(name).ok());
                 self.aliases
@@ -233,20 +238,25 @@ impl Loader {
         Ok(())
     }
 
-    fn finish(self) -> Result<State, CorruptRow> {
-        let nothing = self.infos.is_empty()
+    fn is_empty(&self) -> bool {
+        self.infos.is_empty()
             && self.versions.is_empty()
             && self.usages.is_empty()
             && self.erased.is_empty()
             && self.data_keys.is_empty()
             && self.aliases.is_empty()
             && self.imports.is_empty()
+            && self.clouds.is_empty()
             && self.rules.is_empty()
             && self.rules_changed.is_empty()
             && self.custody.is_none()
             && self.joined.is_empty()
             && self.requests.is_empty()
-            && self.incarnations.is_empty();
+            && self.incarnations.is_empty()
+    }
+
+    fn finish(self) -> Result<State, CorruptRow> {
+        let nothing = self.is_empty();
         let meta = match self.meta {
             Some(meta) => meta,
             None if nothing => Meta::default(),
@@ -298,6 +308,10 @@ impl Loader {
             state.put_import_job(id, job);
         }
         state.join_aliases(self.aliases)?;
+        for (name, value) in &self.clouds {
+            clouds::load_row(&mut state, name, value)
+                .ok_or_else(|| corrupt(Table::Aliases, name, "it does not fit a target"))?;
+        }
         let ahead = |through: &&Revision| **through > state.destroyed;
         if state.erased.values().find(ahead).is_some() {
             let detail = "more is erased than was destroyed";

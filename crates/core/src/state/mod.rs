@@ -7,6 +7,7 @@
 mod aliases;
 mod approvals;
 mod batches;
+mod clouds;
 mod console;
 mod correct;
 mod custody;
@@ -43,6 +44,7 @@ mod uses;
 mod writes;
 
 pub use aliases::AliasPage;
+pub use clouds::TargetKeys;
 pub use decide::{Denial, UsePermit};
 pub use digest::RowsDigest;
 pub(crate) use labels::describe_labels;
@@ -92,6 +94,7 @@ pub struct State {
     data_keys: DataKeys,
     rewraps: Rewraps,
     imports: BTreeMap<ImportJobId, ImportJob>,
+    clouds: clouds::Targets,
     shares: Shares,
     /// The revision at which keys were last destroyed, or a round of forgetting began. Nodes erase up to here.
     destroyed: Revision,

@@ -17,7 +17,7 @@ use crate::limits::{
 };
 use crate::names::PrincipalName;
 use crate::outcome::{LimitedThing, Malformation, Refusal, Written};
-use crate::uses::{Operation, UseRecord};
+use crate::uses::{Operation, UseRecord, UsedKey};
 
 impl State {
     /// The proposals that this principal has made, or can approve.
@@ -55,6 +55,14 @@ impl State {
     pub fn is_use_approved(&self, record: &UseRecord) -> bool {
         if record.operation != Operation::ExportKey {
             return true;
+        }
+        if let Some(target) = &record.later.0.target {
+            // Orders and reports change no revision of the key, so this is decided again.
+            let is_due = |it: &UsedKey| {
+                it.version
+                    .is_some_and(|number| self.is_awaited(&it.name, number, target))
+            };
+            return record.key.as_ref().is_some_and(is_due);
         }
         Export::of(record).is_some_and(|export| {
             let change = Change::Approval(ApprovalStep::Export(export.into()));
@@ -252,6 +260,7 @@ impl State {
             }) => self
                 .without_passkeys(principal, passkey.as_deref())
                 .map(drop),
+            Change::Cloud(step) => self.check_cloud_step(step),
             Change::RemoveMaterial { name } => self.lent_key(name).map(drop),
             Change::SetLabels { set, remove, .. } => super::labels::check_change(set, remove),
             Change::ForgetPersonalData { records } if records.len() > FORGOTTEN_RECORDS_MAX => {

@@ -25,7 +25,8 @@ use crate::uses::Operation;
 /// These records are about the old nodes, or change nothing.
 const NEEDLESS: &str = "AddMember CancelUnseal ConfirmArchive ConfirmBackup ConfirmShare DemoteMembers JoinCluster Login MemberDemoted \
     MemberPromoted MemberRemoved PromoteMembers RemoveMembers RenewNode RestoreCluster ResumeUnsealed RewrapVersions Seal \
-    QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal InvitePasskey SignIn SignOut";
+    QuotaNearlyUsed SubmitShare TakeBackup TransferLeader Unseal UnusualRate Approve PermitExport WithdrawProposal InvitePasskey SignIn SignOut \
+    ReportCloud CompleteCloudOrder CloudDrift";
 
 impl State {
     /// Refuses a backup while the new root key wraps the old KEK. With this backup, the new shares would open all older ones.
@@ -97,6 +98,7 @@ impl State {
         // After the backup, they may have been withdrawn or carried out.
         self.proposals.clear();
         self.end_all_logins();
+        self.end_cloud_orders(place.revision);
         self.succession.backup = backup.or(self.succession.backup);
         // After the backup, somebody may have imported a key with a job, and then destroyed the key. The job's private key
         // could still unwrap that key's material.
@@ -140,23 +142,19 @@ impl State {
         }
         if let Some(operation) = Operation::ALL.iter().find(|it| it.as_str() == operation) {
             self.count_again(place, record);
+            self.export_again(record);
             let registers =
                 [Operation::GenerateDataKey, Operation::RegisterDataKey].contains(operation);
             return (registers && !record.data_key_id.is_empty()).then_some(Replayed::Lost);
         }
-        if let Some(replayed) = self.change_data_key_again(place, record) {
+        if let Some(replayed) = self
+            .change_data_key_again(place, record)
+            .or_else(|| self.step_cloud_again(record))
+        {
             return Some(replayed);
         }
         match operation {
-            "ChangeRules" => {
-                let read = |lines: &[String]| lines.iter().map(|it| it.parse()).collect();
-                let (Ok(remove), Ok(add)) =
-                    (read(&record.removed_rules), read(&record.added_rules))
-                else {
-                    return Some(Replayed::ToRepeat);
-                };
-                self.commit_rules(place.revision, &remove, &add);
-            }
+            "ChangeRules" => return Some(self.change_rules_again(place, record)),
             REMOVE_MATERIAL => return self.end_loan_again(place, record),
             "RefreshIssuer" => return self.refresh_again(&record.detail),
             "UpdateKeyLabels" => return self.label_again(place, record),
@@ -201,6 +199,15 @@ impl State {
             _ => return Some(Replayed::ToRepeat),
         }
         Some(Replayed::Done)
+    }
+
+    fn change_rules_again(&mut self, place: Place, record: &AuditRecord) -> Replayed {
+        let read = |lines: &[String]| lines.iter().map(|it| it.parse()).collect();
+        let (Ok(remove), Ok(add)) = (read(&record.removed_rules), read(&record.added_rules)) else {
+            return Replayed::ToRepeat;
+        };
+        self.commit_rules(place.revision, &remove, &add);
+        Replayed::Done
     }
 
     /// A rule can depend on a label, so a changed label can be a revocation.

@@ -70,7 +70,7 @@ tables! {
     Erased = "erased",
     /// Registered data keys, by id.
     DataKeys = "data-keys",
-    /// Aliases, by name.
+    /// Aliases, by name. Also the targets in clouds, and their keys.
     Aliases = "aliases",
     /// Which audit records belong to a key's history (see [`crate::history`]).
     History = "history",

@@ -4,8 +4,8 @@
 
 use super::State;
 use crate::limits::{
-    ALIASES_MAX, DATA_KEYS_MAX, ENTRIES_BYTES_MAX, ENTRY_BYTES_MAX, IMPORT_JOBS_MAX, KEYS_MAX,
-    RULES_MAX, VERSIONS_MAX,
+    ALIASES_MAX, CLOUD_KEYS_MAX, CLOUD_TARGETS_MAX, DATA_KEYS_MAX, ENTRIES_BYTES_MAX,
+    ENTRY_BYTES_MAX, IMPORT_JOBS_MAX, KEYS_MAX, RULES_MAX, VERSIONS_MAX,
 };
 use crate::names::{KeyName, KeyringName};
 use crate::outcome::{Refusal, SharedThing};
@@ -23,6 +23,8 @@ fn max(what: SharedThing) -> usize {
         SharedThing::ImportJobs => IMPORT_JOBS_MAX,
         SharedThing::Rules => RULES_MAX,
         SharedThing::Memory => ENTRIES_BYTES_MAX,
+        SharedThing::CloudTargets => CLOUD_TARGETS_MAX,
+        SharedThing::CloudKeys => CLOUD_KEYS_MAX,
     }
 }
 
@@ -80,12 +82,14 @@ impl State {
     ) -> Result<(), Refusal> {
         self.check_part(what, keyring, 1)?;
         match what {
-            SharedThing::Keys | SharedThing::Versions | SharedThing::DataKeys => {
-                self.check_memory(keyring)
-            }
+            SharedThing::Keys
+            | SharedThing::Versions
+            | SharedThing::DataKeys
+            | SharedThing::CloudKeys => self.check_memory(keyring),
             SharedThing::Aliases
             | SharedThing::ImportJobs
             | SharedThing::Rules
+            | SharedThing::CloudTargets
             | SharedThing::Memory => Ok(()),
         }
     }

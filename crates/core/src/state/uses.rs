@@ -90,6 +90,9 @@ impl State {
             if record.refusal.is_none() {
                 let keys = record.key.iter().chain(&record.destination);
                 used.extend(keys.filter_map(|key| self.count_use(place, key, record.count)));
+                if let (Some(target), Some(key)) = (&record.later.0.target, &record.key) {
+                    self.note_export(target, &key.name, key.version.unwrap_or_default());
+                }
                 if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref() {
                     self.register(place, record, new);
                 }

@@ -67,7 +67,11 @@ impl State {
         let mut note = self.note(&first.change);
         if matches!(
             first.change,
-            Change::SetLabels { .. } | Change::DataKey(_) | Change::Rules(_) | Change::Login(_)
+            Change::SetLabels { .. }
+                | Change::DataKey(_)
+                | Change::Rules(_)
+                | Change::Login(_)
+                | Change::Cloud(_)
         ) {
             // Anybody can cause this record, and the log keeps it for ever. So labels and rules are left out.
             note.detail = String::new();
@@ -168,6 +172,9 @@ impl State {
                 self.journal_write(place, (write, 1), note, outcome, refusal.reason());
             }
             Ok(_) => {
+                if note.is_in_history {
+                    self.note_change_of(place, &note.key);
+                }
                 if let Change::Custody(CustodyEvent::ShareRefused { reason, .. }) = &write.change {
                     self.journal_write(place, (write, 1), note, AuditOutcome::Failed, reason);
                 } else {
@@ -347,6 +354,7 @@ impl State {
             Change::Approval(step) => self.step_approval(place, principal_of(actor)?, step, note),
             Change::Login(step) => self.step_login(place, actor, step),
             Change::Console(step) => self.step_console(place, actor, step),
+            Change::Cloud(step) => self.step_cloud(place, write, step),
             Change::CorrectTime => self.correct_time(place, note),
             Change::RaiseLevel { to } => self.raise_level(*to),
             Change::ForgetPersonalData { records } => self.forget_records(place, records, note),
@@ -398,6 +406,7 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Approval(step) if !step.is_bounded())
         || matches!(&write.change, Change::Login(step) if !step.is_bounded())
         || matches!(&write.change, Change::Console(step) if !step.is_bounded())
+        || matches!(&write.change, Change::Cloud(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }

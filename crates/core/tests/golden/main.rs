@@ -2,6 +2,7 @@
 //!
 //! Set `CONCLAVE_REWRITE_GOLDEN=1` to write the files again. Never do this for a format that was released.
 
+mod clouds;
 mod cluster;
 mod commands;
 mod console;

@@ -89,7 +89,7 @@ fn wrong_permission_checked() {
         Act::UseCompromised => role == "use-compromised",
         Act::ReadKey => role != "use-compromised",
         // None of these roles has them.
-        Act::Unseal | Act::Approve | Act::LogIn | Act::RefreshIssuer => false,
+        Act::Unseal | Act::Approve | Act::LogIn | Act::RefreshIssuer | Act::Bridge => false,
         Act::CreateKey
         | Act::ExportKey
         | Act::DestroyKey

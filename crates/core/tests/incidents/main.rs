@@ -4,6 +4,7 @@ mod access;
 mod aliases;
 mod approvals;
 mod ceremony;
+mod clouds;
 mod cluster;
 mod console;
 mod data_key_lives;

@@ -149,6 +149,7 @@ impl Model {
             | Change::Backup(_)
             | Change::Approval(_)
             | Change::Console(_)
+            | Change::Cloud(_)
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(_) => return Ok(()),

@@ -136,6 +136,7 @@ impl Model {
             | Change::Backup(_)
             | Change::Approval(_)
             | Change::Console(_)
+            | Change::Cloud(_)
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(CustodyEvent::Resumed) => (&["admin"], None),
@@ -253,6 +254,7 @@ impl Model {
             | Change::Backup(_)
             | Change::Approval(_)
             | Change::Console(_)
+            | Change::Cloud(_)
             | Change::Login(_) => {
                 unreachable!("the model does not draw these changes")
             }
@@ -384,6 +386,7 @@ fn asked(change: &Change) -> String {
         | Change::Backup(_)
         | Change::Approval(_)
         | Change::Console(_)
+        | Change::Cloud(_)
         | Change::Login(_)
         | Change::Archived(_)
         | Change::Custody(_) => {

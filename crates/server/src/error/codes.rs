@@ -1,6 +1,7 @@
 //! The gRPC code and the reason of each error.
 
 use super::ServiceError;
+use conclave_core::cloud::CloudRefusal;
 use conclave_core::login::LoginRefusal;
 use conclave_core::members::MemberRefusal;
 use conclave_core::{DataKeyRefusal, Denial, Forbidden, Refusal, UseRefusal};
@@ -117,6 +118,8 @@ fn denial_code(denial: &Denial) -> Code {
         | Denial::Purpose { .. }
         | Denial::NoPublicKey { .. }
         | Denial::NoMaterial(_)
+        | Denial::NotDue { .. }
+        | Denial::Untrusted { .. }
         | Denial::NotExportable(_) => Code::FailedPrecondition,
     }
 }
@@ -130,6 +133,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::ImportJobNotFound(_)
         | Refusal::AliasNotFound(_)
         | Refusal::RuleNotFound(_)
+        | Refusal::Cloud(CloudRefusal::NoTarget(_) | CloudRefusal::NoCopy { .. })
         | Refusal::Login(LoginRefusal::NoIssuer(_) | LoginRefusal::NoPasskey(_))
         | Refusal::Members(MemberRefusal::NotFound(_))
         | Refusal::RecordNotFound { .. } => Code::NotFound,
@@ -146,6 +150,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::KeyringFull { .. } => Code::ResourceExhausted,
         Refusal::Malformed(_)
         | Refusal::Members(MemberRefusal::Malformed)
+        | Refusal::Cloud(CloudRefusal::Malformed(_))
         | Refusal::StaleSet
         | Refusal::ShareUnproved
         | Refusal::RequestReused
@@ -170,6 +175,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::Approval(_)
         | Refusal::Login(LoginRefusal::NoCertificate)
         | Refusal::Loan(_)
+        | Refusal::Cloud(_)
         | Refusal::DataKey(_)
         | Refusal::NamedByAlias { .. }
         | Refusal::AliasPurpose { .. }

@@ -13,13 +13,14 @@ use crate::limits::{
     PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, WINDOW_BYTES,
 };
 use crate::services::{
-    AccessApi, AuditApi, ClusterApi, CryptoApi, CustodyApi, KeyApi, PeerGate, health,
+    AccessApi, AuditApi, CloudApi, ClusterApi, CryptoApi, CustodyApi, KeyApi, PeerGate, health,
 };
 use crate::stopping::stopped;
 use conclave_env::{Incoming, Io};
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
 use conclave_proto::v1::access_service_server::AccessServiceServer;
 use conclave_proto::v1::audit_service_server::AuditServiceServer;
+use conclave_proto::v1::cloud_service_server::CloudServiceServer;
 use conclave_proto::v1::cluster_service_server::ClusterServiceServer;
 use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
 use conclave_proto::v1::custody_service_server::CustodyServiceServer;
@@ -81,6 +82,7 @@ pub(crate) async fn clients(
         .add_optional_service(reflection)
         .add_service(bounded!(AccessServiceServer, AccessApi(context.clone())))
         .add_service(bounded!(AuditServiceServer, AuditApi(context.clone())))
+        .add_service(bounded!(CloudServiceServer, CloudApi(context.clone())))
         .add_service(bounded!(ClusterServiceServer, ClusterApi(context.clone())))
         .add_service(bounded!(
             CryptoServiceServer,

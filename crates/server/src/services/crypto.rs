@@ -2,6 +2,7 @@
 
 mod batches;
 mod data_keys;
+mod exports;
 mod joined;
 mod lobby;
 mod messages;

@@ -4,6 +4,7 @@ mod access;
 mod aliases;
 mod audit;
 mod backup;
+mod cloud;
 mod cluster;
 mod convert;
 mod crypto;
@@ -29,6 +30,7 @@ mod proposals;
 
 pub(crate) use access::AccessApi;
 pub(crate) use audit::AuditApi;
+pub(crate) use cloud::CloudApi;
 pub(crate) use cluster::ClusterApi;
 pub(crate) use crypto::CryptoApi;
 pub(crate) use custody::CustodyApi;

@@ -1,5 +1,6 @@
 //! Decides whether a caller may use a key version, on the state that this node has.
 
+use super::export::Delivery;
 use crate::callers::{Asker, Caller};
 use crate::error::ServiceError;
 use crate::material::VersionRef;
@@ -139,8 +140,24 @@ impl Named {
         decision.noted_in(&mut record.key)
     }
 
-    pub(super) fn decide_export(&self, state: &State, caller: &Caller) -> Decision {
-        let permit = state.decide_export(&caller.call(state), &self.name, self.version);
+    pub(super) fn decide_export(
+        &self,
+        state: &State,
+        caller: &Caller,
+        delivery: Option<&Delivery>,
+    ) -> Decision {
+        let call = caller.call(state);
+        let permit = match delivery {
+            None => state.decide_export(&call, &self.name, self.version),
+            Some(it) => state
+                .decide_delivery(
+                    &call,
+                    &self.name,
+                    self.version.unwrap_or_default(),
+                    &it.target,
+                )
+                .and_then(|permit| it.check_trust(state).map(|()| permit)),
+        };
         Decision::of(state, caller, permit, (&self.name, self.version))
     }
 }

@@ -7,14 +7,21 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::material::Unsealed;
 use async_trait::async_trait;
-use conclave_core::{Direction, EncryptionContext, KeyName, Operation, State, UseRecord, approval};
+use conclave_core::cloud::CloudTarget;
+use conclave_core::{
+    Denial, Direction, EncryptionContext, KeyName, Operation, State, UseRecord, approval,
+};
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_env::Env;
 
 /// The key that wraps the exported material.
 pub(crate) enum Recipient {
-    /// With the key's SHA-256.
-    Public(EncryptingKey, [u8; 32]),
+    Public {
+        key: EncryptingKey,
+        sha256: [u8; 32],
+        /// RSA encrypts the material itself.
+        without_aes_key: bool,
+    },
     Key(KeyName),
 }
 
@@ -22,6 +29,31 @@ pub(crate) struct Export {
     pub(crate) key: Named,
     pub(crate) recipient: Recipient,
     pub(crate) context: EncryptionContext,
+    pub(crate) delivery: Option<Delivery>,
+}
+
+/// An export to the bridge.
+pub(crate) struct Delivery {
+    pub(crate) target: KeyName,
+    /// The target as it was when this node checked the wrapping key. `None` if the node did not get that far.
+    pub(crate) checked: Option<CloudTarget>,
+    pub(crate) verdict: Result<(), &'static str>,
+}
+
+impl Delivery {
+    pub(super) fn check_trust(&self, state: &State) -> Result<(), Denial> {
+        let is_current =
+            state.cloud_target(&self.target).ok().map(|it| &it.target) == self.checked.as_ref();
+        let verdict = if is_current {
+            self.verdict
+        } else {
+            Err("the target has just changed")
+        };
+        verdict.map_err(|why| Denial::Untrusted {
+            target: self.target.clone(),
+            why,
+        })
+    }
 }
 
 #[async_trait]
@@ -41,11 +73,14 @@ impl Use for &Export {
         record: &mut UseRecord,
     ) -> Result<Self::Permit, ServiceError> {
         record.context = self.context.clone();
-        let out = self.key.decide_export(state, caller);
+        record.later.0.target = self.delivery.as_ref().map(|it| it.target.clone());
+        let out = self
+            .key
+            .decide_export(state, caller, self.delivery.as_ref());
         let out = out.noted_in(&mut record.key);
         let under = match &self.recipient {
-            Recipient::Public(_, digest) => {
-                record.exported_to = Some(*digest);
+            Recipient::Public { sha256, .. } => {
+                record.exported_to = Some(*sha256);
                 None
             }
             Recipient::Key(name) => {
@@ -77,7 +112,17 @@ impl Use for &Export {
     ) -> Result<Results<Vec<u8>>, ServiceError> {
         let material = unsealed.give_out(out.version_ref())?;
         let wrapped = match (&self.recipient, under) {
-            (Recipient::Public(key, _), _) => {
+            (
+                Recipient::Public {
+                    key,
+                    without_aes_key: true,
+                    ..
+                },
+                _,
+            ) => key
+                .encrypt(material.expose())
+                .map_err(|error| ServiceError::invalid("method", error))?,
+            (Recipient::Public { key, .. }, _) => {
                 unsealed.wrap_for(env, key, &material, &out.asker).await?
             }
             (Recipient::Key(_), None) => {

@@ -21,7 +21,7 @@ pub(crate) use data_key_pair::DrawPair;
 pub(crate) use decision::{Chosen, Named};
 pub(crate) use decrypt::{Decrypt, Message, version_of};
 pub(crate) use encrypt::{Encrypt, Plaintext};
-pub(crate) use export::{Export, Recipient};
+pub(crate) use export::{Delivery, Export, Recipient};
 pub(crate) use foreign::{DecryptForeign, Format};
 pub(crate) use joined::Joined;
 pub(crate) use private_key::{Received, UsePrivateKey};

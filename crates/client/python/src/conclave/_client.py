@@ -290,6 +290,7 @@ class Client:
         self._caller = caller
         self.access_service = _services.AccessService(caller)
         self.audit_service = _services.AuditService(caller)
+        self.cloud_service = _services.CloudService(caller)
         self.cluster_service = _services.ClusterService(caller)
         self.crypto_service = _services.CryptoService(caller)
         self.custody_service = _services.CustodyService(caller)

@@ -98,3 +98,5 @@ pub(crate) const AWS_ANSWER_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const AWS_CA_BUNDLE_BYTES_MAX: usize = 1024 * 1024;
 /// A record in a pack of evidence. Nodes write none of more than 64 KiB.
 pub(crate) const LEAF_BYTES_MAX: usize = 1 << 20;
+/// A file with the roots of attestations, and perhaps their text.
+pub(crate) const ROOT_FILE_BYTES_MAX: usize = 64 * 1024;

@@ -1,17 +1,12 @@
-//! Uses of the two halves of keys that receive secrets, and exports.
+//! Uses of the two halves of keys that receive secrets.
 
 use super::{CryptoApi, check_bytes};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{OAEP_LABEL_BYTES_MAX, PEER_PUBLIC_KEY_BYTES_MAX};
-use crate::services::convert;
-use crate::uses::{Chosen, Export, Received, Recipient, UsePrivateKey, UsePublicKey};
-use conclave_core::Change;
-use conclave_core::approval::ApprovalStep;
-use conclave_core::sha256;
-use conclave_crypto::oaep::EncryptingKey;
-use conclave_crypto::{PublicKey, SecretBytes};
-use conclave_proto::v1::{self as wire, export_key_request::To};
+use crate::uses::{Chosen, Received, UsePrivateKey, UsePublicKey};
+use conclave_crypto::SecretBytes;
+use conclave_proto::v1 as wire;
 use zeroize::Zeroizing;
 
 impl CryptoApi {
@@ -90,58 +85,5 @@ impl CryptoApi {
             version: chosen.number.0,
         };
         self.0.run_one(caller, derive, answer).await
-    }
-
-    pub(super) async fn export_key(
-        &self,
-        caller: &Caller,
-        asked: wire::ExportKeyRequest,
-    ) -> Result<wire::ExportKeyResponse, ServiceError> {
-        let context = convert::context(asked.context)?;
-        let recipient = match asked.to {
-            None => {
-                return Err(ServiceError::invalid(
-                    "to",
-                    "give `public_key` or `wrapping_key`",
-                ));
-            }
-            Some(To::WrappingKey(name)) => Recipient::Key(self.0.key_name(caller, &name).await?),
-            Some(To::PublicKey(_)) if !context.is_empty() => {
-                let rule = "can be used only with `wrapping_key`: RSA cannot bind a context";
-                return Err(ServiceError::invalid("context", rule));
-            }
-            Some(To::PublicKey(der)) => {
-                let refused = |error| ServiceError::invalid("public_key", error);
-                let public = PublicKey::from_spki(&der).map_err(refused)?;
-                let key = EncryptingKey::new(&public).map_err(refused)?;
-                Recipient::Public(key, sha256(&der))
-            }
-        };
-        let export = Export {
-            key: self.named(caller, &asked.key, asked.version).await?,
-            recipient,
-            context,
-        };
-        let answer = |wrapped_key, (out, under): &(Chosen, Option<Chosen>)| {
-            let under = under.as_ref();
-            wire::ExportKeyResponse {
-                wrapped_key,
-                key: out.name.to_string(),
-                version: out.number.0,
-                wrapping_key: under.map(|it| it.name.to_string()).unwrap_or_default(),
-                wrapping_version: under.map_or(0, |it| it.number.0),
-            }
-        };
-        let first = self.0.run_one(caller, &export, answer).await;
-        let Err(ServiceError::Unapproved(wanted)) = first else {
-            return first;
-        };
-        // This makes the proposal, and fails with its id. It succeeds only if this node did not know of the approval yet.
-        Box::pin(
-            self.0
-                .write_here(caller, Change::Approval(ApprovalStep::Export(wanted))),
-        )
-        .await?;
-        self.0.run_one(caller, &export, answer).await
     }
 }

@@ -149,6 +149,9 @@ pub(crate) struct ExportArgs {
     /// Wrap it under another key of the cluster, which must be a key for encryption
     #[arg(long, value_name = "NAME", value_parser = key_name, conflicts_with = "to_public_key")]
     to_key: Option<String>,
+    /// With --to-public-key: use SHA-1 in RSA-OAEP, as Azure demands
+    #[arg(long, conflicts_with = "to_key")]
+    sha1: bool,
     /// With --to-key: a pair of the encryption context; repeat it for several
     #[arg(long = "context", value_name = "NAME=VALUE", value_parser = pair, requires = "to_key")]
     context: Vec<(String, String)>,
@@ -158,7 +161,7 @@ pub(crate) struct ExportArgs {
 }
 
 /// A public key in PEM or DER.
-fn public_key(path: &Path) -> Result<PublicKey, CliError> {
+pub(super) fn public_key(path: &Path) -> Result<PublicKey, CliError> {
     let bytes = files::read(path, MATERIAL_BYTES_MAX)?;
     let der = match SubjectPublicKeyInfoDer::from_pem_slice(&bytes) {
         Ok(der) => der.to_vec(),
@@ -414,12 +417,18 @@ pub(crate) async fn export(client: &Client, args: ExportArgs) -> Result<(), CliE
         (None, Some(name)) => To::WrappingKey(name),
         (None, None) => unreachable!("one of them is required"),
     };
+    let method = if args.sha1 {
+        v1::ExportMethod::RsaAesSha1
+    } else {
+        v1::ExportMethod::Unspecified
+    };
     let request = v1::ExportKeyRequest {
-        request_id: Vec::new(),
+        method: method.into(),
         key: args.name,
         version: args.version.unwrap_or(0),
         to: Some(to),
         context: context(args.context)?,
+        ..Default::default()
     };
     let exported = client.export_key(request).await?;
     write(args.out.as_deref(), &exported.wrapped_key).await

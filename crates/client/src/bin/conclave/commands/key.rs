@@ -280,7 +280,7 @@ pub(crate) struct DestroyArgs {
     /// The waiting period, 1 to 90 days
     #[arg(long, value_name = "PERIOD", value_parser = waiting_period, default_value = "30d")]
     after: Duration,
-    /// Destroy it even if it was used recently or still wraps registered data keys
+    /// Destroy it even if it was used recently, wraps registered data keys, or has copies in clouds
     #[arg(long)]
     force: bool,
 }

@@ -6,6 +6,7 @@ pub(crate) mod approve;
 mod audit;
 mod backup;
 mod catching_up;
+mod cloud;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 mod console;
@@ -78,6 +79,9 @@ pub(crate) enum Command {
     Agree(receive::AgreeArgs),
     /// Random bytes from a node's HSM
     Random(random::RandomArgs),
+    /// Keys at AWS, Azure and Google: see them all, and push your own
+    #[command(subcommand)]
+    Cloud(cloud::CloudCommand),
     /// The audit log: every use of every key
     #[command(subcommand)]
     Audit(audit::AuditCommand),
@@ -136,6 +140,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Agree(args) => receive::agree(args, session).await,
         Command::Random(args) => random::run(&args, session).await,
         Command::Audit(command) => audit::run(command, session).await,
+        Command::Cloud(command) => cloud::run(command, session).await,
         Command::Cluster(command) => cluster::run(&command, session).await,
         Command::Backup(command) => backup::run(&command, session),
         Command::Login(args) => login::run(args, session).await,

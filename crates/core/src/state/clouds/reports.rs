@@ -1,0 +1,259 @@
+//! Takes the reports of the bridge, and replays the records about clouds after a restore.
+
+use crate::audit::{AuditOutcome, AuditRecord};
+use crate::backup::Replayed;
+use crate::cloud::{
+    self, CloudCopy, CopyReport, Difference, RemoteState, Report, Sighting, VersionSighting, Wanted,
+};
+use crate::codec::Later;
+use crate::command::Write;
+use crate::ids::VersionNumber;
+use crate::key::Key;
+use crate::limits::{CLOUD_DRIFT_RECORDED_MAX, CLOUD_OTHERS_PER_TARGET_MAX};
+use crate::names::KeyName;
+use crate::outcome::SharedThing;
+use crate::state::journal::Note;
+use crate::state::{Place, State};
+use std::collections::BTreeMap;
+
+const DRIFT: &str = "CloudDrift";
+/// Stands between the target and the ids in the record of a delivery.
+const ARRIVED_AS: &str = " has it as version ";
+
+impl State {
+    pub(super) fn take_report(&mut self, place: Place, write: &Write, report: &Report) {
+        let (target, mut notes, mut is_full) = (&report.target, Vec::new(), false);
+        for it in &report.copies {
+            is_full |= self.take_copy(place, target, it, &mut notes) == Some(false);
+        }
+        for it in &report.others {
+            is_full |= self.take_other(target, it, &mut notes) == Some(false);
+        }
+        for note in notes {
+            self.journal_write(place, (write, 1), note, AuditOutcome::Allowed, "");
+        }
+        self.change_status(target, |it| {
+            it.is_full |= is_full;
+            if let Some(problem) = &report.end {
+                it.listed_at = problem.is_empty().then_some(place.time).or(it.listed_at);
+                it.problem.clone_from(problem);
+                if std::mem::take(&mut it.is_full) && problem.is_empty() {
+                    "the cluster has no room for all keys of this target"
+                        .clone_into(&mut it.problem);
+                }
+            }
+        });
+    }
+
+    /// Returns whether there was room.
+    fn take_other(
+        &mut self,
+        target: &KeyName,
+        seen: &Sighting,
+        notes: &mut Vec<Note>,
+    ) -> Option<bool> {
+        let (others, keyring) = (&self.clouds.get(target)?.others, target.keyring());
+        let (old, new) = (
+            others.get(&seen.id),
+            Some(seen).filter(|it| it.state != RemoteState::Gone),
+        );
+        let has_room = match (old, new) {
+            (_, None) => true,
+            (Some(old), Some(new)) => {
+                new.bytes() <= old.bytes() || self.check_memory(&keyring).is_ok()
+            }
+            (None, Some(_)) => {
+                others.len() < CLOUD_OTHERS_PER_TARGET_MAX
+                    && self.check_share(SharedThing::CloudKeys, &keyring).is_ok()
+            }
+        };
+        if has_room {
+            let was = old.and_then(|it| Difference::of_other(target, it));
+            if let Some(it) = Difference::of_other(target, seen).filter(|_| was.is_none()) {
+                notes.push(Note {
+                    operation: DRIFT,
+                    keyring: keyring.to_string(),
+                    ..Note::of(format!("{target} has {}: {it}", seen.id))
+                });
+            }
+            self.put_other(target, &seen.id, new);
+        }
+        Some(has_room)
+    }
+
+    /// Notes the versions that have arrived, and drift when it changes. Returns whether there was room.
+    fn take_copy(
+        &mut self,
+        place: Place,
+        target: &KeyName,
+        report: &CopyReport,
+        notes: &mut Vec<Note>,
+    ) -> Option<bool> {
+        let (at, key, old) = (
+            self.clouds.get(target)?,
+            self.key(&report.key)?,
+            self.cloud_copy(target, &report.key)?,
+        );
+        let mut new = CloudCopy {
+            seen: believed(&report.seen, old, key),
+            ..old.clone()
+        };
+        new.seen.inspected_at = new.seen.inspected_at.map(|it| it.min(place.time));
+        new.order = new.order.filter(|it| it.id != report.done);
+        let is_awaited = |it: &&VersionNumber| **it > old.delivered || old.again.contains_key(it);
+        let arrived: Vec<_> = report
+            .arrived
+            .iter()
+            .filter(is_awaited)
+            .filter_map(|it| Some((*it, new.seen.version(*it)?.id.clone())))
+            .collect();
+        let is_progress = !arrived.is_empty() || new.order != old.order;
+        if !is_progress
+            && new.seen.bytes() > old.seen.bytes()
+            && self.check_memory(&target.keyring()).is_err()
+        {
+            return Some(false);
+        }
+        let id = new.seen.id.clone();
+        let mut note = |operation, version, detail| {
+            notes.push(Note {
+                operation,
+                is_in_history: true,
+                ..self.key_note(&report.key, version, detail)
+            });
+        };
+        for (number, version) in arrived {
+            new.delivered = new.delivered.max(number);
+            new.again.remove(&number);
+            note(
+                cloud::DELIVER,
+                Some(number),
+                format!("{target}{ARRIVED_AS}{version} of {id}"),
+            );
+        }
+        if new.order != old.order {
+            note(
+                "CompleteCloudOrder",
+                None,
+                format!("{target} has it {}", new.seen.state.as_str()),
+            );
+        }
+        let [was, is] = [old, &new].map(|it| it.drift(&at.target, key));
+        if was != is {
+            note(DRIFT, None, format!("{target}: {}", in_words(&is)));
+        }
+        self.put_copy(target, new);
+        Some(true)
+    }
+
+    /// A record does not have all of an order. So its copy gets no versions until somebody repeats the order.
+    pub(in crate::state) fn step_cloud_again(&mut self, record: &AuditRecord) -> Option<Replayed> {
+        let target = KeyName::new(record.detail.split(' ').next()?);
+        let copy = || {
+            self.cloud_copy(target.as_ref().ok()?, &KeyName::new(&record.key).ok()?)
+                .cloned()
+        };
+        let (changed, replayed) = match record.operation.as_str() {
+            // The retirement of one version has all that it needs in its record.
+            cloud::PUSH | cloud::RETIRE if record.version > 0 => {
+                let wanted = [Wanted::Disabled, Wanted::Deleted]
+                    .into_iter()
+                    .find(|it| record.detail.ends_with(it.as_str()));
+                let retire = |mut copy: CloudCopy| {
+                    copy.retired.insert(VersionNumber(record.version), wanted?);
+                    Some(copy)
+                };
+                (copy().and_then(retire), Replayed::ToRepeat)
+            }
+            cloud::PUSH | cloud::RETIRE => (
+                copy().map(|it| CloudCopy {
+                    is_in_doubt: true,
+                    ..it
+                }),
+                Replayed::ToRepeat,
+            ),
+            cloud::DELIVER => (
+                copy().and_then(|it| self.delivered_again(it, record)),
+                Replayed::Done,
+            ),
+            cloud::ADD_TARGET | cloud::REMOVE_TARGET => {
+                // The change has ended the approvals of the target's copies.
+                if let Some(at) = target.ok().and_then(|it| self.clouds.get_mut(&it)) {
+                    at.target.revision.0 = at.target.revision.0.saturating_add(1);
+                }
+                return Some(Replayed::ToRepeat);
+            }
+            _ => return None,
+        };
+        if let (Some(copy), Ok(target)) = (changed, target) {
+            self.put_copy(&target, copy);
+        }
+        Some(replayed)
+    }
+
+    /// Without this, the cloud's version would count as foreign. A version that the restore has lost really is foreign now.
+    pub(in crate::state) fn export_again(&mut self, record: &AuditRecord) -> Option<()> {
+        let (target, key) = (
+            KeyName::new(record.detail.strip_prefix("for target ")?).ok()?,
+            KeyName::new(&record.key).ok()?,
+        );
+        self.key(&key)?
+            .versions
+            .get(VersionNumber(record.version))?;
+        self.note_export(&target, &key, VersionNumber(record.version));
+        Some(())
+    }
+
+    fn delivered_again(&self, mut copy: CloudCopy, record: &AuditRecord) -> Option<CloudCopy> {
+        let (number, (version, id)) = (
+            VersionNumber(record.version),
+            record.detail.split_once(ARRIVED_AS)?.1.split_once(" of ")?,
+        );
+        self.key(&copy.key)?.versions.get(number)?;
+        (copy.delivered, copy.seen.id) = (copy.delivered.max(number), id.to_owned());
+        copy.seen.versions.retain(|it| it.number != Some(number));
+        copy.seen.versions.push(VersionSighting {
+            id: version.to_owned(),
+            number: Some(number),
+            state: RemoteState::Enabled,
+            later: Later::default(),
+        });
+        copy.seen.inspected_at = None;
+        Some(copy)
+    }
+}
+
+/// A version in the cloud keeps its number. It can get a number only while this version is on its way, and only one can have it.
+fn believed(seen: &Sighting, copy: &CloudCopy, key: &Key) -> Sighting {
+    let earlier = copy
+        .seen
+        .versions
+        .iter()
+        .filter(|_| copy.seen.id == seen.id);
+    let mut known: BTreeMap<_, _> = earlier
+        .filter_map(|it| Some((&it.id, it.number?)))
+        .collect();
+    let (mut seen, mut free) = (seen.clone(), copy.in_transit());
+    for number in seen.versions.iter().filter_map(|it| known.get(&it.id)) {
+        free.remove(number);
+    }
+    for it in &mut seen.versions {
+        let claimed = || {
+            it.number
+                .filter(|it| key.versions.get(*it).is_some() && free.remove(it))
+        };
+        it.number = known.remove(&it.id).or_else(claimed);
+    }
+    seen
+}
+
+fn in_words(drift: &[Difference]) -> String {
+    if drift.is_empty() {
+        return "the drift has ended".to_owned();
+    }
+    let said = drift
+        .iter()
+        .take(CLOUD_DRIFT_RECORDED_MAX)
+        .map(ToString::to_string);
+    said.collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,200 @@
+//! A cluster with a target in a cloud, for the attacks on copies. `crates/bridge/tests` has the bridge, and the checks of wrapping keys.
+
+mod attacks;
+
+use crate::cluster::{Cluster, create_as, key, key_spec, rotate, use_record, who};
+use conclave_core::cloud::{
+    Cloud, CloudCopy, CloudStep, CloudTarget, CopyReport, Order, RemoteState, Report, Sighting,
+    Trust, VersionSighting, Wanted,
+};
+use conclave_core::{
+    Call, Change, KeySpec, Later, Operation, Revision, UseFields, UseRecord, VersionNumber,
+};
+
+const KEY: &str = "a/out";
+const TARGET: &str = "a/google";
+
+fn place(trust: Trust, needs_approvals: bool) -> CloudTarget {
+    let [project, region, key_ring] = ["p", "r", "k"].map(str::to_owned);
+    CloudTarget {
+        cloud: Cloud::Google {
+            project,
+            region,
+            key_ring,
+        },
+        prefix: String::new(),
+        trust,
+        needs_approvals,
+        revision: Revision(0),
+        later: Later(()),
+    }
+}
+
+fn step(it: CloudStep) -> Change {
+    Change::Cloud(it.into())
+}
+
+fn add_target(it: CloudTarget) -> Change {
+    step(CloudStep::AddTarget(key(TARGET), it))
+}
+
+fn exportable(name: &str, id: u8) -> Change {
+    create_as(
+        KeySpec {
+            exportable: true,
+            ..key_spec(name, None)
+        },
+        [id; 16],
+    )
+}
+
+impl Cluster {
+    fn with_target() -> Self {
+        let mut it = Self::with_rules(&["allow bridge bridge on a"]);
+        it.must("root", exportable(KEY, 9));
+        it.must(
+            "root",
+            add_target(place(Trust::Bridge(who("bridge")), false)),
+        );
+        it
+    }
+
+    /// Version 1 is in the cloud, and version 2 waits.
+    fn with_copy() -> Self {
+        let mut it = Self::with_target();
+        it.must("root", it.order(KEY, Wanted::Enabled));
+        it.deliver(&[1]);
+        it.must("root", rotate(KEY, 9, 2));
+        it
+    }
+
+    fn report(&self, copies: Vec<CopyReport>, others: Vec<Sighting>) -> Change {
+        let revision = self
+            .state
+            .cloud_target(&key(TARGET))
+            .expect("it exists")
+            .target
+            .revision;
+        step(CloudStep::Report(Report {
+            target: key(TARGET),
+            revision,
+            copies,
+            others,
+            end: Some(String::new()),
+            later: Later(()),
+        }))
+    }
+
+    /// The bridge fetches these versions, and says that the cloud has them.
+    fn deliver(&mut self, versions: &[u32]) {
+        for it in versions {
+            assert!(
+                self.fetch("bridge", KEY, *it)
+                    .is_none_or(|it| self.records(it))
+            );
+        }
+        self.see(versions);
+    }
+
+    fn copy(&self) -> &CloudCopy {
+        self.state
+            .cloud_copy(&key(TARGET), &key(KEY))
+            .expect("it exists")
+    }
+
+    /// As a node proposes it.
+    fn order(&self, name: &str, wanted: Wanted) -> Change {
+        let (key, target) = (key(name), key(TARGET));
+        let place = self
+            .state
+            .cloud_target(&target)
+            .ok()
+            .map(|it| it.target.clone());
+        let again = self
+            .state
+            .cloud_copy(&target, &key)
+            .map(|it| it.lost(self.state.key(&key).expect("it exists"), None));
+        step(CloudStep::Order(Order {
+            key,
+            version: None,
+            wanted,
+            target,
+            place,
+            sends_again: true,
+            again: again
+                .filter(|_| wanted == Wanted::Enabled)
+                .unwrap_or_default(),
+            later: Later(()),
+        }))
+    }
+
+    /// The bridge says that it has carried out the open order, and that the cloud has these versions.
+    fn see(&mut self, versions: &[u32]) {
+        let state = RemoteState::Enabled;
+        let version = |it: &u32| VersionSighting {
+            id: it.to_string(),
+            number: Some(VersionNumber(*it)),
+            state,
+            later: Later(()),
+        };
+        let seen = Sighting {
+            id: "id".to_owned(),
+            name: "out".to_owned(),
+            mark: self.copy().mark.clone(),
+            state,
+            versions: versions.iter().map(version).collect(),
+            ..Sighting::default()
+        };
+        let done = self.copy().order.as_ref().map_or(Revision(0), |it| it.id);
+        let copy = CopyReport {
+            key: key(KEY),
+            seen,
+            arrived: versions.iter().copied().map(VersionNumber).collect(),
+            done,
+            later: Later(()),
+        };
+        self.must("bridge", self.report(vec![copy], Vec::new()));
+    }
+
+    /// The record of an export to the bridge, if this state allows it.
+    fn fetch(&self, by: &str, name: &str, version: u32) -> Option<UseRecord> {
+        let permit = self.state.decide_delivery(
+            &Call::of(&who(by)),
+            &key(name),
+            VersionNumber(version),
+            &key(TARGET),
+        );
+        Some(UseRecord {
+            principal: who(by),
+            operation: Operation::ExportKey,
+            key: Some(permit.ok()?.used_key()),
+            refusal: None,
+            exported_to: Some([1; 32]),
+            later: Later(UseFields {
+                target: Some(key(TARGET)),
+                later: Later(()),
+            }),
+            ..use_record(&self.state, "")
+        })
+    }
+
+    fn fetchable(&self) -> Vec<u32> {
+        (0..9)
+            .filter(|it| self.fetch("bridge", KEY, *it).is_some())
+            .collect()
+    }
+
+    fn differences(&self) -> Vec<&'static str> {
+        let target = &self
+            .state
+            .cloud_target(&key(TARGET))
+            .expect("it exists")
+            .target;
+        let all = self
+            .copy()
+            .differences(target, self.state.key(&key(KEY)).expect("it exists"));
+        all.iter()
+            .map(conclave_core::cloud::Difference::kind)
+            .collect()
+    }
+}
