@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help dev up down status clean build pkcs11 test test-clients prerequisites release rolling-upgrade demo-revoke
+.PHONY: help dev up down status clean build pkcs11 bridge test test-bridge test-clients prerequisites release rolling-upgrade demo-revoke
 
 # Kept across runs and outside the checkout, since RocksDB takes long to compile.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
@@ -15,6 +15,7 @@ export HSM ?= $(or $(shell cat cluster/dev/run/hsm 2>/dev/null),pkcs11)
 # Only the programs. `--workspace` and the example select the same features of every dependency as `make test` does, so that
 # nothing compiles twice.
 PROGRAMS := --release --locked --workspace --bin conclaved --bin conclave --bin conclave-kms-plugin --example data_key
+BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
@@ -54,6 +55,10 @@ pkcs11: ## Builds the PKCS#11 module, libconclave_pkcs11.so (docs/guides/pkcs11.
 	cargo build --release --locked --package conclave-pkcs11 $(if $(filter yes,$(FIPS)),--features fips)
 	@echo "conclave: the module is $(CARGO_TARGET_DIR)/release/libconclave_pkcs11.so"
 
+bridge: ## Builds conclave-bridge, which brings keys to AWS, Azure and Google (docs/clouds.md).
+	cargo build --release $(BRIDGE)
+	@echo "conclave: the bridge is $(CARGO_TARGET_DIR)/release/conclave-bridge"
+
 release: ## Builds the last commit from scratch, and signs its packages with KEY=FILE (docs/install.md).
 	@cluster/release/release.sh $(KEY)
 
@@ -73,6 +78,12 @@ test-clients: prerequisites ## Runs all unmodified clients of AWS KMS, Vault, KM
 	cluster/dev/prerequisites.sh test-clients
 	cargo build $(PROGRAMS) --lib
 	ALL_CLIENTS=yes crates/doors/tests/run
+
+test-bridge: prerequisites ## Tests the bridge against an emulator of AWS, and fakes of Azure and Google.
+	cargo build $(PROGRAMS)
+	cargo clippy $(BRIDGE) -- -D warnings
+	cargo build $(BRIDGE)
+	crates/bridge/tests/run
 
 test: prerequisites ## Runs every test, with real processes and SoftHSM.
 	cargo build --release --locked --workspace --lib --bins --examples

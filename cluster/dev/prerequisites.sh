@@ -9,6 +9,7 @@
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
 #   prerequisites.sh clients           prints the folder with the clients of the doors, and installs them if needed
+#   prerequisites.sh clouds            prints the Python for the tests of the bridge, and makes its environment if needed
 #   prerequisites.sh browser           prints the folder with the modules for the tests of the console, and installs them if needed
 set -euo pipefail
 shopt -s nullglob
@@ -242,12 +243,17 @@ clients)
     echo "$venv/bin"
     exit
     ;;
+clouds)
+    make_venv bridge/tests
+    echo "$venv/bin/python"
+    exit
+    ;;
 browser)
     make_modules
     echo "$modules"
     exit
     ;;
-*) fail "usage: $0 up|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients|browser" ;;
+*) fail "usage: $0 up|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients|clouds|browser" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
