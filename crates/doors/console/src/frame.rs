@@ -5,11 +5,12 @@ use crate::limits::TEXT_SHOWN_MAX;
 use crate::reply::FILES_TAG;
 use maud::{DOCTYPE, Markup, html};
 
-const MENU: [(&str, &str); 7] = [
+const MENU: [(&str, &str); 8] = [
     ("/", "Now"),
     ("/custody", "Custody"),
     ("/approvals", "Approvals"),
     ("/keys", "Keys"),
+    ("/clouds", "Clouds"),
     ("/audit", "Audit"),
     ("/access", "Access"),
     ("/evidence", "Evidence"),

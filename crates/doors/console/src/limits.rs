@@ -18,3 +18,8 @@ pub(crate) const RECORDS_EXAMINED_MAX: u64 = 10_000;
 pub(crate) const API_PAGE_MAX: u32 = 1_000;
 /// The longest log for which a node computes a report. This takes about a minute.
 pub(crate) const REPORT_RECORDS_MAX: u64 = 20_000_000;
+pub(crate) const TARGETS_SHOWN_MAX: usize = 20;
+/// Differences that the row of one key in a cloud names.
+pub(crate) const DIFFERENCES_SHOWN_MAX: usize = 3;
+/// The page Clouds examines this many pages of keys, for all targets together.
+pub(crate) const OVERVIEW_CALLS_MAX: usize = 40;

@@ -3,6 +3,7 @@
 use conclave_proto::v1;
 use conclave_proto::v1::access_service_server::AccessService;
 use conclave_proto::v1::audit_service_server::AuditService;
+use conclave_proto::v1::cloud_service_server::CloudService;
 use conclave_proto::v1::cluster_service_server::ClusterService;
 use conclave_proto::v1::custody_service_server::CustodyService;
 use conclave_proto::v1::key_service_server::KeyService;
@@ -11,6 +12,7 @@ use tonic::{Request, Response, Status};
 pub struct Services {
     pub(crate) access: Box<dyn AccessService>,
     pub(crate) audit: Box<dyn Audit>,
+    pub(crate) clouds: Box<dyn CloudService>,
     pub(crate) cluster: Box<dyn Cluster>,
     pub(crate) custody: Box<dyn CustodyService>,
     pub(crate) keys: Box<dyn KeyService>,
@@ -20,6 +22,7 @@ impl Services {
     pub fn new(
         access: impl AccessService,
         audit: impl AuditService,
+        clouds: impl CloudService,
         cluster: impl ClusterService,
         custody: impl CustodyService,
         keys: impl KeyService,
@@ -27,6 +30,7 @@ impl Services {
         Self {
             access: Box::new(access),
             audit: Box::new(audit),
+            clouds: Box::new(clouds),
             cluster: Box::new(cluster),
             custody: Box::new(custody),
             keys: Box::new(keys),

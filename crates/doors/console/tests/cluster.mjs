@@ -12,6 +12,13 @@ import { promisify } from "node:util";
 const PROGRAMS = join(process.env.CARGO_TARGET_DIR ?? join(homedir(), ".cache/conclave/target"), "release");
 export const run = async (program, words, options) => (await promisify(execFile)(program, words, options)).stdout;
 
+const varint = (it) => (it < 128 ? [it] : [(it % 128) + 128, ...varint(Math.floor(it / 128))]);
+const protobuf = (fields) => Buffer.from(fields.flatMap(([number, value]) => {
+  if (typeof value === "number") return [number * 8, ...varint(value)];
+  const bytes = Array.isArray(value) ? protobuf(value) : Buffer.from(value);
+  return [number * 8 + 2, ...varint(bytes.length), ...bytes];
+}));
+
 export class Cluster {
   dir = mkdtempSync(join(tmpdir(), "conclave-console-"));
   variables = {};
@@ -76,6 +83,20 @@ export class Cluster {
   async encrypt(name, key, ...words) {
     writeFileSync(this.path("text"), "x");
     return this.as(name, "encrypt", key, "--in", this.path("text"), "--base64", ...words);
+  }
+
+  /** Plays the bridge. A message is a list of pairs: the number of a field, and its value. */
+  async report(target, fields) {
+    const { revision } = (await this.json("app", "cloud target list")).targets.find((it) => it.name === target);
+    const message = [[2, target], [7, revision], ...fields];
+    const [ca, cert, key] = ["ca.pem", "app.pem", "app.key"].map((it) => readFileSync(this.path(it)));
+    const connection = connect(`https://${this.variables.CONCLAVE_ENDPOINTS.split(",")[0]}`, { ca, cert, key });
+    const request = connection.request({ ":method": "POST", ":path": "/conclave.v1.CloudService/ReportCloud", "content-type": "application/grpc", te: "trailers" });
+    const [body, length] = [protobuf(message), Buffer.alloc(5)];
+    length.writeUInt32BE(body.length, 1);
+    const [head] = await once(request.end(Buffer.concat([length, body])), "response");
+    await request.toArray().finally(() => connection.close());
+    if (head["grpc-status"] > 0) throw new Error(decodeURIComponent(head["grpc-message"]));
   }
 
   /** Sends requests to Vault's door, which is the quickest way from here to many keys and uses. */

@@ -216,12 +216,43 @@ test("the page on evidence computes the same lines as a pack", async () => {
   await alice.reads(/Unseals: [34]\./);
 });
 
+test("the clouds show what differs, and no markup of theirs", async () => {
+  await alice.follow("Clouds");
+  await alice.reads(/No cloud is connected/);
+  await cluster.rules("allow app bridge on clouds");
+  await cluster.admin("cloud target add clouds/aws-prod --aws 123456789012/eu-central-1 --trust-bridge app --without-approvals");
+  await cluster.admin("cloud target add clouds/google --google acme/europe-west1/keys");
+  await cluster.admin("key create clouds/orders --exportable");
+  await cluster.admin("cloud push clouds/orders --to clouds/aws-prod");
+  await alice.follow("Clouds");
+  await alice.reads(/the copy waits for the bridge[^]*no bridge has listed this target yet/, "main");
+
+  const [daysAgo, markup] = [(days) => [[1, Math.floor(Date.now() / 1000) - days * 86400]], "<img src=x onerror=alert(1)>"];
+  const other = (name, days) => [4, [[1, `id of ${name}`], [2, name], [3, 1], [10, daysAgo(days)], [11, daysAgo(days >> 1)]]];
+  const failed = [3, [[1, "clouds/orders"], [2, [[3, 5], [13, "another key has the name conclave-orders"]]]]];
+  const many = Array.from({ length: 50 }, (_, it) => other(`team-${it}`, 30 + it));
+  await cluster.report("clouds/aws-prod", [failed, other("conclave-orders", 400), other("legacy-backups", 903), ...many, [5, 1]]);
+  await cluster.report("clouds/google", [other(markup, 41), [5, 1]]);
+  await alice.follow("Clouds");
+  await alice.reads(/1 key in the clouds[^]*another key has the name/, "main");
+  await inspect(alice, "clouds");
+  await alice.follow("clouds/google");
+  assert.deepEqual(await alice.page.locator("tbody th").allInnerTexts(), [markup]);
+  await alice.follow("Clouds");
+  await alice.follow("clouds/aws-prod");
+  await inspect(alice, "target");
+  await alice.follow("Next page");
+  await alice.reads(/team-9/, "tbody");
+  await bob.open(`${urls[0]}/clouds?target=clouds/aws-prod`);
+  assert.doesNotMatch(await bob.page.locator("main").innerText(), /legacy-backups/);
+});
+
 test("a key is found among 100,000", async () => {
   await cluster.many(KEYS, (it) => `/v1/tenants/keys/customer-${String(it).padStart(6, "0")}`, {});
   await alice.follow("Keys");
   await inspect(alice, "keys");
   await alice.follow("Next page");
-  await alice.reads(/^tenants\/customer-000047$/, "tbody tr:first-child th");
+  await alice.reads(/^tenants\/customer-000046$/, "tbody tr:first-child th");
   for (const [text, name] of [["MER-099999", "tenants/customer-099999"], ["team=cards", "payments/card-pan"]]) {
     await alice.page.getByRole("searchbox").fill(text);
     await alice.press("Find");
@@ -232,7 +263,7 @@ test("a key is found among 100,000", async () => {
 test("each page is small", async (t) => {
   await alice.open(urls[1]);
   const paths = ["/", "/custody", "/approvals", "/keys", "/keys?find=099999", CARDS, "/audit", "/audit?principal=nobody", "/audit/7"];
-  for (const path of [...paths, "/access?key=payments/card-pan", "/evidence", "/account"]) await weigh(alice, path);
+  for (const path of [...paths, "/access?key=payments/card-pan", "/clouds", "/clouds?target=clouds/aws-prod", "/evidence", "/account"]) await weigh(alice, path);
   figures.forEach((it) => t.diagnostic(it));
 });
 

@@ -4,7 +4,7 @@ use super::web::Port;
 use crate::context::NodeContext;
 use crate::intake::Door;
 use crate::login::Passkeys;
-use crate::services::{AccessApi, AuditApi, ClusterApi, CustodyApi, KeyApi};
+use crate::services::{AccessApi, AuditApi, CloudApi, ClusterApi, CustodyApi, KeyApi};
 use conclave_door_console::{Services, Site};
 use conclave_env::Incoming;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ pub(crate) async fn console(
     let services = Services::new(
         AccessApi(node()),
         AuditApi(node()),
+        CloudApi(node()),
         ClusterApi(node()),
         CustodyApi(node()),
         KeyApi(node()),

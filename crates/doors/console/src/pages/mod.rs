@@ -4,6 +4,7 @@ mod access;
 mod account;
 mod approvals;
 mod audit;
+mod clouds;
 mod custody;
 mod evidence;
 mod key;
