@@ -136,7 +136,7 @@ test("two people approve a destruction, at two nodes", async () => {
   await inspect(alice, "now");
   await alice.follow("Approvals");
   await inspect(alice, "approvals");
-  await alice.page.getByRole("link", { name: /Review/ }).click();
+  await alice.follow(/Review/);
   await alice.press("Sign with my passkey");
   const proposal = alice.page.url();
   await bob.open(proposal);
@@ -174,7 +174,7 @@ test("the tail shows new records, and each record has a proof", async () => {
   assert.ok(Number.parseInt(newest) < 500 && Number.parseInt(newest) > 300, newest);
   assert.match((await rows("outcome=denied&principal=bob")).join(), /^[\d,]+\s+\S+ \S+\s+bob\s+\w+\s+payments\/card-pan\s+denied/);
 
-  await alice.page.locator("tbody a").first().click();
+  await Promise.all([alice.page.waitForEvent("load"), alice.page.locator("tbody a").first().click()]);
   await alice.reads(/by bob/);
   await inspect(alice, "record");
   const proof = await alice.page.evaluate(async () => (await fetch(document.querySelector("a[download]").href)).text());
