@@ -82,6 +82,7 @@ test-clients: prerequisites ## Runs all unmodified clients of AWS KMS, Vault, KM
 test-bridge: prerequisites ## Tests the bridge against an emulator of AWS, and fakes of Azure and Google.
 	cargo build $(PROGRAMS)
 	cargo clippy $(BRIDGE) -- -D warnings
+	"$$(cluster/dev/prerequisites.sh tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
 	cargo build $(BRIDGE)
 	crates/bridge/tests/run
 
