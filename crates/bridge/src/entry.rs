@@ -160,5 +160,5 @@ pub(crate) fn join(keys: Vec<CloudKey>, listed: Vec<Sighting>) -> Vec<Entry> {
 
 /// Two bridges have each made a key at AWS, and the other key got the alias.
 fn is_loser(key: &Sighting, copy: &CloudCopy) -> bool {
-    copy.delivered == 0 && key.name != copy.name
+    plan::is_new(copy) && key.name != copy.name
 }

@@ -34,10 +34,15 @@ pub(crate) fn has_work(copy: &CloudCopy) -> bool {
     copy.order != 0 || !copy.due.is_empty()
 }
 
+/// No version has arrived since the push that began the copy.
+pub(crate) fn is_new(copy: &CloudCopy) -> bool {
+    copy.delivered < copy.first
+}
+
 /// Without an order, the bridge makes no second key for a copy, and takes no other key for it. Only an order makes a version due
 /// that has arrived before.
 pub(crate) fn may_begin(copy: &CloudCopy) -> bool {
-    copy.delivered == 0 || copy.due.first().is_some_and(|it| *it <= copy.delivered)
+    is_new(copy) || copy.due.first().is_some_and(|it| *it <= copy.delivered)
 }
 
 pub(crate) struct Plan<'a> {
@@ -56,7 +61,7 @@ pub(crate) fn first_step(copy: &CloudCopy) -> Option<Step> {
 }
 
 impl Plan<'_> {
-    /// An order ends with these steps. If it stayed open while an import fails, the bridge would undo drift at each try.
+    /// An order ends with these steps. If it stayed open while a later step fails, the bridge would undo drift at each try.
     pub(crate) fn for_order(&self) -> Option<Step> {
         let (copy, key) = (self.copy, self.key);
         if copy.order_version != 0 && key.state() != RemoteState::Enabled {
@@ -64,16 +69,20 @@ impl Plan<'_> {
                 "the copy is not enabled, so the bridge changes no single version",
             ));
         }
-        let is_push =
-            copy.order_version == 0 && copy.wanted() == WantedState::Enabled && copy.delivered > 0;
-        let name = || (is_push && key.name != copy.name).then_some(Step::Name);
-        let newest = || {
-            self.version(copy.delivered)
-                .filter(|it| is_push && it.state() == RemoteState::Enabled)
-        };
         self.change_of_state()
-            .or_else(name)
-            .or_else(|| self.choice(newest()?))
+    }
+
+    /// A push also mends the name and the current version, but only once. If that fails, the difference stays for people to see.
+    pub(crate) fn after_order(&self) -> Option<Step> {
+        let (copy, key) = (self.copy, self.key);
+        if copy.order_version != 0 || copy.wanted() != WantedState::Enabled || is_new(copy) {
+            return None;
+        }
+        if key.name != copy.name {
+            return Some(Step::Name);
+        }
+        let newest = self.version(copy.delivered);
+        self.choice(newest.filter(|it| it.state() == RemoteState::Enabled)?)
     }
 
     pub(crate) fn for_versions(&self) -> Option<Step> {
@@ -84,11 +93,12 @@ impl Plan<'_> {
             .find_map(|it| Some((*it, self.delivery(*it)?)))?;
         Some(if key.name != copy.name && key.versions.is_empty() {
             Step::Name
-        } else if copy.delivered > 0
+        } else if !is_new(copy)
+            && !copy.retired.contains_key(&copy.delivered)
             && number > copy.delivered
             && key.state() != RemoteState::Enabled
         {
-            // An import would undo what somebody did on purpose.
+            // An import would undo what somebody did on purpose. If the newest version is retired, that was our own order.
             Step::Refuse("the copy is not enabled, so it gets no new version")
         } else {
             step

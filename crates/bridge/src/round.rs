@@ -173,7 +173,8 @@ impl Round<'_> {
                 step => return Ok(step),
             }
         }
-        Ok(plan.for_versions())
+        let mending = (copy.order != 0).then(|| plan.after_order()).flatten();
+        Ok(mending.or_else(|| plan.for_versions()))
     }
 
     async fn take(&self, step: &Step, copy: &CloudCopy, entry: &mut Entry) -> Result<()> {

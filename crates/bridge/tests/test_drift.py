@@ -157,6 +157,83 @@ class Drift(Case):
             self.round()
         self.assertEqual(([it["state"] for it in place.key("k")["versions"]], self.differences(place)), (["DISABLED", "ENABLED"], {}))
 
+    def orders(self, place, key: str, *commands: str) -> None:
+        for command, *options in map(str.split, commands):
+            conclave("cloud", command, key, "--to" if command == "push" else "--from", place.target, *options)
+            self.round()
+
+    def test_a_recovery_leaves_a_compromised_version_disabled(self):
+        place = self.target(AtAzure)
+        [key] = self.push(place, "k")
+        conclave("key", "rotate", key)
+        self.round()
+        conclave("key", "compromise", key, "--version", "1")
+        self.orders(place, key, "retire --delete", "push")
+        self.assertEqual(([it["attributes"]["enabled"] for it in place.versions("k")], self.differences(place)), ([False, True], {}))
+
+    @in_each_cloud
+    def test_a_copy_goes_on_after_its_newest_version_is_compromised(self, place):
+        for name, retirement in [("disabled", "retire"), ("purged", "retire --delete")]:
+            [key] = self.push(place, name)
+            self.round()
+            sealed = place.encrypt(name, b"old")
+            self.orders(place, key, retirement)
+            if name == "purged":
+                place.end_waiting_period(name)
+                self.round()
+            conclave("key", "rotate", key)
+            conclave("key", "compromise", key, "--version", "1")
+            self.orders(place, key, "push")
+            self.assertEqual(place.current(name), self.original(key, 2))
+            # AWS has one state for all versions.
+            if (place.cloud, name) == ("aws", "disabled"):
+                continue
+            self.assertNotIn(name, self.differences(place))
+            self.assertRaises((Refused, StopIteration), place.decrypt, name, sealed)
+
+    def test_an_order_ends_although_the_alias_fails(self):
+        place = self.target(AtAws)
+        [key] = self.push(place, "k")
+        self.round()
+        record = place.key("k")
+        place.call("DeleteAlias", AliasName="alias/conclave-k")
+
+        def hook(request, is_done: bool) -> bool:
+            if not is_done and request.name == "CreateAlias":
+                raise Refused(400, "AccessDeniedException", "no")
+            return False
+
+        clouds().hook = hook
+        conclave("cloud", "push", key, "--to", place.target)
+        self.round(fails=True)
+        place.call("DisableKey", KeyId=record["Arn"])
+        self.round()
+        self.assertEqual((record["KeyState"], self.differences(place)), ("Disabled", {"k": ["STATE", "NAME_LOST"]}))
+
+    def test_azure_misses_no_version_that_it_never_got(self):
+        place = self.target(AtAzure)
+        [key] = self.push(place, "k")
+        self.round()
+        for command in ("rotate", "rotate", "disable --version 2"):
+            conclave("key", *command.split(), key)
+        self.round()
+        for command in ("enable --version 2", "rotate"):
+            conclave("key", *command.split(), key)
+        self.orders(place, key, "push --send-again")
+        self.assertEqual((place.materials("k"), self.differences(place)), ([self.original(key, it) for it in (1, 3, 4)], {}))
+
+    def test_a_push_recovers_no_key_that_only_has_the_name_of_a_copy(self):
+        place = self.target(AtAzure)
+        [key] = self.push(place, "k")
+        self.round()
+        place.vault.keys.pop("conclave-k")
+        self.round()
+        place.add_other("conclave-k")
+        place.vault.Delete(None, "conclave-k")
+        conclave("cloud", "push", key, "--to", place.target, "--send-again")
+        self.round(fails=True)
+        self.assertIn("conclave-k", place.vault.deleted)
+
     def test_an_order_for_one_version_recovers_no_deleted_key(self):
         place = self.target(AtAzure)
         [key] = self.push(place, "k")

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::error::{Fault, Result, chain, stuck, unless};
 use crate::limits::{AWS_DELETION_DAYS, DESCRIPTIONS_AT_ONCE};
-use crate::plan::Change;
+use crate::plan::{self, Change};
 use crate::quota::{Failure, Quota};
 use async_trait::async_trait;
 use aws_config::retry::RetryConfig;
@@ -222,7 +222,7 @@ impl Cloud for Aws {
         {
             return Ok(());
         }
-        if copy.order == 0 || copy.delivered == 0 {
+        if copy.order == 0 || plan::is_new(copy) {
             return Err(stuck(format!(
                 "{alias} already points to another key: if nobody uses this alias, delete it"
             )));

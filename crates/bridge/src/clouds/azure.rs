@@ -147,9 +147,19 @@ impl Cloud for Azure {
             .iter()
             .map(|it| sighting(it, listed(it.kid.as_deref())));
         // The id of a deleted key can have its version at the end.
-        let deleted = deleted.into_iter().map(|it| Sighting {
-            mark: tag(it.tags.as_ref(), MARK).to_owned(),
-            ..deleting(listed(it.recovery_id.as_deref()))
+        let deleted = deleted.into_iter().map(|it| {
+            let (mut known, mark) = (
+                listed(it.recovery_id.as_deref()),
+                tag(it.tags.as_ref(), MARK),
+            );
+            if known.state() == RemoteState::Gone && known.mark != mark {
+                // Another key has taken the name of a key that is gone.
+                known.versions.clear();
+            }
+            Sighting {
+                mark: mark.to_owned(),
+                ..deleting(known)
+            }
         });
         Ok(keys.chain(deleted).collect())
     }

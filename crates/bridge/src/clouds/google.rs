@@ -7,7 +7,7 @@ use super::{
 };
 use crate::error::{Fault, Result, chain, stuck, unless};
 use crate::limits::{LOOK_PAUSE, LOOKS_MAX, STATEMENT_BYTES_MAX};
-use crate::plan::Change;
+use crate::plan::{self, Change};
 use crate::quota::{Failure, Quota};
 use async_trait::async_trait;
 use conclave_client::v1::{
@@ -181,7 +181,7 @@ impl Cloud for Google {
         seen.versions = all.iter().map(version).collect();
         seen.versions.sort_by_key(|it| it.id.parse::<u64>().ok());
         if seen.current.is_empty() {
-            let is_new = copy.is_some_and(|it| it.delivered == 0 && !it.due.is_empty());
+            let is_new = copy.is_some_and(|it| plan::is_new(it) && !it.due.is_empty());
             let none = if is_new {
                 RemoteState::Empty
             } else {

@@ -118,6 +118,8 @@ class Aws:
 
     def Decrypt(self, data: dict) -> dict:
         key, (material, blob) = in_state(data, "Enabled"), data["CiphertextBlob"]
+        if material not in key["materials"]:
+            raise Refused(400, "IncorrectKeyException", "another key has made this ciphertext")
         key["_symmetric_key"] = key["materials"][material]["bytes"]
         answer = ministack("Decrypt", {"CiphertextBlob": blob})
         settle(key)

@@ -22,7 +22,7 @@ pub struct CloudCopy {
     pub(crate) approved: Revision,
     /// A restore has lost an order, so `wanted` may be wrong.
     pub is_in_doubt: bool,
-    /// The primary version at the first push. Earlier versions never leave the cluster.
+    /// The primary version at the push that began the copy. Earlier versions never leave the cluster.
     pub first: VersionNumber,
     /// The newest version that has left the cluster.
     pub exported: VersionNumber,
@@ -107,13 +107,19 @@ impl CloudCopy {
             number.0.abs_diff(self.first.0) < count(target.versions_max(key.info.algorithm))
         });
         let due = possible.filter(|(number, it)| {
-            it.state.processes() && (*number > self.delivered || self.again.contains_key(number))
+            let is_again = self.again.contains_key(number) && !self.has_skipped(target, *number);
+            it.state.processes() && (*number > self.delivered || is_again)
         });
         due.map(|(number, _)| number).collect()
     }
 
     /// The versions that have arrived, that the cloud no longer has, and that the cluster can send.
-    pub fn lost(&self, key: &Key, only: Option<VersionNumber>) -> BTreeSet<VersionNumber> {
+    pub fn lost(
+        &self,
+        target: &CloudTarget,
+        key: &Key,
+        only: Option<VersionNumber>,
+    ) -> BTreeSet<VersionNumber> {
         let is_meant = |it: VersionNumber| {
             only.map_or(self.retired.get(&it) != Some(&Wanted::Deleted), |only| {
                 only == it
@@ -121,10 +127,19 @@ impl CloudCopy {
         };
         let lost = self.sent(key).filter(|(number, home, state)| {
             is_meant(*number)
+                && !self.has_skipped(target, *number)
                 && home.processes()
                 && matches!(state, RemoteState::Empty | RemoteState::Gone)
         });
         lost.map(|(number, ..)| number).collect()
+    }
+
+    /// Azure takes no version after a newer one. It does not lose single versions either, so this version was never sent.
+    fn has_skipped(&self, target: &CloudTarget, number: VersionNumber) -> bool {
+        let mut all = self.seen.versions.iter();
+        matches!(target.cloud, Cloud::Azure { .. })
+            && self.seen.version(number).is_none()
+            && all.any(|it| it.number > Some(number) && it.state != RemoteState::Gone)
     }
 
     fn versions<'a>(
@@ -213,7 +228,8 @@ impl CloudCopy {
             // Nobody misses a version that is out of service here.
             let is_needless =
                 !home.processes() && wanted != Wanted::Deleted && state != RemoteState::Enabled;
-            if !(state.meets(wanted) || is_said || is_needless) {
+            if !(state.meets(wanted) || is_said || is_needless || self.has_skipped(target, number))
+            {
                 all.push(Difference::VersionState(number, state, wanted));
             }
         }

@@ -113,7 +113,8 @@ impl Cluster {
         let again = self
             .state
             .cloud_copy(&target, &key)
-            .map(|it| it.lost(self.state.key(&key).expect("it exists"), None));
+            .zip(place.as_ref())
+            .map(|(it, place)| it.lost(place, self.state.key(&key).expect("it exists"), None));
         step(CloudStep::Order(Order {
             key,
             version: None,

@@ -132,12 +132,13 @@ impl CloudService for CloudApi {
                     .cloud_target(&order.target)
                     .ok()
                     .map(|it| it.target.clone());
-                if let (Wanted::Enabled, Some(copy), Some(key)) = (
+                if let (Wanted::Enabled, Some(target), Some(copy), Some(key)) = (
                     order.wanted,
+                    &order.place,
                     state.cloud_copy(&order.target, &order.key),
                     state.key(&order.key),
                 ) {
-                    order.again = copy.lost(key, order.version);
+                    order.again = copy.lost(target, key, order.version);
                 }
             });
         self.take(&caller, CloudStep::Order(order)).await?;

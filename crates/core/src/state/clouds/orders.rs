@@ -100,7 +100,13 @@ impl State {
             .cloned()
             .unwrap_or_else(new);
         match (order.version, order.wanted) {
-            (None, Wanted::Enabled) => push(&mut copy, target, key),
+            (None, Wanted::Enabled) => {
+                // People have agreed to these versions for a target that trusted somebody else.
+                if copy.approved != target.revision {
+                    copy.again.retain(|it, _| order.again.contains(it));
+                }
+                push(&mut copy, target, key);
+            }
             (None, wanted) => {
                 (copy.wanted, copy.is_in_doubt, copy.again) = (wanted, false, [].into());
             }
@@ -111,7 +117,7 @@ impl State {
             }
         }
         // Otherwise an approval that comes late would hand out a version that the cloud has again.
-        for number in &order.again & &copy.lost(key, order.version) {
+        for number in &order.again & &copy.lost(target, key, order.version) {
             copy.again.entry(number).or_default();
         }
         copy.order = Some(OpenOrder {
@@ -137,22 +143,26 @@ impl State {
 
 fn push(copy: &mut CloudCopy, target: &CloudTarget, key: &Key) {
     (copy.wanted, copy.approved, copy.is_in_doubt) = (Wanted::Enabled, target.revision, false);
-    if copy.exported < copy.first {
-        copy.first = key.info.primary;
-    }
     // A push does not bring a compromised version back.
     let stays = |(number, _, there): (_, _, RemoteState)| {
-        let wanted = [Wanted::Disabled, Wanted::Deleted]
-            .into_iter()
-            .find(|it| there.meets(*it))?;
-        target
-            .refuses_version(wanted)
-            .is_none()
-            .then_some((number, wanted))
+        let wanted = [Wanted::Deleted, Wanted::Disabled].into_iter().find(|it| {
+            (there.meets(*it) || there.meets(Wanted::Deleted))
+                && target.refuses_version(*it).is_none()
+        })?;
+        Some((number, wanted))
     };
     let retired: Vec<_> = copy.condemned(key).filter_map(stays).collect();
     for (number, wanted) in retired {
         copy.retired.entry(number).or_insert(wanted);
+    }
+    // If nothing is left of the copy, and nothing can be sent again, then it begins anew.
+    let mut ours = copy.seen.versions.iter().filter(|it| it.number.is_some());
+    let is_all_gone = copy.seen.state == RemoteState::Gone
+        && ours.all(|it| it.state == RemoteState::Gone)
+        && copy.delivered >= copy.first
+        && copy.lost(target, key, None).is_empty();
+    if copy.exported < copy.first || is_all_gone {
+        copy.first = key.info.primary;
     }
 }
 

@@ -68,6 +68,28 @@ fn a_stolen_bridge_gets_no_delivered_version_without_an_order() {
     assert_eq!(cluster.copy().delivered, VersionNumber(1));
 }
 
+#[test]
+fn a_change_of_the_target_ends_the_right_to_fetch_a_version_again() {
+    let mut cluster = Cluster::with_copy();
+    let mut back = CopyReport {
+        key: key(KEY),
+        seen: cluster.copy().seen.clone(),
+        arrived: [].into(),
+        done: Revision(0),
+        later: Later(()),
+    };
+    back.seen.versions[0].state = RemoteState::Gone;
+    cluster.must("bridge", cluster.report(vec![back.clone()], Vec::new()));
+    cluster.must("root", cluster.order(KEY, Wanted::Enabled));
+    back.seen.versions[0].state = RemoteState::Enabled;
+    cluster.must("bridge", cluster.report(vec![back], Vec::new()));
+    assert_eq!(cluster.fetchable(), [1, 2]);
+    let roots = Trust::Roots(vec![vec![1], vec![2]]);
+    cluster.must("root", add_target(place(roots, false)));
+    cluster.must("root", cluster.order(KEY, Wanted::Enabled));
+    assert_eq!(cluster.fetchable(), [2]);
+}
+
 /// A node that is cut off still has the old state.
 #[test]
 fn the_log_takes_no_export_after_the_copy_or_the_target_has_changed() {
