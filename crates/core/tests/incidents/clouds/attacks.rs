@@ -252,6 +252,7 @@ fn the_original_outlives_its_copies() {
         later: Later(()),
     };
     cluster.must("bridge", cluster.report(vec![gone], Vec::new()));
+    cluster.time += 1;
     cluster.must("root", careful);
     cluster.must("root", forget);
 }
@@ -341,7 +342,8 @@ fn drift_is_recorded_once_and_a_restart_knows_everything() {
         }),
     );
     for it in [cluster, removed] {
-        assert!(it.clone().reloaded() == it.state);
+        let mut saved = it.clone();
+        assert!(saved.reloaded() == saved.state);
         let mut digest = RowsDigest::default();
         for ((table, name), value) in it
             .clone()
