@@ -12,8 +12,8 @@ pub(crate) const WORK_MAX: Duration = Duration::from_secs(30);
 pub(crate) const INSPECTED_MAX: usize = 50;
 /// Copies come first. But a round also reads this many other keys.
 pub(crate) const OTHERS_INSPECTED_MIN: usize = 10;
-/// A node takes 256 KiB in this call, and one key can have 11 KiB.
-pub(crate) const REPORT_BYTES_MAX: usize = 200 * 1024;
+/// A node takes 48 KiB in this call, and one key can have 13 KiB.
+pub(crate) const REPORT_BYTES_MAX: usize = 32 * 1024;
 /// Retirements that have failed, and still come first. More could use up every round.
 pub(crate) const URGENT_RETRIES_MAX: usize = 2;
 pub(crate) const KEYS_AT_ONCE: usize = 4;

@@ -15,6 +15,8 @@ pub const SMALL_REQUEST_BYTES_MAX: usize = 4 * PLAINTEXT_BYTES_MAX;
 pub const NUMBERS_BYTES_MAX: usize = 4 * 1024;
 /// For a request to forget personal data: 1,000 numbers of ten bytes at most.
 pub const FORGET_BYTES_MAX: usize = 16 * 1024;
+/// For a report of the bridge. Once decoded, it can take many times as much memory.
+pub const REPORT_BYTES_MAX: usize = 48 * 1024;
 /// Fields of one request, without the fields of its items: room for the largest batch with the largest context.
 pub const FIELDS_MAX: usize = 2 * BATCH_ITEMS_MAX;
 /// A decoded field takes about this much memory, even if it is empty.
@@ -298,3 +300,4 @@ pub const PULSE_SECONDS: usize = 60;
 pub const CLOUD_LIST_FRESH_MS: u64 = 15 * 60_000;
 pub const ATTESTATION_BYTES_MAX: usize = 8 * 1024;
 pub const ATTESTATION_CERTIFICATES_MAX: usize = 8;
+pub const ATTESTATION_PEM_BYTES_MAX: usize = 32 * 1024;

@@ -26,8 +26,8 @@ use google_cloud_kms_v1::model::{
     CryptoKey, CryptoKeyVersion, CryptoKeyVersionTemplate, ImportJob, ProtectionLevel,
 };
 use google_cloud_wkt::FieldMask;
+use rustls::pki_types::SubjectPublicKeyInfoDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use std::io::Read as _;
 use std::time::UNIX_EPOCH;
 use tokio::time::sleep;
@@ -370,17 +370,11 @@ fn attestation(job: &ImportJob) -> Option<Attestation> {
         .read_to_end(&mut statement)
         .ok()?;
     let chains = it.cert_chains.as_ref()?;
-    let all = chains
-        .cavium_certs
-        .iter()
-        .chain(&chains.google_partition_certs);
-    let certificates = all
-        .filter_map(|it| Some(CertificateDer::from_pem_slice(it.as_bytes()).ok()?.to_vec()))
-        .collect();
+    let all = [&*chains.cavium_certs, &*chains.google_partition_certs].concat();
     Some(Attestation {
         import_job: last_part(&job.name).to_owned(),
         statement,
-        certificates,
+        certificates: all.join("\n"),
     })
 }
 

@@ -17,7 +17,7 @@ use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
     FIELD_BYTES, FIELDS_MAX, FORGET_BYTES_MAX, MESSAGE_TIME_MAX, NUMBERS_BYTES_MAX,
-    REQUEST_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
+    REPORT_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
 };
 use answers::counted;
 pub(crate) use answers::unread;
@@ -52,6 +52,8 @@ use tower::ServiceExt as _;
 const PREFIX_BYTES: usize = 5;
 /// The method whose messages are uses, each with an answer of its own.
 const SESSION: &str = "Session";
+/// Its lists lie too deep to be counted. So the node takes every two bytes of it for a field.
+const REPORT: &str = "ReportCloud";
 /// Bytes of a use's id at most: one for the field's key, and ten for the number.
 const ID_BYTES_MAX: usize = 11;
 
@@ -200,6 +202,7 @@ fn bytes_max(method: &str) -> usize {
         // Their numbers take up to eight times as much memory once they are decoded.
         "ProveRecords" | "ChangeMembers" => NUMBERS_BYTES_MAX,
         "ForgetPersonalData" => FORGET_BYTES_MAX,
+        REPORT => REPORT_BYTES_MAX,
         _ if method.starts_with("Batch") => REQUEST_BYTES_MAX,
         _ => SMALL_REQUEST_BYTES_MAX,
     }
@@ -213,9 +216,9 @@ fn id_of(mut message: &[u8]) -> u64 {
     id.flatten().unwrap_or(0)
 }
 
-/// Whether fields are counted one level deeper: in a use, or in the key that an import makes.
+/// Whether fields are counted one level deeper, because the request has lists there.
 fn is_nested(method: &str) -> bool {
-    matches!(method, SESSION | "ImportKey")
+    matches!(method, SESSION | "ImportKey" | "AddCloudTarget")
 }
 
 impl Incoming {
@@ -367,6 +370,9 @@ impl Incoming {
                 "too many items: a request has at most {FIELDS_MAX} fields; send fewer at a time"
             );
             return Err(ServiceError::invalid("request", rule));
+        }
+        if self.method == REPORT {
+            count = message.len() / 2;
         }
         let bytes = message.len().max(count * FIELD_BYTES);
         if self.method == SESSION {

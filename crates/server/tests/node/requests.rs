@@ -7,8 +7,8 @@ use conclave_env::mem::MemStorage;
 use conclave_proto::v1 as wire;
 use conclave_server::limits::{
     CALLS_IN_FLIGHT_MAX, CALLS_PER_CONNECTION_MAX, FIELD_BYTES, FIELDS_MAX, MESSAGE_TIME_MAX,
-    PLAINTEXT_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_BYTES_MAX, RESPONSE_BYTES_MAX,
-    SMALL_REQUEST_BYTES_MAX,
+    PLAINTEXT_BYTES_MAX, REPORT_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_BYTES_MAX,
+    RESPONSE_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
 };
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -33,7 +33,12 @@ struct Begun {
 }
 
 async fn call(channel: &Channel, method: &str, body: Body) -> http::Response<Body> {
-    let request = http::Request::post(format!("http://node/conclave.v1.CryptoService/{method}"))
+    let service = if method.ends_with("Cloud") {
+        "Cloud"
+    } else {
+        "Crypto"
+    };
+    let request = http::Request::post(format!("http://node/conclave.v1.{service}Service/{method}"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .body(body)
@@ -199,6 +204,33 @@ async fn a_request_has_the_room_of_its_method() {
         ..wire::ReEncryptRequest::default()
     };
     world.crypto("app").re_encrypt(moved).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_report_draws_on_memory_for_the_versions_deep_in_it() {
+    const VERSIONS: usize = 20_000;
+    let world = World::unsealed().await;
+    let stranger = world.channel("stranger");
+    let seen = wire::Sighting {
+        versions: vec![wire::VersionSighting::default(); VERSIONS],
+        ..wire::Sighting::default()
+    };
+    let report = wire::ReportCloudRequest {
+        copies: vec![wire::CopyReport {
+            seen: Some(seen),
+            ..wire::CopyReport::default()
+        }],
+        ..wire::ReportCloudRequest::default()
+    };
+    let report = report.encode_to_vec();
+    let _begun = begin_with(&stranger, "ReportCloud", report.len(), &report).await;
+    eventually("the memory of all versions is taken", async || {
+        world.request_bytes() >= VERSIONS * FIELD_BYTES
+    })
+    .await;
+    let long = begin(&stranger, "ReportCloud", REPORT_BYTES_MAX + 1).await;
+    let refused = long.refused().await;
+    assert!(refused.message().contains("too large"), "{refused}");
 }
 
 /// A decoded item takes many times the two bytes that it has in the request.

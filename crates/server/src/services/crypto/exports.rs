@@ -3,18 +3,22 @@
 use super::{CryptoApi, check_bytes};
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
-use crate::limits::{ATTESTATION_BYTES_MAX, ATTESTATION_CERTIFICATES_MAX};
+use crate::limits::{
+    ATTESTATION_BYTES_MAX, ATTESTATION_CERTIFICATES_MAX, ATTESTATION_PEM_BYTES_MAX,
+};
 use crate::services::{cloud, convert};
 use crate::uses::{Chosen, Delivery, Export, Named, Recipient};
 use conclave_core::approval::ApprovalStep;
 use conclave_core::cloud::{Cloud, CloudTarget, Trust};
-use conclave_core::limits::{CLOUD_NAME_BYTES_MAX, PUBLIC_KEY_BYTES_MAX};
+use conclave_core::limits::CLOUD_NAME_BYTES_MAX;
 use conclave_core::{Change, Level, PrincipalName, Refusal, State, sha256};
 use conclave_crypto::attestation::Attestation;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{OaepHash, PublicKey};
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, ExportMethod, export_key_request::To};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 
 impl CryptoApi {
     pub(super) async fn export_key(
@@ -94,7 +98,7 @@ impl CryptoApi {
         let version = key
             .version
             .ok_or_else(|| ServiceError::invalid("version", "is needed with `target`"))?;
-        check_attestation(&attestation)?;
+        let certificates = check_attestation(&attestation)?;
         let checked = self
             .0
             .read(caller, Linearizable)
@@ -115,7 +119,7 @@ impl CryptoApi {
         let verdict = match &checked {
             Some(it) => {
                 parallel::long(&caller.asker(), || {
-                    check_trust(it, &caller.principal, public, &attestation)
+                    check_trust(it, &caller.principal, public, (&attestation, &certificates))
                 })
                 .await?
             }
@@ -157,7 +161,8 @@ impl CryptoApi {
     }
 }
 
-fn check_attestation(it: &wire::Attestation) -> Result<(), ServiceError> {
+/// Returns the certificates in DER.
+fn check_attestation(it: &wire::Attestation) -> Result<Vec<Vec<u8>>, ServiceError> {
     check_bytes("statement", &it.statement, ATTESTATION_BYTES_MAX)?;
     if it.import_job.len() > CLOUD_NAME_BYTES_MAX || it.import_job.contains('/') {
         return Err(ServiceError::invalid(
@@ -165,22 +170,24 @@ fn check_attestation(it: &wire::Attestation) -> Result<(), ServiceError> {
             "must be the last part of a resource name",
         ));
     }
-    if it.certificates.len() > ATTESTATION_CERTIFICATES_MAX {
-        return Err(ServiceError::invalid(
-            "certificates",
-            format!("may be at most {ATTESTATION_CERTIFICATES_MAX}"),
-        ));
-    }
-    it.certificates
-        .iter()
-        .try_for_each(|it| check_bytes("certificates", it, PUBLIC_KEY_BYTES_MAX))
+    let pem = it.certificates.as_bytes();
+    check_bytes("certificates", pem, ATTESTATION_PEM_BYTES_MAX)?;
+    let all: Option<Vec<_>> = CertificateDer::pem_slice_iter(pem)
+        .map(|it| Some(it.ok()?.to_vec()))
+        .collect();
+    all.filter(|it| it.len() <= ATTESTATION_CERTIFICATES_MAX)
+        .ok_or_else(|| {
+            let rule =
+                format!("must be at most {ATTESTATION_CERTIFICATES_MAX} certificates in PEM");
+            ServiceError::invalid("certificates", rule)
+        })
 }
 
 fn check_trust(
     target: &CloudTarget,
     caller: &PrincipalName,
     key: &PublicKey,
-    it: &wire::Attestation,
+    (it, certificates): (&wire::Attestation, &[Vec<u8>]),
 ) -> Result<(), &'static str> {
     match (&target.trust, &target.cloud) {
         (Trust::Bridge(name), _) if name == caller => Ok(()),
@@ -201,7 +208,7 @@ fn check_trust(
             );
             Attestation {
                 statement: &it.statement,
-                certificates: &it.certificates,
+                certificates,
             }
             .verify(roots, key, &job)
         }
