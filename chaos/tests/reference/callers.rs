@@ -270,7 +270,12 @@ impl World {
             ensure!(seen.contains(DENIED));
             return Ok(Some("a principal whom the proposal names".to_owned()));
         }
-        if call == "AccessService.RefreshIssuer" {
+        let act_without_role = match call {
+            "AccessService.RefreshIssuer" => Some("the act `refresh` on `*`"),
+            "CloudService.ReportCloud" => Some("the act `bridge` on the keyring"),
+            _ => None,
+        };
+        if let Some(act) = act_without_role {
             ensure!(
                 seen.contains(DENIED)
                     && self
@@ -278,17 +283,7 @@ impl World {
                         .await?
                         .contains(DENIED)
             );
-            return Ok(Some("the act `refresh` on `*`".to_owned()));
-        }
-        if call == "CloudService.ReportCloud" {
-            ensure!(
-                seen.contains(DENIED)
-                    && self
-                        .call("admin-of-all", node, call, good)
-                        .await?
-                        .contains(DENIED)
-            );
-            return Ok(Some("the act `bridge` on the keyring".to_owned()));
+            return Ok(Some(act.to_owned()));
         }
         if ["AccessService.ListPasskeys", "AccessService.RevokePasskeys"].contains(&call) {
             ensure!(
