@@ -102,7 +102,7 @@ impl Cluster {
             .expect("it exists")
     }
 
-    /// As a node proposes it.
+    /// Builds an order, and fills in the place and the lost versions as a node does.
     fn order(&self, name: &str, wanted: Wanted) -> Change {
         let (key, target) = (key(name), key(TARGET));
         let place = self

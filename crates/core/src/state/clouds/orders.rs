@@ -155,7 +155,7 @@ fn push(copy: &mut CloudCopy, target: &CloudTarget, key: &Key) {
     for (number, wanted) in retired {
         copy.retired.entry(number).or_insert(wanted);
     }
-    // If nothing is left of the copy, and nothing can be sent again, then it begins anew.
+    // If the cloud has lost all versions, and the cluster can send none of them again, the push starts a new copy.
     let mut ours = copy.seen.versions.iter().filter(|it| it.number.is_some());
     let is_all_gone = copy.seen.state == RemoteState::Gone
         && ours.all(|it| it.state == RemoteState::Gone)

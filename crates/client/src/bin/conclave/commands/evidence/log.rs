@@ -42,7 +42,7 @@ pub(super) struct Reader<R> {
     pub(super) tally: Tally,
     pub(super) leaf: Vec<u8>,
     pub(super) record: AuditRecord,
-    /// Of the last leaf.
+    /// Where the last leaf lies: before, in or after the period.
     side: Option<Side>,
     /// Whether a subtree came after the last leaf.
     is_in_gap: bool,
