@@ -6,7 +6,7 @@ use crate::answers;
 use crate::history::Answer;
 use conclave_client::{Client, ClientError, SharedSecret, v1};
 use conclave_core::Purpose;
-use conclave_proto::examples::PEER;
+use conclave_examples::PEER;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 

@@ -4,9 +4,7 @@ use super::{Cluster, Refusal, requests};
 use crate::named::keyring_of;
 use anyhow::{Context as _, Result};
 use conclave_client::v1;
-use conclave_proto::examples::{
-    self, DynamicMessage, Examples, MethodDescriptor, Value, make, name_of,
-};
+use conclave_examples::{DynamicMessage, Examples, MethodDescriptor, Value, make, name_of};
 use futures::{StreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 use std::time::Duration;
@@ -122,7 +120,7 @@ pub async fn every_call(channel: &Channel, of_others: &Examples) -> Vec<Made> {
         ("AccessService.ChangeRules", "on all keyrings", &admin),
         ("AuditService.List", "of a keyring", &audit),
     ] {
-        let call = examples::call(name);
+        let call = conclave_examples::call(name);
         let request = examples.request(&call);
         calls.push((format!("{name} {what}"), Must::Deny, call, request));
     }
@@ -140,7 +138,7 @@ pub async fn administration(channel: &Channel, of_others: &Examples) -> Vec<Made
 type Planned = (String, Must, MethodDescriptor, DynamicMessage);
 
 fn calls(of_others: &Examples, which: impl Fn(&str) -> bool) -> Vec<Planned> {
-    let calls = examples::calls().into_iter();
+    let calls = conclave_examples::calls().into_iter();
     let calls = calls.filter(|call| which(name_of(call)) && !OPEN.contains(&name_of(call)));
     let plan = |call: MethodDescriptor| {
         let must = if LISTS.contains(&name_of(&call)) {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use conclave_client::ClientError;
-use conclave_proto::examples::Failed;
+use conclave_examples::Failed;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 

@@ -7,7 +7,6 @@ use conclave_chaos::real::{Cluster, Options, requests};
 use conclave_chaos::rules::{Question, Rules, Words, hours_from};
 use conclave_client::{Client, v1};
 use conclave_core::{Access, Act, Call, KeyName, Pairs, PrincipalName, Rule, Target, TimeMs};
-use conclave_proto::examples;
 use futures::future::try_join_all;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -383,7 +382,7 @@ async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
         "context.team = loans",
     ]
     .map(|it| (it, false));
-    let all = examples::calls();
+    let all = conclave_examples::calls();
     for (number, (condition, holds)) in holding.into_iter().chain(failing).enumerate() {
         let examples = examples.clone().creating(&format!("demo/new-{number}"));
         let mut checks = Vec::new();

@@ -9,7 +9,6 @@ use conclave_chaos::real::{channel, requests};
 use conclave_client::{Client, ClientConfig};
 use conclave_env::Clock as _;
 use conclave_env::os::{OsClock, subject_of};
-use conclave_proto::examples;
 use conclave_proto::v1::crypto_service_client::CryptoServiceClient;
 use futures::future::try_join_all;
 use rustls_pki_types::CertificateDer;
@@ -153,7 +152,7 @@ async fn a_revoked_certificate_makes_no_call_and_a_credential_only_its_own() -> 
     cluster.catches_up(2).await?;
     let stolen = cluster.channel("alice", 2)?;
     let web = channel(world.stranger.clone(), cluster.layout().web(3))?;
-    try_join_all(examples::calls().into_iter().map(async |call| {
+    try_join_all(conclave_examples::calls().into_iter().map(async |call| {
         let said = call_until_settled(&stolen, &call, examples.request(&call))
             .await
             .err();

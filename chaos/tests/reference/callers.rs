@@ -7,7 +7,7 @@ use conclave_chaos::real::every_call::{call_until_settled, is_passing, prepare};
 use conclave_chaos::real::{Cluster, Options, requests};
 use conclave_client::Client;
 use conclave_client::v1::{self, Algorithm};
-use conclave_proto::examples::{self, Examples};
+use conclave_examples::Examples;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::transport::Channel;
@@ -173,7 +173,7 @@ impl World {
         let mut sent = Vec::new();
         for (node, examples) in self.wrong(node, good) {
             // Skip equal requests, because equal refusals wait for each other for a second.
-            let request = (node, examples.request(&examples::call(&name)));
+            let request = (node, examples.request(&conclave_examples::call(&name)));
             if !sent.contains(&request) {
                 sent.push(request);
                 reasons.extend(self.call(MASTER, node, &name, &examples).await?);
@@ -185,7 +185,7 @@ impl World {
     }
 
     async fn call(&self, caller: &str, node: u64, name: &str, with: &Examples) -> Result<Seen> {
-        let call = examples::call(name);
+        let call = conclave_examples::call(name);
         let channel = self.channel(caller, node)?;
         let Err(refused) = call_until_settled(&channel, &call, with.request(&call)).await else {
             return Ok(Seen::new());
@@ -224,7 +224,7 @@ impl World {
             // Either roles do not matter, or the request tells nothing about them.
             ensure!(
                 self.call(MASTER, node, call, good).await? == seen,
-                "somebody without a role is refused with {seen:?}: have crates/proto/src/examples.rs make a request that \
+                "somebody without a role is refused with {seen:?}: have crates/proto/examples make a request that \
                  is good but for the roles"
             );
             return Ok("nothing".to_owned());

@@ -39,9 +39,7 @@ pub mod store {
 // `KeyService`, and with what a session carries.
 include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
-// After the lists, because they use them.
-#[cfg(any(test, feature = "examples"))]
-pub mod examples;
+// After the lists, because it uses them.
 mod request;
 pub use request::ApiRequest;
 

@@ -1,7 +1,6 @@
 //! Tests that fields with the option `debug_redact` are neither shown nor left after wiping, and that no secret field
 //! lacks the option.
 
-use crate::examples::{self, Examples};
 use crate::v1;
 use prost::Message;
 use prost_reflect::{
@@ -162,28 +161,5 @@ fn every_secret_field_is_marked() {
         found, NOT_SECRET,
         "for each new field, add `[debug_redact = true]` in the .proto file, or add the field to `NOT_SECRET` if \
          everybody may see it"
-    );
-}
-
-#[test]
-fn every_call_has_an_example() {
-    let examples = Examples::of_key("demo/a");
-    let calls = examples::calls();
-    assert!(calls.len() > 60, "{}", calls.len());
-    for call in &calls {
-        // Panics if a field has none.
-        examples.request(call);
-    }
-    let encrypt = examples.with("version", "300");
-    let encrypt = encrypt.request(&examples::call("CryptoService.Encrypt"));
-    let expected = v1::EncryptRequest {
-        key: "demo/a".to_owned(),
-        version: 300,
-        plaintext: b"x".to_vec(),
-        ..v1::EncryptRequest::default()
-    };
-    assert_eq!(
-        encrypt.transcode_to::<v1::EncryptRequest>().unwrap(),
-        expected
     );
 }

@@ -19,6 +19,7 @@ use crate::types::{LogId, Raft, Runtime, Vote};
 use conclave_core::{Command, Level, LogIndex, NodeId, Outcome, State, TimeMs};
 use conclave_env::Env;
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
+use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -162,7 +163,13 @@ async fn start_openraft(
 impl Replica {
     /// Opens the node's databases, loads its state and starts replicating. Nothing can be decided until other nodes can reach
     /// [`Replica::peer_service`].
-    pub async fn start(env: &Env, config: ReplicaConfig) -> Result<Self, RaftError> {
+    #[inline(never)]
+    pub fn start(env: &Env, config: ReplicaConfig) -> BoxFuture<'_, Result<Self, RaftError>> {
+        // Without the box, each crate that awaits this would compile all of openraft again.
+        Box::pin(Self::launch(env, config))
+    }
+
+    async fn launch(env: &Env, config: ReplicaConfig) -> Result<Self, RaftError> {
         let fault = Fault::none();
         let log = open_log(env, &config, &fault).await?;
         let log_store = LogStore::load(Arc::clone(&log), config.keep_log_bytes / KEPT_LOG_PARTS)?;

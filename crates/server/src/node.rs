@@ -17,6 +17,7 @@ use conclave_core::State;
 use conclave_core::members::Member;
 use conclave_env::{Audience, Env, Turns};
 use conclave_raft::{RaftError, Replica, ReplicaConfig};
+use futures::future::BoxFuture;
 use std::io;
 use std::sync::Arc;
 use thiserror::Error;
@@ -67,7 +68,13 @@ pub(crate) fn draw(env: &Env) -> u64 {
 
 impl Node {
     /// Starts a node. It is sealed, unless its HSM kept the KEKs. After an error, nothing is left running.
-    pub async fn start(env: Env, config: Config) -> Result<Self, StartError> {
+    #[inline(never)]
+    pub fn start(env: Env, config: Config) -> BoxFuture<'static, Result<Self, StartError>> {
+        // An async function is compiled in each crate that awaits it, with all that it spawns. A boxed one is compiled once.
+        Box::pin(Self::launch(env, config))
+    }
+
+    async fn launch(env: Env, config: Config) -> Result<Self, StartError> {
         let Member { api, peer, .. } = config.this_member().clone();
         let listen = async |address: &str, audience| {
             let incoming = env.network.listen(address, audience).await;

@@ -11,7 +11,7 @@ use conclave_client::v1::key_service_client::KeyServiceClient;
 use conclave_client::v1::use_reply::Result as Reply;
 use conclave_client::v1::use_request::Use;
 use conclave_client::v1::{self};
-use conclave_proto::examples::Examples;
+use conclave_examples::Examples;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};

@@ -4,6 +4,7 @@
 
 mod agreement;
 mod aliases;
+mod audit_record;
 mod batches;
 mod bounds;
 mod cells;

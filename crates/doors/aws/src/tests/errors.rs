@@ -1,7 +1,7 @@
 //! Hostile bodies, what the door refuses without a call, and the exceptions for the node's refusals.
 
 use super::node::{Ask as _, UUID, json_of, refusal, visit};
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::web::WebDoor as _;
 use serde_json::json;
 use tonic::Code;

@@ -1,7 +1,7 @@
 //! Operations that read or change keys.
 
 use super::node::{ARN, Ask as _, REQUEST_ID, REQUEST_UUID, UUID, key, refusal};
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::v1::{self, Algorithm, KeyState};
 use serde_json::json;
 use tonic::{Code, Request};

@@ -1,7 +1,7 @@
 //! The door in front of a scripted node, and a caller who is signed in to the keyring `shop`.
 
 use crate::Door;
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::web::{Answer, Holder, NodeState, Visit, WebDoor as _};
 use conclave_proto::{ERROR_DOMAIN, Presented, v1};
 use serde_json::Value;

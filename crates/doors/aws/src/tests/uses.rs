@@ -3,7 +3,7 @@
 use super::node::{ARN, Ask as _, ID, REQUEST_ID, UUID, key, refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::v1::{self, Algorithm, KeyState, sign_request::Input};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};

@@ -1,7 +1,7 @@
 //! The life of a key.
 
 use super::{Ask as _, deleted_key, key};
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::v1::Algorithm::{Aes256Gcm, Ed25519};
 use conclave_proto::v1::KeyState::{Active, Disabled, Suspended};
 use conclave_proto::v1::{self, KeyState};

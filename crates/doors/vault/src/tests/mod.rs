@@ -7,7 +7,7 @@ mod uses;
 use crate::Door;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::v1::{self, Algorithm, KeyState};
 use conclave_proto::web::{Answer, Holder, NodeState, Visit, WebDoor as _};
 use conclave_proto::{ERROR_DOMAIN, Presented};

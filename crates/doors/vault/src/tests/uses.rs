@@ -1,7 +1,7 @@
 //! Uses of keys, alone and in batches.
 
 use super::{Ask as _, KEY_ID, ciphertext, key, message};
-use conclave_proto::examples::Node;
+use conclave_examples::Node;
 use conclave_proto::v1::Algorithm::{Aes256Gcm, EcdsaP384, HmacSha256, Rsa2048};
 use conclave_proto::v1::KeyState::{Active, Disabled};
 use conclave_proto::v1::{self, SignatureScheme, batch_sign_request};

@@ -3,7 +3,7 @@
 use super::spec::{Call, Holder, Outcome, Role, Version};
 use super::subjects::{Subject, TARGET};
 use crate::world::{World, reason};
-use conclave_proto::examples::{self, Examples, Failed, make};
+use conclave_examples::{Examples, Failed, make};
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -38,7 +38,7 @@ pub(super) async fn perform(
     named: bool,
 ) -> Outcome {
     let version = u32::from(named && call.version == Version::Nameable);
-    let rpc = examples::call(&format!("CryptoService.{}", call.name));
+    let rpc = conclave_examples::call(&format!("CryptoService.{}", call.name));
     let request = request(call, subject, version).request(&rpc);
     let answer = match make(channel, &rpc, request).await {
         Ok(answer) => answer,

@@ -2,7 +2,6 @@
 //! independently: nothing here asks the code under test.
 
 use conclave_core::{Algorithm, KeyState, Protection, Purpose};
-use conclave_proto::examples;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
@@ -161,7 +160,7 @@ impl Call {
 
 #[test]
 fn every_use_has_its_cells() {
-    let all = examples::calls().into_iter();
+    let all = conclave_examples::calls().into_iter();
     let uses = all.filter(|call| call.parent_service().name() == "CryptoService");
     let uses: BTreeSet<_> = uses.map(|call| call.name().to_owned()).collect();
     let tried = CALLS.iter().map(|call| call.name).chain(ELSEWHERE);

@@ -5,12 +5,12 @@ use super::spec::{CALLS, Outcome};
 use super::subjects;
 use crate::world::{World, assert_reason, reason};
 use conclave_env::HsmError;
-use conclave_proto::examples::{self, Examples, Failed, make};
+use conclave_examples::{Examples, Failed, make};
 use conclave_proto::v1::{self as wire, Algorithm, Protection};
 use tonic::transport::Channel;
 
 async fn must_be_denied(channel: &Channel, name: &str, examples: &Examples) {
-    let call = examples::call(name);
+    let call = conclave_examples::call(name);
     let request = examples.request(&call);
     match make(channel.clone(), &call, request.clone()).await {
         Err(Failed::Call(status)) if reason(&status) == "PERMISSION_DENIED" => {}

@@ -4,9 +4,11 @@
 mod calling;
 mod node;
 
-use crate::DESCRIPTORS;
+use conclave_proto::DESCRIPTORS;
 use prost_reflect::bytes::Bytes;
-use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MapKey, MessageDescriptor};
+use prost_reflect::{
+    DescriptorPool, FieldDescriptor, Kind, MapKey, MessageDescriptor, ServiceDescriptor,
+};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
@@ -112,7 +114,7 @@ pub fn calls() -> Vec<MethodDescriptor> {
     let services = services
         .iter()
         .filter(|it| it.package_name() == "conclave.v1" && it.name() != "LoginService");
-    let calls = services.flat_map(|it| it.methods());
+    let calls = services.flat_map(ServiceDescriptor::methods);
     calls.filter(|it| !it.is_client_streaming()).collect()
 }
 
@@ -168,10 +170,10 @@ impl Examples {
     /// # Panics
     /// If nobody has said what an example has in some field.
     pub fn request(&self, call: &MethodDescriptor) -> DynamicMessage {
-        self.message(call.input())
+        self.message(&call.input())
     }
 
-    fn message(&self, of: MessageDescriptor) -> DynamicMessage {
+    fn message(&self, of: &MessageDescriptor) -> DynamicMessage {
         let mut message = DynamicMessage::new(of.clone());
         for field in of.fields() {
             let value = self.value(&field);
@@ -201,7 +203,7 @@ impl Examples {
             .or_else(|| usual(name))
             .or_else(optional);
         found.unwrap_or_else(|| {
-            panic!("{of_message}: say in crates/proto/src/examples.rs what an example has in this field")
+            panic!("{of_message}: say in crates/proto/examples/src/lib.rs what an example has in this field")
         })
     }
 
@@ -210,7 +212,7 @@ impl Examples {
         let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
         let number = |value: &[u8]| -> u32 { text(value).parse().expect("a number in digits") };
         let one = |value: &[u8]| match field.kind() {
-            Kind::Message(of) => Value::Message(self.message(of)),
+            Kind::Message(of) => Value::Message(self.message(&of)),
             Kind::Bytes => Value::Bytes(Bytes::copy_from_slice(value)),
             Kind::String => Value::String(text(value)),
             Kind::Bool => Value::Bool(true),
@@ -231,5 +233,34 @@ impl Examples {
         } else {
             one(value)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_proto::v1;
+
+    #[test]
+    fn every_call_has_an_example() {
+        let examples = Examples::of_key("demo/a");
+        let calls = calls();
+        assert!(calls.len() > 60, "{}", calls.len());
+        for call in &calls {
+            // Panics if a field has none.
+            examples.request(call);
+        }
+        let encrypt = examples.with("version", "300");
+        let encrypt = encrypt.request(&call("CryptoService.Encrypt"));
+        let expected = v1::EncryptRequest {
+            key: "demo/a".to_owned(),
+            version: 300,
+            plaintext: b"x".to_vec(),
+            ..v1::EncryptRequest::default()
+        };
+        assert_eq!(
+            encrypt.transcode_to::<v1::EncryptRequest>().unwrap(),
+            expected
+        );
     }
 }

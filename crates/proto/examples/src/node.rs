@@ -1,8 +1,8 @@
 //! A node that answers what a test says. The tests of the doors use it.
 
-use crate::v1;
-use crate::v1::crypto_service_server::CryptoService;
-use crate::v1::key_service_server::KeyService;
+use conclave_proto::v1;
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
 use std::any::{Any, type_name};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,6 +25,7 @@ struct Script {
 
 impl Node {
     /// Adds a step that expects a request of the type `Q`.
+    #[must_use]
     pub fn then<Q: 'static, A: Send + 'static>(
         self,
         step: impl FnOnce(Request<Q>) -> Result<A, Status> + Send + 'static,
@@ -37,17 +38,20 @@ impl Node {
         }))
     }
 
+    #[must_use]
     pub fn then_read(self, key: v1::Key) -> Self {
         self.then(|_: Request<v1::GetKeyRequest>| Ok(key))
     }
 
     /// Adds a step that answers any request.
+    #[must_use]
     pub fn answers(self, message: impl Any + Send) -> Self {
         let message: Message = Box::new(message);
         self.with_step(Box::new(|_| Ok(message)))
     }
 
     /// Adds a step that refuses any request.
+    #[must_use]
     pub fn fails(self, status: Status) -> Self {
         self.with_step(Box::new(|_| Err(status)))
     }
@@ -120,5 +124,5 @@ macro_rules! uses {
     };
 }
 
-for_each_key_call!(key_calls);
-for_each_use!(uses);
+conclave_proto::for_each_key_call!(key_calls);
+conclave_proto::for_each_use!(uses);

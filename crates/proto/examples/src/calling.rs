@@ -1,6 +1,6 @@
 //! Makes calls that are known by their descriptors only.
 
-use crate::v1::ItemError;
+use conclave_proto::v1::ItemError;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor, Value};
 use std::time::Duration;
