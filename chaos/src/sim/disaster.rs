@@ -2,7 +2,7 @@
 //! power fails.
 
 use super::custodians::Desk;
-use super::machine::{CLUSTER, Machine, NEXT_LEVEL, api, host, peer};
+use super::machine::{CLUSTER, Machine, api, host, peer};
 use super::plan::{Stream, rng};
 use super::run::{CLIENT_HOSTS, Run, client_host, right_time};
 use super::shared::{Shared, elapsed};
@@ -181,7 +181,6 @@ impl Run {
         };
         let mut trust = Trust::new(&custody.audit_verifier_key)?;
         trust.add_checkpoint(&checkpoint)?;
-        trust.level = NEXT_LEVEL;
         let backups = self.shared.backups.lock();
         for backup in backups.iter() {
             restores_keep_what_ended::check_backup(

@@ -26,13 +26,6 @@ pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub(crate) const API_PORT: u16 = 7100;
 const PEER_PORT: u16 = 7200;
 const WEB_PORT: u16 = 7300;
-/// What nodes support before and after their upgrade (docs/adr/0024).
-const OLD_LEVEL: Level = if cfg!(feature = "next-level") {
-    Level::SECOND
-} else {
-    Level::FIRST
-};
-pub(crate) const NEXT_LEVEL: Level = OLD_LEVEL.next();
 /// Begin of the simulated wall clock, in milliseconds since 1970 (2001-09-09). This is long past, so that a library
 /// that waits by the real clock until a simulated time does not wait at all.
 pub const EPOCH_MS: u64 = 1_000_000_000_000;
@@ -64,6 +57,7 @@ pub(crate) struct Machine {
     seed: u64,
     /// When the node begins to run the next version. `None` if all nodes run the same version.
     upgraded_at: Option<Duration>,
+    old_level: Level,
     wires: Wires,
 }
 
@@ -175,6 +169,7 @@ impl Machine {
             seed: plan.seed,
 
             upgraded_at: plan.upgrades.get(place).or(plan.upgrades.first()).copied(),
+            old_level: plan.old_level,
             wires: wires.clone(),
         }
     }
@@ -260,8 +255,8 @@ impl Machine {
         };
         let level = match self.upgraded_at {
             None => Level::NEWEST,
-            Some(at) if elapsed() < at => OLD_LEVEL,
-            Some(_) => NEXT_LEVEL,
+            Some(at) if elapsed() < at => self.old_level,
+            Some(_) => self.old_level.next(),
         };
         self.inner.lock().level = level;
         let config = Config {
@@ -340,7 +335,7 @@ impl Machine {
 
     #[cfg(feature = "next-level")]
     pub(crate) fn is_upgraded(&self) -> bool {
-        self.is_up() && self.inner.lock().level == NEXT_LEVEL
+        self.is_up() && self.inner.lock().level > self.old_level
     }
 
     /// Whether the node still runs the old version after the time of its upgrade.
@@ -348,7 +343,7 @@ impl Machine {
         let is_due = self
             .upgraded_at
             .is_some_and(|upgraded_at| upgraded_at <= at);
-        is_due && self.is_up() && self.inner.lock().level == OLD_LEVEL
+        is_due && self.is_up() && self.inner.lock().level == self.old_level
     }
 
     /// Whether the power is on and the node was not stopped.

@@ -7,6 +7,7 @@ use super::faults::FaultKind;
 use super::leap::{A_DAY, HOURS};
 use super::operator::Act;
 use crate::calls::worker::{Kind, kinds};
+use conclave_core::Level;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -154,6 +155,8 @@ pub struct Plan {
     pub leaps: Vec<Leap>,
     /// When each node is upgraded to the next version, in the order of their ids. Empty if all nodes run the same version.
     pub upgrades: Vec<Duration>,
+    /// What nodes support before their upgrade. Afterwards they support the next level (docs/adr/0024).
+    pub old_level: Level,
     /// The leader raises the level this long after the last upgrade. Otherwise an administrator does.
     pub raise_level_after: Option<Duration>,
 }
@@ -239,6 +242,7 @@ impl Plan {
             skew_max: millis(rng, 0..=60_000),
             leaps: draw_leaps(rng, wish.length),
             upgrades: draw_upgrades(wish, nodes),
+            old_level: old_level(wish.seed),
             raise_level_after: wish
                 .seed
                 .is_multiple_of(2)
@@ -289,6 +293,17 @@ fn draw_upgrades(wish: &Wish, nodes: u64) -> Vec<Duration> {
     let phase = wish.length.saturating_sub(HEALING);
     let draw = |_| phase * rng.random_range(5..=85) / 100;
     (0..nodes).map(draw).collect()
+}
+
+/// The levels below the newest take turns, each for 32 seeds. So a new level leaves the first seeds of `seeds.txt` as they are.
+fn old_level(seed: u64) -> Level {
+    let highest = Level::NEWEST.number() - 1;
+    let number = if cfg!(feature = "next-level") {
+        highest
+    } else {
+        1 + u32::try_from(seed / 32 % u64::from(highest)).expect("less than a level")
+    };
+    Level::new(number).expect("levels begin at 1")
 }
 
 /// Members change in half of the seeds. Some of these exchange three voters twice, and then add and remove two.

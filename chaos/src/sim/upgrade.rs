@@ -1,6 +1,5 @@
 //! The administrator who raises the level of the cluster after an upgrade (docs/adr/0024). The nemesis upgrades the nodes.
 
-use super::machine::NEXT_LEVEL;
 use super::plan::{Stream, rng};
 use super::shared::Shared;
 use conclave_client::v1;
@@ -19,7 +18,7 @@ pub(super) async fn raise_level(shared: Shared) {
     }
     let mut entropy = rng(shared.plan.seed, Stream::Upgrades);
     let request = v1::RaiseLevelRequest {
-        level: NEXT_LEVEL.number(),
+        level: shared.plan.old_level.next().number(),
         ..v1::RaiseLevelRequest::default()
     };
     while !shared.is_over.load(Ordering::Relaxed) {
@@ -88,8 +87,8 @@ pub(super) fn check_old_nodes_can_read(
     state: &conclave_core::State,
     command: Option<&[u8]>,
 ) -> Result<(), String> {
-    use conclave_core::{Body, Change, Command, Later};
-    if state.level() >= NEXT_LEVEL {
+    use conclave_core::{Body, Change, Command, Later, Level};
+    if state.level() >= Level::NEWEST {
         return Ok(());
     }
     let body = command.and_then(|it| Some(Command::decode(it).ok()?.body));

@@ -1,6 +1,6 @@
 //! The final checks of a run, after its last step.
 
-use super::machine::{Machine, NEXT_LEVEL};
+use super::machine::Machine;
 use super::plan::SERVICE_WITHIN;
 use super::run::{Run, right_time};
 use super::{lender, scratch};
@@ -152,7 +152,7 @@ impl Run {
         let is_possible =
             !self.plan.upgrades.is_empty() && !self.members().any(Machine::is_damaged);
         let level = self.watch.ledger.committed().level();
-        (is_possible && level != NEXT_LEVEL).then(|| {
+        (is_possible && level != self.plan.old_level.next()).then(|| {
             let problem = format!("the cluster is still at level {level} after all upgrades");
             broken("the_level_rises", "P8", problem)
         })

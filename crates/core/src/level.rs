@@ -9,14 +9,15 @@ pub struct Level(u32);
 
 impl Level {
     pub const FIRST: Self = Self(1);
-    /// Brought new keys that share an entry, the origins of keys, two operations, import jobs with 2,048 bits, and the
-    /// lives of data keys.
+    /// The level of release 0.1.0. It is frozen: nothing may change what a cluster writes at this level.
     pub const SECOND: Self = Self(2);
+    /// Has everything that is new since 0.1.0. It is open until the next release.
+    pub const THIRD: Self = Self(3);
     /// The highest level that this version of the program supports.
     #[cfg(not(feature = "next-level"))]
-    pub const NEWEST: Self = Self::SECOND;
+    pub const NEWEST: Self = Self::THIRD;
     #[cfg(feature = "next-level")]
-    pub const NEWEST: Self = Self::SECOND.next();
+    pub const NEWEST: Self = Self::THIRD.next();
     /// The row of the level in [`crate::Table::Meta`]. Missing at the first level. This row never changes its format, so that
     /// every version can read it.
     pub const ROW: &[u8] = b"level";
