@@ -112,6 +112,10 @@ impl<'de, T: Default + DeserializeOwned> Deserialize<'de> for Later<T> {
             }
         }
 
+        // Only a binary format needs the byte string. Others see the fields, so a test can find them.
+        if deserializer.is_human_readable() {
+            return Option::deserialize(deserializer).map(|it| Self(it.unwrap_or_default()));
+        }
         let fields = deserializer.deserialize_bytes(Fields(PhantomData))?;
         Ok(Self(fields))
     }

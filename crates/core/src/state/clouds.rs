@@ -5,6 +5,8 @@ mod reports;
 mod rows;
 
 pub use rows::TargetKeys;
+#[cfg(test)]
+pub(super) use rows::TargetStatus;
 pub(super) use rows::{CLOUD_ROW, Targets, load_row, rows};
 
 use super::writes::{Answer, limit};

@@ -36,7 +36,7 @@ pub(super) struct Logins {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Login {
+pub(super) struct Login {
     binding: Binding,
     until: TimeMs,
     later: Later<()>,

@@ -30,6 +30,8 @@ mod logins;
 mod members;
 mod proposals;
 mod quotas;
+#[cfg(test)]
+mod released;
 mod renewal;
 mod requests;
 mod restore;

@@ -1,6 +1,6 @@
 //! Tests that everything that is stored or sent keeps its bytes. In a rolling upgrade, new nodes read what older nodes wrote.
 //!
-//! Set `CONCLAVE_REWRITE_GOLDEN=1` to write the files again. Never do this for a format that was released.
+//! `CONCLAVE_REWRITE_GOLDEN=1` writes a file that is missing. It changes no file, because most are of released formats.
 
 mod clouds;
 mod cluster;
@@ -31,7 +31,7 @@ fn golden(file: &str, written: &[(String, Vec<u8>)]) -> Vec<Vec<u8>> {
     let lines = written
         .iter()
         .map(|(name, bytes)| format!("{name} {}\n", hex::encode(bytes)));
-    if std::env::var("CONCLAVE_REWRITE_GOLDEN").is_ok_and(|it| it == "1") {
+    if std::env::var("CONCLAVE_REWRITE_GOLDEN").is_ok_and(|it| it == "1") && !path.exists() {
         std::fs::write(&path, lines.clone().collect::<String>()).expect("the tree is writable");
     }
     let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));

@@ -1,5 +1,8 @@
 //! A formed cluster and its changes, for the tests of incidents, loading, memory and paging.
 
+#[path = "recording.rs"]
+pub(crate) mod recording;
+
 use conclave_core::approval::{Signature, Signed};
 use conclave_core::{
     Act, Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Call, Change, ClusterId,
@@ -10,6 +13,7 @@ use conclave_core::{
     VersionNumber, WaitingPeriod, Wrapped, Write, Written,
 };
 use prost::Message as _;
+use recording::Recording;
 use std::collections::BTreeMap;
 
 pub(crate) const HOUR: u64 = 3_600_000;
@@ -160,7 +164,7 @@ pub(crate) fn write_of(request: [u8; 16], by: &str, change: Change) -> Write {
 }
 
 /// A signature is the name of a key, perhaps `@` and the host of a page, and then the statement.
-fn verify(signature: &Signature, statement: &str) -> Option<Signed> {
+pub(crate) fn verify(signature: &Signature, statement: &str) -> Option<Signed> {
     let mut parts = signature.ssh.strip_suffix(statement)?.split('@');
     let (name, page) = (parts.next()?, parts.next().map(str::to_owned));
     Some(Signed {
@@ -178,6 +182,7 @@ pub(crate) struct Cluster {
     pub(crate) index: u64,
     pub(crate) time: u64,
     pub(crate) requests: u64,
+    recording: Recording,
 }
 
 impl Cluster {
@@ -191,6 +196,7 @@ impl Cluster {
             index: 0,
             time: 1_000,
             requests: 0,
+            recording: Recording::new(verify),
         };
         let (cluster, admins) = (ClusterId([1; 16]), vec![who("root")]);
         it.apply(Body::FormAt {
@@ -242,6 +248,7 @@ impl Cluster {
             seed: [0; 32],
             body,
         };
+        self.recording.add(self.index, &command);
         self.state.apply(LogIndex(self.index), command, verify)
     }
 
