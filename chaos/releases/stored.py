@@ -1,0 +1,77 @@
+"""What a release has stored: a data directory and a backup with one of everything, and the answers that they must give."""
+
+import json
+import re
+import shutil
+import tarfile
+import time
+from contextlib import AbstractContextManager
+from pathlib import Path
+
+from populate import Population
+from probes import PROBES, difference
+from programs import Cluster, clock, run, started
+
+# A node's address is part of its data. This port and the five that follow from it are below those that the system gives away.
+PORT = 7651
+
+
+def make(folder: Path, archive: Path) -> None:
+    with started(folder, f"--port {PORT}") as cluster:
+        population = Population(cluster)
+        population.make()
+        cluster("cluster backup --to repository")
+        cluster.write("checkpoint", cluster.run("conclave audit root"))
+        cluster.write("records.json", cluster.data("audit list --start 0 --limit 4000000000"))
+    checks = ",\n".join(map(json.dumps, population.checks))
+    cluster.write("checks.json", f'{{"time": {cluster.now()}, "checks": [\n{checks}\n]}}\n')
+    # This file and RocksDB's LOG have paths of this machine. Only whether this one exists counts.
+    (folder / "cluster/env").write_text("")
+    (folder / "conclaved.log").unlink()
+    run(f"tar --create --xz --file '{archive}' --owner 0 --group 0 --exclude .cache --exclude LOG .", folder=folder)
+
+
+class Stored:
+    """An unpacked archive. The programs run at the time when it was made, so that nothing in it has expired."""
+
+    def __init__(self, archive: Path, folder: Path) -> None:
+        with tarfile.open(archive) as tar:
+            tar.extractall(folder, filter="tar")
+        saved = json.loads((folder / "checks.json").read_text())
+        self.folder, self.checks = folder, saved["checks"]
+        self.behind_s = int(time.time()) - saved["time"] - 1
+
+    def start(self) -> AbstractContextManager[Cluster]:
+        return started(self.folder, behind_s=self.behind_s)
+
+    def problems(self, cluster: Cluster, *, is_restored: bool = False) -> list[str]:
+        found = []
+        for it in self.checks:
+            if is_restored and not it["survives_restore"]:
+                continue
+            try:
+                problem = difference(PROBES[it["probe"]](cluster, *it["arguments"]), it["answer"])
+            # An answer in another form is a problem, too.
+            except Exception as error:
+                problem = repr(error)
+            if problem:
+                found.append(f"{it['probe']} {str(it['arguments'])[:200]}: {problem}")
+        return found
+
+    def restore(self) -> None:
+        """Deletes the node, and makes a new one from the backup, as docs/backup.md says."""
+        pki = self.folder / "cluster"
+        config = (pki / "node1.toml").read_text()
+        api, peer = re.findall(r"^(?:api|peer) = '(.*)'", config, re.MULTILINE)
+        config = re.sub(r"\[\[cluster\.members\]\][^\[]*", "may_be_alone = true\n\n", config).replace("id = 1\n", "")
+        (pki / "node1.toml").write_text(config)
+        shutil.rmtree(pki / "node1")
+        key = next(it["answer"] for it in self.checks if it["arguments"] == ["audit root", "verifier_key"])
+        node = f"--config cluster/node1.toml --name node1 --api {api} --peer {peer}"
+        source = f"--file repository --verifier-key {key} --checkpoint checkpoint --records records.json"
+        variables = clock(self.behind_s)
+        done = run(f"conclaved restore {node} {source}", folder=self.folder, variables=variables)
+        uri = re.findall(r"conclave://\w+/node/\d+", (done.stdout + done.stderr).decode())[0]
+        extensions = f"-addext subjectAltName=URI:{uri},IP:127.0.0.1,DNS:localhost -addext basicConstraints=CA:FALSE"
+        request = f"openssl req -x509 -CA ca.pem -CAkey ca.key -key node1.key -subj /CN=node -out node1.pem {extensions}"
+        run(request, folder=pki, variables=variables)
