@@ -1,21 +1,39 @@
-# Conclave: `make up` for a development cluster on this machine, `make test` for every test.
+# Conclave: `make up` for a development cluster on this machine, `make check` while you edit, `make test` before you send a change.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help dev up down status clean build pkcs11 bridge test test-bridge test-clients prerequisites release rolling-upgrade demo-revoke
+MAKEFLAGS += --no-print-directory
 
-# Kept across runs and outside the checkout, since RocksDB takes long to compile.
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/conclave/target
+# Cargo's own default, so that make, plain cargo and rust-analyzer share one folder.
+export CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 # One set of flags for every build (.cargo/config.toml); an exported RUSTFLAGS would replace it.
 unexport RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
 # pkcs11: SoftHSM, one token a node. software: in the nodes' own memory. As at first, once there is a cluster.
 export HSM ?= $(or $(shell cat cluster/dev/run/hsm 2>/dev/null),pkcs11)
 
-# Only the programs. `--workspace` and the example select the same features of every dependency as `make test` does, so that
-# nothing compiles twice.
-PROGRAMS := --release --locked --workspace --bin conclaved --bin conclave --bin conclave-kms-plugin --example data_key
+PROGRAMS := $(CARGO_TARGET_DIR)/release
+NEED := cluster/dev/prerequisites.sh
+STEP := .ci/step
+# With --workspace, each dependency has the same features in every build, and compiles once.
+ALL := --release --locked --workspace
+PRODUCT := --exclude conclave-chaos --exclude conclave-benches
+FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
+
+# Tests are compiled without optimisation, by clippy. They share the dependencies with the programs, but must not replace the programs.
+UNOPTIMISED := env RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.cargo/unoptimised CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) \
+	CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/unoptimised
+NEXTEST := CONCLAVE_BIN_DIR=$(PROGRAMS) CONCLAVE_PYTHON="$$($(NEED) python)" \
+	"$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --run-ignored all --no-tests pass
+# The test programs that are optimised nevertheless: models, nodes in one process, and real nodes.
+LONG := beneath memory model node pkcs11 replica access cluster dev guides reference
+IS_LONG := kind(test) and binary(/^($(subst $() ,|,$(LONG)))$$/)
+FILTER ?= all()
+SUITES := releases python-client doors console kubernetes debian monitoring versus doctests
+
+.PHONY: help dev up down status clean prerequisites node build programs pkcs11 bridge release rolling-upgrade freeze demo-revoke \
+	check test test-all test-clients test-bridge lint clippy quick-tests long-tests $(addprefix test-,$(SUITES))
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
@@ -23,14 +41,16 @@ help: ## Shows this.
 	@echo "  HSM=software          with make up: no PKCS#11 module, keys in process memory"
 	@echo "  FIPS=yes              with make up or make build: on the FIPS module (docs/fips.md)"
 
+# --- Running
+
 dev: ## Installs what is missing, builds, and runs one node for development until Ctrl-C.
-	@HSM=software cluster/dev/prerequisites.sh up
-	@$(MAKE) --no-print-directory build
-	@$(CARGO_TARGET_DIR)/release/conclaved dev
+	@HSM=software $(NEED) up
+	@$(MAKE) node
+	@$(PROGRAMS)/conclaved dev
 
 up: ## Installs what is missing, builds, starts three nodes, holds the ceremony, shows a key at work.
-	@cluster/dev/prerequisites.sh up
-	@$(MAKE) --no-print-directory build
+	@$(NEED) up
+	@$(MAKE) node
 	@cluster/dev/up.sh
 
 down: ## Stops the nodes; their data stays.
@@ -42,65 +62,125 @@ status: ## Shows the nodes.
 clean: ## Stops the nodes and deletes their data and keys.
 	@cluster/dev/clean.sh
 
-prerequisites: ## Installs what building and testing need.
-	@cluster/dev/prerequisites.sh test
+demo-revoke: ## Revokes a token while a node is cut off, in OpenBao and in Conclave (docs/doors/revocation.md).
+	@HSM=pkcs11 $(NEED) up
+	@benches/revoke/run
 
-build: ## Builds the programs.
-	@[[ -x $(CARGO_TARGET_DIR)/release/conclaved ]] || \
-		echo "conclave: the first build compiles RocksDB: about 25 minutes on two cores"
-	cargo build $(PROGRAMS) $(if $(filter yes,$(FIPS)),--features fips)
+# --- Building
+
+prerequisites: ## Installs what building and testing need.
+	@$(NEED) test
+
+node:
+	@[[ -x $(PROGRAMS)/conclaved ]] || echo "conclave: the first build compiles RocksDB: about 12 minutes on two cores"
+	cargo build $(ALL) $(FEATURES) --bin conclaved --bin conclave
+
+build: node ## Builds conclaved, conclave and the plugin for Kubernetes.
+	cargo build $(ALL) $(FEATURES) --bin conclave-kms-plugin
+
+programs: ## Builds all programs, also those for chaos tests and benchmarks.
+	cargo build $(ALL) --lib --bins --examples
 
 # Alone, so that it needs neither RocksDB nor a compiler for C++.
 pkcs11: ## Builds the PKCS#11 module, libconclave_pkcs11.so (docs/guides/pkcs11.md).
-	cargo build --release --locked --package conclave-pkcs11 $(if $(filter yes,$(FIPS)),--features fips)
-	@echo "conclave: the module is $(CARGO_TARGET_DIR)/release/libconclave_pkcs11.so"
+	cargo build --release --locked --package conclave-pkcs11 $(FEATURES)
+	@echo "conclave: the module is $(PROGRAMS)/libconclave_pkcs11.so"
 
 bridge: ## Builds conclave-bridge, which brings keys to AWS, Azure and Google (docs/clouds.md).
 	cargo build --release $(BRIDGE)
-	@echo "conclave: the bridge is $(CARGO_TARGET_DIR)/release/conclave-bridge"
+	@echo "conclave: the bridge is $(PROGRAMS)/conclave-bridge"
 
 release: ## Builds the last commit from scratch, and signs its packages with KEY=FILE (docs/install.md).
 	@cluster/release/release.sh $(KEY)
 
-# The next level first, so that the target folder ends with the real programs.
-rolling-upgrade: prerequisites ## Upgrades three nodes under load to a test version with a higher level. Needs root.
-	next=$$(mktemp -d); trap 'rm -rf "$$next"' EXIT; \
-	cargo build $(PROGRAMS) --features next-level; \
-	cp $(CARGO_TARGET_DIR)/release/{conclaved,conclave} "$$next"; \
-	cargo build $(PROGRAMS) --bin load; \
-	cluster/debian/rolling-upgrade.sh $(CARGO_TARGET_DIR)/release "$$next"
+freeze: prerequisites ## Records the interfaces and the stored data of this version, for its release (docs/compatibility.md).
+	@$(MAKE) tested-programs api-docs
+	@chaos/releases/run freeze
 
-demo-revoke: ## Revokes a token while a node is cut off, in OpenBao and in Conclave (docs/doors/revocation.md).
-	@HSM=pkcs11 cluster/dev/prerequisites.sh up
-	@benches/revoke/run
+# --- Testing
 
-test-clients: prerequisites ## Runs all unmodified clients of AWS KMS, Vault, KMIP and PKCS#11 against the doors. Needs npm, and mongod or micromamba.
-	cluster/dev/prerequisites.sh test-clients
-	cargo build $(PROGRAMS) --lib
-	ALL_CLIENTS=yes crates/doors/tests/run
+check: ## Format, clippy, and the short Rust tests of all packages but chaos and benches.
+	@$(NEED) check
+	@$(STEP) format cargo fmt --all --check
+	@$(MAKE) clippy TARGETS='$(PRODUCT) --bins --tests'
+	@$(STEP) tests $(UNOPTIMISED) PROPTEST_CASES=32 $(NEXTEST) $(PRODUCT) --bins --tests --profile check --filterset '$(FILTER)'
 
-test-bridge: prerequisites ## Tests the bridge against an emulator of AWS, and fakes of Azure and Google.
-	cargo build $(PROGRAMS)
-	cargo clippy $(BRIDGE) -- -D warnings
-	"$$(cluster/dev/prerequisites.sh tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
-	cargo build $(BRIDGE)
-	crates/bridge/tests/run
+test: prerequisites ## All Rust tests, the quick ones first, and then the clients, the console, the packages and compatibility.
+	@$(MAKE) quick-tests tested-programs
+	@$(MAKE) --keep-going --jobs 2 --output-sync $(addprefix test-,$(SUITES)) && suites=true; $(MAKE) long-tests && $${suites:-false}
 
-test: prerequisites ## Runs every test, with real processes and SoftHSM.
-	cargo build --release --locked --workspace --lib --bins --examples
-	cargo test --release --locked --workspace --doc --quiet
-	python3 -m unittest discover --quiet benches/versus
-	crates/client/python/tests/run
-	crates/doors/tests/run
-	crates/doors/console/tests/run
-	"$$(dirname "$$(cluster/dev/prerequisites.sh tool kubernetes-validate)")/python" cluster/kubernetes/test.py $(CARGO_TARGET_DIR)/release
-	cluster/debian/test.sh $(CARGO_TARGET_DIR)/release
-	python3 -m unittest discover --quiet cluster/monitoring/tests
-	@CONCLAVE_PYTHON="$$(cluster/dev/prerequisites.sh python)"; export CONCLAVE_PYTHON; \
-	if cargo nextest --version >/dev/null 2>&1; then \
-		echo "cargo nextest run"; \
-		cargo nextest run --cargo-profile release --locked --workspace; \
-	else \
-		echo "cargo test (cargo-nextest is not installed, so the tests run one by one)"; \
-		RUST_TEST_THREADS=1 cargo test --release --locked --workspace --no-fail-fast --lib --bins --tests; \
-	fi
+test-all: ## Everything: lint, test, test-bridge and test-clients.
+	@$(MAKE) --keep-going lint test test-bridge test-clients
+
+lint: prerequisites ## Format, clippy, the linters of the scripts, licences, layers, and the API docs.
+	@$(STEP) format cargo fmt --all --check
+	@$(STEP) scripts .ci/lint
+	@$(STEP) licences "$$($(NEED) tool cargo-deny)" --locked check --allow unused-wrapper bans licenses sources
+	@$(STEP) layers .ci/floors
+	@$(MAKE) clippy api-docs
+
+test-bridge: prerequisites node ## Lints the bridge, and tests it against an emulator of AWS and fakes of Azure and Google.
+	@$(MAKE) tested-bridge
+	@$(STEP) bridge crates/bridge/tests/run
+
+test-clients: prerequisites ## All unmodified clients of AWS KMS, Vault, KMIP and PKCS#11. Installs MariaDB, MongoDB, nginx and Java.
+	@$(NEED) test-clients
+	@$(MAKE) tested-programs
+	@ALL_CLIENTS=yes $(STEP) clients crates/doors/tests/run
+
+rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the last release to this version. Needs root.
+	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
+
+# The parts of the targets above. Each also runs alone.
+
+.PHONY: tested-programs tested-bridge api-docs
+
+# A warning fails only this step, so that tests also run on code that is not finished.
+clippy:
+	@$(STEP) clippy bash -o pipefail -c '$(UNOPTIMISED) cargo build $(ALL) $(or $(TARGETS),--all-targets) --keep-going 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"'
+
+quick-tests:
+	@$(STEP) quick-tests $(UNOPTIMISED) $(NEXTEST) --filterset 'not ($(IS_LONG)) and ($(FILTER))'
+
+tested-programs:
+	@$(STEP) programs cargo build $(ALL) --exclude conclave-benches --exclude conclave-contract --lib --bins --examples
+
+long-tests:
+	@$(STEP) long-tests env $(NEXTEST) $(addprefix --test ,$(LONG)) --filterset '$(FILTER)'
+
+# With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
+tested-bridge:
+	@$(STEP) bridge-format cargo fmt --manifest-path crates/bridge/Cargo.toml --check
+	@$(STEP) bridge-licences "$$($(NEED) tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
+	@$(STEP) bridge-clippy env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo build $(BRIDGE)
+
+# Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles.
+api-docs:
+	@$(STEP) api-docs env RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps --features next-level
+
+test-releases: api-docs
+	@$(STEP) releases chaos/releases/run
+
+test-python-client:
+	@$(STEP) python-client crates/client/python/tests/run
+
+test-doors:
+	@$(STEP) doors crates/doors/tests/run
+
+test-console:
+	@$(STEP) console crates/doors/console/tests/run
+
+test-kubernetes:
+	@$(STEP) kubernetes "$$(dirname "$$($(NEED) tool kubernetes-validate)")/python" cluster/kubernetes/test.py $(PROGRAMS)
+
+test-debian:
+	@$(STEP) debian cluster/debian/test.sh $(PROGRAMS)
+
+test-monitoring:
+	@$(STEP) monitoring python3 -m unittest discover --verbose cluster/monitoring/tests
+
+test-versus:
+	@$(STEP) versus python3 -m unittest discover --verbose benches/versus
+
+test-doctests:
+	@$(STEP) doctests cargo test $(ALL) --doc

@@ -35,7 +35,7 @@ def _build() -> Path:
     """Builds with the flags that all builds of the workspace share, so that nothing compiles twice."""
     cargo = need("cargo", "cargo")
     environment = {key: value for key, value in os.environ.items() if key not in OTHER_FLAGS}
-    target = Path(environment.setdefault("CARGO_TARGET_DIR", str(CACHE / "target")))
+    target = Path(environment.setdefault("CARGO_TARGET_DIR", str(REPOSITORY / "target")))
     command = [cargo, "build", "--release", "--locked", "--workspace", "--bins", "--examples"]
     built = subprocess.run(command, cwd=REPOSITORY, env=environment, stdout=sys.stderr, check=False)
     if built.returncode != 0:

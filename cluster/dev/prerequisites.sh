@@ -2,15 +2,21 @@
 # Installs what building, running and testing need and this machine lacks. Does nothing when all is there.
 #
 #   prerequisites.sh up                for `make up`; HSM=software does without SoftHSM
+#   prerequisites.sh check             for `make check`
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh test-clients      for `make test-clients`
 #   prerequisites.sh packages          for making and testing Debian packages
-#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, kubernetes-validate or mongod
+#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, cargo-nextest, kubernetes-validate or mongod
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
-#   prerequisites.sh venv              prints the Python for the tests of the Python client, and makes its environment if needed
-#   prerequisites.sh clients           prints the folder with the clients of the doors, and installs them if needed
-#   prerequisites.sh clouds            prints the Python for the tests of the bridge, and makes its environment if needed
-#   prerequisites.sh browser           prints the folder with the modules for the tests of the console, and installs them if needed
+#
+# These make an environment in ~/.cache/conclave/tools if needed, and print where it is:
+#
+#   prerequisites.sh venv              the Python for the tests of the Python client
+#   prerequisites.sh clients           the folder with the clients of the doors
+#   prerequisites.sh clouds            the Python for the tests of the bridge
+#   prerequisites.sh linters           the folder with ruff and mypy
+#   prerequisites.sh browser           the modules for the tests of the console
+#   prerequisites.sh modules           the modules with ESLint, tsc and buf
 set -euo pipefail
 shopt -s nullglob
 
@@ -68,30 +74,30 @@ find_python() {
     return 1
 }
 
-# make_venv FOLDER: Debian's packages are too old for the tests in this folder of crates/, so they have a virtual environment, beside
-# cargo's output. Sets `venv`. The name changes with the requirements, so checkouts with different requirements do not disturb each other.
+# make_venv FOLDER: Debian's packages are too old for the requirements in this folder, so they have a virtual environment. Sets `venv`.
+# The name changes with the requirements, so checkouts with different requirements do not disturb each other.
 make_venv() {
     local python requirements
-    requirements=$(dirname "$0")/../../crates/$1/requirements.txt
-    venv=${CARGO_TARGET_DIR:-$HOME/.cache/conclave/target}/python-$(cksum <"$requirements" | cut -d' ' -f1)
+    requirements=$(dirname "$0")/../../$1/requirements.txt
+    venv=$tools/python-$(cksum <"$requirements" | cut -d' ' -f1)
     [[ -e $venv/complete && -x $venv/bin/python ]] && return
     python=$(find_python ensurepip) || fail "no Python with the module 'ensurepip': run cluster/dev/prerequisites.sh test"
-    echo "conclave: pip will now install what the tests in crates/$1 need, into $venv" >&2
+    echo "conclave: pip will now install $1/requirements.txt into $venv" >&2
     "$python" -m venv --clear "$venv" >&2
     "$venv/bin/python" -m pip install --quiet --only-binary :all: --requirement "$requirements" >&2 </dev/null ||
         fail "pip could not install $requirements, which needs Python 3.10 or newer"
     touch "$venv/complete"
 }
 
-# Sets `modules`. Like a virtual environment, they lie beside cargo's output.
+# make_modules FOLDER: the same for a package.json. Sets `modules`.
 make_modules() {
     local list folder
-    list=$(dirname "$0")/../../crates/doors/console/tests/package.json
-    folder=${CARGO_TARGET_DIR:-$HOME/.cache/conclave/target}/node-$(cksum <"$list" | cut -d' ' -f1)
+    list=$(dirname "$0")/../../$1/package.json
+    folder=$tools/node-$(cksum <"$list" | cut -d' ' -f1)
     modules=$folder/node_modules
     [[ -e $folder/complete ]] && return
-    node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || fail "the tests of the console need Node.js 20 or newer"
-    echo "conclave: npm will now install what the tests of the console need, into $folder" >&2
+    node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || fail "$1 needs Node.js 20 or newer"
+    echo "conclave: npm will now install $1/package.json into $folder" >&2
     install -D -m 644 "$list" "$folder/package.json"
     npm install --prefix "$folder" --ignore-scripts --no-audit --no-fund >&2 </dev/null || fail "npm could not install $list"
     touch "$folder/complete"
@@ -99,11 +105,21 @@ make_modules() {
 
 # cargo_tool NAME VERSION [OPTION…]: compiling takes some minutes, once on each machine.
 cargo_tool() {
-    if [[ $("$tools/bin/$1" --version 2>/dev/null || true) != "$1 $2" ]]; then
+    if [[ $("$tools/bin/$1" --version 2>/dev/null || true) != "$1 $2"* ]]; then
         CARGO_TARGET_DIR=$tools/target cargo install --locked --root "$tools" --version "$2" "${@:3}" "$1" >&2
         rm -rf "$tools/target"
     fi
     echo "$tools/bin/$1"
+}
+
+# prebuilt_tool NAME VERSION: takes conda-forge's build if micromamba is here, and else compiles the tool.
+prebuilt_tool() {
+    local prefix=$tools/$1-$2
+    if [[ -x $prefix/bin/$1 ]] || { has micromamba && micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2; }; then
+        echo "$prefix/bin/$1"
+    else
+        cargo_tool "$1" "$2" --debug
+    fi
 }
 
 # python_tool NAME VERSION: into a virtual environment of its own.
@@ -146,6 +162,9 @@ find_missing() {
         has chromium || packages+=(chromium)
         has certutil || packages+=(libnss3-tools)
         has npm || packages+=(nodejs npm)
+        has jq || packages+=(jq)
+        has xz || packages+=(xz-utils)
+        has shellcheck || packages+=(shellcheck)
     fi
     has_compiler || packages+=(g++)
     has make || packages+=(make)
@@ -217,14 +236,15 @@ install_packages() {
 
 purpose=${1:-test}
 case $purpose in
-up | test | test-clients | packages) ;;
+up | check | test | test-clients | packages) ;;
 tool)
     case ${2:-} in
     cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
-    cargo-deny) cargo_tool cargo-deny 0.20.2 --debug ;;
+    cargo-deny) prebuilt_tool cargo-deny 0.19.0 ;;
+    cargo-nextest) command -v cargo-nextest || prebuilt_tool cargo-nextest 0.9.132 ;;
     kubernetes-validate) python_tool kubernetes-validate 1.37.0 ;;
     mongod) conda_tool mongod mongodb ;;
-    *) fail "usage: $0 tool cargo-deb|cargo-deny|kubernetes-validate|mongod" ;;
+    *) fail "usage: $0 tool cargo-deb|cargo-deny|cargo-nextest|kubernetes-validate|mongod" ;;
     esac
     exit
     ;;
@@ -234,34 +254,46 @@ python)
     exit
     ;;
 venv)
-    make_venv client/python/tests
+    make_venv crates/client/python/tests
     echo "$venv/bin/python"
     exit
     ;;
 clients)
-    make_venv doors/tests
+    make_venv crates/doors/tests
     echo "$venv/bin"
     exit
     ;;
 clouds)
-    make_venv bridge/tests
+    make_venv crates/bridge/tests
     echo "$venv/bin/python"
     exit
     ;;
 browser)
-    make_modules
+    make_modules crates/doors/console/tests
     echo "$modules"
     exit
     ;;
-*) fail "usage: $0 up|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients|clouds|browser" ;;
+linters)
+    make_venv .ci
+    echo "$venv/bin"
+    exit
+    ;;
+modules)
+    make_modules .ci
+    echo "$modules"
+    exit
+    ;;
+*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients|clouds|linters|browser|modules" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
 
+[[ $purpose != check && $purpose != test ]] || cargo clippy --version >/dev/null || fail "clippy is missing: run rustup component add clippy"
+
 find_missing
 ((${#packages[@]} == 0)) || install_packages
 if [[ $purpose == test ]]; then
-    make_venv client/python/tests
-    make_venv doors/tests
-    make_modules
+    make_venv crates/client/python/tests
+    make_venv crates/doors/tests
+    make_modules crates/doors/console/tests
 fi

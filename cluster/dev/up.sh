@@ -5,7 +5,7 @@ set -euo pipefail
 # shellcheck source-path=SCRIPTDIR source=lib.sh
 source "$(dirname "$0")/lib.sh"
 
-readonly target_dir=${CARGO_TARGET_DIR:-$HOME/.cache/conclave/target}
+readonly target_dir=${CARGO_TARGET_DIR:-${dev_dir%/cluster/dev}/target}
 readonly hsm=${HSM:-pkcs11}
 readonly pki_dir=$run_dir/pki
 readonly demo_key=demo/first

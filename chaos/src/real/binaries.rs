@@ -27,7 +27,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
     let path = dir.join(name);
     ensure!(
         path.is_file(),
-        "{} is missing: run `cargo build --release --workspace --bins`, or set {BIN_DIR}",
+        "{} is missing: run `make programs`, or set {BIN_DIR}",
         path.display()
     );
     Ok(path)

@@ -1,6 +1,7 @@
 //! Runs a few trials of the kinds that every machine can do. The program `havoc` can run thousands: see docs/havoc.md.
 
 use anyhow::{Context as _, Result, ensure};
+use conclave_chaos::real::binary;
 use serde_json::Value;
 use std::env;
 use std::process::Command;
@@ -37,7 +38,7 @@ fn nodes_that_do_not_reach_each_other_promise_nothing_that_does_not_hold() -> Re
 
 #[test]
 fn a_wrong_call_is_told_from_a_violation() -> Result<()> {
-    let ran = Command::new(env!("CARGO_BIN_EXE_havoc"))
+    let ran = Command::new(binary("havoc")?)
         .args(["kill", "--trials", "0"])
         .output()?;
     ensure!(ran.status.code() == Some(2), "{ran:?}");
@@ -47,7 +48,7 @@ fn a_wrong_call_is_told_from_a_violation() -> Result<()> {
 /// Returns what was counted in trials that found nothing, or null if this machine cannot do them.
 fn havoc(kind: &str, trials: u64) -> Result<Value> {
     let trials = env::var(ROUNDS).map_or(Ok(trials), |text| text.parse())?;
-    let ran = Command::new(env!("CARGO_BIN_EXE_havoc"))
+    let ran = Command::new(binary("havoc")?)
         .args([kind, "--trials", &trials.to_string(), "--json"])
         .output()?;
     let said = String::from_utf8_lossy(&ran.stderr);
@@ -56,6 +57,8 @@ fn havoc(kind: &str, trials: u64) -> Result<Value> {
         "havoc {kind} ended with {}:\n{said}",
         ran.status
     );
+    // It names the parts of a trial that it has skipped.
+    eprint!("{said}");
     let mut reports: Value = serde_json::from_slice(&ran.stdout)?;
     let report = reports.get_mut(0).context("a report")?;
     if let Some(why) = report["skipped"].as_str() {

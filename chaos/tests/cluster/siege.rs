@@ -2,12 +2,13 @@
 //! judge how slow the good client becomes, because a machine that runs tests is busy.
 
 use anyhow::{Context as _, Result, ensure};
+use conclave_chaos::real::binary;
 use conclave_chaos::real::siege::Report;
 use std::process::Command;
 
 #[test]
 fn attackers_get_nothing_and_keep_nobody_out() -> Result<()> {
-    let ran = Command::new(env!("CARGO_BIN_EXE_siege"))
+    let ran = Command::new(binary("siege")?)
         .args(["--seconds", "1", "--json"])
         .output()?;
     let said = || String::from_utf8_lossy(&ran.stderr).into_owned();

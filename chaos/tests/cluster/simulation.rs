@@ -1,5 +1,5 @@
 //! Runs real nodes in a simulated, hostile world: see docs/simulation.md. This runs more seeds by hand:
-//! `cargo run -p conclave-chaos --release --bin simulate -- --seeds 200`.
+//! `cargo run --release --bin simulate -- --seeds 200`.
 
 use anyhow::{Result, ensure};
 use conclave_chaos::real::binary;

@@ -15,7 +15,7 @@ from pathlib import Path
 MONITORING = Path(__file__).resolve().parents[1]
 RULES = (MONITORING / "alerts.yml").read_text()
 ALERTS = set(re.findall(r"- alert: (\w+)", RULES))
-PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/conclave/target")).resolve() / "release"
+PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).resolve().parents[3] / "target")).resolve() / "release"
 KEY = "demo/first"
 PATIENCE_SECONDS = 120
 

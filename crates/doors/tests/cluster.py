@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR") or Path.home() / ".cache/conclave/target", "release")
+PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).resolve().parents[3] / "target", "release")
 # Only a test that fails waits for so long.
 PATIENCE_S = 120
 

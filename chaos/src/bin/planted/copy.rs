@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const FIRST_BUILD: &str = "planted: the first build compiles RocksDB: about 25 minutes on two cores. To save this \
+const FIRST_BUILD: &str = "planted: the first build compiles RocksDB: about 12 minutes on two cores. To save this \
      time, copy a target directory that you have, and name the copy with --target";
 
 pub(crate) struct Copy {
@@ -101,8 +101,7 @@ impl Copy {
         bugs.plant(&self.source)?;
         let built = Command::new("cargo")
             .args(["build", "--release", "--locked", "--workspace"])
-            // The example selects the same features as `make test`, so that a copied target directory has all dependencies.
-            .args(["--bin", "simulate", "--example", "data_key"])
+            .args(["--bin", "simulate"])
             .current_dir(&self.source)
             .env("CARGO_TARGET_DIR", &self.target)
             // These would replace the flags in .cargo/config.toml.

@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from conclave import Client, ConclaveError, v1
 
 ROOT = Path(__file__).resolve().parents[4]
-PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR") or Path.home() / ".cache/conclave/target", "release")
+PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).resolve().parents[4] / "target", "release")
 ISSUER = "https://login.example.com"
 # Only a test that fails waits for so long.
 PATIENCE_S = 60

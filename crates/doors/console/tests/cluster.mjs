@@ -4,12 +4,12 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:http2";
-import { homedir, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
-const PROGRAMS = join(process.env.CARGO_TARGET_DIR ?? join(homedir(), ".cache/conclave/target"), "release");
+const PROGRAMS = join(process.env.CARGO_TARGET_DIR ?? join(import.meta.dirname, "../../../../target"), "release");
 export const run = async (program, words, options) => (await promisify(execFile)(program, words, options)).stdout;
 
 const varint = (it) => (it < 128 ? [it] : [(it % 128) + 128, ...varint(Math.floor(it / 128))]);
