@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 from programs import Done, documents, run
@@ -9,9 +10,12 @@ from programs import Done, documents, run
 PROGRAMS = ("conclave", "conclaved", "conclave-kms-plugin")
 # A flag or an argument, with all lines of its text.
 ENTRY = re.compile(r"^ {2,6}(?:(-\w), )?(--[\w-]+|[<\[][A-Z][^ \n]*)( \[?<)?(.*(?:\n(?: {8,}.*)?)*)", re.MULTILINE)
+# The help describes some defaults, and does not quote them.
+DESCRIPTIONS = ("all", "any", "none", "now", "you", "yours")
 TYPES = {bool: "a boolean", int: "a number", float: "a number", str: "a string", list: "an array", dict: "an object"}
 
 
+@cache
 def ask(line: str) -> Done:
     return run(line, variables={"COLUMNS": "10000"}, check=False)
 
@@ -23,12 +27,12 @@ def details(subject: str, short: str, has_value: str, text: str) -> Iterator[str
         yield f"{subject} takes {'a' if has_value else 'no'} value"
     if short:
         yield f"{subject} is also {short}"
-    # Other defaults are sentences.
-    yield from (f"{subject} defaults to {it}" for it in re.findall(r"\[default: (\S+)\]", text))
     yield from (f"{subject} reads {it}" for it in re.findall(r"\[env: (\w+)", text))
     listed = re.findall(r"\[possible values: ([^\]]*)\]", text)
     values = listed[0].split(", ") if listed else re.findall(r" - ([\w-]+)(?=:| - |$)", text.partition("Possible values:")[2])
     yield from (f"{subject} accepts {it}" for it in values)
+    defaults = re.findall(r"\[default: (\S+)\]", text)
+    yield from (f"{subject} defaults to {it}" for it in defaults if it not in DESCRIPTIONS)
 
 
 def describe_flags(command: str, shown: dict[str, tuple[str, str, str]], released: set[str]) -> Iterator[str]:
@@ -74,10 +78,12 @@ def describe(command: str, released: set[str], global_flags: frozenset[str] = fr
 
     shown = set(re.findall(r"^  ([a-z][\w-]*)", sections.get("Commands", ""), re.MULTILINE)) - {"help"}
     known = {found[1] for it in released if (found := re.fullmatch(rf"command {command} ([\w-]+)", it))}
+    if shown and command in PROGRAMS:
+        global_flags = frozenset(it for it in flags if f"{it} " in ask(f"{command} {min(shown)} --help").stdout.decode().replace("\n", " "))
     for name in shown | known:
         # A command that takes arguments would take any word, and show its own help.
         if name in shown or ask(f"{command} {name} --help").stdout != done.stdout:
-            yield from describe(f"{command} {name}", released, global_flags or frozenset(flags) - {"--version"})
+            yield from describe(f"{command} {name}", released, global_flags)
 
 
 def commands(released: set[str]) -> set[str]:
@@ -96,15 +102,24 @@ def shape(value: Any, path: str) -> Iterator[str]:
             yield from shape(it, f"{path}[]")
 
 
+def names(lines: set[str]) -> set[str]:
+    """The commands of `conclave` in these lines."""
+    found = (it.removeprefix("command ") for it in lines if it.startswith("command conclave "))
+    return {it for it in found if " requires " not in it and " takes " not in it}
+
+
 def results(calls: list[Done], commands: set[str]) -> set[str]:
     """The exit codes and the JSON of these calls. `commands` has the lines of the commands."""
+    # A command and its alias have the same help. A call of one counts for both.
+    helps = {it: ask(f"{it} --help").stdout for it in names(commands)}
     lines = set()
     for call in calls:
-        words = call.args
-        command = next(it for length in range(len(words), 0, -1) if f"command {(it := ' '.join(words[:length]))}" in commands)
+        typed = next(it for length in range(len(call.args), 0, -1) if (it := " ".join(call.args[:length])) in helps)
         errors = documents(call.stderr)
-        reasons = [f" for {it['error']['reason']}" for it in errors if "error" in it]
-        lines.add(f"exit {command} ends with {call.returncode if call.returncode >= 0 else 'a signal'}{''.join(reasons)}")
-        lines.update(line for it in documents(call.stdout) for line in shape(it, f"json {command}: $"))
-        lines.update(line for it in errors for line in shape(it, f"json {command} on stderr: $"))
+        ending = str(call.returncode) if call.returncode >= 0 else "a signal"
+        ending += "".join(f" for {it['error']['reason']}" for it in errors if "error" in it)
+        for command in (name for name, text in helps.items() if text == helps[typed]):
+            lines.add(f"exit {command} ends with {ending}")
+            lines.update(line for it in documents(call.stdout) for line in shape(it, f"json {command}: $"))
+            lines.update(line for it in errors for line in shape(it, f"json {command} on stderr: $"))
     return lines

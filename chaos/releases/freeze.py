@@ -32,7 +32,7 @@ def write(file: Path, lines: list[str]) -> None:
 
 
 def record(into: Path, work: Path) -> None:
-    tests = "package(conclave-core) and (binary(incidents) or test(released_levels_keep_their_types))"
+    tests = "package(conclave-core) and (binary(incidents) or binary(golden) or test(released_levels_keep_their_types))"
     make = ["make", "quick-tests", f"FILTER={tests}"]
     subprocess.run(make, cwd=ROOT, env=os.environ | {"CONCLAVE_FREEZE_INTO": str(work)}, check=True)
     write(into / "types.txt", (work / "types.txt").read_text().splitlines())
@@ -48,6 +48,8 @@ def main() -> None:
     version = run("conclaved --version").stdout.decode().split()[1]
     if (HERE / version).exists():
         sys.exit(f"conclave: {version} is frozen already. Raise the version in Cargo.toml for the next release")
+    if subprocess.check_output(["git", "status", "--porcelain"], cwd=ROOT):
+        sys.exit("conclave: a release is a commit. Commit or stash your changes, and try again")
     with tempfile.TemporaryDirectory() as folder:
         (into := Path(folder, version)).mkdir()
         record(into, Path(folder))

@@ -52,19 +52,25 @@ def metrics(cluster: Cluster) -> Iterator[str]:
             yield from (f"metric {name} has {it}" for it in re.findall(r'\b(?:kind|state|stage|limit)="\w+"', labels))
 
 
-def sources() -> Iterator[str]:
+def sources(released: set[str]) -> Iterator[str]:
     """Names that a tour cannot show, because they appear only when something rare happens."""
     # A test keeps this page the same as the code.
     page = (ROOT / "docs/reference/reasons.md").read_text()
     yield from (f"reason {name} has the code {code}" for name, code in re.findall(r"</a>`(\w+)` \| (\w+) \|", page))
-    for file in (ROOT / "crates").glob("*/src/**/*.rs"):
-        if file.stem.endswith("tests") or "tests" in file.parts or "bridge" in file.parts:
+    member, words = "json some command has the member ", set()
+    for file in (ROOT / "crates").glob("**/src/**/*.rs"):
+        parts = set(file.relative_to(ROOT).parts)
+        if file.stem.endswith("tests") or parts & {"tests", "bridge", "doors"}:
             continue
         text = file.read_text().partition("#[cfg(test)]\nmod tests {")[0]
         for _, body in re.findall(r"^( *)pub.* fn reason\(.*\n((?:\1 .*\n|\n)*)", text, re.MULTILINE):
             yield from (f"reason {it}" for it in re.findall(r'"([A-Z_]+)"', body))
-        if "json!" in text:
-            yield from (f"json some command has the member {a or b}" for a, b in re.findall(r'"(\w+)": |\["(\w+)"\] =', text))
+        if "server" not in parts and "json!" in text:
+            yield from (member + (a or b) for a, b in re.findall(r'"(\w+)": |\["(\w+)"\] =', text))
+        if "serde_json" in text and "Serialize" in text:
+            words.update(re.findall(r"(\w+): ", text))
+    # A member may have become the field of a struct.
+    yield from released & {member + it for it in words}
 
 
 def of_cluster(folder: Path, commands: set[str]) -> Iterator[str]:
@@ -87,7 +93,7 @@ def of_cluster(folder: Path, commands: set[str]) -> Iterator[str]:
 def listing(released: set[str]) -> set[str]:
     commands = command_line.commands(released)
     with tempfile.TemporaryDirectory() as folder:
-        return {*commands, *of_cluster(Path(folder), commands), *sources(), *libraries.rust(), *libraries.python()}
+        return {*commands, *of_cluster(Path(folder), commands), *sources(released), *libraries.rust(), *libraries.python()}
 
 
 def broken(released: set[str], present: set[str]) -> list[str]:

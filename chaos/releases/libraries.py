@@ -41,6 +41,9 @@ def page(file: Path) -> Iterator[str]:
     yield from (f"{item}: {variant} has {plain(field)}" for variant, field in fields)
     if is_generated:
         return
+    # A program may build such a struct from all its fields.
+    if kind == "struct" and not re.search("private fields|non_exhaustive", declaration[0]):
+        yield from (f"{item} requires {plain(field).partition(':')[0]}" for field, _ in members)
     own, _, traits = re.split(r'(<h2 id="(?:trait|synthetic)-implementations"|\Z)', text, maxsplit=1)
     yield from (f"{item}: {plain(it)}" for it in re.findall(r'<h4 class="code-header">(.*?)</h4>', own, re.DOTALL))
     implementations = map(plain, re.findall(r'<h3 class="code-header">(impl.*?)</h3>', traits, re.DOTALL))

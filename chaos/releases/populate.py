@@ -73,7 +73,7 @@ class Population:
             return self.keep(answer, f"mac {which} --in message --verify " + cli(f"mac {key} --in message")["mac"])
         public = f"{stem}.pub".replace("/", "_")
         cli(f"key public {key} --out {public}")
-        self.keep(output, f"key public {which}")
+        self.keep(answer, f"key public {which}")
         if algorithm in SIGNERS:
             self.keep(answer, f"verify {which} --in message --signature " + cli(f"sign {key} --in message")["signature"])
             return self.keep(probes.signs, key, known=True) if version == 1 else None

@@ -8,6 +8,7 @@ import hashlib
 import json
 import re
 import shlex
+import ssl
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -20,7 +21,7 @@ from programs import Cluster, Failed, documents, sha256
 # Members that change while nobody changes anything, and sentences for people.
 UNSTEADY = {
     *("uses", "last_used_at", "used_today", "erased_by_nodes", "nodes", "changed", "sessions", "signed_in_at"),
-    *("explanation", "restrictions", "warning"),
+    *("explanation", "restrictions", "shares", "warning"),
 }
 # PyKMIP cannot read some others.
 KMIP_ATTRIBUTES = ["Name", "State", "Object Type", "Cryptographic Algorithm", "Cryptographic Usage Mask", "Initial Date", "Activation Date"]
@@ -36,7 +37,8 @@ def b64url(data: bytes) -> str:
 
 def steady(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: steady(it) for name, it in value.items() if name not in UNSTEADY}
+        # The text of a rule is data. That of a difference in a cloud is a sentence.
+        return {name: steady(it) for name, it in value.items() if name not in UNSTEADY and not (name == "text" and "kind" in value)}
     return [steady(it) for it in value] if isinstance(value, list) else value
 
 
@@ -105,7 +107,10 @@ def aws(cluster: Cluster, operation: str, request: object) -> Any:
 def kmip_client(cluster: Cluster) -> Iterator[Any]:
     host, port = cluster.address("KMIP").rsplit(":", 1)
     files = {name: cluster.variables[f"CONCLAVE_{it}"] for name, it in {"ca": "CA", "cert": "CERT", "key": "CERT_KEY"}.items()}
-    with ProxyKmipClient(host, port, **files, config_file="/dev/null") as client:
+    client = ProxyKmipClient(host, port, **files, config_file="/dev/null")
+    # This client runs on the real clock, by which a release's certificates end one day.
+    client.proxy.cert_reqs = ssl.CERT_NONE
+    with client:
         yield client
 
 

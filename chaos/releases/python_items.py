@@ -3,6 +3,7 @@
 import dataclasses
 import importlib
 import inspect
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -36,6 +37,7 @@ def describe(path: str, item: Any) -> Iterator[str]:
         yield from (f"{path} is a {it.__name__}" for it in item.__mro__[1:-1] if not it.__name__.startswith("_"))
         ours = [it for it in item.__mro__ if it.__module__.startswith("conclave")]
         names = {name for it in ours for name in (*vars(it), *inspect.get_annotations(it))}
+        names.update(name for it in ours for name in re.findall(r"\bself\.(\w+)(?::[^=\n]+)? = ", inspect.getsource(it)))
         if dataclasses.is_dataclass(item):
             names -= {"__init__"}
         for name in names:

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 from populate import Population
-from probes import PROBES, difference
+from probes import PROBES, difference, steady
 from programs import Cluster, clock, run, started
 
 # A node's address is part of its data. This port and the five that follow from it are below those that the system gives away.
@@ -50,7 +50,7 @@ class Stored:
             if is_restored and not it["survives_restore"]:
                 continue
             try:
-                problem = difference(PROBES[it["probe"]](cluster, *it["arguments"]), it["answer"])
+                problem = difference(PROBES[it["probe"]](cluster, *it["arguments"]), steady(it["answer"]))
             # An answer in another form is a problem, too.
             except Exception as error:
                 problem = repr(error)

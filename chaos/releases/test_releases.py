@@ -8,6 +8,7 @@ import unittest
 from functools import cache
 from pathlib import Path
 
+import command_line
 import interface
 import populate
 from programs import HERE, ROOT, prerequisite
@@ -49,10 +50,10 @@ class Interface(Case):
                 f"This version breaks programs of release {release.name}. Put these back, or keep the old name as an alias. If the "
                 "release was wrong, and no program can depend on the line, add it to chaos/releases/exceptions.txt with the reason:"
             )
-            self.assert_none(interface.broken(lines(release / "interface.txt") - excused, present()), advice)
+            self.assert_none(interface.broken(lines(release / "interface.txt") - excused, present() - excused), advice)
 
     def test_the_tour_runs_every_command(self):
-        commands = {it.removeprefix("command ") for it in present() if re.fullmatch(r"command conclave [a-z -]+", it)}
+        commands = command_line.names(present())
         groups = {it.rpartition(" ")[0] for it in commands}
         ran = {it.removeprefix("exit ").partition(" ends with ")[0] for it in present()}
         self.assert_none(sorted(commands - groups - ran), "Add these commands to chaos/releases/tour.py:")
@@ -62,7 +63,7 @@ class Interface(Case):
         keys = {key for row in re.findall(r"^\| (`.*?`) \|", table, re.MULTILINE) for key in re.findall(r"`(\w+\.\w+)`", row)}
         self.assertGreater(len(keys), 40)
         missing = [key for key in keys if not any(re.match(rf"config \w+: {key}\b", it) for it in present())]
-        self.assert_none(missing, "Add these keys to chaos/releases/configs/everything.toml:")
+        self.assert_none(missing, "Add these keys to a file in chaos/releases/configs. A new name for an old key needs a new file:")
 
     def test_the_population_has_every_algorithm(self):
         offered = {it.split()[-1] for it in present() if it.startswith("flag conclave key create --algorithm accepts ")}

@@ -99,6 +99,8 @@ def failures(cli: Cluster) -> None:
         "status --profile missing",
         "status --cert message",
         "status --endpoint nonsense",
+        # Nothing listens there.
+        "status --endpoint 127.0.0.1:7655 --timeout 1s",
         "custody init --custodian alice --custodian bob --threshold 2 --out shares",
         "cluster correct-time",
         "cluster level --raise",

@@ -22,7 +22,7 @@ use crate::import::ImportJob;
 use crate::key::{KeyInfo, KeyVersion, Usage};
 use crate::login::KeySet;
 use crate::members::Members;
-use crate::{Command, Level, Outcome};
+use crate::{Command, Level, Outcome, Table};
 use probe::{Probe, probes};
 use std::collections::BTreeSet;
 use std::fs;
@@ -39,6 +39,11 @@ type Lines = BTreeSet<String>;
 
 /// The probes of what `apply` makes.
 fn outputs() -> Vec<Probe<()>> {
+    assert_eq!(
+        Table::ALL.len(),
+        21,
+        "add the rows of the new table to the list below"
+    );
     macro_rules! all {
         ($($type:ty),+) => { [$(without_values(probes::<$type>())),+].into_iter().flatten().collect() };
     }

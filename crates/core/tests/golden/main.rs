@@ -6,6 +6,8 @@ mod clouds;
 mod cluster;
 mod commands;
 mod console;
+#[path = "../incidents/recording.rs"]
+mod recording;
 mod refusals;
 mod rules;
 mod values;
@@ -57,6 +59,36 @@ fn commands_are_read_and_written_as_before() {
     let read = golden("commands.txt", &written.collect::<Vec<_>>());
     for (bytes, (name, command)) in read.into_iter().zip(all) {
         assert_eq!(Command::decode(&bytes), Ok(command), "{name}");
+    }
+}
+
+/// These commands have the kinds of changes that no incident has. So a release also records them, at each of its levels.
+#[test]
+fn the_commands_leave_a_state_that_loads_at_each_level() {
+    for level in (1..=Level::NEWEST.number()).filter_map(Level::new) {
+        let form = values::command(Body::FormAt {
+            cluster: ClusterId([1; 16]),
+            admins: vec![values::principal("root")],
+            level,
+        });
+        let (mut state, mut recording) = (State::new(), recording::Recording::new(no_signatures));
+        let mut rows = BTreeMap::new();
+        let all = [form]
+            .into_iter()
+            .chain(commands().into_iter().map(|it| it.1));
+        for (index, command) in (1..).zip(all) {
+            recording.add(index, &command);
+            let (_, changes, _) = recording::replay(&mut state, index, command, no_signatures);
+            rows.extend(changes.into_iter().map(|it| ((it.table, it.key), it.value)));
+        }
+        let rows = rows
+            .into_iter()
+            .filter_map(|((table, key), value)| Some((table, key, value?)));
+        assert_eq!(
+            State::load(rows).expect("the rows fit"),
+            state,
+            "level {level}"
+        );
     }
 }
 

@@ -187,7 +187,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new() -> Self {
-        Self::at(Level::SECOND)
+        Self::at(Level::NEWEST)
     }
 
     pub(crate) fn at(level: Level) -> Self {

@@ -2,8 +2,9 @@
 
 use crate::cluster::recording::replay;
 use crate::cluster::verify;
-use conclave_core::{AuditRecord, Command, State, Table};
+use conclave_core::{AuditRecord, Body, Command, State, Table};
 use prost::Message as _;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -14,7 +15,7 @@ const RELEASES: &str = "../../chaos/releases";
 /// so a line continues the log of the lines above it that have the lower places.
 fn check(file: &Path) {
     let text = fs::read_to_string(file).expect("a release has this file");
-    let mut states = vec![State::new()];
+    let (mut states, mut changes) = (vec![State::new()], BTreeSet::new());
     for (number, line) in (1..)
         .zip(text.lines())
         .filter(|(_, it)| !it.starts_with('#'))
@@ -27,6 +28,10 @@ fn check(file: &Path) {
         let command =
             Command::decode(&bytes).unwrap_or_else(|it| panic!("{at} no longer decodes: {it}"));
         assert_eq!(command.encode(), bytes, "{at} now has other bytes");
+        if let Body::Write(write) = &command.body {
+            // The first byte is the number of the variant.
+            changes.insert(postcard::to_stdvec(&write.change).expect("plain data")[0]);
+        }
         states.truncate(place.parse::<usize>().expect("a number") + 1);
         let mut state = states.last().expect("the empty state stays").clone();
         let index = index.parse().expect("a number");
@@ -43,6 +48,19 @@ fn check(file: &Path) {
             tables = rows.iter().map(|it| it.table.name()).collect::<Vec<_>>(),
         );
         states.push(state);
+    }
+    let types =
+        fs::read_to_string(file.with_file_name("types.txt")).expect("a release has this file");
+    let variants = types
+        .lines()
+        .filter_map(|it| it.strip_prefix("Change.")?.split_once(' '));
+    for (number, name) in variants {
+        let number = number.parse().expect("a number");
+        assert!(
+            changes.contains(&number),
+            "{} has no change {name}",
+            file.display()
+        );
     }
 }
 
