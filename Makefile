@@ -6,13 +6,13 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 
 # Cargo's own default, so that make, plain cargo and rust-analyzer share one folder.
-export CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
+export CARGO_TARGET_DIR := $(shell realpath -m -- "$(or $(CARGO_TARGET_DIR),target)")
 # One set of flags for every build (.cargo/config.toml); an exported RUSTFLAGS would replace it.
 unexport RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
 # pkcs11: SoftHSM, one token a node. software: in the nodes' own memory. As at first, once there is a cluster.
 export HSM ?= $(or $(shell cat cluster/dev/run/hsm 2>/dev/null),pkcs11)
 
-PROGRAMS := $(CARGO_TARGET_DIR)/release
+PROGRAMS := "$(CARGO_TARGET_DIR)"/release
 NEED := cluster/dev/prerequisites.sh
 STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
@@ -22,15 +22,17 @@ FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
 # Tests are compiled without optimisation, by clippy. They share the dependencies with the programs, but must not replace the programs.
-UNOPTIMISED := env RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/.cargo/unoptimised CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) \
-	CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/unoptimised
+UNOPTIMISED := env RUSTC_WORKSPACE_WRAPPER="$(CURDIR)"/.cargo/unoptimised CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" \
+	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)"/unoptimised
 NEXTEST := CONCLAVE_BIN_DIR=$(PROGRAMS) CONCLAVE_PYTHON="$$($(NEED) python)" \
-	"$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --run-ignored all --no-tests pass
+	"$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --run-ignored all --color never
 # The test programs that are optimised nevertheless: models, nodes in one process, and real nodes.
 LONG := beneath memory model node pkcs11 replica access cluster dev guides reference
 IS_LONG := kind(test) and binary(/^($(subst $() ,|,$(LONG)))$$/)
-FILTER ?= all()
-SUITES := releases python-client doors console kubernetes debian monitoring versus doctests
+# It needs the programs, but no optimisation.
+IS_LOAD := binary_id(conclave-benches::load)
+FILTER := all()
+SUITES := doors releases python-client console debian monitoring kubernetes versus load doctests
 
 .PHONY: help dev up down status clean prerequisites node build programs pkcs11 bridge release rolling-upgrade freeze demo-revoke \
 	check test test-all test-clients test-bridge lint clippy quick-tests long-tests $(addprefix test-,$(SUITES))
@@ -84,11 +86,11 @@ programs: ## Builds all programs, also those for chaos tests and benchmarks.
 # Alone, so that it needs neither RocksDB nor a compiler for C++.
 pkcs11: ## Builds the PKCS#11 module, libconclave_pkcs11.so (docs/guides/pkcs11.md).
 	cargo build --release --locked --package conclave-pkcs11 $(FEATURES)
-	@echo "conclave: the module is $(PROGRAMS)/libconclave_pkcs11.so"
+	@echo conclave: the module is $(PROGRAMS)/libconclave_pkcs11.so
 
 bridge: ## Builds conclave-bridge, which brings keys to AWS, Azure and Google (docs/clouds.md).
 	cargo build --release $(BRIDGE)
-	@echo "conclave: the bridge is $(PROGRAMS)/conclave-bridge"
+	@echo conclave: the bridge is $(PROGRAMS)/conclave-bridge
 
 release: ## Builds the last commit from scratch, and signs its packages with KEY=FILE (docs/install.md).
 	@cluster/release/release.sh $(KEY)
@@ -137,13 +139,16 @@ rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the 
 
 # A warning fails only this step, so that tests also run on code that is not finished.
 clippy:
-	@$(STEP) clippy bash -o pipefail -c '$(UNOPTIMISED) cargo build $(ALL) $(or $(TARGETS),--all-targets) --keep-going 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"'
+	@$(STEP) clippy bash -o pipefail -c '$(UNOPTIMISED) cargo build $(ALL) $(or $(TARGETS),--all-targets) --keep-going --color never 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"'
 
 quick-tests:
-	@$(STEP) quick-tests $(UNOPTIMISED) $(NEXTEST) --filterset 'not ($(IS_LONG)) and ($(FILTER))'
+	@$(STEP) quick-tests $(UNOPTIMISED) $(NEXTEST) --filterset 'not ($(IS_LONG) or $(IS_LOAD)) and ($(FILTER))'
 
 tested-programs:
 	@$(STEP) programs cargo build $(ALL) --exclude conclave-benches --exclude conclave-contract --lib --bins --examples
+
+test-load:
+	@$(STEP) load $(UNOPTIMISED) $(NEXTEST) --filterset '$(IS_LOAD)'
 
 long-tests:
 	@$(STEP) long-tests env $(NEXTEST) $(addprefix --test ,$(LONG)) --filterset '$(FILTER)'

@@ -20,7 +20,7 @@
 set -euo pipefail
 shopt -s nullglob
 
-readonly tools=$HOME/.cache/conclave/tools
+readonly tools=$HOME/.cache/conclave/tools nextest=0.9.132
 
 fail() {
     printf 'conclave: %s\n' "$*" >&2
@@ -106,6 +106,7 @@ make_modules() {
 # cargo_tool NAME VERSION [OPTION…]: compiling takes some minutes, once on each machine.
 cargo_tool() {
     if [[ $("$tools/bin/$1" --version 2>/dev/null || true) != "$1 $2"* ]]; then
+        echo "conclave: cargo will now compile $1 into $tools" >&2
         CARGO_TARGET_DIR=$tools/target cargo install --locked --root "$tools" --version "$2" "${@:3}" "$1" >&2
         rm -rf "$tools/target"
     fi
@@ -115,7 +116,11 @@ cargo_tool() {
 # prebuilt_tool NAME VERSION: takes conda-forge's build if micromamba is here, and else compiles the tool.
 prebuilt_tool() {
     local prefix=$tools/$1-$2
-    if [[ -x $prefix/bin/$1 ]] || { has micromamba && micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2; }; then
+    if [[ ! -x $prefix/bin/$1 ]] && has micromamba; then
+        echo "conclave: micromamba will now install $1 into $prefix" >&2
+        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2 || true
+    fi
+    if [[ -x $prefix/bin/$1 ]]; then
         echo "$prefix/bin/$1"
     else
         cargo_tool "$1" "$2" --debug
@@ -241,7 +246,7 @@ tool)
     case ${2:-} in
     cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
     cargo-deny) prebuilt_tool cargo-deny 0.19.0 ;;
-    cargo-nextest) command -v cargo-nextest || prebuilt_tool cargo-nextest 0.9.132 ;;
+    cargo-nextest) command -v cargo-nextest || prebuilt_tool cargo-nextest "$nextest" ;;
     kubernetes-validate) python_tool kubernetes-validate 1.37.0 ;;
     mongod) conda_tool mongod mongodb ;;
     *) fail "usage: $0 tool cargo-deb|cargo-deny|cargo-nextest|kubernetes-validate|mongod" ;;
@@ -288,7 +293,12 @@ esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
 
-[[ $purpose != check && $purpose != test ]] || cargo clippy --version >/dev/null || fail "clippy is missing: run rustup component add clippy"
+if [[ $purpose == check || $purpose == test ]]; then
+    cargo clippy --version >/dev/null || fail "clippy is missing: run rustup component add clippy"
+    # For cargo's `build-dir`, and for nextest.
+    (($(cargo --version | cut -d. -f2) >= 91)) || fail "the tests need Rust 1.91 or newer: run rustup update"
+    has cargo-nextest || prebuilt_tool cargo-nextest "$nextest" >/dev/null
+fi
 
 find_missing
 ((${#packages[@]} == 0)) || install_packages
