@@ -28,8 +28,11 @@ choose_hsm() {
 link_programs() {
     local program
     mkdir -p "$run_dir/bin"
-    for program in conclaved conclave conclave-kms-plugin; do
+    for program in conclaved conclave; do
         [[ -x $target_dir/release/$program ]] || fail "$target_dir/release/$program is missing: run make build"
+    done
+    # The last link works after `make build`.
+    for program in conclaved conclave conclave-kms-plugin; do
         ln -sfn "$target_dir/release/$program" "$run_dir/bin/$program"
     done
     PATH=$run_dir/bin:$PATH
