@@ -54,7 +54,7 @@ macro_rules! algorithms {
 
 use AgreementKind::{EcdhP256, X25519};
 use HsmKeyKind::{RsaDecrypt, RsaSign};
-use Mechanism::{Aes256Gcm, ChaCha20Poly1305, Mac, Receive, Sign};
+use Mechanism::{Aes128Gcm, Aes256Gcm, ChaCha20Poly1305, Mac, Receive, Sign, XChaCha20Poly1305};
 use OaepHash::{Sha1, Sha256};
 use ReceivingKind::{Agree, MlKem768, Oaep};
 use RsaSize::{Bits2048, Bits3072, Bits4096};
@@ -106,6 +106,12 @@ algorithms! {
     RsaOaep3072Sha1,  20, 1, "rsa-oaep-3072-sha-1", true,  Receive(Oaep(Bits3072, Sha1)),   Some(RsaDecrypt(Bits3072, Sha1));
     /// The same, longest
     RsaOaep4096Sha1,  21, 1, "rsa-oaep-4096-sha-1", true,  Receive(Oaep(Bits4096, Sha1)),   Some(RsaDecrypt(Bits4096, Sha1));
+    /// Sign and verify, with SHA-512
+    EcdsaP521,        22, 3, "ecdsa-p521",          true,  Sign(SigningKind::EcdsaP521),    None;
+    /// Encrypt and decrypt, with a key of 128 bits: for keys from Vault
+    Aes128Gcm,        23, 3, "aes-128-gcm",         true,  Aes128Gcm,                       None;
+    /// Encrypt and decrypt: for keys from Vault
+    XChaCha20Poly1305, 24, 3, "xchacha20-poly1305", false, XChaCha20Poly1305,               None;
 }
 
 impl Algorithm {
@@ -158,7 +164,7 @@ impl Algorithm {
 
     pub fn purpose(self) -> Purpose {
         match self.mechanism() {
-            Aes256Gcm | ChaCha20Poly1305 => Purpose::Encrypt,
+            Aes128Gcm | Aes256Gcm | ChaCha20Poly1305 | XChaCha20Poly1305 => Purpose::Encrypt,
             Mac(_) => Purpose::Mac,
             Sign(_) => Purpose::Sign,
             Receive(Oaep(..) | MlKem768) => Purpose::AsymmetricDecrypt,
@@ -170,6 +176,14 @@ impl Algorithm {
     /// node knows that.
     pub fn is_offered(self, protection: Protection) -> bool {
         protection == Protection::Software || self.hsm_kind().is_some()
+    }
+
+    /// The size of an RSA key for signatures.
+    pub fn signing_rsa(self) -> Option<RsaSize> {
+        let RsaSign(size) = self.hsm_kind()? else {
+            return None;
+        };
+        Some(size)
     }
 
     /// Whether users can get pairs of this algorithm for use outside the cluster, as PKCS#8.

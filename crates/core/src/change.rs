@@ -12,7 +12,7 @@ use crate::ids::{
 };
 use crate::keys::{
     DataKeyChange, ExpectedAlias, ImportTarget, KeySpec, NewImportJob, RewrapPolicy, Rewrapped,
-    describe_labels,
+    describe_labels, level_of_data_key,
 };
 use crate::level::Level;
 use crate::lifecycle::Transition;
@@ -166,6 +166,17 @@ pub enum Change {
         version: VersionNumber,
         material: Box<Material>,
     },
+    /// Like [`Change::RotateKey`], but the next automatic rotation keeps its date.
+    RotateOffSchedule {
+        name: KeyName,
+        id: KeyId,
+        version: VersionNumber,
+        material: Box<Material>,
+    },
+    /// Frees the name of a key that is destroyed, or waits for its destruction.
+    ReleaseName {
+        name: KeyName,
+    },
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
 }
@@ -185,6 +196,10 @@ impl Change {
                 of(Op::RotateKey, May::RotateKey, version(name, Some(*it))).by(By::PermittedOrNode),
             Self::PrepareRotation { name, version: it, .. } =>
                 of(Op::PrepareRotation, May::RotateKey, version(name, Some(*it))).by(By::Node).since(Level::THIRD),
+            Self::RotateOffSchedule { name, version: it, .. } =>
+                of(Op::RotateKey, May::RotateKey, version(name, Some(*it))).since(Level::THIRD),
+            Self::ReleaseName { name } =>
+                of(Op::ReleaseKeyName, May::DestroyKey, key(name)).since(Level::THIRD),
             Self::SetRotation { name, every } =>
                 of(Op::SetKeyRotation, May::RotateKey, key(name))
                     .detail(Rotation { period_ms: every.map_or(0, RotationPeriod::as_ms) }),
@@ -195,7 +210,7 @@ impl Change {
             Self::Erased { through } => of(Op::EraseKeyMaterial, May::DestroyKey, cluster)
                 .by(By::Node).detail(format!("destroyed up to revision {through}")),
             Self::SetLabels { name, set, remove } =>
-                of(Op::UpdateKeyLabels, May::LabelKey, key(name)).detail(describe_labels(set, remove)),
+                of(Op::UpdateKeyLabels, May::LabelKey, key(name)).detail(describe_labels(set, remove)).since(set.since()),
 
             Self::SetAlias { alias, target, expected: ExpectedAlias::Absent } =>
                 of(Op::CreateAlias, May::ManageAliases, About::Alias(alias, Some(target))),
@@ -206,8 +221,9 @@ impl Change {
             // There may be millions of registered data keys, so their changes are not in the key's history.
             Self::DeleteDataKey { id } => of(Op::DeleteDataKey, May::DeleteDataKey, About::DataKey(*id)).not_in_history(),
             Self::DataKey(change) => change.describe(),
-            Self::RewrapDataKeys { name, to, .. } =>
-                of(Op::RewrapDataKeys, May::RotateKey, version(name, Some(*to))).by(By::Node).not_in_history(),
+            Self::RewrapDataKeys { name, to, items, .. } =>
+                of(Op::RewrapDataKeys, May::RotateKey, version(name, Some(*to))).by(By::Node).not_in_history()
+                    .since(items.iter().map(|it| level_of_data_key(&it.wrapped)).max().unwrap_or_default()),
             Self::RequestRewrap { name } => of(Op::RequestRewrap, May::RotateKey, key(name)),
             Self::SetRewrap { name, policy } if policy.deactivate_old =>
                 of(Op::SetRewrapPolicy, May::ChangeState, key(name)).detail(policy.to_string()),
@@ -216,7 +232,7 @@ impl Change {
 
             Self::CreateImportJob(new) =>
                 of(Op::CreateImportJob, May::ImportKey, About::Scope(Scope::Keyring(new.keyring.clone())))
-                    .detail(new.describe()).since(new.method.since()),
+                    .detail(new.describe()).since(new.since()),
             Self::Import { job, target, .. } => {
                 let it = of(Op::ImportKey, May::ImportKey, version(target.name(), Some(target.version())));
                 let material = NewMaterial { import_job_id: job.0.into(), ..NewMaterial::default() };
@@ -288,6 +304,12 @@ impl Change {
             (*id, *set, **material) = (KeyId::default(), SetId::default(), nothing());
         }
         if let Self::RotateKey {
+            id,
+            version,
+            material,
+            ..
+        }
+        | Self::RotateOffSchedule {
             id,
             version,
             material,

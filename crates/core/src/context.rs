@@ -1,16 +1,17 @@
 //! Encryption contexts and labels: small maps of text.
 
-use crate::limits::{PAIR_BYTES, PAIRS_BYTES_MAX, PAIRS_MAX};
+use crate::level::Level;
+use crate::limits::{KEY_LABELS_BYTES_MAX, KEY_LABELS_MAX, PAIR_BYTES, PAIRS_BYTES_MAX, PAIRS_MAX};
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 use thiserror::Error;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PairsError {
-    #[error("at most {PAIRS_MAX} pairs are allowed, {actual} were given")]
-    Count { actual: usize },
-    #[error("the pairs may have {PAIRS_BYTES_MAX} bytes together, {actual} were given")]
-    Bytes { actual: usize },
+    #[error("at most {max} pairs are allowed, {actual} were given")]
+    Count { max: usize, actual: usize },
+    #[error("the pairs may have {max} bytes together, {actual} were given")]
+    Bytes { max: usize, actual: usize },
     #[error("a pair has an empty name")]
     EmptyName,
     /// A control character could damage a log.
@@ -18,7 +19,7 @@ pub enum PairsError {
     Control { name: String },
 }
 
-/// At most 32 pairs of text with at most 8 KiB together, sorted by name. There may be millions of these, most with one
+/// A few pairs of text, sorted by name. There may be millions of these, most with one
 /// or two pairs. For so few pairs, a map would take ten times the memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "BTreeMap<String, String>")]
@@ -37,18 +38,48 @@ fn has_control(text: &str) -> bool {
 }
 
 impl Pairs {
+    /// At most 32 pairs and 8 KiB.
     pub fn new(pairs: BTreeMap<String, String>) -> Result<Self, PairsError> {
-        if pairs.len() > PAIRS_MAX {
-            return Err(PairsError::Count {
-                actual: pairs.len(),
-            });
+        Self::within(pairs, Level::FIRST)
+    }
+
+    /// The labels of a key, which may be more and longer.
+    pub fn of_key(pairs: BTreeMap<String, String>) -> Result<Self, PairsError> {
+        Self::within(pairs, Level::THIRD)
+    }
+
+    /// The first level at which a key may have these labels.
+    pub(crate) fn since(&self) -> Level {
+        let bytes: usize = self
+            .iter()
+            .flat_map(|(name, value)| [name.len(), value.len()])
+            .sum();
+        if self.len() > PAIRS_MAX || bytes > PAIRS_BYTES_MAX {
+            Level::THIRD
+        } else {
+            Level::FIRST
+        }
+    }
+
+    fn within(pairs: BTreeMap<String, String>, level: Level) -> Result<Self, PairsError> {
+        let (max, bytes_max) = if level >= Level::THIRD {
+            (KEY_LABELS_MAX, KEY_LABELS_BYTES_MAX)
+        } else {
+            (PAIRS_MAX, PAIRS_BYTES_MAX)
+        };
+        if pairs.len() > max {
+            let actual = pairs.len();
+            return Err(PairsError::Count { max, actual });
         }
         let actual = pairs
             .iter()
             .map(|(k, v)| k.len().saturating_add(v.len()))
             .sum();
-        if actual > PAIRS_BYTES_MAX {
-            return Err(PairsError::Bytes { actual });
+        if actual > bytes_max {
+            return Err(PairsError::Bytes {
+                max: bytes_max,
+                actual,
+            });
         }
         for (name, value) in &pairs {
             if name.is_empty() {
@@ -77,11 +108,12 @@ impl Pairs {
         &self,
         set: &Self,
         remove: &BTreeSet<String>,
+        level: Level,
     ) -> Result<Self, PairsError> {
         let mut pairs = BTreeMap::from(self.clone());
         pairs.retain(|name, _| !remove.contains(name));
         pairs.extend(BTreeMap::from(set.clone()));
-        Self::new(pairs)
+        Self::within(pairs, level)
     }
 
     /// Sorted by name.
@@ -111,7 +143,7 @@ impl TryFrom<BTreeMap<String, String>> for Pairs {
     type Error = PairsError;
 
     fn try_from(pairs: BTreeMap<String, String>) -> Result<Self, PairsError> {
-        Self::new(pairs)
+        Self::of_key(pairs)
     }
 }
 

@@ -2,10 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-/// For an encryption context, and for a key's labels.
+/// For an encryption context, for the labels of a data key, and before level 3 for a key's labels.
 pub const PAIRS_MAX: usize = 32;
-/// For all names and values of an encryption context, or of a key's labels, together.
+/// For all names and values of these pairs together.
 pub const PAIRS_BYTES_MAX: usize = 8 * 1024;
+/// A key's labels have room for the 50 tags and the description that AWS allows.
+pub const KEY_LABELS_MAX: usize = 64;
+pub const KEY_LABELS_BYTES_MAX: usize = 30 * 1024;
+
 /// The memory that all keys, versions and registered data keys may take on every node (docs/operate/setup.md says how much
 /// memory a node needs). The memory of each is not measured but computed from the constants below and the length of its
 /// texts, because all nodes must get the same number. The real memory is never more.
@@ -20,14 +24,16 @@ pub const DATA_KEY_BYTES: usize = 1_024;
 pub const LIFE_BYTES: usize = 96;
 /// Memory of a pair without its texts.
 pub const PAIR_BYTES: usize = 96;
-/// No key, version or registered data key takes more memory than this.
+/// A keyring needs this much free memory for one more key, version or registered data key. The largest take twice as much.
 pub const ENTRY_BYTES_MAX: usize = 32 * 1024;
 pub const VERSIONS_PER_KEY_MAX: u32 = 10_000;
 pub const VERSIONS_MAX: usize = 4_000_000;
 pub const KEYS_MAX: usize = 1_000_000;
 pub const DATA_KEYS_MAX: usize = 1_000_000;
 /// Wrapping adds 102 bytes to a data key.
-pub const DATA_KEY_WRAPPED_BYTES_MAX: usize = 4_096 + 102;
+pub const DATA_KEY_WRAPPED_BYTES_MAX: usize = 33 * 1024 + 102;
+/// The same before level 3.
+pub const SHORT_DATA_KEY_WRAPPED_BYTES_MAX: usize = 4_096 + 102;
 /// [`DATA_KEY_BYTES`] includes this much of the wrapped data key.
 pub const DATA_KEY_WRAPPED_BYTES_INCLUDED: usize = 512;
 pub const REWRAPS_PER_COMMAND_MAX: usize = 256;
@@ -118,6 +124,12 @@ pub const SHARE_PROVED_WITHIN_MS: u64 = 365 * 86_400_000;
 pub const LOGIN_LIFE_MS: u64 = 3_600_000;
 /// The row of a login lasts a little longer than its certificate, because clocks differ.
 pub const LOGIN_KEPT_MS: u64 = LOGIN_LIFE_MS + 300_000;
+/// A token is valid for at most this long after it was issued or renewed.
+pub const TOKEN_TTL_MAX_MS: u64 = 3_600_000;
+/// No renewal extends a token beyond this age.
+pub const TOKEN_AGE_MAX_MS: u64 = 24 * 3_600_000;
+/// A token, its parent, and so on.
+pub const TOKEN_GENERATIONS_MAX: usize = 4;
 /// Bindings share this room.
 pub const LOGINS_MAX: usize = 200_000;
 /// Principals with a passkey or a one-time code for the console.

@@ -67,6 +67,13 @@ impl Keys {
             self.all.insert(record.key.clone(), key);
             return Ok(());
         }
+        // The next key with this name must not take the place of this one.
+        if operation == Op::ReleaseKeyName {
+            let name = conclave_record::released_name(&record.key, &record.key_id);
+            let key = self.all.remove(&record.key);
+            self.all.extend(key.map(|it| (name, it)));
+            return Ok(());
+        }
         let Some(key) = self.all.get_mut(&record.key) else {
             return Ok(());
         };

@@ -76,7 +76,7 @@ impl Population {
             | MarkDataKeyCompromised => Self::States,
 
             ScheduleKeyDestruction | CancelKeyDestruction | DestroyKey | RemoveKeyMaterial | EraseKeyMaterial
-            | DeleteDataKey => Self::Destructions,
+            | ReleaseKeyName | DeleteDataKey => Self::Destructions,
 
             ExportKey => Self::Exports,
 
@@ -92,7 +92,7 @@ impl Population {
 
             CreateImportJob | UpdateKeyLabels | CreateAlias | UpdateAlias | DeleteAlias
             | ActivateDataKey | DeactivateDataKey | UpdateDataKeyLabels | RewrapDataKeys | RequestRewrap | SetRewrapPolicy
-            | QuotaNearlyUsed | UnusualRate | Login | SignIn | SignOut | RenewNode | RewrapVersions | DropOldKek
+            | QuotaNearlyUsed | UnusualRate | Login | RenewLogin | SignIn | SignOut | RenewNode | RewrapVersions | DropOldKek
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader
             | MemberPromoted | MemberDemoted | MemberRemoved | ReportCloud | DeliverKey | CompleteCloudOrder | CloudDrift
             | FormCluster | CorrectTime | RaiseLevel | ForgetPersonalData | ConfirmArchive | SetKeyNote => Self::Others,

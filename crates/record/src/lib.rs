@@ -12,4 +12,6 @@ pub use details::Details;
 pub use duration::DurationMs;
 pub use operation::AuditOperation;
 pub use reason::Reason;
-pub use record::{AuditOutcome, AuditRecord, CreatedKey, Signature, UnreadableRecord};
+pub use record::{
+    AuditOutcome, AuditRecord, CreatedKey, Signature, UnreadableRecord, released_name,
+};

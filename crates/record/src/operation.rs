@@ -15,14 +15,14 @@ names! {
         CreateKey, ImportKey, CreateImportJob, RotateKey, PrepareRotation, SetKeyRotation, UpdateKeyLabels,
         CreateAlias, UpdateAlias, DeleteAlias,
         ActivateKey, SuspendKey, ResumeKey, DisableKey, EnableKey, DeactivateKey, MarkKeyCompromised,
-        ScheduleKeyDestruction, CancelKeyDestruction, DestroyKey, RemoveKeyMaterial, EraseKeyMaterial,
+        ScheduleKeyDestruction, CancelKeyDestruction, DestroyKey, RemoveKeyMaterial, EraseKeyMaterial, ReleaseKeyName,
 
         // Registered data keys.
         ActivateDataKey, DeactivateDataKey, MarkDataKeyCompromised, UpdateDataKeyLabels, DeleteDataKey,
         RewrapDataKeys, RequestRewrap, SetRewrapPolicy,
 
         // Access.
-        ChangeRules, QuotaNearlyUsed, UnusualRate, Approve, WithdrawProposal, PermitExport, RefreshIssuer, Login,
+        ChangeRules, QuotaNearlyUsed, UnusualRate, Approve, WithdrawProposal, PermitExport, RefreshIssuer, Login, RenewLogin,
         InvitePasskey, AddPasskey, RenewPasskey, RevokePasskeys, SignIn, SignOut,
 
         // Custody.

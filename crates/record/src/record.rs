@@ -178,6 +178,12 @@ pub struct UnreadableRecord {
     part: &'static str,
 }
 
+/// The name that a key gets when its own name is released.
+pub fn released_name(name: &str, key_id: &[u8]) -> String {
+    let keyring = name.split('/').next().unwrap_or_default();
+    format!("{keyring}/released/{}", hex::encode(key_id))
+}
+
 impl AuditRecord {
     pub fn known_operation(&self) -> Result<AuditOperation, UnreadableRecord> {
         AuditOperation::parse(&self.operation).ok_or_else(|| self.unreadable("operation"))

@@ -1,6 +1,7 @@
 //! The changes that logins need. Nodes verify tokens; `apply` checks that the rules and keys which they used are still in force
 //! (docs/adr/0032).
 
+use super::tokens::TokenStep;
 use crate::codec::{Later, sha256};
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{Revision, TimeMs};
@@ -13,7 +14,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LoginStep {
     /// Replaces an issuer's public keys.
-    Refresh { issuer: String, keys: String },
+    Refresh {
+        issuer: String,
+        keys: String,
+    },
     /// The write's actor names the principal, and the key of the new certificate.
     LogIn {
         binding: Box<Rule>,
@@ -24,6 +28,17 @@ pub enum LoginStep {
         /// The Ed25519 key that verifies the certificate. Sealed nodes learn it here.
         authority: [u8; 32],
     },
+    Token(TokenStep),
+}
+
+/// What a node has used to verify a stranger's JSON Web Token or certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verified {
+    pub binding: Box<Rule>,
+    /// `None` for the cluster's id.
+    pub audience: Option<String>,
+    /// The revision of the issuer's key set.
+    pub keys: Revision,
 }
 
 /// The public keys of an issuer.
@@ -50,6 +65,7 @@ impl LoginStep {
             Self::LogIn { binding, .. } => of(Op::Login, Act::LogIn)
                 .not_remembered()
                 .detail(format!("by `{binding}`")),
+            Self::Token(step) => step.describe(),
         }
     }
 
@@ -59,6 +75,9 @@ impl LoginStep {
                 issuer.len() <= RULE_BYTES_MAX && keys.len() <= KEY_SET_BYTES_MAX
             }
             Self::LogIn { binding, .. } => binding.to_string().len() <= RULE_BYTES_MAX,
+            Self::Token(step) => step
+                .verified()
+                .is_none_or(|it| it.binding.to_string().len() <= RULE_BYTES_MAX),
         }
     }
 }

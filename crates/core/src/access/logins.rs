@@ -3,11 +3,13 @@
 
 use super::Access;
 use super::account::Account;
-use super::login_step::{KeySet, LoginStep};
+use super::login_step::{KeySet, LoginStep, Verified};
+use super::tokens::LoginFields;
 use crate::audit::Replayed;
 use crate::codec::{self, Later};
 use crate::entry::Entry;
 use crate::ids::TimeMs;
+use crate::level::Level;
 use crate::limits::{ISSUERS_MAX, LOGIN_KEPT_MS, LOGINS_MAX, TICK_WORK_MAX};
 use crate::names::PrincipalName;
 use crate::refusal::{LimitedThing, LoginRefusal, Refusal};
@@ -20,16 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The SHA-256 of a public key, and the name in its certificate. Anybody can log in with the public key of somebody else, so the
 /// key alone does not name a login.
-type Holder = ([u8; 32], PrincipalName);
+pub(super) type Holder = ([u8; 32], PrincipalName);
 
-/// The digest of a `bind` rule.
-type Binding = [u8; 16];
+/// The digest of a `bind` rule, or of the proof that a token was issued for.
+pub(super) type Binding = [u8; 16];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Logins {
     authority: Option<[u8; 32]>,
     key_sets: BTreeMap<String, KeySet>,
-    by_holder: BTreeMap<Holder, Login>,
+    pub(super) by_holder: BTreeMap<Holder, Login>,
     by_end: BTreeSet<(TimeMs, Holder)>,
     counts: BTreeMap<Binding, usize>,
     pub(super) accounts: BTreeMap<PrincipalName, Account>,
@@ -37,9 +39,9 @@ pub struct Logins {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Login {
-    binding: Binding,
-    until: TimeMs,
-    later: Later<()>,
+    pub(super) binding: Binding,
+    pub(super) until: TimeMs,
+    pub(super) later: Later<LoginFields>,
 }
 
 /// The name of a row in [`Table::Logins`].
@@ -113,10 +115,7 @@ impl Logins {
                 Standing::Ended(Ended::Certificate)
             }
             Authentication::Certificate(_) => Standing::Certified,
-            Authentication::Login(key) => match self.by_holder.get(&(*key, principal.clone())) {
-                Some(login) if time < login.until => Standing::LoggedIn,
-                Some(_) | None => Standing::Ended(Ended::Login),
-            },
+            Authentication::Login(key) => self.standing_of_login(access, principal, key, time),
             Authentication::Credential(id) => match access.credential(principal, *id) {
                 Some((scope, until)) if time < until => Standing::Credential(scope),
                 Some(_) | None => Standing::Ended(Ended::Credential),
@@ -160,35 +159,53 @@ impl Logins {
                 keys,
                 authority,
             } => {
-                let Actor::Principal(principal, Authentication::Login(key)) = actor else {
-                    return Err(Refusal::Conflict);
+                let verified = Verified {
+                    binding: binding.clone(),
+                    audience: audience.clone(),
+                    keys: *keys,
                 };
-                let (url, _) = binding.binding().ok_or(Refusal::Conflict)?;
-                let is_current = binding.principal.as_ref() == Some(principal)
-                    && access.contains(binding)
-                    && access.audiences(url).any(|it| it == audience.as_deref())
-                    && self.key_set(url).is_some_and(|it| it.revision == *keys)
-                    && !access.is_revoked(key)
-                    && !access.is_shut_out(principal);
-                if !is_current {
-                    return Err(Refusal::Conflict);
-                }
-                self.log_in(
-                    shared,
-                    entry,
-                    (*key, principal.clone()),
-                    codec::digest(binding),
-                )?;
+                let holder = self.check_verified(access, actor, &verified)?;
+                let login = Login {
+                    binding: codec::digest(binding),
+                    until: entry.time.plus(LOGIN_KEPT_MS),
+                    later: Later::default(),
+                };
+                self.log_in(shared, entry, holder, login)?;
                 if self.authority.replace(*authority) != Some(*authority) {
                     save_row(shared, &Row::Authority, &(authority, Later(())));
                 }
             }
+            LoginStep::Token(step) => self.step_token(shared, access, entry, actor, step)?,
         }
         Ok(())
     }
 
+    /// Checks that the rules and keys which the node has used are still in force.
+    pub(super) fn check_verified(
+        &self,
+        access: &Access,
+        actor: &Actor,
+        it: &Verified,
+    ) -> Result<Holder, Refusal> {
+        let Actor::Principal(principal, Authentication::Login(key)) = actor else {
+            return Err(Refusal::Conflict);
+        };
+        let (url, _) = it.binding.binding().ok_or(Refusal::Conflict)?;
+        let is_current = it.binding.principal.as_ref() == Some(principal)
+            && access.contains(&it.binding)
+            && access
+                .audiences(url)
+                .any(|known| known == it.audience.as_deref())
+            && self.key_set(url).is_some_and(|set| set.revision == it.keys)
+            && !access.is_revoked(key)
+            && !access.is_shut_out(principal);
+        is_current
+            .then(|| (*key, principal.clone()))
+            .ok_or(Refusal::Conflict)
+    }
+
     /// Ends the logins that depended on removed rules, and forgets the keys of issuers that are gone. Returns the
-    /// principals of the ended bindings.
+    /// principals of the ended bindings and credentials.
     pub(crate) fn end_logins_of(
         &mut self,
         shared: &mut Shared,
@@ -206,7 +223,16 @@ impl Logins {
                 ended.insert(rule.clone());
             }
         }
-        let names = ended.iter().filter_map(|it| it.principal.clone()).collect();
+        // A token ends with its credential, but a proposal outlives the token.
+        let has_tokens = |it: &&Rule| {
+            shared.level >= Level::THIRD
+                && matches!((&it.principal, it.identity()), (Some(name), Some(Identity::Credential { id, .. })) if access.credential(name, *id).is_none())
+        };
+        let names = ended
+            .iter()
+            .chain(removed.iter().filter(has_tokens))
+            .filter_map(|it| it.principal.clone())
+            .collect();
         let ended: BTreeSet<_> = ended.iter().map(codec::digest).collect();
         if ended.iter().any(|it| self.counts.contains_key(it)) {
             self.end_logins(shared, |it| ended.contains(&it.binding));
@@ -256,12 +282,12 @@ impl Logins {
     }
 
     /// A binding never has more logins than there is room left for the others.
-    fn log_in(
+    pub(super) fn log_in(
         &mut self,
         shared: &mut Shared,
         entry: Entry,
         holder: Holder,
-        binding: Binding,
+        login: Login,
     ) -> Result<(), Refusal> {
         let old = self.by_end.iter().take(TICK_WORK_MAX);
         let old = old.take_while(|(until, _)| *until <= entry.time);
@@ -269,17 +295,16 @@ impl Logins {
             self.end_login(shared, holder);
         }
         let free = LOGINS_MAX.saturating_sub(self.by_holder.len());
-        if self.counts.get(&binding).copied().unwrap_or(0) >= free {
+        if self.counts.get(&login.binding).copied().unwrap_or(0) >= free {
             return Err(Refusal::limit(LimitedThing::Logins, free));
         }
-        let login = Login {
-            binding,
-            until: entry.time.plus(LOGIN_KEPT_MS),
-            later: Later::default(),
-        };
+        self.put(shared, holder, login);
+        Ok(())
+    }
+
+    pub(super) fn put(&mut self, shared: &mut Shared, holder: Holder, login: Login) {
         save_row(shared, &Row::Login(holder.clone()), &login);
         self.insert(holder, login);
-        Ok(())
     }
 
     fn end_logins(&mut self, shared: &mut Shared, ends: impl Fn(&Login) -> bool) {
@@ -289,7 +314,7 @@ impl Logins {
         }
     }
 
-    fn end_login(&mut self, shared: &mut Shared, holder: Holder) {
+    pub(super) fn end_login(&mut self, shared: &mut Shared, holder: Holder) {
         self.remove(&holder);
         shared
             .rows

@@ -14,18 +14,20 @@ mod passkeys;
 mod powers;
 mod quotas;
 mod rows;
+mod tokens;
 
 pub use account::{Account, ConsoleStep, Passkey, PublicPasskey};
 pub(crate) use approval::panels;
 pub use approval::{ApprovalStep, Export, ExportedTo};
 pub use change::RulesChange;
-pub use login_step::{KeySet, LoginStep};
+pub use login_step::{KeySet, LoginStep, Verified};
 pub use logins::Logins;
 pub(crate) use meter::{Full, MINUTE_MS, window};
 pub(crate) use passkeys::LostPasskeys;
 pub use powers::Power;
 pub(crate) use quotas::{Charged, Meters};
 pub(crate) use rows::RulesLoader;
+pub use tokens::{Token, TokenStep, TokenTerms};
 #[cfg(test)]
 pub(crate) use {
     logins::{Login, Row},

@@ -10,6 +10,10 @@ pub enum Mechanism {
     Aes256Gcm,
     /// Each message has its own derived key.
     ChaCha20Poly1305,
+    /// Only Vault's format uses this cipher. Messages have derived keys for AES-256-GCM.
+    Aes128Gcm,
+    /// Only Vault's format uses this cipher. Messages have derived keys for ChaCha20-Poly1305.
+    XChaCha20Poly1305,
     /// HMAC (RFC 2104).
     Mac(Hash),
     Sign(SigningKind),
@@ -111,6 +115,8 @@ pub enum SigningKind {
     EcdsaP256,
     /// With SHA-384 (FIPS 186-5).
     EcdsaP384,
+    /// With SHA-512 (FIPS 186-5).
+    EcdsaP521,
     /// PKCS#1 v1.5 or PSS (RFC 8017).
     Rsa2048,
     Rsa3072,
@@ -120,10 +126,11 @@ pub enum SigningKind {
 }
 
 impl SigningKind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Ed25519,
         Self::EcdsaP256,
         Self::EcdsaP384,
+        Self::EcdsaP521,
         Self::Rsa2048,
         Self::Rsa3072,
         Self::Rsa4096,
@@ -137,16 +144,17 @@ impl SigningKind {
 
     /// Whether verifying a signature takes about a millisecond or more.
     pub fn verifies_long(self) -> bool {
-        matches!(self, Self::EcdsaP384 | Self::MlDsa65)
+        matches!(self, Self::EcdsaP384 | Self::EcdsaP521 | Self::MlDsa65)
     }
 
-    pub const SEED_BYTES_MAX: usize = 64;
+    pub const SEED_BYTES_MAX: usize = 66;
 
     /// The length of the seed of a new key. `None` for RSA, whose primes the library draws.
     pub fn seed_bytes(self) -> Option<usize> {
         match self {
             Self::Ed25519 | Self::EcdsaP256 | Self::MlDsa65 => Some(32),
             Self::EcdsaP384 => Some(48),
+            Self::EcdsaP521 => Some(66),
             Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096 => None,
         }
     }

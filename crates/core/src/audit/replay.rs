@@ -29,7 +29,7 @@ impl Handling {
             | GenerateDataKey | GenerateDataKeyPair | RegisterDataKey | DecryptDataKey => Self::Counted,
 
             ActivateKey | SuspendKey | ResumeKey | DisableKey | EnableKey | DeactivateKey | MarkKeyCompromised
-            | ScheduleKeyDestruction | CancelKeyDestruction | DestroyKey | RemoveKeyMaterial | UpdateKeyLabels
+            | ScheduleKeyDestruction | CancelKeyDestruction | DestroyKey | RemoveKeyMaterial | ReleaseKeyName | UpdateKeyLabels
             | ActivateDataKey | DeactivateDataKey | MarkDataKeyCompromised | UpdateDataKeyLabels | DeleteDataKey
             | ChangeRules | RevokePasskeys | AbandonHandover => Self::MadeAgain,
 
@@ -43,7 +43,7 @@ impl Handling {
             CreateKey | ImportKey | RotateKey | PrepareRotation | RewrapDataKeys | DrawHandover | CompleteHandover => Self::Lost,
 
             CreateImportJob | QuotaNearlyUsed | UnusualRate | Approve | WithdrawProposal | PermitExport
-            | Login | InvitePasskey | SignIn | SignOut
+            | Login | RenewLogin | InvitePasskey | SignIn | SignOut
             | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | RenewNode | RewrapVersions
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader
             | MemberPromoted | MemberDemoted | MemberRemoved

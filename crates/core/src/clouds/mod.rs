@@ -72,6 +72,12 @@ impl Clouds {
         due().is_some_and(|it| it.contains(&version))
     }
 
+    /// A target that has, or had, a copy of this key.
+    pub(crate) fn target_of<'a>(&'a self, key: &'a KeyName) -> Option<&'a KeyName> {
+        self.targets_in(key.keyring_str())
+            .find(|it| self.copy(it, key).is_some())
+    }
+
     /// The original must outlive its copies.
     pub(crate) fn check_no_copies(
         &self,

@@ -4,14 +4,13 @@ use super::Keys;
 use super::data_key::RewrapPolicy;
 use super::key::{Key, KeyInfo, KeyVersion, KeyView, Usage, Versions};
 use super::origin::{Origin, SpecFields};
-use crate::algorithm::{Algorithm, Protection};
+use crate::algorithm::{Algorithm, Protection, Purpose};
 use crate::codec::Later;
 use crate::context::Labels;
 use crate::custody::Custodians;
 use crate::descriptor::Descriptor;
 use crate::entry::Entry;
 use crate::ids::{KeyId, SetId, TimeMs, VersionNumber};
-use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::limits::VERSIONS_PER_KEY_MAX;
 use crate::material::{Material, Wrapped};
@@ -59,10 +58,11 @@ impl KeySpec {
             created: Some((&self.labels, created)),
             ..change
         }
-        .since(self.algorithm.since());
+        .since(self.algorithm.since())
+        .since(self.labels.since());
         if self.later.origin != Origin::Own {
             self.later.origin.as_str().clone_into(&mut material.origin);
-            change = change.since(Level::SECOND);
+            change = change.since(self.later.origin.since());
         }
         change.detail(material)
     }
@@ -173,6 +173,37 @@ impl Keys {
         self.view_of(name)
     }
 
+    /// Adds a primary version whose period counts from the same time as that of the version before.
+    pub(crate) fn rotate_off_schedule(
+        &mut self,
+        shared: &mut Shared,
+        custodians: &Custodians,
+        entry: Entry,
+        (name, id): (&KeyName, KeyId),
+        number: VersionNumber,
+        material: &Material,
+    ) -> Result<KeyView, Refusal> {
+        let scheduled = self.get(name).filter(|it| it.info.rotate_every.is_some());
+        let start = scheduled.and_then(|it| {
+            Some(
+                it.info
+                    .period_start(it.versions.get(it.info.primary)?.created_at),
+            )
+        });
+        self.add_version(
+            shared,
+            custodians,
+            entry,
+            (name, id),
+            (number, KeyState::Active),
+            material,
+        )?;
+        self.update(shared, entry, name, |key, _| {
+            key.info.fields_mut().later.period_start = start.map(|it| (number, it));
+        });
+        self.view_of(name)
+    }
+
     /// If the new period has already passed, the rotation is due at once.
     pub(crate) fn set_rotation(
         &mut self,
@@ -242,6 +273,12 @@ fn check_form(spec: &KeySpec, material: &Material) -> Result<(), Malformation> {
     match spec.protection {
         Protection::Hsm if spec.exportable => Err(Malformation::Exportable),
         Protection::Hsm if origin != Origin::Own => Err(Malformation::Origin),
+        Protection::Software
+            if origin == Origin::VaultConvergent
+                && spec.algorithm.purpose() != Purpose::Encrypt =>
+        {
+            Err(Malformation::Origin)
+        }
         Protection::Hsm | Protection::Software => Ok(()),
     }
 }

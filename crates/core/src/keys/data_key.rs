@@ -5,8 +5,10 @@ use super::data_key_life::{DataKeyFields, DataKeyLife, unique_labels};
 use crate::codec::{self, Later};
 use crate::context::{EncryptionContext, Labels};
 use crate::ids::{DataKeyId, KeyId, RequestId, Revision, TimeMs, VersionNumber};
+use crate::level::Level;
 use crate::limits::{
     DATA_KEY_BYTES, DATA_KEY_WRAPPED_BYTES_INCLUDED, DATA_KEY_WRAPPED_BYTES_MAX, LIFE_BYTES,
+    SHORT_DATA_KEY_WRAPPED_BYTES_MAX,
 };
 use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
@@ -113,6 +115,15 @@ pub(crate) fn extra_bytes(wrapped: &[u8]) -> usize {
     wrapped
         .len()
         .saturating_sub(DATA_KEY_WRAPPED_BYTES_INCLUDED)
+}
+
+/// The first level that has data keys of this length.
+pub(crate) fn level_of_data_key(wrapped: &[u8]) -> Level {
+    if wrapped.len() > SHORT_DATA_KEY_WRAPPED_BYTES_MAX {
+        Level::THIRD
+    } else {
+        Level::FIRST
+    }
 }
 
 pub(crate) fn is_wrapped_data_key(wrapped: &[u8]) -> bool {

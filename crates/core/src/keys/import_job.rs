@@ -75,7 +75,15 @@ impl ImportMethod {
     }
 }
 
-/// A key pair for one import.
+/// The fields that an import job has since the third level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobFields {
+    /// The job allows any number of imports until it expires.
+    pub is_reusable: bool,
+    pub later: Later<()>,
+}
+
+/// A key pair for imports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportJob {
     /// The job can import only into this keyring.
@@ -83,16 +91,16 @@ pub struct ImportJob {
     pub method: ImportMethod,
     /// The public half, as `SubjectPublicKeyInfo` in DER.
     pub public: Box<[u8]>,
-    /// The private half; `None` once it was used.
+    /// The private half; `None` once it was used up.
     pub wrapped: Option<Wrapped>,
     pub created_at: TimeMs,
     /// After this time the job cannot be used, and a tick removes it.
     pub expires_at: TimeMs,
-    /// The key and version that were imported with this job.
+    /// The key and version that were last imported with this job.
     pub used: Option<(KeyId, VersionNumber)>,
     /// The protection of the private half, and of the imported key.
     pub protection: Protection,
-    pub later: Later<()>,
+    pub later: Later<JobFields>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,14 +120,27 @@ pub struct NewImportJob {
     pub public: Box<[u8]>,
     /// The protection of the private half, and of the imported key.
     pub protection: Protection,
-    pub later: Later<()>,
+    pub later: Later<JobFields>,
 }
 
 impl NewImportJob {
+    pub(crate) fn since(&self) -> Level {
+        if self.later.is_reusable {
+            Level::THIRD
+        } else {
+            self.method.since()
+        }
+    }
+
     pub(crate) fn describe(&self) -> String {
         let (method, protection) = (self.method.as_str(), self.protection.as_str());
         let (id, keyring) = (self.id, &self.keyring);
-        format!("{id} of keyring {keyring}, {method}, protection {protection}")
+        let reusable = if self.later.is_reusable {
+            ", reusable"
+        } else {
+            ""
+        };
+        format!("{id} of keyring {keyring}, {method}, protection {protection}{reusable}")
     }
 }
 

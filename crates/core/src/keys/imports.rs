@@ -5,7 +5,6 @@ use super::import_job::{ImportJob, ImportTarget, NewImportJob};
 use super::key::KeyView;
 use super::origin::Origin;
 use crate::audit::Note;
-use crate::codec::Later;
 use crate::custody::Custodians;
 use crate::entry::Entry;
 use crate::ids::{ImportJobId, KeyId, TimeMs, VersionNumber};
@@ -55,7 +54,7 @@ impl Keys {
             expires_at: new.lives.after(entry.time),
             used: None,
             protection: new.protection,
-            later: Later::default(),
+            later: new.later.clone(),
         };
         shared.rows.save_import_job(new.id, &job);
         self.put_import_job(shared, new.id, job);
@@ -69,7 +68,7 @@ impl Keys {
         self.imports.insert(id, job);
     }
 
-    /// Makes a new key or version from imported material. Each job allows one import.
+    /// Makes a new key or version from imported material.
     pub(crate) fn import(
         &mut self,
         shared: &mut Shared,
@@ -87,7 +86,7 @@ impl Keys {
             let at = job.expires_at;
             return Err(Refusal::ImportJobExpired { id, at });
         }
-        if job.used.is_some() {
+        if job.used.is_some() && !job.later.is_reusable {
             return Err(Refusal::ImportJobUsed(id));
         }
         let name = target.name();
@@ -122,7 +121,7 @@ impl Keys {
         note.key_id = key.as_bytes().to_vec();
         self.mark_imported(shared, name, version);
         let job = self.imports.get_mut(&id).expect("it was just found");
-        job.wrapped = None;
+        job.wrapped.take_if(|_| !job.later.is_reusable);
         job.used = Some((key, version));
         shared.rows.save_import_job(id, job);
         self.view_of(name)

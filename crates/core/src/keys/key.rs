@@ -266,7 +266,15 @@ impl KeyInfo {
         let period = self
             .rotate_every
             .filter(|_| self.state == KeyState::Active)?;
-        Some(period.after(primary_created_at))
+        Some(period.after(self.period_start(primary_created_at)))
+    }
+
+    pub(super) fn period_start(&self, primary_created_at: TimeMs) -> TimeMs {
+        match self.fields().later.period_start {
+            // A correction of time may have moved the version back.
+            Some((number, start)) if number == self.primary => start.min(primary_created_at),
+            Some(_) | None => primary_created_at,
+        }
     }
 }
 

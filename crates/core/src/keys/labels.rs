@@ -5,6 +5,7 @@ use super::key::KeyView;
 use crate::audit::Note;
 use crate::context::{Labels, PairsError};
 use crate::entry::Entry;
+use crate::level::Level;
 use crate::limits::{PAIRS_BYTES_MAX, PAIRS_MAX, TEXT_BYTES_MAX};
 use crate::names::KeyName;
 use crate::refusal::{LimitedThing, Malformation, Refusal};
@@ -24,7 +25,7 @@ impl Keys {
     ) -> Result<KeyView, Refusal> {
         check_label_change(set, remove)?;
         let old = &self.find(name)?.info.labels;
-        let labels = changed_labels(old, set, remove)?;
+        let labels = changed_labels(old, set, remove, shared.level)?;
         if labels.bytes() > old.bytes() {
             shared.capacity.check_memory(&name.keyring())?;
         }
@@ -36,17 +37,22 @@ impl Keys {
     }
 }
 
+/// Within the limits that a key's labels have at `level`.
 pub(super) fn changed_labels(
     labels: &Labels,
     set: &Labels,
     remove: &BTreeSet<String>,
+    level: Level,
 ) -> Result<Labels, Refusal> {
-    labels.changed(set, remove).map_err(|error| match error {
-        PairsError::Bytes { .. } => Refusal::limit(LimitedThing::LabelBytes, PAIRS_BYTES_MAX),
-        PairsError::Count { .. } | PairsError::EmptyName | PairsError::Control { .. } => {
-            Refusal::limit(LimitedThing::Labels, PAIRS_MAX)
-        }
-    })
+    labels
+        .changed(set, remove, level)
+        .map_err(|error| match error {
+            PairsError::Bytes { max, .. } => Refusal::limit(LimitedThing::LabelBytes, max),
+            PairsError::Count { max, .. } => Refusal::limit(LimitedThing::Labels, max),
+            PairsError::EmptyName | PairsError::Control { .. } => {
+                Refusal::limit(LimitedThing::Labels, PAIRS_MAX)
+            }
+        })
 }
 
 pub(crate) fn check_label_change(set: &Labels, remove: &BTreeSet<String>) -> Result<(), Refusal> {

@@ -2,7 +2,8 @@
 
 use super::next_level::NextFields;
 use crate::codec::Later;
-use crate::ids::TimeMs;
+use crate::ids::{TimeMs, VersionNumber};
+use crate::level::Level;
 use serde::{Deserialize, Serialize};
 
 /// Fixed at creation. Every origin but the default needs protection SOFTWARE.
@@ -13,10 +14,12 @@ pub enum Origin {
     Own,
     /// The owner keeps the material, and lends it to the cluster. The key begins without material, and has only version 1.
     Lent,
-    /// The imported versions also open ciphertexts that Vault's transit engine has made.
+    /// The key also opens the format of Vault's transit engine, and can write it.
     Vault,
     /// The same, for a key from which Vault has derived a key for each context.
     VaultDerived,
+    /// A derived key that gives equal ciphertexts for equal plaintexts, in Vault's format.
+    VaultConvergent,
 }
 
 /// The material that a lent key has, or had last.
@@ -35,6 +38,14 @@ pub struct KeyFields {
     pub origin: Origin,
     /// `None` until a lent key gets its material for the first time.
     pub loan: Option<Box<Loan>>,
+    pub later: Later<ThirdFields>,
+}
+
+/// The fields that a key has since the third level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ThirdFields {
+    /// While this version is the primary one, the rotation period counts from this time.
+    pub period_start: Option<(VersionNumber, TimeMs)>,
     pub later: Later<NextFields>,
 }
 
@@ -60,6 +71,24 @@ impl Origin {
             Self::Lent => "lent",
             Self::Vault => "vault",
             Self::VaultDerived => "vault-derived",
+            Self::VaultConvergent => "vault-convergent",
+        }
+    }
+
+    pub fn is_vault(self) -> bool {
+        self == Self::Vault || self.is_derived()
+    }
+
+    /// Whether Vault's format has a key for each context.
+    pub fn is_derived(self) -> bool {
+        matches!(self, Self::VaultDerived | Self::VaultConvergent)
+    }
+
+    pub(crate) fn since(self) -> Level {
+        match self {
+            Self::Own => Level::FIRST,
+            Self::Lent | Self::Vault | Self::VaultDerived => Level::SECOND,
+            Self::VaultConvergent => Level::THIRD,
         }
     }
 }

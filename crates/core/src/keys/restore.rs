@@ -222,6 +222,7 @@ impl Keys {
                 ))
             }
 
+            Op::ReleaseKeyName => Ok(self.release_name_again(shared, entry, record)),
             Op::UpdateKeyLabels => self.label_again(shared, entry, record),
 
             Op::RemoveKeyMaterial => {
@@ -245,7 +246,7 @@ impl Keys {
     /// A rule can depend on a label, so a changed label can be a revocation.
     fn label_again(&mut self, shared: &mut Shared, entry: Entry, record: &AuditRecord) -> Replay {
         let set =
-            Labels::new(record.set_labels.clone()).map_err(|_| record.unreadable("labels"))?;
+            Labels::of_key(record.set_labels.clone()).map_err(|_| record.unreadable("labels"))?;
         let remove = record.removed_labels.iter().cloned().collect();
         let Some((id, name)) = self
             .key_in(record)

@@ -67,6 +67,10 @@ pub enum LoginRefusal {
     NoCertificate,
     #[error("{0} has no such passkey")]
     NoPasskey(PrincipalName),
+    #[error("the caller's token cannot be renewed: log in again")]
+    NotRenewable,
+    #[error("the caller's token has too many ancestors to get a child: use an earlier token")]
+    Generations,
 }
 
 impl LoginRefusal {
@@ -74,6 +78,7 @@ impl LoginRefusal {
         match self {
             Self::NoIssuer(_) => Reason::IssuerNotFound,
             Self::Twice(_) => Reason::CredentialExists,
+            Self::NotRenewable | Self::Generations => Reason::LimitReached,
             Self::NoCertificate => Reason::CertificateNeeded,
             Self::NoPasskey(_) => Reason::PasskeyNotFound,
         }

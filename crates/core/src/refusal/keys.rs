@@ -1,8 +1,9 @@
-//! Refusals about data keys, and about imported material that can expire.
+//! Refusals about data keys, about names, and about imported material that can expire.
 
 use crate::ids::DataKeyId;
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
+use crate::rules::Rule;
 use conclave_record::Reason;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -53,6 +54,28 @@ impl LoanRefusal {
             Self::NotLent(_) | Self::Rotation(_) => Reason::KeyOrigin,
             Self::OtherMaterial(_) => Reason::MaterialMismatch,
             Self::Guarded(_) => Reason::LoanGuarded,
+        }
+    }
+}
+
+/// Why a key keeps its name.
+#[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameRefusal {
+    #[error("key {0} is {1}, and keeps its name until its destruction is scheduled")]
+    NotDestroyed(KeyName, KeyState),
+    #[error("the rule `{0}` guards the key by its name: remove this rule first")]
+    Guarded(Box<Rule>),
+    #[error(
+        "target {1} knows a copy of key {0} by this name: remove the target first, or choose another name"
+    )]
+    Copied(KeyName, KeyName),
+}
+
+impl NameRefusal {
+    pub(crate) fn reason(&self) -> Reason {
+        match self {
+            Self::NotDestroyed(..) => Reason::KeyState,
+            Self::Guarded(_) | Self::Copied(..) => Reason::KeyInUse,
         }
     }
 }

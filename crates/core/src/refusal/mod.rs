@@ -12,7 +12,7 @@ mod uses;
 pub use access::{ApprovalRefusal, LoginRefusal};
 pub use clouds::CloudRefusal;
 pub use custody::{HandoverRefusal, Missing};
-pub use keys::{DataKeyRefusal, LoanRefusal};
+pub use keys::{DataKeyRefusal, LoanRefusal, NameRefusal};
 pub use limits::{LimitedThing, SharedThing};
 pub use malformation::Malformation;
 pub use members::MemberRefusal;
@@ -229,6 +229,8 @@ pub enum Refusal {
     DataKey(#[from] DataKeyRefusal),
     #[error(transparent)]
     Cloud(#[from] CloudRefusal),
+    #[error(transparent)]
+    Name(#[from] NameRefusal),
 }
 
 impl Refusal {
@@ -281,6 +283,7 @@ impl Refusal {
             Self::Loan(it) => it.reason(),
             Self::DataKey(it) => it.reason(),
             Self::Cloud(it) => it.reason(),
+            Self::Name(it) => it.reason(),
         }
     }
 }

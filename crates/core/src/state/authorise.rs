@@ -1,6 +1,7 @@
 //! Judges writes by the access rules.
 
 use super::State;
+use crate::access::LoginStep;
 use crate::change::Change;
 use crate::clouds::CloudStep;
 use crate::command::Write;
@@ -88,7 +89,8 @@ impl State {
             return Err(it.act.into());
         }
         let refuse = |why| Forbidden { act: it.act, why };
-        let has_name = matches!(change, Change::Console(step) if !step.is_by_stranger());
+        let has_name = matches!(change, Change::Console(step) if !step.is_by_stranger())
+            || matches!(change, Change::Login(LoginStep::Token(step)) if step.verified().is_none());
         if it.act == Act::LogIn && !has_name {
             // The node has verified a token or a passkey. The step checks the rest.
             return Ok(());

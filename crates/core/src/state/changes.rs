@@ -11,8 +11,8 @@ use crate::keys::{Key, Loan};
 use crate::lifecycle::{KeyState, Transition};
 use crate::names::KeyName;
 use crate::outcome::{WriteResult, Written};
-use crate::refusal::Refusal;
-use crate::rules::{Actor, Authentication, Rule, Scope};
+use crate::refusal::{NameRefusal, Refusal};
+use crate::rules::{Actor, Authentication, Effect, Rule, Scope};
 use conclave_record::AuditOutcome;
 use std::collections::BTreeSet;
 
@@ -30,6 +30,10 @@ impl State {
                 self.keys.add_version(&mut self.shared, &self.custodians, entry, (name, *id), (*version, KeyState::Active), material)?.into(),
             Change::PrepareRotation { name, id, version, material } =>
                 self.keys.add_version(&mut self.shared, &self.custodians, entry, (name, *id), (*version, KeyState::PreActive), material)?.into(),
+            Change::RotateOffSchedule { name, id, version, material } =>
+                self.keys.rotate_off_schedule(&mut self.shared, &self.custodians, entry, (name, *id), *version, material)?.into(),
+            Change::ReleaseName { name } =>
+                self.check_release(name).map_err(Refusal::from).and_then(|()| self.keys.release_name(&mut self.shared, entry, name))?.into(),
             Change::Transition { name, version, transition } =>
                 self.keys.move_by_hand(&mut self.shared, entry, (name, *version), *transition, note)?.into(),
             Change::ScheduleDestruction { name, version, after, unused_for_ms } => {
@@ -104,6 +108,20 @@ impl State {
                 .check_not_needed(name, version, entry.time, unused_for_ms)?;
         }
         Ok(())
+    }
+
+    /// Rules and clouds know a key by its name. Somebody could cancel the destruction, and then have the key without its guards.
+    fn check_release(&self, name: &KeyName) -> Result<(), NameRefusal> {
+        let guards = |it: &&Rule| {
+            it.effect != Effect::Allow && matches!(&it.scope, Scope::Key(key) if key.is_like(name))
+        };
+        if let Some(rule) = self.access.reaching(name.keyring_str()).find(guards) {
+            return Err(NameRefusal::Guarded(Box::new(rule.clone())));
+        }
+        let target = self.clouds.target_of(name);
+        target.map_or(Ok(()), |it| {
+            Err(NameRefusal::Copied(name.clone(), it.clone()))
+        })
     }
 
     /// Refuses an import of material that can expire, for reasons that do not depend on the material. Then a node need not put the

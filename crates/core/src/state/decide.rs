@@ -43,6 +43,27 @@ impl State {
         self.permit(call, (key, alias), direction, version)
     }
 
+    /// Like [`Self::decide_use`], for a use as Vault's transit engine has it (docs/adr/0057).
+    pub fn decide_vault_use(
+        &self,
+        call: &Call<'_>,
+        operation: Operation,
+        direction: Direction,
+        name: &KeyName,
+        version: Option<VersionNumber>,
+    ) -> Result<UsePermit<'_>, Denial> {
+        let (key, alias) = self.find_for(call, operation.act(), name)?;
+        if !operation.takes_in_vault(&key.info) {
+            let (name, algorithm) = (key.info.name.clone(), key.info.algorithm);
+            return Err(Denial::Purpose {
+                name,
+                algorithm,
+                operation,
+            });
+        }
+        self.permit(call, (key, alias), direction, version)
+    }
+
     /// Decides whether the caller may export a version's material. The key must be exportable, and its state must
     /// allow processing.
     pub fn decide_export(

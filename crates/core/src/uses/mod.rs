@@ -13,11 +13,11 @@ pub(crate) use memory::{AppliedBatch, Incarnations};
 pub(crate) use memory::{Batches, BatchesLoader, Recall};
 
 use crate::access::{Export, ExportedTo};
-use crate::algorithm::{Algorithm, Mechanism, Purpose, ReceivingKind};
+use crate::algorithm::{Algorithm, Mechanism, Protection, Purpose, ReceivingKind};
 use crate::codec::{self, Later};
 use crate::context::EncryptionContext;
 use crate::ids::{AuditSequence, KeyId, RequestId, Revision, TimeMs, VersionNumber};
-use crate::keys::DataKeyUse;
+use crate::keys::{DataKeyUse, KeyInfo, level_of_data_key};
 use crate::level::Level;
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::UseRefusal;
@@ -94,6 +94,14 @@ impl Operation {
         let decapsulates = algorithm.mechanism() == Mechanism::Receive(ReceivingKind::MlKem768);
         decapsulates == (self == Self::Decapsulate) && self.purpose() == Some(algorithm.purpose())
     }
+
+    /// In Vault, every key also makes HMACs, and an RSA key both signs and encrypts.
+    pub(crate) fn takes_in_vault(self, key: &KeyInfo) -> bool {
+        let encrypts = key.fields().origin.is_vault() && key.algorithm.signing_rsa().is_some();
+        self.takes(key.algorithm)
+            || (self.purpose() == Some(Purpose::Mac) && key.protection == Protection::Software)
+            || (self.purpose() == Some(Purpose::Encrypt) && encrypts)
+    }
 }
 
 /// The key of a use, at the time of the decision.
@@ -157,10 +165,14 @@ pub struct UseFields {
 
 impl UseRecord {
     pub(crate) fn since(&self) -> Level {
+        let since = self.operation.since();
         match self.data_key.as_deref() {
-            Some(DataKeyUse::Register(new)) if new.later.life.is_some() => Level::SECOND,
+            Some(DataKeyUse::Register(new)) if new.later.life.is_some() => {
+                level_of_data_key(&new.wrapped).max(Level::SECOND)
+            }
             _ if self.later.target.is_some() => Level::SECOND,
-            Some(_) | None => self.operation.since(),
+            Some(DataKeyUse::Register(new)) => level_of_data_key(&new.wrapped).max(since),
+            Some(DataKeyUse::Of { .. }) | None => since,
         }
     }
 

@@ -1,0 +1,232 @@
+//! Tokens: logins whose proof is a secret, for the clients of Vault (docs/adr/0058). The state has only the secret's hash. A token
+//! is worth what its source is worth, at each place in the log.
+
+use super::Access;
+use super::login_step::Verified;
+use super::logins::{Login, Logins};
+use crate::codec::{self, Later};
+use crate::descriptor::{About, Descriptor};
+use crate::entry::Entry;
+use crate::ids::TimeMs;
+use crate::level::Level;
+use crate::limits::{TOKEN_AGE_MAX_MS, TOKEN_GENERATIONS_MAX, TOKEN_TTL_MAX_MS};
+use crate::names::PrincipalName;
+use crate::refusal::{LoginRefusal, Refusal};
+use crate::rules::{Act, Actor, Authentication, Ended, Scope, Standing};
+use crate::shared::Shared;
+use conclave_record::AuditOperation as Op;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TokenStep {
+    Issue {
+        /// The hash of the secret.
+        id: [u8; 32],
+        terms: TokenTerms,
+        /// `None` if the actor's own proof is the source. Otherwise the actor has the new token.
+        verified: Option<Verified>,
+    },
+    /// Makes the actor's token valid for this long from now on.
+    Renew { ttl_ms: u64 },
+    /// Ends the actor's token, and with it all its children.
+    Revoke,
+}
+
+/// What the caller asks for. The limits cut longer times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenTerms {
+    pub ttl_ms: u64,
+    pub age_max_ms: u64,
+    pub is_renewable: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// A credential, a certificate, or the parent token. `None` for a binding.
+    pub source: Option<Authentication>,
+    pub created_at: TimeMs,
+    pub terms: TokenTerms,
+}
+
+/// The fields that a login has since the third level.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LoginFields {
+    /// `None` for the login of a certificate.
+    token: Option<Token>,
+    later: Later<()>,
+}
+
+impl TokenStep {
+    pub(crate) fn verified(&self) -> Option<&Verified> {
+        let Self::Issue { verified, .. } = self else {
+            return None;
+        };
+        verified.as_ref()
+    }
+
+    pub(super) fn describe(&self) -> Descriptor<'static> {
+        let at_most = |ttl_ms: u64| format!("for at most {} ms", ttl_ms.min(TOKEN_TTL_MAX_MS));
+        // A client that lost the answer asks again.
+        let of = |operation| {
+            Descriptor::new(operation, Act::LogIn, About::Scope(Scope::All))
+                .not_remembered()
+                .since(Level::THIRD)
+        };
+        match self {
+            Self::Issue {
+                id,
+                verified,
+                terms,
+            } => {
+                let by = verified.as_ref().map(|it| format!(" by `{}`", it.binding));
+                of(Op::Login).detail(format!(
+                    "token {} {}{}",
+                    hex::encode(id),
+                    at_most(terms.ttl_ms.min(terms.age_max_ms)),
+                    by.unwrap_or_default()
+                ))
+            }
+            Self::Renew { ttl_ms } => of(Op::RenewLogin).detail(at_most(*ttl_ms)),
+            Self::Revoke => of(Op::SignOut),
+        }
+    }
+}
+
+impl Token {
+    fn until(&self, now: TimeMs, ttl_ms: u64) -> TimeMs {
+        now.plus(ttl_ms.min(TOKEN_TTL_MAX_MS))
+            .min(self.created_at.plus(self.terms.age_max_ms))
+    }
+}
+
+impl Logins {
+    /// A token, and when it ends unless somebody renews it.
+    pub fn token(&self, principal: &PrincipalName, id: &[u8; 32]) -> Option<(Token, TimeMs)> {
+        let login = self.by_holder.get(&(*id, principal.clone()))?;
+        Some((login.later.token?, login.until))
+    }
+
+    pub(super) fn standing_of_login<'a>(
+        &self,
+        access: &'a Access,
+        principal: &PrincipalName,
+        key: &[u8; 32],
+        time: TimeMs,
+    ) -> Standing<'a> {
+        let mut key = *key;
+        for _ in 0..TOKEN_GENERATIONS_MAX {
+            let login = self.by_holder.get(&(key, principal.clone()));
+            let Some(login) = login.filter(|it| time < it.until && !access.is_revoked(&key)) else {
+                break;
+            };
+            match login.later.token.and_then(|it| it.source) {
+                None => return Standing::LoggedIn,
+                Some(Authentication::Login(parent)) => key = parent,
+                Some(source) => return self.standing(access, principal, &source, time),
+            }
+        }
+        Standing::Ended(Ended::Login)
+    }
+
+    /// The caller has checked the standing of an actor who is no stranger.
+    pub(super) fn step_token(
+        &mut self,
+        shared: &mut Shared,
+        access: &Access,
+        entry: Entry,
+        actor: &Actor,
+        step: &TokenStep,
+    ) -> Result<(), Refusal> {
+        let Actor::Principal(principal, proof) = actor else {
+            return Err(Refusal::Conflict);
+        };
+        let own = if let Authentication::Login(id) = proof {
+            self.by_holder.get_key_value(&(*id, principal.clone()))
+        } else {
+            None
+        };
+        let own =
+            own.and_then(|(holder, login)| Some((holder.clone(), *login, login.later.token?)));
+        match (step, own) {
+            (
+                TokenStep::Issue {
+                    id,
+                    terms,
+                    verified,
+                },
+                own,
+            ) => {
+                let (binding, source) = match (verified, own) {
+                    (Some(it), _) if self.check_verified(access, actor, it)?.0 == *id => {
+                        (codec::digest(&it.binding), None)
+                    }
+                    (Some(_), _) => return Err(Refusal::Conflict),
+                    (None, Some((_, parent, _))) => (parent.binding, Some(*proof)),
+                    (None, None) => (codec::digest(proof), Some(*proof)),
+                };
+                let token = self.new_token(access, entry, principal, source, *terms)?;
+                let later = Later(LoginFields {
+                    token: Some(token),
+                    later: Later::default(),
+                });
+                let until = token.until(entry.time, terms.ttl_ms);
+                self.log_in(
+                    shared,
+                    entry,
+                    (*id, principal.clone()),
+                    Login {
+                        binding,
+                        until,
+                        later,
+                    },
+                )?;
+            }
+            (TokenStep::Renew { ttl_ms }, Some((holder, login, token)))
+                if token.terms.is_renewable =>
+            {
+                let until = token.until(entry.time, *ttl_ms);
+                self.put(shared, holder, Login { until, ..login });
+            }
+            (TokenStep::Renew { .. }, _) => return Err(LoginRefusal::NotRenewable.into()),
+            (TokenStep::Revoke, Some((holder, ..))) => self.end_login(shared, holder),
+            (TokenStep::Revoke, None) => return Err(Refusal::Conflict),
+        }
+        Ok(())
+    }
+
+    fn new_token(
+        &self,
+        access: &Access,
+        entry: Entry,
+        principal: &PrincipalName,
+        source: Option<Authentication>,
+        terms: TokenTerms,
+    ) -> Result<Token, Refusal> {
+        let mut end = entry.time.plus(terms.age_max_ms.min(TOKEN_AGE_MAX_MS));
+        let mut ancestor = source;
+        // No token may promise to outlast its source.
+        for _ in 0..TOKEN_GENERATIONS_MAX {
+            if let Some(Authentication::Login(id)) = ancestor {
+                let (parent, _) = self.token(principal, &id).ok_or(Refusal::Conflict)?;
+                end = end.min(parent.created_at.plus(parent.terms.age_max_ms));
+                ancestor = parent.source;
+                continue;
+            }
+            if let Some(Authentication::Credential(id)) = ancestor {
+                end = end.min(access.credential(principal, id).ok_or(Refusal::Conflict)?.1);
+            }
+            let age_max_ms = end.0.saturating_sub(entry.time.0);
+            let ttl_ms = terms.ttl_ms.min(TOKEN_TTL_MAX_MS).min(age_max_ms);
+            return Ok(Token {
+                source,
+                created_at: entry.time,
+                terms: TokenTerms {
+                    ttl_ms,
+                    age_max_ms,
+                    ..terms
+                },
+            });
+        }
+        Err(LoginRefusal::Generations.into())
+    }
+}

@@ -1,0 +1,56 @@
+//! Frees the name of a key that is destroyed, or waits for its destruction. The key gets a name that is made from its id, and keeps all
+//! else (docs/adr/0057).
+
+use super::Keys;
+use super::key::KeyView;
+use crate::audit::Replayed;
+use crate::entry::Entry;
+use crate::ids::AuditSequence;
+use crate::lifecycle::KeyState;
+use crate::names::KeyName;
+use crate::refusal::{NameRefusal, Refusal};
+use crate::shared::Shared;
+use conclave_record::{AuditRecord, released_name};
+
+impl Keys {
+    pub(crate) fn release_name(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        name: &KeyName,
+    ) -> Result<KeyView, Refusal> {
+        let info = &self.find(name)?.info;
+        if !matches!(info.state, KeyState::DestroyScheduled | KeyState::Destroyed) {
+            return Err(NameRefusal::NotDestroyed(name.clone(), info.state).into());
+        }
+        let new = KeyName::new(&released_name(name.as_str(), info.id.as_bytes()))
+            .expect("a keyring and an id fit into a name");
+        if let Some(taken) = self.spelling_of(&new) {
+            return Err(Refusal::KeyExists(taken.clone()));
+        }
+        let mut key = self.by_name.remove(name).expect("it was just found");
+        self.schedule.remove(&key);
+        self.spellings.remove(name);
+        key.info.name = new.clone();
+        self.names.insert(key.info.id, new.clone());
+        self.by_name.insert(new.clone(), key);
+        self.update(shared, entry, &new, |_, _| {});
+        self.view_of(&new)
+    }
+
+    pub(super) fn release_name_again(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        record: &AuditRecord,
+    ) -> Replayed {
+        let Some((id, name)) = self
+            .key_in(record)
+            .map(|it| (it.info.id, it.info.name.clone()))
+        else {
+            return Replayed::Needless;
+        };
+        shared.rows.save_history(id, AuditSequence(record.sequence));
+        Replayed::done_if(self.release_name(shared, entry, &name).is_ok())
+    }
+}
