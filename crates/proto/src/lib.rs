@@ -14,6 +14,7 @@ mod presented;
 #[cfg(test)]
 mod tests;
 pub mod text;
+pub mod vault;
 
 pub use presented::Presented;
 use zeroize::Zeroize;

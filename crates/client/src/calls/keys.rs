@@ -72,6 +72,8 @@ unary! { KeyServiceClient<_>:
     import_key = import_key(ImportKeyRequest) -> Key;
     /// Removes the material of a lent key, without a waiting period.
     remove_key_material = remove_key_material(RemoveKeyMaterialRequest) -> Key;
+    /// Frees the name of a key that is destroyed, or waits for its destruction.
+    release_key_name = release_key_name(ReleaseKeyNameRequest) -> Key;
     /// Gives a key another rotation period, or none.
     set_key_rotation = set_key_rotation(SetKeyRotationRequest) -> Key;
 }
