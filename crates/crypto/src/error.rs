@@ -22,7 +22,7 @@ pub enum CryptoError {
     )]
     DoesNotOpen,
     #[error(
-        "the ciphertext was not made by Conclave under this version, and the version was not imported from Vault: see \
+        "the ciphertext was not made by Conclave under this version, and the key is not from Vault: see \
          `conclave key import-vault`"
     )]
     NotFromVault,

@@ -5,8 +5,8 @@
 //! bytes themselves: for Shamir's polynomial ([`share::split`]), age's file keys ([`age_file`]), the primes of RSA
 //! keys, the nonces and salts of signatures ([`sign`]), the seeds of [`oaep`], and encapsulation ([`kem`]).
 //!
-//! All cryptography comes from `ring`, `aws-lc-rs` (for what `ring` lacks), `curve25519-dalek`, `ml-kem`, `age` and
-//! `shamirsecretsharing`. This crate implements no cipher or hash itself. `docs/internals/format/` specifies the formats, with
+//! All cryptography comes from `ring`, `aws-lc-rs` (for what `ring` lacks), `curve25519-dalek`, `ml-kem`, `age`, `chacha20poly1305`,
+//! `rsa` and `shamirsecretsharing`. This crate implements no cipher or hash itself. `docs/internals/format/` specifies the formats, with
 //! test vectors.
 
 #![warn(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
@@ -60,7 +60,7 @@ pub use message::{Header, OVERHEAD_BYTES, Suite};
 pub use public_key::{PublicKey, PublicKind};
 pub use secret::{
     AuditSigningSeed, DataKey, IntegrityKey, KeyMaterial, MessagePrk, PrivateMaterial, RootKey,
-    Secret, SecretBytes, SoftwareKek,
+    Secret, SecretBytes, SoftwareKek, Symmetric,
 };
 pub use share::{Share, ShareSet};
 pub use share_file::ShareFile;

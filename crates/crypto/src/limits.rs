@@ -4,6 +4,9 @@
 pub const SIGNED_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// An RSA-4096 key in PKCS#8 has about 2,400 bytes.
 pub const PRIVATE_MATERIAL_BYTES_MAX: usize = 4_000;
+/// For an imported HMAC key, as in Vault.
+pub const HMAC_KEY_BYTES: std::ops::RangeInclusive<usize> = 32..=512;
+
 /// For one message. For larger input, use [`crate::stream`].
 pub const PLAINTEXT_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const AAD_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -3,13 +3,13 @@
 
 use crate::error::{CryptoError, check_size};
 use crate::limits::PLAINTEXT_BYTES_MAX;
-use crate::secret::KeyMaterial;
+use crate::secret::Symmetric;
 use conclave_core::algorithm::Hash;
 use ring::hmac;
 
 pub fn generate(
     hash: Hash,
-    material: &KeyMaterial,
+    material: &impl Symmetric,
     message: &[u8],
 ) -> Result<Vec<u8>, CryptoError> {
     check_size("message", message.len(), PLAINTEXT_BYTES_MAX)?;
@@ -19,7 +19,7 @@ pub fn generate(
 /// Compares in constant time, and refuses a shortened code.
 pub fn verify(
     hash: Hash,
-    material: &KeyMaterial,
+    material: &impl Symmetric,
     message: &[u8],
     mac: &[u8],
 ) -> Result<(), CryptoError> {
@@ -36,18 +36,19 @@ pub fn compare(made: &[u8], given: &[u8]) -> Result<(), CryptoError> {
     }
 }
 
-fn key(hash: Hash, material: &KeyMaterial) -> hmac::Key {
+fn key(hash: Hash, material: &impl Symmetric) -> hmac::Key {
     let algorithm = match hash {
         Hash::Sha256 => hmac::HMAC_SHA256,
         Hash::Sha384 => hmac::HMAC_SHA384,
         Hash::Sha512 => hmac::HMAC_SHA512,
     };
-    hmac::Key::new(algorithm, material.expose())
+    hmac::Key::new(algorithm, material.bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::KeyMaterial;
 
     /// Made with Python's `hmac`. The key is 32 bytes of 0x0b. (The keys in RFC 4231 have other lengths.)
     const VECTORS: [(Hash, &str); 3] = [

@@ -8,7 +8,7 @@ use crate::encoding::put_field;
 use crate::error::{CryptoError, check_size};
 use crate::hkdf;
 use crate::limits::{AAD_BYTES_MAX, PLAINTEXT_BYTES_MAX};
-use crate::secret::{KeyMaterial, MessagePrk, Secret, SecretBytes};
+use crate::secret::{MessagePrk, Secret, SecretBytes, Symmetric};
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
 use ring::aead;
 use subtle::ConstantTimeEq;
@@ -49,7 +49,7 @@ impl Suite {
     }
 
     /// Both ciphers have keys of 32 bytes, nonces of 12 and tags of 16.
-    pub(crate) fn cipher(self) -> &'static aead::Algorithm {
+    fn cipher(self) -> &'static aead::Algorithm {
         match self {
             Self::Aes256GcmHkdf | Self::Aes256GcmHsm => &aead::AES_256_GCM,
             Self::ChaCha20Poly1305Hkdf => &aead::CHACHA20_POLY1305,
@@ -122,8 +122,8 @@ impl Header {
 }
 
 /// Makes the pseudorandom key of a message for suites 1 and 3.
-pub fn prk_software(material: &KeyMaterial, salt: &[u8; 32]) -> MessagePrk {
-    MessagePrk::from_fn(|out| hkdf::extract(salt, material.expose(), out))
+pub fn prk_software(material: &impl Symmetric, salt: &[u8; 32]) -> MessagePrk {
+    MessagePrk::from_fn(|out| hkdf::extract(salt, material.bytes(), out))
 }
 
 /// For suite 2: the HSM computes HMAC-SHA-256 of this input, under the version's key.

@@ -85,6 +85,16 @@ impl DecryptingKey {
         ciphertext: &[u8],
         label: &[u8],
     ) -> Result<SecretBytes, CryptoError> {
+        self.decrypt_with(self.hash, ciphertext, label)
+    }
+
+    /// Like [`Self::decrypt_labelled`], with another hash than the key's own.
+    pub fn decrypt_with(
+        &self,
+        hash: OaepHash,
+        ciphertext: &[u8],
+        label: &[u8],
+    ) -> Result<SecretBytes, CryptoError> {
         let expected = self.size.bytes();
         if ciphertext.len() != expected {
             return Err(CryptoError::CiphertextLength {
@@ -97,7 +107,7 @@ impl DecryptingKey {
         let buffer = plaintext.expose_mut();
         let opened = self
             .key
-            .decrypt(algorithm(self.hash), ciphertext, buffer, Some(label));
+            .decrypt(algorithm(hash), ciphertext, buffer, Some(label));
         let len = opened.map_err(|_| CryptoError::DoesNotOpen)?.len();
         plaintext.truncate(len);
         Ok(plaintext)

@@ -1,7 +1,8 @@
 //! The kinds of public keys, with the bytes before and after the key in a `SubjectPublicKeyInfo`.
 
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, EcdsaVerificationAlgorithm,
+    ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ECDSA_P521_SHA512_ASN1,
+    EcdsaVerificationAlgorithm,
 };
 use conclave_core::algorithm::{AgreementKind, Algorithm, RsaSize};
 
@@ -12,6 +13,7 @@ pub enum PublicKind {
     X25519,
     P256,
     P384,
+    P521,
     /// The public exponent is 65537.
     Rsa(RsaSize),
     MlDsa65,
@@ -28,11 +30,12 @@ impl From<AgreementKind> for PublicKind {
 }
 
 impl PublicKind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Ed25519,
         Self::X25519,
         Self::P256,
         Self::P384,
+        Self::P521,
         Self::Rsa(RsaSize::Bits2048),
         Self::Rsa(RsaSize::Bits3072),
         Self::Rsa(RsaSize::Bits4096),
@@ -55,6 +58,7 @@ impl PublicKind {
             Self::X25519 => "X25519",
             Self::P256 => "P-256",
             Self::P384 => "P-384",
+            Self::P521 => "P-521",
             Self::Rsa(size) => size.name(),
             Self::MlDsa65 => "ML-DSA-65",
             Self::MlKem768 => "ML-KEM-768",
@@ -79,6 +83,8 @@ const P256: &[u8] = b"\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x
     \xce\x3d\x03\x01\x07\x03\x42\x00";
 const P384: &[u8] = b"\x30\x76\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\
     \x00\x22\x03\x62\x00";
+const P521: &[u8] = b"\x30\x81\x9b\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\
+    \x00\x23\x03\x81\x86\x00";
 const RSA_2048: &[u8] = b"\x30\x82\x01\x22\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\
     \x05\x00\x03\x82\x01\x0f\x00\x30\x82\x01\x0a\x02\x82\x01\x01\x00";
 const RSA_3072: &[u8] = b"\x30\x82\x01\xa2\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\
@@ -117,6 +123,7 @@ impl Layout {
             PublicKind::X25519 => (X25519, 32, Form::MontgomeryPoint),
             PublicKind::P256 => (P256, 65, Form::NistPoint(&ECDSA_P256_SHA256_ASN1)),
             PublicKind::P384 => (P384, 97, Form::NistPoint(&ECDSA_P384_SHA384_ASN1)),
+            PublicKind::P521 => (P521, 133, Form::NistPoint(&ECDSA_P521_SHA512_ASN1)),
             PublicKind::Rsa(RsaSize::Bits2048) => (RSA_2048, 256, Form::Modulus),
             PublicKind::Rsa(RsaSize::Bits3072) => (RSA_3072, 384, Form::Modulus),
             PublicKind::Rsa(RsaSize::Bits4096) => (RSA_4096, 512, Form::Modulus),

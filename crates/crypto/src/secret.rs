@@ -100,6 +100,23 @@ impl PrivateMaterial {
     }
 }
 
+/// The material of a symmetric key, of any length.
+pub trait Symmetric {
+    fn bytes(&self) -> &[u8];
+}
+
+impl Symmetric for PrivateMaterial {
+    fn bytes(&self) -> &[u8] {
+        self.expose()
+    }
+}
+
+impl Symmetric for KeyMaterial {
+    fn bytes(&self) -> &[u8] {
+        self.expose()
+    }
+}
+
 macro_rules! secret {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

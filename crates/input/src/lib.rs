@@ -15,6 +15,7 @@ mod keys;
 mod kind;
 mod lines;
 mod material;
+mod numbers;
 mod object;
 mod openssh;
 mod passphrase;

@@ -6,7 +6,8 @@ use crate::public_key::PublicKind;
 use aws_lc_rs::agreement;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1,
-    ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaSigningAlgorithm, EcdsaVerificationAlgorithm,
+    ECDSA_P384_SHA384_ASN1_SIGNING, ECDSA_P521_SHA512_ASN1, ECDSA_P521_SHA512_ASN1_SIGNING,
+    EcdsaSigningAlgorithm, EcdsaVerificationAlgorithm,
 };
 use conclave_core::algorithm::RsaSize;
 
@@ -42,12 +43,21 @@ static P384: Curve = Curve {
     agreement: &agreement::ECDH_P384,
 };
 
+static P521: Curve = Curve {
+    hash: Hash::Sha512,
+    order_bytes: 66,
+    signing: &ECDSA_P521_SHA512_ASN1_SIGNING,
+    verification: &ECDSA_P521_SHA512_ASN1,
+    agreement: &agreement::ECDH_P521,
+};
+
 fn row(kind: SigningKind) -> (Family, PublicKind) {
     let rsa = |size| (Family::Rsa(size), PublicKind::Rsa(size));
     match kind {
         SigningKind::Ed25519 => (Family::Ed25519, PublicKind::Ed25519),
         SigningKind::EcdsaP256 => (Family::Ecdsa(&P256), PublicKind::P256),
         SigningKind::EcdsaP384 => (Family::Ecdsa(&P384), PublicKind::P384),
+        SigningKind::EcdsaP521 => (Family::Ecdsa(&P521), PublicKind::P521),
         SigningKind::Rsa2048 => rsa(RsaSize::Bits2048),
         SigningKind::Rsa3072 => rsa(RsaSize::Bits3072),
         SigningKind::Rsa4096 => rsa(RsaSize::Bits4096),

@@ -5,13 +5,13 @@ use super::{SigningKey, SigningKind};
 use crate::error::CryptoError;
 
 use crate::rsa;
-use crate::secret::PrivateMaterial;
+use crate::secret::{PrivateMaterial, SecretBytes};
 
 /// `seed` must be fresh random bytes, as many as [`SigningKind::seed_bytes`] says. The same seed makes the same key. The
 /// caller must wipe `seed`.
 ///
 /// Returns [`CryptoError::DrawAgain`] if the bytes are not a valid scalar of the curve. This happens once in 2^32 draws
-/// for P-256, and practically never for P-384.
+/// for P-256, and practically never for the other curves.
 pub fn generate(kind: SigningKind, seed: &[u8]) -> Result<PrivateMaterial, CryptoError> {
     let (name, actual) = (kind.name(), seed.len());
     let expected = kind
@@ -25,7 +25,12 @@ pub fn generate(kind: SigningKind, seed: &[u8]) -> Result<PrivateMaterial, Crypt
             actual,
         });
     }
-    let material = PrivateMaterial::from_slice(seed)?;
+    let mut scalar = SecretBytes::from_vec(seed.to_vec());
+    // 66 bytes have seven bits more than the order.
+    if let (SigningKind::EcdsaP521, Some(first)) = (kind, scalar.expose_mut().first_mut()) {
+        *first &= 1;
+    }
+    let material = PrivateMaterial::new(scalar)?;
     match SigningKey::new(kind, &material) {
         Ok(_) => Ok(material),
         Err(CryptoError::PrivateKey { .. }) => Err(CryptoError::DrawAgain),

@@ -10,6 +10,9 @@ use aws_lc_rs::signature::{
     RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384,
     RSA_PSS_2048_8192_SHA512, VerificationAlgorithm,
 };
+use rsa::sha2::digest::{Digest, FixedOutputReset};
+use rsa::sha2::{Sha256, Sha384, Sha512};
+use rsa::{BoxedUint, Pss};
 use std::borrow::Cow;
 
 /// Load a key once, then use it in many threads.
@@ -29,6 +32,7 @@ enum Key {
 struct RsaKeys {
     pkcs1: ByHash,
     pss: ByHash,
+    modulus: Vec<u8>,
 }
 
 struct ByHash {
@@ -89,6 +93,28 @@ impl VerifyingKey {
         verified.map_err(|_| CryptoError::WrongSignature)
     }
 
+    /// Like [`Self::verify`], but PSS may have a salt of any length. Go and OpenSSL sign with the longest salt by default.
+    pub fn verify_any_salt(
+        &self,
+        scheme: Scheme,
+        input: Input<'_>,
+        signature: &[u8],
+    ) -> Result<(), CryptoError> {
+        let strict = self.verify(scheme, input, signature);
+        let (Err(CryptoError::WrongSignature), Key::Rsa(keys), Scheme::RsaPss(hash)) =
+            (&strict, &self.key, scheme)
+        else {
+            return strict;
+        };
+        let digest = input.digest(hash)?;
+        let verify = match hash {
+            Hash::Sha256 => verify_pss::<Sha256>,
+            Hash::Sha384 => verify_pss::<Sha384>,
+            Hash::Sha512 => verify_pss::<Sha512>,
+        };
+        verify(&keys.modulus, digest.as_ref(), signature).map_err(|_| CryptoError::WrongSignature)
+    }
+
     fn der<'a>(&self, form: EcdsaForm, signature: &'a [u8]) -> Result<Cow<'a, [u8]>, CryptoError> {
         match form {
             EcdsaForm::Der => Ok(Cow::Borrowed(signature)),
@@ -102,6 +128,7 @@ impl VerifyingKey {
 impl RsaKeys {
     fn new(public: &PublicKey) -> Result<Self, CryptoError> {
         Ok(Self {
+            modulus: public.raw().to_vec(),
             pkcs1: ByHash {
                 sha256: parse(public, &RSA_PKCS1_2048_8192_SHA256)?,
                 sha384: parse(public, &RSA_PKCS1_2048_8192_SHA384)?,
@@ -124,6 +151,23 @@ impl ByHash {
             Hash::Sha512 => &self.sha512,
         }
     }
+}
+
+/// `aws-lc-rs` knows only the salt that is as long as the hash.
+fn verify_pss<D: Digest + FixedOutputReset>(
+    modulus: &[u8],
+    digest: &[u8],
+    signature: &[u8],
+) -> rsa::Result<()> {
+    let key = rsa::PublicKey::new(BoxedUint::from_be_slice_vartime(modulus), 65_537_u32.into())?;
+    key.verify(
+        Pss {
+            salt_len: None,
+            ..Pss::<D>::new()
+        },
+        digest,
+        signature,
+    )
 }
 
 fn parse(

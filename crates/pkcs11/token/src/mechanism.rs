@@ -149,7 +149,8 @@ impl Kind {
             Algorithm::RsaOaep2048Sha1  => Self::Oaep { bytes: 256, is_sha_1: true },
             Algorithm::RsaOaep3072Sha1  => Self::Oaep { bytes: 384, is_sha_1: true },
             Algorithm::RsaOaep4096Sha1  => Self::Oaep { bytes: 512, is_sha_1: true },
-            Algorithm::MlDsa65 | Algorithm::MlKem768 | Algorithm::X25519 | Algorithm::EcdhP256 | Algorithm::Unspecified => return None,
+            Algorithm::MlDsa65 | Algorithm::MlKem768 | Algorithm::X25519 | Algorithm::EcdhP256 | Algorithm::Unspecified
+            | Algorithm::EcdsaP521 | Algorithm::Aes128Gcm | Algorithm::Xchacha20Poly1305 => return None,
         })
     }
 

@@ -132,6 +132,7 @@ impl Operation {
                 input,
                 scheme,
                 signature,
+                any_salt_length: false,
             };
             cluster.call(async move |client: Client| client.verify(request).await.map(drop))
         } else {
