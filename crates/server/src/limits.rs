@@ -42,7 +42,14 @@ pub const BATCH_ITEMS_MAX: usize = 1_024;
 /// For one call.
 pub const RANDOM_BYTES_MAX: u32 = 1_024;
 pub const DATA_KEY_BYTES: std::ops::RangeInclusive<u32> = 1..=1024;
-pub const OWN_DATA_KEY_BYTES_MAX: usize = 4_096;
+pub const OWN_DATA_KEY_BYTES_MAX: usize = 33 * 1024;
+/// The same before level 3.
+pub const SHORT_DATA_KEY_BYTES_MAX: usize = 4_096;
+/// Encryptions with random nonces under one key, in Vault's format (NIST SP 800-38D, section 8.3).
+pub const RANDOM_NONCES_MAX: u64 = 1 << 32;
+/// A node issues or renews one token of a principal in this time, after a burst of [`TOKEN_BURST`].
+pub const TOKEN_INTERVAL: Duration = Duration::from_millis(100);
+pub const TOKEN_BURST: u32 = 300;
 /// For a wrapped key in an import: 512 bytes from RSA, and with KWP a little more than the key.
 pub const IMPORTED_BYTES_MAX: usize = 8 * 1024;
 pub const IMPORT_LIFE_DEFAULT: Duration = Duration::from_secs(86_400);

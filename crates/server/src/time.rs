@@ -9,3 +9,7 @@ pub(crate) fn timestamp(time: TimeMs) -> Timestamp {
     let nanos = i32::try_from(time.0 % 1_000 * 1_000_000).unwrap_or(0);
     Timestamp { seconds, nanos }
 }
+
+pub(crate) fn system_time(time: TimeMs) -> std::time::SystemTime {
+    std::time::UNIX_EPOCH + std::time::Duration::from_millis(time.0)
+}

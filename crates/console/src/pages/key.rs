@@ -78,10 +78,11 @@ impl Call<'_> {
             version: 0,
         };
         let changed = match self.fields.get("act") {
-            "rotate" => ask!(
-                self.keys
-                    .rotate_key(v1::RotateKeyRequest { request_id, name })
-            ),
+            "rotate" => ask!(self.keys.rotate_key(v1::RotateKeyRequest {
+                request_id,
+                name,
+                keep_schedule: false
+            })),
             "suspend" => ask!(self.keys.suspend_key(step)),
             "activate" => ask!(self.keys.activate_key(step)),
             "resume" => ask!(self.keys.resume_key(step)),

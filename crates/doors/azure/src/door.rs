@@ -171,6 +171,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
             plaintext: take(&mut *asked.value_for(&wrapper)?),
             key: wrapper.key.name,
             version: 0,
+            oaep_hash: 0,
         };
         let answer = self
             .crypto
@@ -200,6 +201,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
                 version: version.number,
                 ciphertext: ciphertext.to_vec(),
                 label: Vec::new(),
+                oaep_hash: 0,
             };
             match self
                 .crypto

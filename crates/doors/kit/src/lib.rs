@@ -2,6 +2,7 @@
 //! caller's proof, and limits the caller. Code that several doors need is here too.
 
 pub mod json;
+pub mod tokens;
 pub mod uuid;
 
 use conclave_proto::{Presented, Reason};
@@ -35,7 +36,7 @@ pub trait WebDoor: Send + Sync + 'static {
 pub enum Proof {
     /// The request asks for something that strangers may know. The node does not read its body.
     Needless,
-    /// A whole credential.
+    /// A whole credential, or a token from a login.
     Token(Zeroizing<String>),
     /// The signature covers the body, so the node gives the body to this function.
     Signed(SignatureOf),
@@ -68,7 +69,7 @@ pub struct Visit {
     pub body: Zeroizing<Vec<u8>>,
     /// For each call that the door makes for this request.
     pub caller: Presented,
-    /// `None` unless the proof was a credential.
+    /// `None` unless the proof was a credential or a token.
     pub holder: Option<Holder>,
     /// Random. It is the request id if the foreign protocol has none.
     pub request_id: [u8; 16],
@@ -76,15 +77,17 @@ pub struct Visit {
     pub node: NodeState,
 }
 
-/// Whose credential the caller has proved. Each call decides again whether the credential still counts.
+/// Whose credential or token the caller has proved. Each call decides again whether it still counts.
 #[derive(Clone, Debug)]
 pub struct Holder {
     pub principal: String,
-    /// The id in the credential's rule.
+    /// The id in the credential's rule, or the hash of the token.
     pub credential_id: String,
     /// The keyring of the credential's scope. `None` for the scope `*`.
     pub keyring: Option<String>,
     pub expires_at: SystemTime,
+    /// `None` for a credential.
+    pub token: Option<tokens::Life>,
 }
 
 /// What anybody may know about the node.

@@ -17,7 +17,7 @@ const UNKNOWN: ServiceError = ServiceError::NoProof(
 
 impl NodeContext {
     /// The caller has proved in the handshake that it has the key of its certificate.
-    pub(super) async fn party_by_certificate(
+    pub(crate) async fn party_by_certificate(
         &self,
         remote: &Remote,
     ) -> Result<Party, ServiceError> {

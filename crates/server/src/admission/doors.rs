@@ -11,10 +11,11 @@ use crate::limits::{
     DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR, SHORT_BODY_BYTES, SHORT_BODY_TIME,
     SMALL_ANSWER_BYTES_MAX, SMALL_REQUEST_BYTES_MAX, UNPROVED_BYTES_MAX,
 };
-use crate::login::read_secret;
+use crate::login::{holder_of_token, read_secret, read_token};
+use crate::time::system_time;
 use bytes::Bytes;
 use conclave_core::rules::Scope;
-use conclave_core::{Authentication, CredentialId, Ended, PrincipalName, TimeMs};
+use conclave_core::{Authentication, CredentialId, Ended, PrincipalName};
 use conclave_crypto::credential::long_access_key;
 use conclave_door_kit::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
 use conclave_env::Remote;
@@ -22,7 +23,7 @@ use conclave_proto::Presented;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::Full;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -101,8 +102,18 @@ impl Passage<'_> {
                 return Ok(send(self.door.answer(visit).await, [None, None]));
             }
             Ok(Proof::Token(token)) => {
-                let proved = self.context.unsealed()?.verify_credential(&token);
-                let party = self.party(proved.ok_or(ServiceError::NoCredential)?);
+                let unsealed = self.context.unsealed()?;
+                let party = match read_token(&token) {
+                    Some((name, id)) => {
+                        Party::new(name, Authentication::Login(id), self.remote.address.clone())
+                    }
+                    None => self.party(
+                        unsealed
+                            .verify_credential(&token)
+                            .ok_or(ServiceError::NoCredential)?,
+                    ),
+                };
+                drop(unsealed);
                 self.admit_known(party, body, bytes_max).await?
             }
             Ok(Proof::Certificate) => {
@@ -225,9 +236,13 @@ impl Passage<'_> {
         self.context.recognise(&party).await?;
         let holder = match party.authentication() {
             Authentication::Credential(id) => Some(self.holder(party.principal(), id)?),
-            Authentication::Certificate(_)
-            | Authentication::Login(_)
-            | Authentication::Console(_) => None,
+            Authentication::Login(id) => Some(
+                self.context
+                    .replica
+                    .get()?
+                    .with_state(|state| holder_of_token(state, party.principal(), id))?,
+            ),
+            Authentication::Certificate(_) | Authentication::Console(_) => None,
         };
         self.context.note_bearer(&party);
         Ok(Admitted {
@@ -246,6 +261,7 @@ impl Passage<'_> {
                 credential_id: id.to_string(),
                 keyring: (*scope != Scope::All).then(|| scope.keyring().to_owned()),
                 expires_at: system_time(until),
+                token: None,
             })
         })
     }
@@ -285,8 +301,4 @@ fn send(answer: Answer, shares: [Option<Portion>; 2]) -> Response<Body> {
             _shares: shares,
         })))
     })
-}
-
-fn system_time(time: TimeMs) -> SystemTime {
-    SystemTime::UNIX_EPOCH + Duration::from_millis(time.0)
 }

@@ -157,6 +157,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::AliasKeyring { .. } => Code::InvalidArgument,
         Refusal::Members(_)
         | Refusal::Handover(_)
+        | Refusal::Name(_)
         | Refusal::WrongState { .. }
         | Refusal::NotRotatable { .. }
         | Refusal::RecentlyUsed { .. }
@@ -173,7 +174,9 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::LastAdmin
         | Refusal::RulesChanged
         | Refusal::Approval(_)
-        | Refusal::Login(LoginRefusal::NoCertificate)
+        | Refusal::Login(
+            LoginRefusal::NoCertificate | LoginRefusal::NotRenewable | LoginRefusal::Generations,
+        )
         | Refusal::Loan(_)
         | Refusal::Cloud(_)
         | Refusal::DataKey(_)

@@ -73,6 +73,8 @@ pub enum LoginProblem {
     Several(PrincipalName, PrincipalName),
     #[error("a rule denies {0} every act: ask an administrator")]
     ShutOut(PrincipalName),
+    #[error("the role is the name of a principal, and the caller is {0}: give this name")]
+    Role(PrincipalName),
 }
 
 impl LoginProblem {
@@ -85,7 +87,7 @@ impl LoginProblem {
     }
 
     pub(super) fn row(&self) -> (Code, Reason) {
-        if matches!(self, Self::Unbound(_) | Self::Several(..)) {
+        if matches!(self, Self::Unbound(_) | Self::Several(..) | Self::Role(_)) {
             (Code::PermissionDenied, Reason::BindingNotFound)
         } else if matches!(self, Self::ShutOut(_)) {
             (Code::PermissionDenied, Reason::PermissionDenied)

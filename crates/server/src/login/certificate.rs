@@ -38,7 +38,7 @@ impl Applicant {
     }
 
     /// The SHA-256 of the key, as the certificate will have it.
-    pub(super) fn key(&self) -> [u8; 32] {
+    pub(crate) fn key(&self) -> [u8; 32] {
         sha256(&self.subject_public_key_info())
     }
 

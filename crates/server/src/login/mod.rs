@@ -4,13 +4,15 @@ mod certificate;
 mod keys;
 mod passkey;
 mod token;
+mod vault;
 
 use crate::callers::{Asker, parallel};
 use crate::context::NodeContext;
 use crate::error::{LoginProblem, ServiceError};
 use crate::limits::LOGIN_TRIES_MAX;
+use crate::material::Unsealed;
 pub(crate) use certificate::Applicant;
-use conclave_core::access::{KeySet, LoginStep};
+use conclave_core::access::{KeySet, LoginStep, Verified};
 use conclave_core::rules::trust_domain;
 use conclave_core::{
     Actor, Authentication, Change, Ended, PrincipalName, Refusal, Rule, State, TimeMs,
@@ -19,7 +21,9 @@ use conclave_tls::{spiffe_id, verify_chain};
 pub(crate) use keys::Keys;
 pub(crate) use passkey::{Passkeys, read_secret};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use token::Claims;
+pub(crate) use vault::{TokenApi, holder_of_token, read_token};
 
 /// What a stranger shows.
 #[derive(Clone, Copy)]
@@ -31,7 +35,8 @@ pub(crate) enum Proof<'a> {
 
 pub(crate) struct Login<'a> {
     pub(crate) proof: Proof<'a>,
-    pub(crate) applicant: Applicant,
+    /// Names the new login.
+    pub(crate) key: [u8; 32],
     /// Chooses among several bindings.
     pub(crate) principal: Option<PrincipalName>,
     pub(crate) source: &'a str,
@@ -48,10 +53,36 @@ struct Issuer {
 
 impl NodeContext {
     /// Returns the principal, and its certificate in DER. The log has the login by then.
-    pub(crate) async fn log_in(
+    pub(crate) async fn certify(
         &self,
         login: &Login<'_>,
+        applicant: &Applicant,
     ) -> Result<(PrincipalName, Vec<u8>), ServiceError> {
+        let step = |_: &_,
+                    Verified {
+                        binding,
+                        audience,
+                        keys,
+                    },
+                    unsealed: &Unsealed| {
+            Ok(LoginStep::LogIn {
+                binding,
+                audience,
+                keys,
+                authority: unsealed.login_authority(),
+            })
+        };
+        let (principal, unsealed, now) = self.log_in(login, step).await?;
+        let certificate = applicant.certify(&unsealed, (self.config.cluster, &principal), now)?;
+        Ok((principal, certificate))
+    }
+
+    /// Verifies the proof, and commits the step. Also returns the time of the verification.
+    async fn log_in(
+        &self,
+        login: &Login<'_>,
+        step: impl Fn(&PrincipalName, Verified, &Unsealed) -> Result<LoginStep, ServiceError>,
+    ) -> Result<(PrincipalName, Arc<Unsealed>, TimeMs), ServiceError> {
         let (url, deadline) = (login.proof.issuer()?, login.asker.deadline);
         for _ in 0..LOGIN_TRIES_MAX {
             let unsealed = self.unsealed()?;
@@ -62,29 +93,25 @@ impl NodeContext {
             let now = replica.time().unwrap_or_else(|| self.env.clock.now());
             let verify = || login.proof.verify(&issuer, now);
             let (claims, audience) = parallel::long(&login.asker, verify).await??;
-            let key = login.applicant.key();
+            let key = login.key;
             let (principal, binding) = replica.with_state(|state| {
                 if state.access().is_revoked(&key) {
                     return Err(ServiceError::Ended(Ended::Certificate));
                 }
                 Ok(choose(state, &url, &claims, login.principal.as_ref())?)
             })?;
-            let change = Change::Login(LoginStep::LogIn {
+            let verified = Verified {
                 binding: binding.into(),
                 audience,
                 keys: issuer.keys.revision,
-                authority: unsealed.login_authority(),
-            });
+            };
+            let change = Change::Login(step(&principal, verified, &unsealed)?);
             let who = Actor::Principal(principal.clone(), Authentication::Login(key));
             match self.write_as(who, login.source, change, deadline).await {
                 Err(ServiceError::Refused(Refusal::Conflict)) => continue,
                 written => written?,
             };
-            let certificate =
-                login
-                    .applicant
-                    .certify(&unsealed, (self.config.cluster, &principal), now)?;
-            return Ok((principal, certificate));
+            return Ok((principal, unsealed, now));
         }
         Err(ServiceError::Contended)
     }

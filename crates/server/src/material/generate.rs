@@ -6,13 +6,22 @@ use crate::callers::parallel::turn_at_primes;
 use crate::callers::{Asker, Turn};
 use crate::error::ServiceError;
 use crate::limits::HSM_PLACES_LONG;
-use conclave_core::{Algorithm, Later, Material, Protection};
-use conclave_crypto::KeyMaterial;
+use conclave_core::algorithm::Mechanism;
+use conclave_core::{Algorithm, Later, Level, Material, Protection};
+use conclave_crypto::Secret;
 use conclave_env::Env;
 
 /// Whether new keys take seconds, and are made one at a time.
 pub(crate) fn is_made_of_primes(algorithm: Algorithm) -> bool {
     PairKind::of(algorithm).is_some_and(PairKind::is_of_primes)
+}
+
+fn symmetric_bytes(place: VersionPlace) -> usize {
+    match (place.algorithm.mechanism(), place.level >= Level::THIRD) {
+        (Mechanism::Aes128Gcm, _) => 16,
+        (Mechanism::Mac(hash), true) => hash.bytes(),
+        _ => 32,
+    }
 }
 
 impl Unsealed {
@@ -48,8 +57,12 @@ impl Unsealed {
                 self.wrap(entropy, &binding, private.expose())?
             }
             (Protection::Software, None) => {
-                let material = KeyMaterial::new(random(env, b"conclave/1/key-material").await?);
-                self.wrap(entropy, &binding, material.expose())?
+                let material: Secret<64> = random(env, b"conclave/1/key-material").await?;
+                self.wrap(
+                    entropy,
+                    &binding,
+                    &material.expose()[..symmetric_bytes(place)],
+                )?
             }
             (Protection::Hsm, _) => {
                 let kind = self.offered(algorithm)?;

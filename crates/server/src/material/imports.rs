@@ -8,12 +8,13 @@ use crate::callers::parallel::{self, turn_at_primes};
 use crate::error::ServiceError;
 use conclave_core::algorithm::{ReceivingKind, SigningKind};
 use conclave_core::{
-    ImportJob, ImportJobId, ImportMethod, KeyId, Later, Material, Protection, VersionNumber,
-    Wrapped, sha256,
+    ImportJob, ImportJobId, ImportMethod, KeyId, Later, Level, Material, Protection, Purpose,
+    VersionNumber, Wrapped, sha256,
 };
-use conclave_crypto::import::takes;
+use conclave_crypto::import::{fits, takes};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey};
+use conclave_crypto::vault::Stored;
 use conclave_crypto::{Binding, CryptoError, KeyMaterial, PrivateMaterial, Secret, rsa_aes, wrap};
 use conclave_env::Env;
 
@@ -123,21 +124,28 @@ impl Unsealed {
             takes: takes(algorithm, Protection::Software),
         };
         let binding = self.new_binding(place);
-        let pair = if let Some(kind) = signing_kind(algorithm) {
-            Some(signing_pair(kind, key))
+        let whole = PrivateMaterial::from_slice(key.expose()).map_err(failed)?;
+        let Stored { material, hmac_key } = Stored::split(whole);
+        let is_long_mac = algorithm.purpose() == Purpose::Mac && material.expose().len() != 32;
+        let (material, public) = if let Some(kind) = signing_kind(algorithm) {
+            signing_pair(kind, &material)
+        } else if let Some(kind) = receiving_kind(algorithm) {
+            receiving_pair(kind, &material)
+        } else if fits(algorithm, Protection::Software, &material) {
+            Ok((material, None))
         } else {
-            receiving_kind(algorithm).map(|kind| receiving_pair(kind, key))
-        };
-        let Some(pair) = pair else {
-            let material = KeyMaterial::from_slice(key.expose()).map_err(|_| invalid())?;
-            return Ok(self
-                .wrap(&*env.entropy, &binding, material.expose())?
-                .into());
-        };
-        let (stored, public) = pair.map_err(|_| invalid())?;
+            return Err(invalid());
+        }
+        .map_err(|_| invalid())?;
+        if place.level < Level::THIRD && (is_long_mac || hmac_key.is_some()) {
+            return Err(invalid());
+        }
+        let stored = Stored { material, hmac_key }
+            .join()
+            .map_err(|_| invalid())?;
         Ok(Material {
             wrapped: self.wrap(&*env.entropy, &binding, stored.expose())?,
-            public: Some(public.into_boxed_slice()),
+            public,
             later: Later::default(),
         })
     }
@@ -168,6 +176,7 @@ impl Unsealed {
         let stored = self
             .unwrap_exactly(&binding, version.wrapped)?
             .ok_or_else(tampered)?;
+        let stored = Stored::split(stored).material;
         let encoded = match (signing_kind(algorithm), receiving_kind(algorithm)) {
             (Some(kind), _) => Some(kind),
             (None, Some(kind)) => kind.as_signing(),
@@ -181,12 +190,12 @@ impl Unsealed {
 }
 
 /// A stored private key, and its public half in DER.
-type Pair = (PrivateMaterial, Vec<u8>);
+type Pair = (PrivateMaterial, Option<Box<[u8]>>);
 
 fn signing_pair(kind: SigningKind, key: &PrivateMaterial) -> Result<Pair, CryptoError> {
     let stored = sign::import(kind, key)?;
     let public = SigningKey::new(kind, &stored)?.public_key().spki();
-    Ok((stored, public))
+    Ok((stored, Some(public.into())))
 }
 
 fn receiving_pair(kind: ReceivingKind, key: &PrivateMaterial) -> Result<Pair, CryptoError> {
@@ -195,5 +204,5 @@ fn receiving_pair(kind: ReceivingKind, key: &PrivateMaterial) -> Result<Pair, Cr
         None => PrivateMaterial::from_slice(key.expose())?,
     };
     let public = receiving::prepare(kind, &stored)?.public_key().spki();
-    Ok((stored, public))
+    Ok((stored, Some(public.into())))
 }

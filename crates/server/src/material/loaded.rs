@@ -4,7 +4,7 @@
 use super::Receiving;
 use crate::limits::HSM_BUSY_PAUSE;
 use conclave_core::{KeyId, VersionNumber};
-use conclave_crypto::KeyMaterial;
+use conclave_crypto::PrivateMaterial;
 use conclave_crypto::sign::{SigningKey, VerifyingKey};
 use conclave_env::{Hsm, HsmError, HsmKey};
 use parking_lot::RwLock;
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 /// A version's material, ready to be used.
 pub(crate) enum Loaded {
     /// In locked memory, wiped when dropped.
-    Software(KeyMaterial),
+    Software(PrivateMaterial),
     Signing(Box<Signing>),
     /// A private key for decryption, decapsulation or agreement.
     Receiving(Box<Receiving>),
@@ -171,7 +171,6 @@ impl Forgotten {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_crypto::Secret;
     use conclave_hsm::SoftwareHsm;
     use conclave_mem::MemEntropy;
 
@@ -183,7 +182,7 @@ mod tests {
     }
 
     fn insert(table: &LoadedVersions, number: u32) -> Arc<Loaded> {
-        let material = Loaded::Software(KeyMaterial::new(Secret::zeroed()));
+        let material = Loaded::Software(PrivateMaterial::from_slice(&[0; 32]).unwrap());
         table.insert(KeyId([1; 16]), VersionNumber(number), material)
     }
 

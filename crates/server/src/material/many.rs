@@ -8,7 +8,7 @@ use crate::callers::{Turn, parallel};
 use crate::error::ServiceError;
 use crate::limits::HSM_CALLS_AHEAD;
 use conclave_crypto::mac;
-use conclave_crypto::sign::{Input, Scheme};
+use conclave_crypto::sign::{Input, Scheme, VerifyingKey};
 use futures::{StreamExt as _, stream};
 
 type Made = Result<Vec<u8>, ServiceError>;
@@ -72,6 +72,7 @@ impl Ready<'_> {
     pub(crate) async fn verify(
         &self,
         scheme: Scheme,
+        any_salt: bool,
         items: &[Signed<'_>],
     ) -> Result<Vec<Verified>, ServiceError> {
         let verifier = match &*self.loaded {
@@ -82,11 +83,18 @@ impl Ready<'_> {
             }
         };
         let verify = |(input, signature): &Signed<'_>| {
-            let outcome = verifier.verify(scheme, *input, signature);
+            let verify = if any_salt {
+                VerifyingKey::verify_any_salt
+            } else {
+                VerifyingKey::verify
+            };
+            let outcome = verify(verifier, scheme, *input, signature);
             outcome.map_err(|error| self.not_signed(&error))
         };
         // One signature alone needs no turn.
-        if items.len() > 1 && self.verifies_long() {
+        if items.len() > 1
+            && (self.verifies_long() || (any_salt && matches!(scheme, Scheme::RsaPss(_))))
+        {
             let _turn = self.in_line(items.len()).await?;
             return parallel::each_long(self.version.asker, items, verify).await;
         }

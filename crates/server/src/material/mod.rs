@@ -21,6 +21,7 @@ mod service;
 mod signing;
 mod software_keks;
 mod trial;
+mod vault;
 
 use crate::callers::{Asker, Turn, Turns};
 use crate::error::ServiceError;
@@ -32,9 +33,8 @@ use conclave_core::{
     Algorithm, AuditTree, ClusterId, Custody, Generation, KekNumber, KeyId, KeyName, Protection,
     SetId, VersionNumber, Wrapped,
 };
-use conclave_crypto::{
-    AuditSigningSeed, Binding, IntegrityKey, KeyMaterial, Secret, SecretBytes, audit, root,
-};
+use conclave_crypto::import::fits;
+use conclave_crypto::{AuditSigningSeed, Binding, IntegrityKey, Secret, SecretBytes, audit, root};
 use conclave_env::hsm::WrappedPair;
 use conclave_env::os::lock_for_life;
 use conclave_env::{Env, Hsm, HsmError, HsmKey, HsmKeyKind};
@@ -289,15 +289,16 @@ impl Unsealed {
         } = version;
         let binding = self.binding(id, number, algorithm, protection);
         let loaded = match (protection, PairKind::of(algorithm)) {
-            (Protection::Software, Some(kind)) => {
-                let private = self.unwrap(&binding, wrapped)?.ok_or_else(tampered)?;
-                kind.prepare(&private, public).map_err(|_| tampered())?
-            }
-            (Protection::Software, None) => {
-                let opened = self.unwrap(&binding, wrapped)?.ok_or_else(tampered)?;
-                let material = KeyMaterial::from_slice(opened.expose()).map_err(|_| tampered())?;
-                keep_from_swap(material.expose());
-                Loaded::Software(material)
+            (Protection::Software, kind) => {
+                let material = self.stored(version)?.material;
+                match kind {
+                    Some(kind) => kind.prepare(&material, public).map_err(|_| tampered())?,
+                    None if !fits(algorithm, protection, &material) => return Err(tampered()),
+                    None => {
+                        keep_from_swap(material.expose());
+                        Loaded::Software(material)
+                    }
+                }
             }
             (Protection::Hsm, _) => {
                 let blob = self

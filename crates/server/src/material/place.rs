@@ -12,6 +12,8 @@ pub struct VersionPlace {
     pub protection: Protection,
     /// Whether the binding forbids an export. Nodes before level 2 cannot unwrap such material.
     pub is_locked_in: bool,
+    /// Says which material all nodes can load.
+    pub level: Level,
 }
 
 impl VersionPlace {
@@ -22,6 +24,7 @@ impl VersionPlace {
             algorithm: spec.algorithm,
             protection: spec.protection,
             is_locked_in: !spec.exportable && level >= Level::SECOND,
+            level,
         }
     }
 
@@ -32,6 +35,7 @@ impl VersionPlace {
             algorithm: key.info.algorithm,
             protection: key.info.protection,
             is_locked_in: !key.info.exportable && level >= Level::SECOND,
+            level,
         }
     }
 }

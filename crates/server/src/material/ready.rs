@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use crate::limits::HSM_CALLS_AHEAD;
 use conclave_core::Protection;
 use conclave_core::algorithm::Mechanism;
-use conclave_crypto::{CryptoError, Hash, KeyMaterial, MessagePrk, Suite, message};
+use conclave_crypto::{CryptoError, Hash, MessagePrk, PrivateMaterial, Suite, message};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -20,15 +20,19 @@ impl Ready<'_> {
     /// The suite of the version's messages. The rules refuse keys that do not encrypt messages earlier.
     pub fn suite(&self) -> Result<Suite, ServiceError> {
         match (self.version.algorithm.mechanism(), self.version.protection) {
-            (Mechanism::Aes256Gcm, Protection::Software) => Ok(Suite::Aes256GcmHkdf),
+            (Mechanism::Aes128Gcm | Mechanism::Aes256Gcm, Protection::Software) => {
+                Ok(Suite::Aes256GcmHkdf)
+            }
             (Mechanism::Aes256Gcm, Protection::Hsm) => Ok(Suite::Aes256GcmHsm),
-            (Mechanism::ChaCha20Poly1305, Protection::Software) => Ok(Suite::ChaCha20Poly1305Hkdf),
+            (Mechanism::ChaCha20Poly1305 | Mechanism::XChaCha20Poly1305, Protection::Software) => {
+                Ok(Suite::ChaCha20Poly1305Hkdf)
+            }
             _ => Err(ServiceError::Outdated),
         }
     }
 
     /// The version's material, unless it is inside the HSM.
-    pub fn material(&self) -> Option<&KeyMaterial> {
+    pub fn material(&self) -> Option<&PrivateMaterial> {
         match &*self.loaded {
             Loaded::Software(material) => Some(material),
             Loaded::Signing(_) | Loaded::Receiving(_) | Loaded::Hsm(..) => None,

@@ -5,8 +5,8 @@ use super::signing::failed;
 use super::{Ready, random};
 use crate::callers::parallel;
 use crate::error::ServiceError;
-use conclave_core::Algorithm;
-use conclave_core::algorithm::{AgreementKind, Mechanism, ReceivingKind};
+use conclave_core::algorithm::{AgreementKind, Mechanism, OaepHash, ReceivingKind};
+use conclave_core::{Algorithm, Protection};
 use conclave_crypto::agree::{self, AgreementKey};
 use conclave_crypto::kem::{self, DecapsulationKey};
 use conclave_crypto::oaep::{self, DecryptingKey};
@@ -17,8 +17,10 @@ use conclave_env::Env;
 pub(super) fn receiving_kind(algorithm: Algorithm) -> Option<ReceivingKind> {
     match algorithm.mechanism() {
         Mechanism::Receive(kind) => Some(kind),
-        Mechanism::Aes256Gcm
+        Mechanism::Aes128Gcm
+        | Mechanism::Aes256Gcm
         | Mechanism::ChaCha20Poly1305
+        | Mechanism::XChaCha20Poly1305
         | Mechanism::Mac(_)
         | Mechanism::Sign(_) => None,
     }
@@ -85,10 +87,12 @@ pub(super) fn prepare(
 
 impl Ready<'_> {
     /// Loading the version has checked that the public key belongs to it.
-    pub(crate) fn encrypt_oaep(&self, plaintext: &[u8]) -> Result<Vec<u8>, ServiceError> {
-        let Some(ReceivingKind::Oaep(_, hash)) = receiving_kind(self.version.algorithm) else {
-            return Err(ServiceError::Outdated);
-        };
+    pub(crate) fn encrypt_oaep(
+        &self,
+        hash: Option<OaepHash>,
+        plaintext: &[u8],
+    ) -> Result<Vec<u8>, ServiceError> {
+        let hash = self.oaep_hash(hash)?;
         let public = PublicKey::from_spki(self.version.public.unwrap_or_default());
         let key = public.and_then(|it| oaep::EncryptingKey::new(&it));
         let encrypted = key.map_err(failed)?.with_hash(hash).encrypt(plaintext);
@@ -97,15 +101,17 @@ impl Ready<'_> {
 
     pub async fn decrypt_oaep(
         &self,
+        hash: Option<OaepHash>,
         ciphertext: &[u8],
         label: &[u8],
     ) -> Result<SecretBytes, ServiceError> {
+        let hash = self.oaep_hash(hash)?;
         match &*self.loaded {
             Loaded::Receiving(receiving) => {
                 let Receiving::Oaep(key) = &**receiving else {
                     return Err(ServiceError::Outdated);
                 };
-                let open = || key.decrypt_labelled(ciphertext, label);
+                let open = || key.decrypt_with(hash, ciphertext, label);
                 let opened = parallel::long(self.version.asker, open).await?;
                 opened.map_err(|error| self.not_opened(error))
             }
@@ -121,6 +127,20 @@ impl Ready<'_> {
             }
             Loaded::Software(_) | Loaded::Signing(_) => Err(ServiceError::Outdated),
         }
+    }
+
+    fn oaep_hash(&self, asked: Option<OaepHash>) -> Result<OaepHash, ServiceError> {
+        let own = match receiving_kind(self.version.algorithm) {
+            Some(ReceivingKind::Oaep(_, hash)) => hash,
+            _ => OaepHash::Sha256,
+        };
+        if self.version.protection == Protection::Hsm && asked.is_some_and(|it| it != own) {
+            return Err(ServiceError::invalid(
+                "oaep_hash",
+                "a key with protection HSM has only the hash of its algorithm",
+            ));
+        }
+        Ok(asked.unwrap_or(own))
     }
 
     /// Checked here, because modules report a wrong length in different ways.

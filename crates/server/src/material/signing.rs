@@ -14,8 +14,10 @@ use conclave_env::Env;
 pub(crate) fn signing_kind(algorithm: Algorithm) -> Option<SigningKind> {
     match algorithm.mechanism() {
         Mechanism::Sign(kind) => Some(kind),
-        Mechanism::Aes256Gcm
+        Mechanism::Aes128Gcm
+        | Mechanism::Aes256Gcm
         | Mechanism::ChaCha20Poly1305
+        | Mechanism::XChaCha20Poly1305
         | Mechanism::Mac(_)
         | Mechanism::Receive(_) => None,
     }

@@ -32,6 +32,7 @@ impl Unsealed {
             algorithm,
             protection,
             is_locked_in: false,
+            level: conclave_core::Level::NEWEST,
         };
         let material = self.generate(env, place, asker).await?;
         let name = &KeyName::new("check/trial").expect("it is a key's name");
@@ -53,7 +54,10 @@ impl Unsealed {
 impl Ready<'_> {
     async fn use_once(&self) -> Result<(), ServiceError> {
         match self.version.algorithm.mechanism() {
-            Mechanism::Aes256Gcm | Mechanism::ChaCha20Poly1305 => {
+            Mechanism::Aes128Gcm
+            | Mechanism::Aes256Gcm
+            | Mechanism::ChaCha20Poly1305
+            | Mechanism::XChaCha20Poly1305 => {
                 only(self.message_prks(vec![[7; 32]]).await).map(drop)
             }
             Mechanism::Mac(_) => {
@@ -64,14 +68,16 @@ impl Ready<'_> {
                 for &scheme in schemes(kind) {
                     let signature = only(self.sign(scheme, &[Input::Message(MESSAGE)]).await?)?;
                     only(
-                        self.verify(scheme, &[(Input::Message(MESSAGE), &signature)])
+                        self.verify(scheme, false, &[(Input::Message(MESSAGE), &signature)])
                             .await?,
                     )?;
                 }
                 Ok(())
             }
             Mechanism::Receive(ReceivingKind::Oaep(..)) => {
-                let plaintext = self.decrypt_oaep(&self.encrypt_oaep(MESSAGE)?, &[]).await?;
+                let plaintext = self
+                    .decrypt_oaep(None, &self.encrypt_oaep(None, MESSAGE)?, &[])
+                    .await?;
                 let wrong = || HsmError::Failed {
                     operation: "decrypt",
                     detail: "the result is wrong".to_owned(),
@@ -95,7 +101,9 @@ impl Ready<'_> {
 fn schemes(kind: SigningKind) -> &'static [Scheme] {
     match kind {
         SigningKind::Ed25519 => &[Scheme::Ed25519],
-        SigningKind::EcdsaP256 | SigningKind::EcdsaP384 => &[Scheme::Ecdsa(EcdsaForm::Der)],
+        SigningKind::EcdsaP256 | SigningKind::EcdsaP384 | SigningKind::EcdsaP521 => {
+            &[Scheme::Ecdsa(EcdsaForm::Der)]
+        }
         SigningKind::Rsa2048 | SigningKind::Rsa3072 | SigningKind::Rsa4096 => {
             &[Scheme::RsaPkcs1(Hash::Sha256), Scheme::RsaPss(Hash::Sha256)]
         }

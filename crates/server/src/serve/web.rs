@@ -9,6 +9,7 @@ use crate::limits::{
     KEEPALIVE_TIMEOUT, LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
     WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
 };
+use crate::login::TokenApi;
 use crate::services::{CryptoApi, KeyApi, LoginApi};
 use crate::stopping::stopped;
 use conclave_door_aws as aws;
@@ -77,7 +78,14 @@ fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
         DoorName::Aws => ("aws", Box::new(aws::Door::new(crypto, keys))),
         DoorName::Xks => ("xks", Box::new(aws::XksDoor::new(crypto, keys))),
         DoorName::Azure => ("azure", Box::new(azure::Door::new(crypto, keys))),
-        DoorName::Vault => ("vault", Box::new(vault::Door::new(crypto, keys))),
+        DoorName::Vault => (
+            "vault",
+            Box::new(vault::Door::new(
+                crypto,
+                keys,
+                Box::new(TokenApi::new(node.clone())),
+            )),
+        ),
     };
     Door { name, protocol }
 }
@@ -89,7 +97,9 @@ impl Port {
         doors: Vec<(Option<DoorName>, Door)>,
     ) -> Self {
         let mut http = Builder::new(TokioExecutor::new());
+        // MongoDB's drivers look for `Content-Length` in exactly this spelling.
         http.http1()
+            .title_case_headers(true)
             .timer(TokioTimer::new())
             .header_read_timeout(HTTP1_IDLE_MAX)
             .max_buf_size(HTTP1_BUFFER_BYTES_MAX);

@@ -40,7 +40,7 @@ pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, Service
         name: key_name(&asked.name)?,
         algorithm: approved(algorithm(asked.algorithm)?, conclave_crypto::is_fips())?,
         protection: protection(asked.protection)?,
-        labels: labels(asked.labels)?,
+        labels: Labels::of_key(asked.labels).map_err(|e| ServiceError::invalid("labels", e))?,
         pre_active: asked.pre_active || asked.activate_at.is_some(),
         activate_at: asked.activate_at.map(time).transpose()?,
         rotate_every: asked.rotation_period.map(rotation_period).transpose()?,
@@ -60,6 +60,7 @@ fn origin(value: i32) -> Result<Origin, ServiceError> {
             wire::Origin::Lent => Origin::Lent,
             wire::Origin::Vault => Origin::Vault,
             wire::Origin::VaultDerived => Origin::VaultDerived,
+            wire::Origin::VaultConvergent => Origin::VaultConvergent,
         },
     )
 }
@@ -70,6 +71,7 @@ fn wire_origin(origin: Origin) -> wire::Origin {
         Origin::Lent => wire::Origin::Lent,
         Origin::Vault => wire::Origin::Vault,
         Origin::VaultDerived => wire::Origin::VaultDerived,
+        Origin::VaultConvergent => wire::Origin::VaultConvergent,
     }
 }
 
@@ -134,8 +136,10 @@ pub(super) fn scheme(value: i32, algorithm: Algorithm) -> Result<Scheme, Service
         It::Unspecified => match algorithm.mechanism() {
             Mechanism::Sign(kind) => Scheme::default_of(kind),
             // The rules refuse such keys.
-            Mechanism::Aes256Gcm
+            Mechanism::Aes128Gcm
+            | Mechanism::Aes256Gcm
             | Mechanism::ChaCha20Poly1305
+            | Mechanism::XChaCha20Poly1305
             | Mechanism::Mac(_)
             | Mechanism::Receive(_) => Scheme::Ed25519,
         },
@@ -374,7 +378,10 @@ mod tests {
                 .map(|it| it.as_str())
                 .collect()
         };
-        assert_eq!(refused(true), ["chacha20-poly1305", "x25519"]);
+        assert_eq!(
+            refused(true),
+            ["chacha20-poly1305", "x25519", "xchacha20-poly1305"]
+        );
         assert!(refused(false).is_empty());
         assert_eq!(conclave_crypto::is_fips(), cfg!(feature = "fips"));
     }

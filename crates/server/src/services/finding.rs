@@ -85,7 +85,7 @@ impl KeyApi {
             let rule = format!("{label:?} is also in `set`: a request can do only one of the two");
             return Err(ServiceError::invalid("remove", rule));
         }
-        let set = conclave_core::Labels::new(asked.set);
+        let set = conclave_core::Labels::of_key(asked.set);
         let set = set.map_err(|e| ServiceError::invalid("set", e))?;
         let change = Change::SetLabels { name, set, remove };
         self.key_of(self.0.write(caller, change).await?)

@@ -7,6 +7,7 @@ use crate::error::ServiceError;
 use crate::limits::{IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX};
 use crate::material::VersionPlace;
 use crate::time::timestamp;
+use conclave_core::keys::JobFields;
 use conclave_core::{
     Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
     KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob, Protection, Refusal, State,
@@ -63,6 +64,7 @@ fn wire_job(
         imported_key: imported
             .map(|key| key.info.name.to_string())
             .unwrap_or_default(),
+        reusable: job.later.is_reusable,
         imported_version: job.used.map_or(0, |(_, version)| version.0),
     })
 }
@@ -103,7 +105,10 @@ impl KeyApi {
             wrapped: Wrapped::nothing(),
             public: Box::default(),
             protection,
-            later: Later::default(),
+            later: Later(JobFields {
+                is_reusable: asked.reusable,
+                later: Later::default(),
+            }),
         };
         let replica = context.replica.get()?;
         let asked = Change::CreateImportJob(Box::new(new.clone()));
@@ -293,6 +298,7 @@ impl KeyApi {
             algorithm: Algorithm::Aes256Gcm,
             protection: Protection::Software,
             is_locked_in: false,
+            level: self.0.level()?,
         }))
     }
 

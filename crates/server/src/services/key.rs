@@ -61,7 +61,25 @@ impl KeyApi {
     ) -> Result<wire::Key, ServiceError> {
         let name = self.0.key_name(caller, &asked.name).await?;
         let context = &self.0;
-        let asked = rotation::asked(name.clone());
+        let as_asked = |change: Change| {
+            if asked.keep_schedule
+                && let Change::RotateKey {
+                    name,
+                    id,
+                    version,
+                    material,
+                } = change
+            {
+                return Change::RotateOffSchedule {
+                    name,
+                    id,
+                    version,
+                    material,
+                };
+            }
+            change
+        };
+        let asked = as_asked(rotation::asked(name.clone()));
         if let Some(earlier) = context.authorise(caller, &asked).await? {
             return self.key_of(earlier);
         }
@@ -70,7 +88,7 @@ impl KeyApi {
             let next = replica
                 .with_state(|state| Some(NextVersion::of(state.keys().get(&name)?, state.level())));
             let change = match next {
-                Some(next) => next.make(context, &caller.asker()).await?,
+                Some(next) => as_asked(next.make(context, &caller.asker()).await?),
                 // `apply` answers that there is no such key, or a conflict if only this node does not know it yet.
                 None => asked.clone(),
             };
@@ -128,6 +146,15 @@ impl KeyApi {
             unused_for_ms: (!asked.force).then_some(unused_for),
         };
         self.key_of(self.0.write(caller, change).await?)
+    }
+
+    async fn release_name(
+        &self,
+        caller: &Caller,
+        asked: wire::ReleaseKeyNameRequest,
+    ) -> Result<wire::Key, ServiceError> {
+        let name = self.0.key_name(caller, &asked.name).await?;
+        self.key_of(self.0.write(caller, Change::ReleaseName { name }).await?)
     }
 
     pub(super) fn key_of(&self, written: Written) -> Result<wire::Key, ServiceError> {
@@ -226,6 +253,7 @@ calls! {
     set_key_rotation(SetKeyRotationRequest)                       -> Key                    = set_rotation;
     schedule_key_destruction(ScheduleKeyDestructionRequest)       -> Key                    = schedule_destruction;
     cancel_key_destruction(TransitionRequest)                     -> Key                    = transition(Transition::CancelDestruction);
+    release_key_name(ReleaseKeyNameRequest)                       -> Key                    = release_name;
     create_import_job(CreateImportJobRequest)                     -> ImportJob              = new_import_job;
     get_import_job(GetImportJobRequest)                           -> ImportJob              = import_job;
     list_import_jobs(ListImportJobsRequest)                       -> ListImportJobsResponse = import_jobs;

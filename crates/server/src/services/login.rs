@@ -63,9 +63,10 @@ impl LoginService for LoginApi {
         };
         let rule = "must be a key of P-256, P-384 or Ed25519, as SubjectPublicKeyInfo in DER";
         let applicant = Applicant::new(&request.get_ref().public_key);
+        let applicant = applicant.ok_or_else(|| ServiceError::invalid("public_key", rule))?;
         let login = Login {
             proof,
-            applicant: applicant.ok_or_else(|| ServiceError::invalid("public_key", rule))?,
+            key: applicant.key(),
             principal: optional_principal(&request.get_ref().principal)?,
             source: &remote.address,
             // All strangers together get the turns of one principal.
@@ -74,7 +75,7 @@ impl LoginService for LoginApi {
                 deadline: Instant::now() + Terms::of(&request, &[]).time().min(LOGIN_DEADLINE),
             },
         };
-        let done = self.context.log_in(&login).await;
+        let done = self.context.certify(&login, &applicant).await;
         let (principal, certificate) = done.inspect_err(|it| self.note(&remote.address, it))?;
         Ok(Response::new(wire::LoginResponse {
             certificate,

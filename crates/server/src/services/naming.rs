@@ -7,7 +7,7 @@ use crate::error::ServiceError;
 use conclave_core::{KeyId, KeyName, State};
 
 impl NodeContext {
-    /// An id becomes the key's own name. A key never changes its name, so later decisions need not look at the id again.
+    /// An id becomes the key's own name. Only a key that nobody can use loses its name, so later decisions need not look at the id again.
     ///
     /// This checks no permission. So the name may get into an error only after a decision about this key.
     pub(super) async fn key_name(

@@ -6,6 +6,7 @@ use super::encrypt::{Plaintext, encrypt_one};
 use super::run::{Results, Use};
 use crate::callers::Caller;
 use crate::error::ServiceError;
+use crate::limits::SHORT_DATA_KEY_BYTES_MAX;
 use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::limits::REQUEST_MEMORY_MS;
@@ -91,6 +92,9 @@ impl Use for DrawDataKey<'_> {
         }
         if let Some(kept) = register.filter(|_| earlier.is_none()) {
             state.check_room_for_data_key(self.key)?;
+            if matches!(self.origin, Origin::Given(it) if it.len() > SHORT_DATA_KEY_BYTES_MAX) {
+                state.check_level(Level::THIRD)?;
+            }
             if kept.life.is_some() {
                 state.check_level(Level::SECOND)?;
                 state.keys().check_unique_labels(chosen.id, &kept.labels)?;

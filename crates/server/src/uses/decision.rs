@@ -6,8 +6,9 @@ use crate::error::ServiceError;
 use crate::material::VersionRef;
 use conclave_core::{
     Act, Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, Operation,
-    Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
+    Origin, Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
 };
+use conclave_proto::VAULT_CONTEXT;
 use tokio::time::Instant;
 
 /// A version that may be used, taken out of the state.
@@ -21,6 +22,9 @@ pub(crate) struct Chosen {
     wrapped: Wrapped,
     public: Option<Box<[u8]>>,
     pub(crate) asker: Asker,
+    pub(super) origin: Origin,
+    /// Also messages without a context open. Vault has ignored the context of such a key, so some callers send it and others do not.
+    pub(super) opens_unbound: bool,
 }
 
 impl Chosen {
@@ -40,6 +44,8 @@ impl Chosen {
                 principal: None,
                 deadline,
             },
+            origin: key.info.fields().origin,
+            opens_unbound: false,
         })
     }
 
@@ -83,6 +89,8 @@ impl Decision {
             wrapped: permit.wrapped.clone(),
             public: permit.public.map(Box::from),
             asker: caller.asker(),
+            origin: permit.info.fields().origin,
+            opens_unbound: false,
         });
         Self { key, chosen }
     }
@@ -108,7 +116,23 @@ pub(super) fn decide(
         ..caller.call(state)
     };
     let permit = state.decide_use(&call, operation, direction, name, version);
-    Decision::of(state, caller, permit, (name, version))
+    let mut decision = Decision::of(state, caller, permit, (name, version));
+    if let Ok(chosen) = &mut decision.chosen
+        && chosen.origin == Origin::Vault
+        && matches!(operation, Operation::Decrypt | Operation::ReEncrypt)
+        && context.len() == 1
+        && context.get(VAULT_CONTEXT).is_some()
+    {
+        let none = EncryptionContext::default();
+        let unbound = Call {
+            context: Some(&none),
+            ..call
+        };
+        chosen.opens_unbound = state
+            .decide_use(&unbound, operation, direction, name, version)
+            .is_ok();
+    }
+    decision
 }
 
 /// A key as a caller names it.
@@ -138,6 +162,22 @@ impl Named {
             self.version,
         );
         decision.noted_in(&mut record.key)
+    }
+
+    pub(super) fn decide_as_vault(
+        &self,
+        state: &State,
+        caller: &Caller,
+        direction: Direction,
+        record: &mut UseRecord,
+    ) -> Result<Chosen, ServiceError> {
+        let call = Call {
+            context: Some(&record.context),
+            ..caller.call(state)
+        };
+        let permit =
+            state.decide_vault_use(&call, record.operation, direction, &self.name, self.version);
+        Decision::of(state, caller, permit, (&self.name, self.version)).noted_in(&mut record.key)
     }
 
     pub(super) fn decide_export(

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use conclave_core::{
     Direction, EncryptionContext, KeyId, KeyName, Operation, State, UseRecord, VersionNumber,
 };
-use conclave_crypto::{CryptoError, Header, KeyMaterial, SecretBytes, message};
+use conclave_crypto::{CryptoError, Header, PrivateMaterial, SecretBytes, message};
 use conclave_env::Env;
 
 #[derive(Clone, Copy)]
@@ -102,7 +102,12 @@ pub(super) async fn open_all(
 ) -> Result<Results<SecretBytes>, ServiceError> {
     let version = &unsealed.ready(chosen.version_ref()).await?;
     if let Some(material) = version.material() {
-        let open = |item: &Message<'_>| open_software(version, material, context, *item);
+        let open = |item: &Message<'_>| match open_software(version, material, context, *item) {
+            Err(_) if chosen.opens_unbound => {
+                open_software(version, material, &EncryptionContext::default(), *item)
+            }
+            opened => opened,
+        };
         let bytes = items.iter().map(|it| it.blob.len() + it.aad.len()).sum();
         return parallel::each_message(&chosen.asker, items, bytes, open).await;
     }
@@ -129,7 +134,7 @@ pub(super) async fn open(
 
 fn open_software(
     version: &Ready<'_>,
-    material: &KeyMaterial,
+    material: &PrivateMaterial,
     context: &EncryptionContext,
     item: Message<'_>,
 ) -> Result<SecretBytes, ServiceError> {

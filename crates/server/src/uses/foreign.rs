@@ -4,15 +4,15 @@
 use super::decision::{Chosen, Named};
 use super::decrypt::Message;
 use super::run::{ONE_EACH, Results, Use};
+use super::vault;
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
 use crate::material::{Ready, Unsealed};
 use async_trait::async_trait;
-use conclave_core::{Direction, EncryptionContext, Operation, Origin, State, UseRecord, sha256};
+use conclave_core::{Direction, EncryptionContext, Operation, State, UseRecord};
 use conclave_crypto::message::Bare;
-use conclave_crypto::{CryptoError, MessagePrk, SecretBytes, vault};
+use conclave_crypto::{CryptoError, MessagePrk, SecretBytes};
 use conclave_env::Env;
-use conclave_proto::VAULT_CONTEXT;
 
 pub(crate) enum Format<'a> {
     Bare(EncryptionContext),
@@ -28,8 +28,7 @@ pub(crate) struct DecryptForeign<'a> {
 
 #[async_trait]
 impl Use for DecryptForeign<'_> {
-    /// With the origin of the version's material.
-    type Permit = (Chosen, Origin);
+    type Permit = Chosen;
     type Made = SecretBytes;
 
     fn operation(&self) -> Operation {
@@ -46,41 +45,43 @@ impl Use for DecryptForeign<'_> {
         caller: &Caller,
         record: &mut UseRecord,
     ) -> Result<Self::Permit, ServiceError> {
-        let key = state.keys().named(&self.key.name).map(|(key, _)| key);
-        let origin = key.map_or(Origin::Own, |it| it.info.fields().origin);
-        // Rules may see only a context that the ciphertext is bound to.
-        record.context = match self.format {
-            Format::Bare(context) => context.clone(),
-            Format::Vault(context) if origin == Origin::VaultDerived => {
-                let pair = (VAULT_CONTEXT.to_owned(), hex::encode(sha256(context)));
-                EncryptionContext::new([pair].into()).expect("the pair is short")
+        match self.format {
+            Format::Bare(context) => {
+                record.context = context.clone();
+                self.key.decide(state, caller, Direction::Process, record)
             }
-            Format::Vault(_) => EncryptionContext::default(),
-        };
-        let chosen = self.key.decide(state, caller, Direction::Process, record)?;
-        let version = key.and_then(|it| it.versions.get(chosen.number));
-        let is_imported = version.is_some_and(|it| it.imported);
-        Ok((chosen, if is_imported { origin } else { Origin::Own }))
+            Format::Vault(context) => {
+                let key = state.keys().named(&self.key.name);
+                // Rules may see only a context that the ciphertext is bound to.
+                if key.is_some_and(|(it, _)| it.info.fields().origin.is_derived()) {
+                    record.context = vault::hashed(context);
+                }
+                self.key
+                    .decide_as_vault(state, caller, Direction::Process, record)
+            }
+        }
     }
 
     async fn compute(
         &mut self,
         _: &Env,
         unsealed: &Unsealed,
-        (chosen, origin): &Self::Permit,
+        chosen: &Chosen,
     ) -> Result<Results<SecretBytes>, ServiceError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
-        let context = match (self.format, origin) {
-            (Format::Bare(context), _) => return self.open_bare(&version, chosen, context).await,
-            (Format::Vault(_), Origin::Vault) => None,
-            (Format::Vault(context), Origin::VaultDerived) => Some(*context),
-            (Format::Vault(_), Origin::Own | Origin::Lent) => {
-                let refused = || Err(ServiceError::Ciphertext(CryptoError::NotFromVault));
-                return Ok(self.items.iter().map(|_| refused()).collect());
-            }
+        let context = match self.format {
+            Format::Bare(context) => return self.open_bare(&version, chosen, context).await,
+            Format::Vault(context) => context,
         };
-        let material = version.material().ok_or(ServiceError::Outdated)?;
-        let opener = vault::Opener::new(version.suite()?, material, context);
+        if !chosen.origin.is_vault() {
+            return Err(ServiceError::Ciphertext(CryptoError::NotFromVault));
+        }
+        if chosen.algorithm.signing_rsa().is_some() {
+            vault::check_no_aad(self.items.iter().map(|it| it.aad), vault::RSA_AAD)?;
+            let ciphertexts: Vec<_> = self.items.iter().map(|it| it.blob).collect();
+            return version.open_with_rsa(&ciphertexts).await;
+        }
+        let opener = version.vault_cipher(vault::keying(chosen.origin, context)?)?;
         let open = |it: &Message<'_>| {
             opener
                 .open(it.blob, it.aad)

@@ -15,6 +15,7 @@ mod record;
 mod reencrypt;
 mod run;
 mod sign;
+mod vault;
 
 pub(crate) use data_key::{DrawDataKey, Kept, OpenDataKey, Origin, rewrap};
 pub(crate) use data_key_pair::DrawPair;
@@ -29,3 +30,4 @@ pub(crate) use random::DrawRandom;
 pub(crate) use reencrypt::{Moved, ReEncrypt};
 pub(crate) use run::{Joined, ONE_EACH, Results, Use};
 pub(crate) use sign::{Codes, Signatures, Task};
+pub(crate) use vault::{DataKeyAsVault, EncryptAsVault, HmacAsVault};

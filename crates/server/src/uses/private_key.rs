@@ -7,13 +7,17 @@ use crate::error::ServiceError;
 use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Direction, Operation, State, UseRecord};
-use conclave_crypto::SecretBytes;
+use conclave_crypto::{OaepHash, SecretBytes};
 use conclave_env::Env;
 
 /// The input that others made. They made it outside the cluster, so it has no context.
 pub(crate) enum Received {
     /// For RSA-OAEP.
-    Ciphertext { bytes: Vec<u8>, label: Vec<u8> },
+    Ciphertext {
+        bytes: Vec<u8>,
+        label: Vec<u8>,
+        hash: Option<OaepHash>,
+    },
     /// An ML-KEM ciphertext.
     Encapsulated(Vec<u8>),
     /// For an agreement, in DER. It is parsed inside the use, so that the audit log shows callers who try bad points.
@@ -55,7 +59,9 @@ impl Use for UsePrivateKey {
     ) -> Result<Results<SecretBytes>, ServiceError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         let secret = match &self.received {
-            Received::Ciphertext { bytes, label } => version.decrypt_oaep(bytes, label).await?,
+            Received::Ciphertext { bytes, label, hash } => {
+                version.decrypt_oaep(*hash, bytes, label).await?
+            }
             Received::Encapsulated(bytes) => {
                 SecretBytes::from_vec(version.decapsulate(bytes)?.expose().to_vec())
             }

@@ -7,10 +7,12 @@ use crate::error::ServiceError;
 use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Direction, Operation, State, UseRecord};
+use conclave_crypto::OaepHash;
 use conclave_env::Env;
 
 pub(crate) struct UsePublicKey<'a> {
     pub(crate) key: Named,
+    pub(crate) hash: Option<OaepHash>,
     pub(crate) plaintext: &'a [u8],
 }
 
@@ -39,7 +41,7 @@ impl Use for UsePublicKey<'_> {
         chosen: &Chosen,
     ) -> Result<Results<Vec<u8>>, ServiceError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
-        let encrypt = || version.encrypt_oaep(self.plaintext);
+        let encrypt = || version.encrypt_oaep(self.hash, self.plaintext);
         Ok(vec![parallel::long(&chosen.asker, encrypt).await?])
     }
 }

@@ -45,6 +45,8 @@ pub(crate) type SchemeOf<'a> = dyn Fn(Algorithm) -> Result<Scheme, ServiceError>
 pub(crate) struct Signatures<'a> {
     pub(crate) key: &'a Named,
     pub(crate) scheme: &'a SchemeOf<'a>,
+    /// Whether PSS verifies with a salt of any length.
+    pub(crate) any_salt: bool,
     pub(crate) task: Task<Input<'a>, Signed<'a>>,
 }
 
@@ -85,7 +87,10 @@ impl Use for Signatures<'_> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         match &self.task {
             Task::Make(inputs) => version.sign(*scheme, inputs).await,
-            Task::Verify(items) => version.verify(*scheme, items).await.map(no_bytes),
+            Task::Verify(items) => version
+                .verify(*scheme, self.any_salt, items)
+                .await
+                .map(no_bytes),
         }
     }
 }

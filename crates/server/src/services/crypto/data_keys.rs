@@ -1,11 +1,15 @@
 //! Data keys, key pairs for use outside the cluster, and random bytes.
 
+use super::messages::check_vault_context;
 use super::{CryptoApi, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{DATA_KEY_BYTES, OWN_DATA_KEY_BYTES_MAX, RANDOM_BYTES_MAX};
 use crate::services::convert;
-use crate::uses::{Chosen, DrawDataKey, DrawPair, DrawRandom, Kept, OpenDataKey, Origin, Use};
+use crate::uses::{
+    Chosen, DataKeyAsVault, DrawDataKey, DrawPair, DrawRandom, Kept, Named, OpenDataKey, Origin,
+    Use,
+};
 use conclave_core::{DataKeyId, DataKeyLife, Direction, KeyState};
 use conclave_crypto::SecretBytes;
 use conclave_proto::v1 as wire;
@@ -64,22 +68,13 @@ impl CryptoApi {
             return Err(ServiceError::invalid("labels", rule));
         }
         let id = DataKeyId::of_request(&caller.principal, caller.request);
-        let draw = DrawDataKey {
-            key: &name,
-            context: &context,
-            aad: &asked.aad,
-            origin: Origin::Drawn { bytes },
-            register: asked.register.then_some(Kept { id, labels, life }),
-            done: None,
-        };
-        let answer = |(plaintext, ciphertext): (SecretBytes, _), (chosen, _): &(Chosen, _)| {
-            let plaintext: &[u8] = if asked.without_plaintext {
-                &[]
-            } else {
-                plaintext.expose()
-            };
+        let answer = |(plaintext, ciphertext): (SecretBytes, _), chosen: &Chosen| {
             wire::GenerateDataKeyResponse {
-                plaintext: plaintext.to_vec(),
+                plaintext: if asked.without_plaintext {
+                    Vec::new()
+                } else {
+                    plaintext.expose().to_vec()
+                },
                 ciphertext,
                 key: chosen.name.to_string(),
                 key_id: chosen.id.as_bytes().to_vec(),
@@ -91,7 +86,34 @@ impl CryptoApi {
                 },
             }
         };
-        self.0.run_one(caller, draw, answer).await
+        if let Some(vault_context) = asked.as_vault.map(|it| Zeroizing::new(it.context)) {
+            check_vault_context(&vault_context, context.is_empty() && !asked.register)?;
+            let key = &Named {
+                name,
+                version: None,
+            };
+            let draw = DataKeyAsVault {
+                key,
+                context: &vault_context,
+                aad: &asked.aad,
+                bytes,
+            };
+            return self
+                .0
+                .run_one(caller, draw, |made, permit| answer(made, &permit.chosen))
+                .await;
+        }
+        let draw = DrawDataKey {
+            key: &name,
+            context: &context,
+            aad: &asked.aad,
+            origin: Origin::Drawn { bytes },
+            register: asked.register.then_some(Kept { id, labels, life }),
+            done: None,
+        };
+        self.0
+            .run_one(caller, draw, |made, (chosen, _)| answer(made, chosen))
+            .await
     }
 
     pub(super) async fn register_data_key(

@@ -7,8 +7,8 @@ use crate::error::ServiceError;
 use crate::limits::PLAINTEXT_BYTES_MAX;
 use crate::services::convert;
 use crate::uses::{
-    Chosen, Decrypt, DecryptForeign, Encrypt, Format, Message, Moved, Plaintext, ReEncrypt,
-    Results, version_of,
+    Chosen, Decrypt, DecryptForeign, Encrypt, EncryptAsVault, Format, Message, Moved, Plaintext,
+    ReEncrypt, Results, Use, version_of,
 };
 use conclave_crypto::{OVERHEAD_BYTES, SecretBytes};
 use conclave_proto::v1 as wire;
@@ -30,6 +30,16 @@ pub(super) fn plaintext<'a>(bytes: &'a [u8], aad: &'a [u8]) -> Result<Plaintext<
 pub(super) fn message<'a>(blob: &'a [u8], aad: &'a [u8]) -> Result<Message<'a>, ServiceError> {
     check_size("aad", aad)?;
     Ok(Message { blob, aad })
+}
+
+pub(super) fn check_vault_context(context: &[u8], is_alone: bool) -> Result<(), ServiceError> {
+    if !is_alone {
+        return Err(ServiceError::invalid(
+            "as_vault",
+            "cannot be used with `context` or `register`",
+        ));
+    }
+    check_size("vault_context", context)
 }
 
 pub(super) fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptResponse {
@@ -67,6 +77,7 @@ impl CryptoApi {
             version: asked.version,
             context: asked.context,
             items: vec![item],
+            as_vault: None,
         };
         only(self.encrypt_items(caller, batch).await?)
     }
@@ -88,6 +99,21 @@ impl CryptoApi {
         let items = items
             .iter()
             .map(|(bytes, aad)| Ok(((), plaintext(bytes, aad)?)));
+        if let Some(vault_context) = asked.as_vault.map(|it| Zeroizing::new(it.context)) {
+            check_vault_context(&vault_context, context.is_empty())?;
+            let encrypt = |(), items| EncryptAsVault {
+                key: &key,
+                context: &vault_context,
+                items,
+            };
+            let answer = |made, permit: &<EncryptAsVault<'_> as Use>::Permit| {
+                encrypted(made, &permit.chosen)
+            };
+            return Ok(self
+                .0
+                .run_items(caller, items.collect(), encrypt, answer)
+                .await);
+        }
         let encrypt = |(), items| Encrypt {
             key: &key,
             context: &context,
@@ -171,10 +197,9 @@ impl CryptoApi {
             format: &format,
             items,
         };
-        let answer = |plaintext, (chosen, _): &_| decrypted(plaintext, chosen);
         Ok(self
             .0
-            .run_items(caller, items.collect(), decrypt, answer)
+            .run_items(caller, items.collect(), decrypt, decrypted)
             .await)
     }
 

@@ -4,10 +4,24 @@ use super::{CryptoApi, check_bytes};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{OAEP_LABEL_BYTES_MAX, PEER_PUBLIC_KEY_BYTES_MAX};
+use crate::services::convert;
 use crate::uses::{Chosen, Received, UsePrivateKey, UsePublicKey};
-use conclave_crypto::SecretBytes;
+use conclave_crypto::{OaepHash, SecretBytes};
 use conclave_proto::v1 as wire;
 use zeroize::Zeroizing;
+
+fn oaep_hash(value: i32) -> Result<Option<OaepHash>, ServiceError> {
+    Ok(
+        match value
+            .try_into()
+            .map_err(|_| convert::unknown("oaep_hash"))?
+        {
+            wire::OaepHash::Unspecified => None,
+            wire::OaepHash::Sha1 => Some(OaepHash::Sha1),
+            wire::OaepHash::Sha256 => Some(OaepHash::Sha256),
+        },
+    )
+}
 
 impl CryptoApi {
     pub(super) async fn asymmetric_encrypt(
@@ -18,6 +32,7 @@ impl CryptoApi {
         let asked = Zeroizing::new(asked);
         let encrypt = UsePublicKey {
             key: self.named(caller, &asked.key, asked.version).await?,
+            hash: oaep_hash(asked.oaep_hash)?,
             plaintext: &asked.plaintext,
         };
         let answer = |ciphertext, chosen: &Chosen| wire::AsymmetricEncryptResponse {
@@ -38,7 +53,11 @@ impl CryptoApi {
         let (bytes, label) = (asked.ciphertext, asked.label);
         let open = UsePrivateKey {
             key: self.named(caller, &asked.key, asked.version).await?,
-            received: Received::Ciphertext { bytes, label },
+            received: Received::Ciphertext {
+                bytes,
+                label,
+                hash: oaep_hash(asked.oaep_hash)?,
+            },
         };
         let answer = |plaintext: SecretBytes, chosen: &Chosen| wire::AsymmetricDecryptResponse {
             plaintext: plaintext.expose().to_vec(),

@@ -5,9 +5,10 @@ use super::{CryptoApi, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::services::convert;
-use crate::uses::{Chosen, Codes, Results, Signatures, Task};
+use crate::uses::{Chosen, Codes, HmacAsVault, Results, Signatures, Task};
 use conclave_core::Algorithm;
 use conclave_crypto::sign::{Input, Scheme};
+use conclave_crypto::vault::HmacHash;
 use conclave_proto::v1 as wire;
 use wire::batch_sign_request::item::Input as ToSign;
 use wire::batch_verify_request::item::Input as ToVerify;
@@ -51,6 +52,21 @@ fn input(given: Option<&Given>) -> Result<Input<'_>, ServiceError> {
     }
 }
 
+fn vault_hash(value: i32) -> Result<Option<HmacHash>, ServiceError> {
+    Ok(
+        match value
+            .try_into()
+            .map_err(|_| convert::unknown("vault_hash"))?
+        {
+            wire::VaultHash::Unspecified => None,
+            wire::VaultHash::Sha224 => Some(HmacHash::Sha224),
+            wire::VaultHash::Sha256 => Some(HmacHash::Sha256),
+            wire::VaultHash::Sha384 => Some(HmacHash::Sha384),
+            wire::VaultHash::Sha512 => Some(HmacHash::Sha512),
+        },
+    )
+}
+
 batch_calls! {
     batch_sign(BatchSignRequest) -> BatchSignResponse, batch_sign_response: sign_items;
     batch_verify(BatchVerifyRequest) -> BatchVerifyResponse, batch_verify_response: verify_items;
@@ -92,6 +108,7 @@ impl CryptoApi {
         let sign = |(), inputs| Signatures {
             key: &key,
             scheme: &scheme,
+            any_salt: false,
             task: Task::Make(inputs),
         };
         let answer = |signature, (chosen, scheme): &(Chosen, Scheme)| wire::SignResponse {
@@ -126,6 +143,7 @@ impl CryptoApi {
             key: asked.key,
             version: asked.version,
             scheme: asked.scheme,
+            any_salt_length: asked.any_salt_length,
             items: vec![item],
         };
         only(self.verify_items(caller, batch).await?)
@@ -147,6 +165,7 @@ impl CryptoApi {
         let verify = |(), items| Signatures {
             key: &key,
             scheme: &scheme,
+            any_salt: asked.any_salt_length,
             task: Task::Verify(items),
         };
         let answer = |_, (chosen, _): &(Chosen, Scheme)| wire::VerifyResponse {
@@ -171,6 +190,7 @@ impl CryptoApi {
             key: asked.key,
             version: asked.version,
             items: vec![wire::batch_generate_mac_request::Item { message }],
+            ..Default::default()
         };
         only(self.generate_macs(caller, batch).await?)
     }
@@ -197,6 +217,19 @@ impl CryptoApi {
             key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
+        if let Some(hash) = vault_hash(asked.vault_hash)? {
+            let make = |(), messages: Vec<_>| HmacAsVault {
+                key: &key,
+                hash,
+                items: messages.into_iter().map(|it| (it, None)).collect(),
+            };
+            return Ok(self
+                .0
+                .run_items(caller, items.collect(), make, |mac, (chosen, _)| {
+                    answer(mac, chosen)
+                })
+                .await);
+        }
         Ok(self
             .0
             .run_items(caller, items.collect(), make, answer)
@@ -217,6 +250,7 @@ impl CryptoApi {
             key: asked.key,
             version: asked.version,
             items: vec![item],
+            ..Default::default()
         };
         only(self.verify_macs(caller, batch).await?)
     }
@@ -244,6 +278,22 @@ impl CryptoApi {
             key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
+        if let Some(hash) = vault_hash(asked.vault_hash)? {
+            let verify = |(), items: Vec<_>| HmacAsVault {
+                key: &key,
+                hash,
+                items: items
+                    .into_iter()
+                    .map(|(it, code)| (it, Some(code)))
+                    .collect(),
+            };
+            return Ok(self
+                .0
+                .run_items(caller, items.collect(), verify, |made, (chosen, _)| {
+                    answer(made, chosen)
+                })
+                .await);
+        }
         Ok(self
             .0
             .run_items(caller, items.collect(), verify, answer)

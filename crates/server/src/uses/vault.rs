@@ -1,0 +1,287 @@
+//! Encrypts and makes HMACs as Vault's transit engine does. What happens depends on the key, so the node chooses in the same decision
+//! that allows the use (docs/adr/0057).
+
+use super::decision::{Chosen, Named};
+use super::encrypt::{Plaintext, encrypt_all};
+use super::run::{ONE_EACH, Results, Use};
+use crate::callers::{Caller, parallel};
+use crate::error::ServiceError;
+use crate::limits::RANDOM_NONCES_MAX;
+use crate::material::Unsealed;
+use async_trait::async_trait;
+use conclave_core::{
+    Direction, EncryptionContext, Key, Level, Operation, Origin, State, UseRecord, sha256,
+};
+use conclave_crypto::SecretBytes;
+use conclave_crypto::vault::{HmacHash, Keying};
+use conclave_env::Env;
+use conclave_proto::VAULT_CONTEXT;
+use conclave_proto::vault::{CIPHERTEXT_FORMAT, VAULT_FORMAT};
+
+pub(super) const RSA_AAD: &str = "an RSA key takes no associated data";
+const CONVERGENT_AAD: &str = "a convergent key takes no associated data, because two messages could then share a nonce: put it into the context";
+
+pub(crate) struct EncryptAsVault<'a> {
+    pub(crate) key: &'a Named,
+    /// Vault's own.
+    pub(crate) context: &'a [u8],
+    pub(crate) items: Vec<Plaintext<'a>>,
+}
+
+/// Generates a data key, and encrypts it like [`EncryptAsVault`].
+pub(crate) struct DataKeyAsVault<'a> {
+    pub(crate) key: &'a Named,
+    pub(crate) context: &'a [u8],
+    pub(crate) aad: &'a [u8],
+    pub(crate) bytes: usize,
+}
+
+pub(crate) struct HmacAsVault<'a> {
+    pub(crate) key: &'a Named,
+    pub(crate) hash: HmacHash,
+    /// Messages, each with its code if they are to be verified.
+    pub(crate) items: Vec<(&'a [u8], Option<&'a [u8]>)>,
+}
+
+pub(crate) struct Permit {
+    pub(crate) chosen: Chosen,
+    /// The context of a message. `None` for Vault's own format.
+    message: Option<EncryptionContext>,
+}
+
+/// Vault's context as an encryption context.
+pub(super) fn hashed(context: &[u8]) -> EncryptionContext {
+    let pair = (VAULT_CONTEXT.to_owned(), hex::encode(sha256(context)));
+    EncryptionContext::new([pair].into()).expect("the pair is short")
+}
+
+pub(super) fn keying(origin: Origin, context: &[u8]) -> Result<Keying<'_>, ServiceError> {
+    Ok(match origin {
+        Origin::Own | Origin::Lent | Origin::Vault => Keying::Material,
+        _ if context.is_empty() => {
+            return Err(ServiceError::invalid(
+                "context",
+                "missing 'context' for key derivation: the key is derived",
+            ));
+        }
+        Origin::VaultDerived => Keying::Derived(context),
+        Origin::VaultConvergent => Keying::Convergent(context),
+    })
+}
+
+pub(super) fn check_no_aad<'a>(
+    mut all: impl Iterator<Item = &'a [u8]>,
+    rule: &'static str,
+) -> Result<(), ServiceError> {
+    if all.all(<[u8]>::is_empty) {
+        Ok(())
+    } else {
+        Err(ServiceError::invalid("aad", rule))
+    }
+}
+
+fn writes_vaults_format(key: &Key) -> bool {
+    let (info, origin) = (&key.info, key.info.fields().origin);
+    origin.is_vault()
+        && (origin == Origin::VaultConvergent
+            || info.algorithm.signing_rsa().is_some()
+            || info.labels.get(CIPHERTEXT_FORMAT) == Some(VAULT_FORMAT))
+}
+
+fn decide(
+    named: &Named,
+    context: &[u8],
+    state: &State,
+    caller: &Caller,
+    record: &mut UseRecord,
+) -> Result<Permit, ServiceError> {
+    let foreign = state
+        .keys()
+        .named(&named.name)
+        .map(|(key, _)| key)
+        .filter(|key| writes_vaults_format(key));
+    // Rules may see only a context that the ciphertext is bound to.
+    if !context.is_empty() && foreign.is_none_or(|key| key.info.fields().origin.is_derived()) {
+        record.context = hashed(context);
+    }
+    let chosen = named.decide_as_vault(state, caller, Direction::Protect, record)?;
+    let Some(key) = foreign else {
+        return Ok(Permit {
+            chosen,
+            message: Some(record.context.clone()),
+        });
+    };
+    // Nodes of earlier releases open this format only with imported versions, and never with RSA.
+    state.check_level(Level::THIRD)?;
+    let uses = key
+        .versions
+        .get(chosen.number)
+        .map_or(0, |it| it.usage.count);
+    if uses >= RANDOM_NONCES_MAX {
+        return Err(ServiceError::invalid(
+            "version",
+            "in Vault's format, more uses of this version could repeat a nonce: rotate the key",
+        ));
+    }
+    Ok(Permit {
+        chosen,
+        message: None,
+    })
+}
+
+async fn encrypt(
+    env: &Env,
+    unsealed: &Unsealed,
+    Permit { chosen, message }: &Permit,
+    context: &[u8],
+    items: &[Plaintext<'_>],
+) -> Result<Results<Vec<u8>>, ServiceError> {
+    let keying = keying(chosen.origin, context)?;
+    if let Some(context) = message {
+        return encrypt_all(&*env.entropy, unsealed, chosen, context, items).await;
+    }
+    let (version, aads) = (
+        unsealed.ready(chosen.version_ref()).await?,
+        items.iter().map(|it| it.aad),
+    );
+    if chosen.algorithm.signing_rsa().is_some() {
+        check_no_aad(aads, RSA_AAD)?;
+        return parallel::each_long(&chosen.asker, items, |it| {
+            version.encrypt_oaep(None, it.bytes)
+        })
+        .await;
+    }
+    if chosen.origin == Origin::VaultConvergent {
+        check_no_aad(aads, CONVERGENT_AAD)?;
+    }
+    let cipher = version.vault_cipher(keying)?;
+    let drawn: Vec<_> = items.iter().map(|it| (it, env.entropy.draw())).collect();
+    let seal = |(item, random): &(&Plaintext<'_>, _)| {
+        cipher
+            .seal(random, item.bytes, item.aad)
+            .map_err(|error| ServiceError::invalid("plaintext", error))
+    };
+    let bytes = items.iter().map(|it| it.bytes.len() + it.aad.len()).sum();
+    parallel::each_message(&chosen.asker, &drawn, bytes, seal).await
+}
+
+#[async_trait]
+impl Use for EncryptAsVault<'_> {
+    type Permit = Permit;
+    type Made = Vec<u8>;
+
+    fn operation(&self) -> Operation {
+        Operation::Encrypt
+    }
+
+    fn count(&self) -> usize {
+        self.items.len()
+    }
+
+    fn decide(
+        &self,
+        state: &State,
+        caller: &Caller,
+        record: &mut UseRecord,
+    ) -> Result<Permit, ServiceError> {
+        decide(self.key, self.context, state, caller, record)
+    }
+
+    async fn compute(
+        &mut self,
+        env: &Env,
+        unsealed: &Unsealed,
+        permit: &Permit,
+    ) -> Result<Results<Vec<u8>>, ServiceError> {
+        encrypt(env, unsealed, permit, self.context, &self.items).await
+    }
+}
+
+#[async_trait]
+impl Use for DataKeyAsVault<'_> {
+    type Permit = Permit;
+    /// The data key, and its ciphertext.
+    type Made = (SecretBytes, Vec<u8>);
+
+    fn operation(&self) -> Operation {
+        Operation::GenerateDataKey
+    }
+
+    fn decide(
+        &self,
+        state: &State,
+        caller: &Caller,
+        record: &mut UseRecord,
+    ) -> Result<Permit, ServiceError> {
+        decide(self.key, self.context, state, caller, record)
+    }
+
+    async fn compute(
+        &mut self,
+        env: &Env,
+        unsealed: &Unsealed,
+        permit: &Permit,
+    ) -> Result<Results<Self::Made>, ServiceError> {
+        let data_key = unsealed.data_key(env, self.bytes).await?;
+        let item = Plaintext {
+            bytes: data_key.expose(),
+            aad: self.aad,
+        };
+        let ciphertext = encrypt(env, unsealed, permit, self.context, &[item])
+            .await?
+            .pop()
+            .expect(ONE_EACH)?;
+        Ok(vec![Ok((data_key, ciphertext))])
+    }
+}
+
+#[async_trait]
+impl Use for HmacAsVault<'_> {
+    /// With whether the version was made in Vault.
+    type Permit = (Chosen, bool);
+    type Made = Vec<u8>;
+
+    fn operation(&self) -> Operation {
+        if self.items.iter().any(|(_, code)| code.is_some()) {
+            Operation::VerifyMac
+        } else {
+            Operation::GenerateMac
+        }
+    }
+
+    fn count(&self) -> usize {
+        self.items.len()
+    }
+
+    fn decide(
+        &self,
+        state: &State,
+        caller: &Caller,
+        record: &mut UseRecord,
+    ) -> Result<Self::Permit, ServiceError> {
+        let direction = if record.operation == Operation::VerifyMac {
+            Direction::Process
+        } else {
+            Direction::Protect
+        };
+        let chosen = self.key.decide_as_vault(state, caller, direction, record)?;
+        let version = state
+            .keys()
+            .by_id(chosen.id)
+            .and_then(|it| it.versions.get(chosen.number));
+        let has_left_vault = chosen.origin.is_vault() && version.is_some_and(|it| it.imported);
+        Ok((chosen, has_left_vault))
+    }
+
+    async fn compute(
+        &mut self,
+        _: &Env,
+        unsealed: &Unsealed,
+        (chosen, has_left_vault): &Self::Permit,
+    ) -> Result<Results<Vec<u8>>, ServiceError> {
+        let version = unsealed.ready(chosen.version_ref()).await?;
+        version
+            .vault_hmacs(self.hash, *has_left_vault, &self.items)
+            .await
+    }
+}
