@@ -15,8 +15,6 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use zeroize::{Zeroize, Zeroizing};
 
-pub(crate) type Context = BTreeMap<String, String>;
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
     Encrypt,
@@ -30,18 +28,19 @@ pub(crate) enum Operation {
 pub(crate) struct Item<T> {
     /// 0 is the primary version.
     pub(crate) version: u32,
-    pub(crate) context: Context,
-    /// Set if Vault itself has made the ciphertext: the `context` as the caller has sent it.
-    pub(crate) vault_context: Option<Bytes>,
+    /// Vault's `context`, as the caller has sent it.
+    pub(crate) context: Bytes,
+    /// The input is a ciphertext in Vault's own format.
+    pub(crate) is_foreign: bool,
     pub(crate) input: T,
 }
 
 impl<T> Item<T> {
-    pub(crate) fn new(version: u32, context: Context, input: T) -> Self {
+    pub(crate) fn new(version: u32, context: Bytes, input: T) -> Self {
         Self {
             version,
             context,
-            vault_context: None,
+            is_foreign: false,
             input,
         }
     }
@@ -50,8 +49,8 @@ impl<T> Item<T> {
 /// The items of one call.
 pub(crate) struct Group<T: Zeroize> {
     pub(crate) version: u32,
-    pub(crate) context: Context,
-    pub(crate) vault_context: Option<Bytes>,
+    pub(crate) context: Bytes,
+    pub(crate) is_foreign: bool,
     inputs: Vec<Zeroizing<T>>,
     /// For each input: its place in the batch.
     places: Vec<usize>,
@@ -63,6 +62,8 @@ pub(crate) enum Output {
     Ciphertext {
         ciphertext: String,
         key_version: u32,
+        #[serde(skip)]
+        is_message: bool,
     },
     Plaintext {
         plaintext: Secret,
@@ -226,8 +227,8 @@ impl Batch {
         let Ok(item) = item else { return Ok(()) };
         let (context, input) = (item.context, Zeroizing::new(item.input));
         // Our ciphertexts name their versions, so one call takes all versions.
-        let is_old = item.vault_context.is_some();
-        let is_named = !is_old && matches!(self.operation, Operation::Decrypt | Operation::Rewrap);
+        let is_named =
+            !item.is_foreign && matches!(self.operation, Operation::Decrypt | Operation::Rewrap);
         let version = if is_named { 0 } else { item.version };
         let fits = |it: &&mut Group<T>| it.version == version && it.context == context;
         if let Some(group) = groups.iter_mut().find(fits) {
@@ -237,7 +238,7 @@ impl Batch {
             groups.push(Group {
                 version,
                 context,
-                vault_context: item.vault_context,
+                is_foreign: item.is_foreign,
                 inputs: vec![input],
                 places: vec![place],
             });

@@ -4,7 +4,8 @@ use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::limits::SETTINGS_BODY_BYTES_MAX;
 use crate::route::{self, Action, Route};
-use crate::{reply, system};
+use crate::{logins, reply, system};
+use conclave_door_kit::tokens::Tokens;
 use conclave_door_kit::{Answer, Proof, Visit, WebDoor};
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
@@ -16,33 +17,46 @@ use zeroize::Zeroizing;
 pub struct Door<C, K> {
     crypto: C,
     keys: K,
+    tokens: Box<dyn Tokens>,
 }
 
 impl<C: CryptoService, K: KeyService> Door<C, K> {
-    pub fn new(crypto: C, keys: K) -> Self {
-        Self { crypto, keys }
+    pub fn new(crypto: C, keys: K, tokens: Box<dyn Tokens>) -> Self {
+        Self {
+            crypto,
+            keys,
+            tokens,
+        }
     }
 
     async fn serve(&self, visit: &Visit) -> Result<Answer> {
         let begin = || Exchange::begin(&self.crypto, &self.keys, visit);
-        let (name, action) = match Route::parse(&visit.head)? {
+        let (mount, key, action) = match Route::parse(&visit.head)? {
             Route::Public(public) => return system::tell(public, visit),
-            Route::LookupToken => return begin()?.look_up_token(),
-            Route::RenewToken => return begin().and(Err(DoorError::NotRenewable)),
-            Route::Mount { mount } => return begin()?.describe_mount(mount),
+            Route::LogIn => return logins::log_in(&*self.tokens, visit).await,
+            Route::Token(action) => return begin()?.token(&*self.tokens, action).await,
+            Route::ListMounts => return begin()?.list_mounts().await,
+            Route::Mount { mount, action } => return begin()?.mount(&mount, action).await,
             Route::Secret { name } => return begin()?.read_secret(name).await,
-            Route::ListKeys { mount } => return begin()?.list_keys(mount).await,
-            Route::Random { mount, rest } => return begin()?.random(mount, &rest).await,
-            Route::Hash { mount, hash } => return begin()?.hash(mount, hash),
-            Route::Key { name, action } => (name, action),
+            Route::ListKeys { mount } => return begin()?.list_keys(&mount).await,
+            Route::WrappingKey { mount } => return begin()?.wrapping_key(&mount).await,
+            Route::Random { mount, rest } => return begin()?.random(&mount, &rest).await,
+            Route::Hash { mount, hash } => return begin()?.hash(&mount, hash),
+            Route::Key { mount, key, action } => (mount, key, action),
         };
-        let mut exchange = begin()?;
+        let (mut exchange, name) = (begin()?, conclave_proto::vault::key_name(&mount, key));
+        exchange.name_in_path = key;
         match action {
             Action::Create => exchange.create_key(&name).await,
             Action::Read => exchange.read_key(&name).await,
             Action::Delete => exchange.delete_key(&name).await,
             Action::Rotate => exchange.rotate_key(&name).await,
             Action::Configure => exchange.configure_key(&name).await,
+            Action::Trim => exchange.trim_key(&name).await,
+            Action::Csr => exchange.csr(&name).await,
+            Action::Import => exchange.import_key(&name).await,
+            Action::ImportVersion => exchange.import_version(&name).await,
+            Action::ExportPublic { version } => exchange.export_public_keys(&name, version).await,
             Action::Encrypt => exchange.encrypt(&name).await,
             Action::Decrypt => exchange.decrypt(&name).await,
             Action::Rewrap => exchange.rewrap(&name).await,
@@ -80,8 +94,10 @@ impl<C: CryptoService, K: KeyService> WebDoor for Door<C, K> {
 
 fn proof(head: &Parts) -> Result<Proof> {
     route::admit(head)?;
-    if matches!(Route::parse(head), Ok(Route::Public(_))) {
-        return Ok(Proof::Needless);
+    match Route::parse(head) {
+        Ok(Route::Public(_)) => return Ok(Proof::Needless),
+        Ok(Route::LogIn) => return Ok(Proof::Stranger),
+        _ => {}
     }
     let token = route::token(head).ok_or(DoorError::Denied)?;
     Ok(Proof::Token(Zeroizing::new(token.to_owned())))

@@ -1,10 +1,9 @@
 //! The operations `encrypt`, `decrypt`, `rewrap` and `datakey`.
 
-use crate::batch::{Batch, Context, Group, Item, Operation, Outcomes, Output, outcomes};
+use crate::batch::{Batch, Group, Item, Operation, Outcomes, Output, outcomes};
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_view;
-use crate::keys::CONVERGENT;
 use crate::params::{Bytes, Params};
 use crate::reply::Secret;
 use crate::versioned::{self, Versioned};
@@ -14,11 +13,12 @@ use conclave_proto::VAULT_CONTEXT;
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{
-    self, Key, batch_decrypt_request::Item as Sealed, batch_encrypt_request,
+    self, Key, Origin, batch_decrypt_request::Item as Sealed, batch_encrypt_request,
     batch_re_encrypt_request,
 };
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 use std::mem::take;
 
 #[derive(Serialize)]
@@ -32,15 +32,13 @@ struct DataKey {
 impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
     pub(crate) async fn encrypt(&mut self, name: &str) -> Result<Answer> {
         let params = &mut self.params;
-        params.refuse_flag("convergent_encryption", CONVERGENT)?;
+        let is_convergent = params.flag("convergent_encryption")? == Some(true);
         // The type counts only if the key is missing.
         let algorithm = key_view::read_type(params);
         let default_version = params.number("key_version")?.unwrap_or(0);
         let (mut batch, groups) = Batch::read(params, Operation::Encrypt, |item| {
             let version = item.number("key_version")?.unwrap_or(default_version);
-            let Binding {
-                context, mut aad, ..
-            } = Binding::read(item)?;
+            let Binding { context, mut aad } = Binding::read(item)?;
             let plaintext = item.bytes("plaintext")?;
             let mut plaintext = plaintext.ok_or(DoorError::Missing("plaintext to encrypt"))?;
             let (plaintext, aad) = (take(&mut *plaintext), take(&mut *aad));
@@ -52,14 +50,39 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
                 .encrypt_items(name, group.version, &group.context, group.inputs())
                 .await;
             if place == 0 && lacks_key(&outcomes) {
+                if is_convergent && group.context.is_empty() {
+                    return Err(DoorError::Missing("context for convergent encryption"));
+                }
                 let algorithm = algorithm.clone()?;
-                if !key_view::encrypts(algorithm) {
+                if !key_view::is_cipher(algorithm) && !key_view::is_rsa(algorithm) {
                     return Err(DoorError::invalid("type", "such keys do not encrypt"));
                 }
-                self.ensure_key(name, algorithm, None).await?;
+                let origin = if is_convergent {
+                    Origin::VaultConvergent
+                } else {
+                    Origin::Unspecified
+                };
+                self.ensure_key(self.new_key(name, algorithm, origin))
+                    .await?;
                 outcomes = self
                     .encrypt_items(name, group.version, &group.context, group.inputs())
                     .await;
+            }
+            if is_convergent
+                && outcomes.iter().flatten().any(|it| {
+                    matches!(
+                        it,
+                        Ok(Output::Ciphertext {
+                            is_message: true,
+                            ..
+                        })
+                    )
+                })
+            {
+                return Err(DoorError::invalid(
+                    "convergent_encryption",
+                    "the key is not convergent",
+                ));
             }
             batch.record(&group, outcomes)?;
         }
@@ -91,9 +114,10 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
             read_ciphertext(item, Some(&key))
         })?;
         for group in groups {
-            let outcomes = match group.vault_context {
-                Some(_) => self.convert(&key.name, &group).await,
-                None => self.re_encrypt(&group).await,
+            let outcomes = if group.is_foreign || key_view::writes_vaults_format(&key) {
+                self.convert(&key, &group).await
+            } else {
+                self.re_encrypt(&group).await
             };
             batch.record(&group, outcomes)?;
         }
@@ -102,21 +126,21 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
 
     async fn open(&mut self, name: &str, group: &Group<Sealed>) -> Result<Vec<Result<Bytes>>> {
         let (request_id, key, items) = (self.next_request_id(), name.to_owned(), group.inputs());
-        let answer = if let Some(context) = &group.vault_context {
+        let answer = if group.is_foreign {
             let request = v1::BatchDecryptForeignRequest {
                 request_id,
                 key,
                 version: group.version,
                 format: v1::ForeignFormat::Vault.into(),
-                context: Context::new(),
-                vault_context: context.to_vec(),
+                context: BTreeMap::new(),
+                vault_context: group.context.to_vec(),
                 items,
             };
             self.crypto
                 .batch_decrypt_foreign(self.request(request))
                 .await
         } else {
-            let context = group.context.clone();
+            let context = hashed(&group.context);
             let request = v1::BatchDecryptRequest {
                 request_id,
                 key,
@@ -147,7 +171,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
             });
         let request = v1::BatchReEncryptRequest {
             request_id: self.next_request_id(),
-            context: group.context.clone(),
+            context: hashed(&group.context),
             items: items.collect(),
             ..Default::default()
         };
@@ -158,9 +182,15 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
         ))
     }
 
-    /// Converts Vault's ciphertexts into our messages. The plaintexts do not leave the node.
-    async fn convert(&mut self, name: &str, group: &Group<Sealed>) -> Outcomes {
-        let opened = self.open(name, group).await?;
+    /// Decrypts and encrypts again, from or to Vault's format. The plaintexts do not leave the node.
+    async fn convert(&mut self, key: &Key, group: &Group<Sealed>) -> Outcomes {
+        let (name, opened) = (&key.name, self.open(&key.name, group).await?);
+        // What has opened without a context must still do so.
+        let context: &[u8] = if group.is_foreign && !key_view::is_derived(key) {
+            &[]
+        } else {
+            &group.context
+        };
         let pairs = opened.iter().zip(group.inputs());
         let items = pairs.filter_map(|(plaintext, Sealed { aad, .. })| {
             let plaintext = plaintext.as_ref().ok()?.to_vec();
@@ -170,7 +200,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
         let mut made = Vec::new().into_iter();
         if !items.is_empty() {
             made = self
-                .encrypt_items(name, 0, &group.context, items)
+                .encrypt_items(name, 0, context, items)
                 .await?
                 .into_iter();
         }
@@ -193,7 +223,9 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
             request_id: self.next_request_id(),
             key: name.to_owned(),
             length: bits / 8,
-            context,
+            as_vault: Some(v1::AsVault {
+                context: context.to_vec(),
+            }),
             aad: take(&mut *aad),
             without_plaintext: !with_plaintext,
             ..Default::default()
@@ -212,14 +244,17 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
         &mut self,
         name: &str,
         version: u32,
-        context: &Context,
+        context: &[u8],
         items: Vec<batch_encrypt_request::Item>,
     ) -> Outcomes {
         let request = v1::BatchEncryptRequest {
             request_id: self.next_request_id(),
             key: name.to_owned(),
             version,
-            context: context.clone(),
+            context: BTreeMap::new(),
+            as_vault: Some(v1::AsVault {
+                context: context.to_vec(),
+            }),
             items,
         };
         let answer = self.crypto.batch_encrypt(self.request(request)).await;
@@ -231,25 +266,28 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
 
 /// What a ciphertext is bound to.
 struct Binding {
-    /// Vault's `context`.
-    raw: Bytes,
-    /// Its hash, as an encryption context.
-    context: Context,
+    context: Bytes,
     aad: Bytes,
 }
 
 impl Binding {
     fn read(params: &mut Params) -> Result<Self> {
-        params.refuse_text(
-            "nonce",
-            "nonces of the caller: each message has a random salt",
-        )?;
-        let raw = params.bytes("context")?.unwrap_or_default();
-        let pair = || (VAULT_CONTEXT.to_owned(), hex::encode(Sha256::digest(&*raw)));
-        let context = (!raw.is_empty()).then(pair).into_iter().collect();
+        params.refuse_text("nonce", "nonces of the caller: the node chooses them")?;
+        let context = params.bytes("context")?.unwrap_or_default();
         let aad = params.bytes("associated_data")?.unwrap_or_default();
-        Ok(Self { raw, context, aad })
+        Ok(Self { context, aad })
     }
+}
+
+/// The encryption context of a message that is bound to Vault's context.
+fn hashed(context: &[u8]) -> BTreeMap<String, String> {
+    let pair = || {
+        (
+            VAULT_CONTEXT.to_owned(),
+            hex::encode(Sha256::digest(context)),
+        )
+    };
+    (!context.is_empty()).then(pair).into_iter().collect()
 }
 
 /// If `key` is given, our message must belong to it.
@@ -259,14 +297,10 @@ fn read_ciphertext(params: &mut Params, key: Option<&Key>) -> Result<Item<Sealed
     if is_message && key.is_some_and(|it| !read.names_key(&it.key_id)) {
         return Err(DoorError::OtherKey);
     }
-    let Binding {
-        raw,
-        context,
-        mut aad,
-    } = Binding::read(params)?;
+    let Binding { context, mut aad } = Binding::read(params)?;
     let (ciphertext, aad) = (read.bytes, take(&mut *aad));
     Ok(Item {
-        vault_context: (!is_message).then_some(raw),
+        is_foreign: !is_message,
         ..Item::new(read.version, context, Sealed { ciphertext, aad })
     })
 }
@@ -290,5 +324,6 @@ fn ciphertext(key_version: u32, message: &[u8]) -> Output {
     Output::Ciphertext {
         ciphertext: versioned::write(key_version, message, &STANDARD),
         key_version,
+        is_message: versioned::is_message(key_version, message),
     }
 }

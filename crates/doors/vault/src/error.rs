@@ -16,7 +16,7 @@ pub(crate) type Result<T, E = DoorError> = std::result::Result<T, E>;
 #[derive(Clone, Debug, Error)]
 pub(crate) enum DoorError {
     #[error(
-        "invalid path: each segment begins with a letter or a digit, and has only letters, digits, \
+        "invalid path: each segment begins with a letter, a digit or '_', and has only letters, digits, \
          '-', '_' and '.'"
     )]
     Path,
@@ -57,8 +57,16 @@ pub(crate) enum DoorError {
     },
     #[error("encryption key not found")]
     KeyNotFound,
-    #[error("the key was deleted, and a name is never used for a second key: choose another name")]
-    NameSpent,
+    #[error(
+        "the key was deleted, and still has its name ({0}): choose another name, or see `conclave key release-name`"
+    )]
+    NameSpent(String),
+    #[error(
+        "invalid role or secret ID: role_id is the name of a principal, and secret_id is a credential of this principal"
+    )]
+    AppRole,
+    #[error("the mount still has keys: delete them first")]
+    MountInUse,
     #[error("deletion is not allowed for this key: first set deletion_allowed in its config")]
     DeletionNotAllowed,
     #[error("ciphertext or signature version is disallowed by policy (too old)")]
@@ -67,7 +75,7 @@ pub(crate) enum DoorError {
     BelowMinEncryption,
     #[error("context should be set either in all the request blocks or in none")]
     MixedContexts,
-    #[error("lease is not renewable: a credential cannot be extended, so ask for a new credential")]
+    #[error("lease is not renewable: log in, or ask for a new credential")]
     NotRenewable,
     #[error("the node gave no result for this item")]
     NoResult,
@@ -118,12 +126,27 @@ impl DoorError {
             | Self::Purpose { .. }
             | Self::KeyNotFound
             | Self::OtherKey
-            | Self::NameSpent
+            | Self::NameSpent(_)
+            | Self::AppRole
+            | Self::MountInUse
             | Self::DeletionNotAllowed
             | Self::BelowMinDecryption
             | Self::BelowMinEncryption
             | Self::MixedContexts
             | Self::NotRenewable => StatusCode::BAD_REQUEST,
+        }
+    }
+
+    /// Whoever logs in may know what is wrong with their own evidence.
+    pub(crate) fn of_login(status: &Status) -> Self {
+        if status.code() != Code::Unauthenticated {
+            return status.into();
+        }
+        let text = ascii(status.message(), NODE_TEXT_CHARS_MAX).into();
+        Self::Node {
+            code: Code::PermissionDenied,
+            reason: None,
+            text,
         }
     }
 

@@ -1,10 +1,9 @@
-//! One request of a caller with a credential, and the calls that the door makes for it. The modules `keys`, `encryption`, `signing`
+//! One request of a caller with a credential or a token, and the calls that the door makes for it. The modules `keys`, `encryption`, `signing`
 //! and others add the operations.
 
 use crate::error::{DoorError, Result};
 use crate::params::Params;
 use crate::{key_view, reply};
-use conclave_door_kit::json::RawJson;
 use conclave_door_kit::{Answer, Holder, Visit};
 use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{GetKeyRequest, Key};
@@ -18,6 +17,8 @@ pub(crate) struct Exchange<'a, C, K> {
     pub(crate) visit: &'a Visit,
     pub(crate) holder: &'a Holder,
     pub(crate) params: Params<'a>,
+    /// The key's name in Vault. Empty if the path has none.
+    pub(crate) name_in_path: &'a str,
     pub(crate) warnings: Vec<String>,
     request_ids_used: u32,
 }
@@ -33,7 +34,8 @@ impl<'a, C, K: KeyService> Exchange<'a, C, K> {
             keys,
             visit,
             holder,
-            params: Params::new(RawJson::parse(&visit.body).map_err(|_| DoorError::Json)?)?,
+            params: Params::of_body(&visit.body)?,
+            name_in_path: "",
             warnings: Vec::new(),
             request_ids_used: 0,
         })
@@ -74,17 +76,26 @@ impl<'a, C, K: KeyService> Exchange<'a, C, K> {
     /// For operations whose calls name no keyring, so that the node cannot check the mount.
     pub(crate) fn check_scope(&self, mount: &str) -> Result<()> {
         match &self.holder.keyring {
-            Some(keyring) if keyring != mount => Err(DoorError::Denied),
+            Some(keyring) if keyring != keyring_of(mount) => Err(DoorError::Denied),
             Some(_) | None => Ok(()),
         }
     }
 
     pub(crate) fn answer(&mut self, data: &impl Serialize) -> Answer {
+        self.warn_of_ignored();
+        reply::data(self.visit.request_id, data, &self.warnings)
+    }
+
+    pub(crate) fn warn_of_ignored(&mut self) {
         let ignored = self.params.ignored().join(" ");
         if !ignored.is_empty() {
             let warning = format!("Endpoint ignored these unrecognized parameters: [{ignored}]");
             self.warnings.push(warning);
         }
-        reply::data(self.visit.request_id, data, &self.warnings)
     }
+}
+
+/// Of a mount, or of a key's name.
+pub(crate) fn keyring_of(path: &str) -> &str {
+    path.split('/').next().unwrap_or_default()
 }

@@ -1,14 +1,18 @@
-//! The operation `keys/NAME/config`. It checks all parameters first, and then makes several writes. If a write fails, the earlier
+//! The operations `keys/NAME/config` and `trim`. Each checks all parameters first, and then makes several writes. If a write fails, the earlier
 //! writes stay, and the same request does the rest.
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
-use crate::key_view::{self, DELETION_ALLOWED, MIN_DECRYPTION_VERSION, MIN_ENCRYPTION_VERSION};
+use crate::key_view;
 use crate::limits::VERSION_CHANGES_MAX;
 use crate::params::Params;
 use conclave_door_kit::Answer;
 use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Key, KeyState};
+use conclave_proto::vault::{
+    CIPHERTEXT_FORMAT, DELETION_ALLOWED, MIN_AVAILABLE_VERSION, MIN_DECRYPTION_VERSION,
+    MIN_ENCRYPTION_VERSION, VAULT_FORMAT,
+};
 use prost_types::Duration;
 
 const HOUR_SECONDS: i64 = 3_600;
@@ -25,6 +29,7 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
         let period = read_rotation_period(&mut self.params)?;
 
         let key = self.key(name).await?;
+        let format = read_format(&mut self.params, &key)?;
         let changes = plan(&key, min_decryption, min_encryption)?;
         if let Some(period) = period {
             self.set_rotation(name, &key, period).await?;
@@ -32,7 +37,7 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
         for change in changes {
             self.change_version(name, change).await?;
         }
-        let mut labels = Vec::new();
+        let mut labels = Vec::from_iter(format);
         if let Some(is_allowed) = deletion_allowed {
             labels.push((DELETION_ALLOWED, is_allowed.then(|| "true".to_owned())));
         }
@@ -48,7 +53,48 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
             let warning = "some versions stay out of service: see `conclave key get`";
             self.warnings.push(warning.to_owned());
         }
-        Ok(self.describe_changed(name, &key).await)
+        Ok(self.describe_changed(&key).await)
+    }
+
+    /// Schedules the destruction of the versions below a number.
+    pub(crate) async fn trim_key(&mut self, name: &str) -> Result<Answer> {
+        const NAME: &str = "min_available_version";
+        let min = self.params.number(NAME)?.ok_or(DoorError::Missing(NAME))?;
+        let key = self.key(name).await?;
+        let max =
+            key_view::min_decryption_version(&key).min(key_view::min_encryption_version(&key));
+        if !(key_view::noted_number(&key, MIN_AVAILABLE_VERSION).max(1)..=max).contains(&min) {
+            return Err(DoorError::invalid(
+                NAME,
+                "it cannot be lowered, and both min_decryption_version and min_encryption_version must be set to at least this number",
+            ));
+        }
+        let is_left = |it: &&v1::KeyVersion| {
+            it.number < min
+                && !matches!(it.state(), KeyState::DestroyScheduled | KeyState::Destroyed)
+        };
+        let left: Vec<_> = key.versions.iter().filter(is_left).collect();
+        check_count(left.len())?;
+        for version in left {
+            let request = v1::ScheduleKeyDestructionRequest {
+                request_id: self.next_request_id(),
+                name: name.to_owned(),
+                version: version.number,
+                force: true,
+                ..Default::default()
+            };
+            self.keys
+                .schedule_key_destruction(self.request(request))
+                .await?;
+        }
+        self.set_labels(
+            name,
+            &key,
+            vec![(MIN_AVAILABLE_VERSION, Some(min.to_string()))],
+        )
+        .await?;
+        let key = self.key(name).await?;
+        Ok(self.describe_changed(&key).await)
     }
 
     async fn set_rotation(&mut self, name: &str, key: &Key, period: Duration) -> Result<()> {
@@ -91,7 +137,7 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
     }
 
     /// A label without a value is removed.
-    async fn set_labels(
+    pub(crate) async fn set_labels(
         &mut self,
         name: &str,
         key: &Key,
@@ -145,13 +191,19 @@ fn plan(key: &Key, decryption: Option<u32>, encryption: Option<u32>) -> Result<V
     if decryption.is_none() && encryption.is_none() {
         return Ok(Vec::new());
     }
-    let disabled_below = key_view::noted_minimum(key, MIN_DECRYPTION_VERSION);
-    let suspended_below = key_view::noted_minimum(key, MIN_ENCRYPTION_VERSION).max(disabled_below);
+    let disabled_below = key_view::noted_number(key, MIN_DECRYPTION_VERSION);
+    let suspended_below = key_view::noted_number(key, MIN_ENCRYPTION_VERSION).max(disabled_below);
     let decryption = decryption.unwrap_or_else(|| key_view::min_decryption_version(key));
     let encryption = encryption.unwrap_or_else(|| key_view::min_encryption_version(key));
     if decryption.max(encryption) > key.primary_version {
         let why = "it is greater than the latest key version";
         return Err(DoorError::invalid("minimum version", why));
+    }
+    if decryption.max(1) < key_view::noted_number(key, MIN_AVAILABLE_VERSION) {
+        return Err(DoorError::invalid(
+            "min_decryption_version",
+            "the versions below min_available_version are trimmed",
+        ));
     }
     if encryption != 0 && encryption < decryption {
         let why = "must be greater than or equal to min_decryption_version";
@@ -173,9 +225,36 @@ fn plan(key: &Key, decryption: Option<u32>, encryption: Option<u32>) -> Result<V
         (may_change && state != wanted).then_some((number, state, wanted))
     });
     let changes: Vec<_> = changes.take(VERSION_CHANGES_MAX + 1).collect();
-    if changes.len() > VERSION_CHANGES_MAX {
-        let (what, max) = ("versions to change in one request", VERSION_CHANGES_MAX);
-        return Err(DoorError::TooMany { what, max });
+    check_count(changes.len()).map(|()| changes)
+}
+
+fn check_count(changes: usize) -> Result<()> {
+    let (what, max) = ("versions to change in one request", VERSION_CHANGES_MAX);
+    if changes > max {
+        Err(DoorError::TooMany { what, max })
+    } else {
+        Ok(())
     }
-    Ok(changes)
+}
+
+/// The change of the label. Vault has no such parameter.
+fn read_format(params: &mut Params, key: &Key) -> Result<Option<(&'static str, Option<String>)>> {
+    let name = "ciphertext_format";
+    let value = match params.text(name)?.as_deref().map(String::as_str) {
+        None => return Ok(None),
+        Some(VAULT_FORMAT) if key_view::is_from_vault(key) => Some(VAULT_FORMAT.to_owned()),
+        Some("conclave")
+            if key.origin() != v1::Origin::VaultConvergent
+                && !key_view::is_rsa(key.algorithm()) =>
+        {
+            None
+        }
+        Some(_) => {
+            return Err(DoorError::invalid(
+                name,
+                "choose conclave, or vault for a key that is derived or from Vault. Convergent keys and RSA keys have only Vault's format",
+            ));
+        }
+    };
+    Ok(Some((CIPHERTEXT_FORMAT, value)))
 }

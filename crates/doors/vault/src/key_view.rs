@@ -1,47 +1,34 @@
-//! A key as Vault's clients see it. The door stores nothing: Vault's settings are states of versions, and three labels.
+//! A key as Vault's clients see it. The door stores nothing: Vault's settings are states of versions, and labels.
 
 use crate::error::{DoorError, Result};
 use crate::params::Params;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_proto::v1::{Algorithm, Key, KeyState, KeyVersion, Origin, PublicKey};
+use conclave_proto::vault::{
+    self, CIPHERTEXT_FORMAT, DELETION_ALLOWED, KEY_SIZE, MIN_AVAILABLE_VERSION,
+    MIN_ENCRYPTION_VERSION, TYPES, VAULT_FORMAT,
+};
 use serde_json::{Map, Value, json};
 
-pub(crate) const DELETION_ALLOWED: &str = "vault.deletion-allowed";
-// The states enforce the minimums. But they cannot show whether a minimum or an operator has stopped a version.
-pub(crate) const MIN_DECRYPTION_VERSION: &str = "vault.min-decryption-version";
-pub(crate) const MIN_ENCRYPTION_VERSION: &str = "vault.min-encryption-version";
-pub(crate) const HMAC_KEY_BYTES: u32 = 32;
+/// The algorithm of an HMAC key of each `key_size`.
+pub(crate) const HMAC_SIZES: [(u32, Algorithm); 3] = [
+    (32, Algorithm::HmacSha256),
+    (48, Algorithm::HmacSha384),
+    (64, Algorithm::HmacSha512),
+];
 /// In these states, a key or a version decrypts and verifies.
 const USABLE: [KeyState; 2] = [KeyState::Active, KeyState::Suspended];
 const ED25519_PUBLIC_KEY_BYTES: usize = 32;
 const ML_DSA_65_PUBLIC_KEY_BYTES: usize = 1_952;
 
-/// A name creates the algorithm of its first row.
-#[rustfmt::skip]
-const TYPES: [(&str, Algorithm); 12] = [
-    ("aes256-gcm96",      Algorithm::Aes256Gcm),
-    ("chacha20-poly1305", Algorithm::Chacha20Poly1305),
-    ("ed25519",           Algorithm::Ed25519),
-    ("ecdsa-p256",        Algorithm::EcdsaP256),
-    ("ecdsa-p384",        Algorithm::EcdsaP384),
-    ("rsa-2048",          Algorithm::Rsa2048),
-    ("rsa-3072",          Algorithm::Rsa3072),
-    ("rsa-4096",          Algorithm::Rsa4096),
-    ("mldsa-65",          Algorithm::MlDsa65),
-    ("hmac",              Algorithm::HmacSha256),
-    ("hmac",              Algorithm::HmacSha384),
-    ("hmac",              Algorithm::HmacSha512),
-];
-
 pub(crate) fn read_type(params: &mut Params) -> Result<Algorithm> {
     let Some(name) = params.text("type")? else {
         return Ok(Algorithm::Aes256Gcm);
     };
-    let row = TYPES.iter().find(|row| row.0 == *name);
-    row.map(|row| row.1).ok_or(DoorError::NotOffered(
-        "this key type: choose aes256-gcm96, chacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, \
-         rsa-2048, rsa-3072, rsa-4096, mldsa-65 or hmac",
+    vault::algorithm_of(&name).ok_or(DoorError::NotOffered(
+        "this key type: choose aes128-gcm96, aes256-gcm96, chacha20-poly1305, xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, \
+         ecdsa-p521, rsa-2048, rsa-3072, rsa-4096, mldsa-65 or hmac",
     ))
 }
 
@@ -62,19 +49,34 @@ pub(crate) fn lacks(algorithm: Algorithm, operation: &'static str) -> DoorError 
     }
 }
 
-pub(crate) fn encrypts(algorithm: Algorithm) -> bool {
-    matches!(
-        algorithm,
-        Algorithm::Aes256Gcm | Algorithm::Chacha20Poly1305
-    )
+pub(crate) fn is_cipher(algorithm: Algorithm) -> bool {
+    use Algorithm::{Aes128Gcm, Aes256Gcm, Chacha20Poly1305, Xchacha20Poly1305};
+    [Aes128Gcm, Aes256Gcm, Chacha20Poly1305, Xchacha20Poly1305].contains(&algorithm)
+}
+
+pub(crate) fn is_rsa(algorithm: Algorithm) -> bool {
+    [Algorithm::Rsa2048, Algorithm::Rsa3072, Algorithm::Rsa4096].contains(&algorithm)
 }
 
 pub(crate) fn signs(algorithm: Algorithm) -> bool {
-    use Algorithm::{EcdsaP256, EcdsaP384, Ed25519, MlDsa65, Rsa2048, Rsa3072, Rsa4096};
-    [
-        Ed25519, EcdsaP256, EcdsaP384, Rsa2048, Rsa3072, Rsa4096, MlDsa65,
-    ]
-    .contains(&algorithm)
+    use Algorithm::{EcdsaP256, EcdsaP384, EcdsaP521, Ed25519, MlDsa65};
+    is_rsa(algorithm) || [Ed25519, EcdsaP256, EcdsaP384, EcdsaP521, MlDsa65].contains(&algorithm)
+}
+
+pub(crate) fn is_derived(key: &Key) -> bool {
+    matches!(key.origin(), Origin::VaultDerived | Origin::VaultConvergent)
+}
+
+pub(crate) fn is_from_vault(key: &Key) -> bool {
+    key.origin() == Origin::Vault || is_derived(key)
+}
+
+pub(crate) fn writes_vaults_format(key: &Key) -> bool {
+    let is_chosen = key
+        .labels
+        .get(CIPHERTEXT_FORMAT)
+        .is_some_and(|it| it == VAULT_FORMAT);
+    is_from_vault(key) && (is_chosen || key.origin() == Origin::VaultConvergent)
 }
 
 pub(crate) fn is_deleted(key: &Key) -> bool {
@@ -100,11 +102,11 @@ pub(crate) fn min_encryption_version(key: &Key) -> u32 {
     if min_decryption_version(key) < first_active {
         return first_active;
     }
-    first_active.min(noted_minimum(key, MIN_ENCRYPTION_VERSION))
+    first_active.min(noted_number(key, MIN_ENCRYPTION_VERSION))
 }
 
 /// 0 if the key lacks the label.
-pub(crate) fn noted_minimum(key: &Key, label: &str) -> u32 {
+pub(crate) fn noted_number(key: &Key, label: &str) -> u32 {
     let noted = key.labels.get(label);
     noted.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
@@ -115,51 +117,63 @@ pub(crate) fn shown_versions(key: &Key) -> impl DoubleEndedIterator<Item = &KeyV
     key.versions.iter().filter(is_shown)
 }
 
-pub(crate) fn public_version(version: &KeyVersion, public: &PublicKey) -> Value {
+pub(crate) fn public_text(public: &PublicKey) -> String {
     let algorithm = public.algorithm();
-    let name = type_name(algorithm).replace("ecdsa-p", "P-");
     // Vault shows these keys without the SubjectPublicKeyInfo around them.
     let raw = |bytes| STANDARD.encode(public.der.rchunks(bytes).next().unwrap_or_default());
-    let public_key = if algorithm == Algorithm::Ed25519 {
+    if algorithm == Algorithm::Ed25519 {
         raw(ED25519_PUBLIC_KEY_BYTES)
     } else if algorithm == Algorithm::MlDsa65 {
         raw(ML_DSA_65_PUBLIC_KEY_BYTES)
     } else {
         public.pem.clone()
-    };
+    }
+}
+
+pub(crate) fn public_version(version: &KeyVersion, public: &PublicKey) -> Value {
     json!({
         "certificate_chain": "",
         "creation_time": version.created_at.unwrap_or_default().to_string(),
-        "name": name,
-        "public_key": public_key,
+        "name": type_name(public.algorithm()).replace("ecdsa-p", "P-"),
+        "public_key": public_text(public),
     })
 }
 
 /// `name` is the name in the path, which can be an alias.
 pub(crate) fn describe(name: &str, key: &Key, versions: Map<String, Value>) -> Value {
     let algorithm = key.algorithm();
+    let encrypts = is_cipher(algorithm) || (is_rsa(algorithm) && is_from_vault(key));
     let mut view = json!({
         "allow_plaintext_backup": false,
         "auto_rotate_period": key.rotation_period.map_or(0, |it| it.seconds),
         "deletion_allowed": is_deletion_allowed(key),
-        "derived": key.origin() == Origin::VaultDerived,
+        "derived": is_derived(key),
         "exportable": false,
         "imported_key": key.versions.iter().any(|it| it.imported),
         "latest_version": key.primary_version,
-        "min_available_version": 0,
+        "min_available_version": noted_number(key, MIN_AVAILABLE_VERSION),
         "min_decryption_version": min_decryption_version(key),
         "min_encryption_version": min_encryption_version(key),
-        "name": name.rsplit('/').next(),
+        "name": name,
         "soft_deleted": false,
-        "supports_decryption": encrypts(algorithm),
-        "supports_derivation": false,
-        "supports_encryption": encrypts(algorithm),
+        "supports_decryption": encrypts,
+        "supports_derivation": is_cipher(algorithm),
+        "supports_encryption": encrypts,
         "supports_signing": signs(algorithm),
         "type": type_name(algorithm),
     });
     view["keys"] = versions.into();
-    if algorithm == Algorithm::HmacSha256 {
-        view["key_size"] = HMAC_KEY_BYTES.into();
+    if let Some((size, _)) = HMAC_SIZES.iter().find(|row| row.1 == algorithm) {
+        view["key_size"] = noted_number(key, KEY_SIZE).max(*size).into();
+    }
+    if is_derived(key) {
+        let is_convergent = key.origin() == Origin::VaultConvergent;
+        view["kdf"] = "hkdf_sha256".into();
+        view["convergent_encryption"] = is_convergent.into();
+        if is_convergent {
+            // To Vault's clients: the newest method.
+            view["convergent_encryption_version"] = (-1).into();
+        }
     }
     view
 }

@@ -3,71 +3,208 @@
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_config::{read_rotation_period, refuse_export};
-use crate::key_view::{self, HMAC_KEY_BYTES};
+use crate::key_view::{self, HMAC_SIZES};
 use crate::limits::{LIST_PAGE_KEYS, LIST_PAGES_MAX, PUBLIC_KEYS_MAX};
-use crate::{reply, route};
+use crate::mounts::SETTINGS_KEY;
+use crate::{params, reply, route};
 use conclave_door_kit::Answer;
 use conclave_proto::Reason;
 use conclave_proto::v1::key_service_server::KeyService;
-use conclave_proto::v1::{self, Algorithm, Key, KeyState};
+use conclave_proto::v1::{self, Algorithm, Key, KeyState, Origin};
+use conclave_proto::vault;
 use http::StatusCode;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-
-pub(crate) const CONVERGENT: &str = "convergent encryption: each message has a random salt";
 
 impl<C, K: KeyService> Exchange<'_, C, K> {
     pub(crate) async fn create_key(&mut self, name: &str) -> Result<Answer> {
+        let new = self.read_new_key(name)?;
+        let key = self.ensure_key(new).await?;
+        Ok(self.describe_changed(&key).await)
+    }
+
+    pub(crate) fn read_new_key(&mut self, name: &str) -> Result<v1::CreateKeyRequest> {
         let params = &mut self.params;
-        let derived = "derived keys: send a context, which binds a ciphertext under any key";
-        params.refuse_flag("derived", derived)?;
-        params.refuse_flag("convergent_encryption", CONVERGENT)?;
         refuse_export(params)?;
-        let algorithm = key_view::read_type(params)?;
-        let size = params.number("key_size")?.unwrap_or(0);
-        if size != 0 && (algorithm, size) != (Algorithm::HmacSha256, HMAC_KEY_BYTES) {
-            let why = "only the type hmac has a size, and it is 32";
-            return Err(DoorError::invalid("key_size", why));
+        let mut algorithm = key_view::read_type(params)?;
+        let origin = match (
+            params.flag("derived")?,
+            params.flag("convergent_encryption")?,
+        ) {
+            (Some(true), _) if !key_view::is_cipher(algorithm) => {
+                return Err(key_view::lacks(algorithm, "derivation"));
+            }
+            (Some(true), Some(true)) => Origin::VaultConvergent,
+            (Some(true), _) => Origin::VaultDerived,
+            (_, Some(true)) => {
+                return Err(DoorError::invalid(
+                    "convergent_encryption",
+                    "it requires derivation to be enabled",
+                ));
+            }
+            _ => Origin::Unspecified,
+        };
+        if let Some(size @ 1..) = params.number("key_size")? {
+            let row = HMAC_SIZES
+                .iter()
+                .find(|row| row.0 == size && algorithm == Algorithm::HmacSha256);
+            algorithm = row
+                .ok_or(DoorError::invalid(
+                    "key_size",
+                    "only the type hmac has a size: choose 32, 48 or 64",
+                ))?
+                .1;
         }
-        let period = read_rotation_period(params)?.filter(|it| it.seconds != 0);
-        let key = self.ensure_key(name, algorithm, period).await?;
-        Ok(self.describe_changed(name, &key).await)
+        let rotation_period = read_rotation_period(params)?.filter(|it| it.seconds != 0);
+        Ok(v1::CreateKeyRequest {
+            rotation_period,
+            ..self.new_key(name, algorithm, origin)
+        })
+    }
+
+    pub(crate) fn new_key(
+        &self,
+        name: &str,
+        algorithm: Algorithm,
+        origin: Origin,
+    ) -> v1::CreateKeyRequest {
+        let is_renamed = name.rsplit('/').next() != Some(self.name_in_path);
+        v1::CreateKeyRequest {
+            name: name.to_owned(),
+            algorithm: algorithm.into(),
+            // Only this origin lets an RSA key both sign and encrypt.
+            origin: if key_view::is_rsa(algorithm) {
+                Origin::Vault
+            } else {
+                origin
+            }
+            .into(),
+            labels: is_renamed
+                .then(|| (vault::NAME.to_owned(), self.name_in_path.to_owned()))
+                .into_iter()
+                .collect(),
+            ..Default::default()
+        }
     }
 
     /// As in Vault, a key that exists is not an error, and stays as it is.
-    pub(crate) async fn ensure_key(
-        &mut self,
-        name: &str,
-        algorithm: Algorithm,
-        rotation_period: Option<prost_types::Duration>,
-    ) -> Result<Key> {
-        let request = v1::CreateKeyRequest {
-            request_id: self.next_request_id(),
-            name: name.to_owned(),
-            algorithm: algorithm.into(),
-            rotation_period,
-            ..Default::default()
+    pub(crate) async fn ensure_key(&mut self, new: v1::CreateKeyRequest) -> Result<Key> {
+        let refusal = match self.create(&new).await {
+            Err(it) if it.has_reason(Reason::KeyExists) || it.has_reason(Reason::AliasExists) => it,
+            created => return created,
         };
-        let refusal = match self.keys.create_key(self.request(request)).await {
-            Ok(created) => return Ok(created.into_inner()),
-            Err(status) => DoorError::from(status),
-        };
-        if !refusal.has_reason(Reason::KeyExists) && !refusal.has_reason(Reason::AliasExists) {
-            return Err(refusal);
-        }
-        let key = match self.key_even_if_deleted(name).await {
+        let key = match self.key_even_if_deleted(&new.name).await {
             // The name that is taken differs in case.
             Err(DoorError::KeyNotFound) => return Err(refusal),
             found => found?,
         };
         if key_view::is_deleted(&key) {
-            return Err(DoorError::NameSpent);
+            self.release_if_deleted(&new.name, &key).await?;
+            return self.create(&new).await;
         }
-        if (key.algorithm(), key.rotation_period) != (algorithm, rotation_period) {
+        if matches!(new.origin(), Origin::VaultDerived | Origin::VaultConvergent)
+            && key.origin != new.origin
+        {
+            return Err(DoorError::invalid(
+                "derived",
+                "the key exists already, with other settings for derivation and convergence",
+            ));
+        }
+        if (key.algorithm, key.rotation_period) != (new.algorithm, new.rotation_period) {
             let warning = "key already existed: it keeps its type and its settings";
             self.warnings.push(warning.to_owned());
         }
         Ok(key)
+    }
+
+    pub(crate) async fn release_if_deleted(&mut self, name: &str, key: &Key) -> Result<()> {
+        if key_view::is_deleted(key) {
+            let request = v1::ReleaseKeyNameRequest {
+                request_id: self.next_request_id(),
+                name: name.to_owned(),
+            };
+            match self
+                .keys
+                .release_key_name(self.request(request))
+                .await
+                .map_err(DoorError::from)
+            {
+                Err(why) if why.status().is_client_error() => {
+                    return Err(DoorError::NameSpent(why.to_string()));
+                }
+                released => released?,
+            };
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, new: &v1::CreateKeyRequest) -> Result<Key> {
+        let request = v1::CreateKeyRequest {
+            request_id: self.next_request_id(),
+            ..new.clone()
+        };
+        let created = match self
+            .keys
+            .create_key(self.request(request))
+            .await
+            .map_err(DoorError::from)
+        {
+            // A cluster at level 1 has no origins, so its RSA keys only sign.
+            Err(error) if error.has_reason(Reason::AboveLevel) && new.origin() == Origin::Vault => {
+                let request = v1::CreateKeyRequest {
+                    request_id: self.next_request_id(),
+                    origin: 0,
+                    ..new.clone()
+                };
+                self.keys.create_key(self.request(request)).await?
+            }
+            created => created?,
+        };
+        Ok(created.into_inner())
+    }
+
+    pub(crate) async fn export_public_keys(
+        &mut self,
+        name: &str,
+        version: Option<&str>,
+    ) -> Result<Answer> {
+        let key = match self.key(name).await {
+            Err(DoorError::KeyNotFound) => return Err(DoorError::Nothing),
+            found => found?,
+        };
+        let wanted = match version {
+            Some("latest") => Some(key.primary_version),
+            number => number
+                .map(|it| params::number("version", it.trim_start_matches('v')))
+                .transpose()?,
+        };
+        let shown = key_view::shown_versions(&key).map(|it| it.number);
+        let numbers: Vec<_> = shown
+            .filter(|it| wanted.is_none_or(|wanted| wanted == *it))
+            .collect();
+        if numbers.is_empty() || numbers.len() > PUBLIC_KEYS_MAX {
+            return Err(DoorError::invalid(
+                "version",
+                "name one version that is in service",
+            ));
+        }
+        let mut keys = BTreeMap::new();
+        for number in numbers {
+            keys.insert(
+                number,
+                key_view::public_text(&self.public_key(&key, number).await?),
+            );
+        }
+        Ok(self.answer(&json!({ "name": self.name_in_path, "type": key_view::type_name(key.algorithm()), "keys": keys })))
+    }
+
+    pub(crate) async fn public_key(&mut self, key: &Key, version: u32) -> Result<v1::PublicKey> {
+        let request = self.request(v1::GetPublicKeyRequest {
+            name: key.name.clone(),
+            version,
+            ..Default::default()
+        });
+        Ok(self.keys.get_public_key(request).await?.into_inner())
     }
 
     pub(crate) async fn read_key(&mut self, name: &str) -> Result<Answer> {
@@ -76,16 +213,17 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
             found => found?,
         };
         let versions = self.versions(&key).await?;
-        Ok(self.answer(&key_view::describe(name, &key, versions)))
+        Ok(self.answer(&key_view::describe(self.name_in_path, &key, versions)))
     }
 
     pub(crate) async fn rotate_key(&mut self, name: &str) -> Result<Answer> {
         let request = v1::RotateKeyRequest {
             request_id: self.next_request_id(),
             name: name.to_owned(),
+            keep_schedule: false,
         };
         match self.keys.rotate_key(self.request(request)).await {
-            Ok(rotated) => Ok(self.describe_changed(name, rotated.get_ref()).await),
+            Ok(rotated) => Ok(self.describe_changed(rotated.get_ref()).await),
             Err(status) => Err(self.explain(name, status.into()).await),
         }
     }
@@ -113,8 +251,15 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
         let limit = limit.map_err(|_| DoorError::invalid("limit", "give a whole number"))?;
         // In Vault, a limit below 1 is no limit.
         let limit = usize::try_from(limit).ok().filter(|it| *it > 0);
-        let names = self.names(mount, &after, limit.unwrap_or(usize::MAX));
-        let names = names.await?;
+        let prefix = format!("{mount}/");
+        let keys = self.all_keys(&prefix).await?;
+        let present = keys.iter().filter(|it| !key_view::is_deleted(it));
+        let mut names: Vec<_> = present
+            .filter_map(|it| name_in(mount, it))
+            .filter(|it| *it > &*after)
+            .collect();
+        names.sort_unstable();
+        names.truncate(limit.unwrap_or(usize::MAX));
         if names.is_empty() {
             return Err(DoorError::Nothing);
         }
@@ -122,13 +267,13 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
     }
 
     /// Never fails: after an error, the caller would repeat a write that was made.
-    pub(crate) async fn describe_changed(&mut self, name: &str, key: &Key) -> Answer {
+    pub(crate) async fn describe_changed(&mut self, key: &Key) -> Answer {
         let versions = self.versions(key).await.unwrap_or_else(|error| {
             let warning = format!("the public keys are not shown: {error}");
             self.warnings.push(warning);
             Map::new()
         });
-        self.answer(&key_view::describe(name, key, versions))
+        self.answer(&key_view::describe(self.name_in_path, key, versions))
     }
 
     /// The node refuses a deleted key for its state, but Vault's clients expect that it is absent.
@@ -151,13 +296,7 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
             let shown = if !key_view::signs(key.algorithm()) {
                 version.created_at.unwrap_or_default().seconds.into()
             } else if versions.len() < PUBLIC_KEYS_MAX {
-                let request = self.request(v1::GetPublicKeyRequest {
-                    name: key.name.clone(),
-                    version: version.number,
-                    ..Default::default()
-                });
-                let public = self.keys.get_public_key(request).await?;
-                key_view::public_version(version, public.get_ref())
+                key_view::public_version(version, &self.public_key(key, version.number).await?)
             } else {
                 let warning = format!("only the newest {PUBLIC_KEYS_MAX} versions are shown");
                 self.warnings.push(warning);
@@ -168,25 +307,30 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
         Ok(versions)
     }
 
-    /// Leaves out names with more segments, because no path leads to them.
-    async fn names(&mut self, mount: &str, after: &str, limit: usize) -> Result<Vec<String>> {
-        let prefix = format!("{mount}/");
-        let (mut names, mut page_token) = (Vec::new(), String::new());
+    pub(crate) async fn all_keys(&mut self, prefix: &str) -> Result<Vec<Key>> {
+        let (mut keys, mut page_token) = (Vec::new(), String::new());
         for _ in 0..LIST_PAGES_MAX {
             let request = self.request(v1::ListKeysRequest {
-                prefix: prefix.clone(),
+                prefix: prefix.to_owned(),
                 page_size: LIST_PAGE_KEYS,
                 page_token,
                 ..Default::default()
             });
             let page = self.keys.list_keys(request).await?.into_inner();
-            let present = page.keys.iter().filter(|it| !key_view::is_deleted(it));
-            let found = present.filter_map(|it| it.name.strip_prefix(&prefix));
-            let found = found.filter(|it| *it > after && !it.contains('/'));
-            names.extend(found.take(limit - names.len()).map(str::to_owned));
+            // Lists need little of a key, and there can be many.
+            keys.extend(page.keys.into_iter().map(|mut it| {
+                it.labels
+                    .retain(|name, _| name == vault::NAME || it.name.ends_with(SETTINGS_KEY));
+                Key {
+                    name: it.name,
+                    state: it.state,
+                    labels: it.labels,
+                    ..Key::default()
+                }
+            }));
             page_token = page.next_page_token;
-            if page_token.is_empty() || names.len() == limit {
-                return Ok(names);
+            if page_token.is_empty() {
+                return Ok(keys);
             }
         }
         Err(DoorError::TooMany {
@@ -194,4 +338,14 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
             max: LIST_PAGES_MAX * LIST_PAGE_KEYS as usize,
         })
     }
+}
+
+/// `None` for names with more segments, because no path of this mount leads to them.
+fn name_in<'a>(mount: &str, key: &'a Key) -> Option<&'a str> {
+    let noted = key
+        .labels
+        .get(vault::NAME)
+        .filter(|it| vault::key_name(mount, it) == key.name);
+    let own = key.name.strip_prefix(mount)?.strip_prefix('/')?;
+    Some(noted.map_or(own, String::as_str)).filter(|it| !it.contains('/'))
 }

@@ -2,6 +2,8 @@
 //! web port.
 
 mod batch;
+mod byok;
+mod csr;
 mod door;
 mod encryption;
 mod error;
@@ -11,6 +13,8 @@ mod key_config;
 mod key_view;
 mod keys;
 pub mod limits;
+mod logins;
+mod mounts;
 mod params;
 mod random;
 mod reply;

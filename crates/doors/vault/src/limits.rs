@@ -6,6 +6,9 @@ pub const BATCH_BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub const SINGLE_BODY_BYTES_MAX: usize = 128 * 1024;
 /// For requests that have only settings.
 pub const SETTINGS_BODY_BYTES_MAX: usize = 4 * 1024;
+/// Room for a JSON Web Token of 16 KiB.
+pub const LOGIN_BODY_BYTES_MAX: usize = 20 * 1024;
+pub const KEY_NAME_BYTES_MAX: usize = 255;
 pub const PATH_BYTES_MAX: usize = 512;
 /// Members of one JSON object.
 pub const PARAMETERS_MAX: usize = 32;
@@ -18,6 +21,9 @@ pub const BATCH_GROUPS_MAX: usize = 64;
 /// The node's limit for one call.
 pub const RANDOM_CALL_BYTES_MAX: u32 = 1_024;
 pub const RANDOM_BYTES_MAX: u32 = 16 * RANDOM_CALL_BYTES_MAX;
+/// How long a wrapping key lasts, and how much of this time is left at least when a caller gets it.
+pub const WRAPPING_KEY_SECONDS: i64 = 7 * 86_400;
+pub const WRAPPING_KEY_LEFT_SECONDS: i64 = 3 * 86_400;
 pub const LIST_PAGE_KEYS: u32 = 200;
 pub const LIST_PAGES_MAX: usize = 100;
 /// Public keys in the description of a key. Each costs a call.

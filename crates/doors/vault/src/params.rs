@@ -22,6 +22,10 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 pub(crate) struct Params<'a>(BTreeMap<String, RawJson<'a>>);
 
 impl<'a> Params<'a> {
+    pub(crate) fn of_body(body: &'a [u8]) -> Result<Self> {
+        Self::new(RawJson::parse(body).map_err(|_| DoorError::Json)?)
+    }
+
     /// Of two members with the same name, the last counts, as in Vault.
     pub(crate) fn new(object: RawJson<'a>) -> Result<Self> {
         let mut params = BTreeMap::new();
@@ -42,7 +46,11 @@ impl<'a> Params<'a> {
     /// Whether a parameter is given and not empty. It stays unread.
     pub(crate) fn has(&self, name: &str) -> bool {
         let value = self.0.get(name);
-        value.is_some_and(|it| it.text().is_none_or(|text| !text.is_empty()))
+        value.is_some_and(|it| match (it.elements(), it.members()) {
+            (Some(mut elements), _) => elements.next().is_some(),
+            (_, Some(mut members)) => members.next().is_some(),
+            (None, None) => it.text().is_none_or(|text| !text.is_empty()),
+        })
     }
 
     pub(crate) fn peek(&self, name: &str) -> Option<RawJson<'a>> {

@@ -28,7 +28,7 @@ impl Serialize for Secret {
 
 /// What Vault puts around the data of an answer.
 #[derive(Serialize)]
-struct Envelope<'a, T> {
+struct Envelope<'a, T, A> {
     request_id: String,
     lease_id: &'static str,
     renewable: bool,
@@ -36,10 +36,24 @@ struct Envelope<'a, T> {
     data: &'a T,
     wrap_info: (),
     warnings: Option<&'a [String]>,
-    auth: (),
+    auth: A,
 }
 
 pub(crate) fn data(request_id: [u8; 16], data: &impl Serialize, warnings: &[String]) -> Answer {
+    enveloped(request_id, data, (), warnings)
+}
+
+/// The answer to a login.
+pub(crate) fn auth(request_id: [u8; 16], auth: &impl Serialize, warnings: &[String]) -> Answer {
+    enveloped(request_id, &(), auth, warnings)
+}
+
+fn enveloped(
+    request_id: [u8; 16],
+    data: &impl Serialize,
+    auth: impl Serialize,
+    warnings: &[String],
+) -> Answer {
     let envelope = Envelope {
         request_id: uuid::format(&request_id),
         lease_id: "",
@@ -48,7 +62,7 @@ pub(crate) fn data(request_id: [u8; 16], data: &impl Serialize, warnings: &[Stri
         data,
         wrap_info: (),
         warnings: Some(warnings).filter(|it| !it.is_empty()),
-        auth: (),
+        auth,
     };
     bare(StatusCode::OK, &envelope)
 }

@@ -2,7 +2,8 @@
 
 use crate::error::{DoorError, Result};
 use crate::limits::{
-    BATCH_BODY_BYTES_MAX, PATH_BYTES_MAX, SETTINGS_BODY_BYTES_MAX, SINGLE_BODY_BYTES_MAX,
+    BATCH_BODY_BYTES_MAX, KEY_NAME_BYTES_MAX, LOGIN_BODY_BYTES_MAX, PATH_BYTES_MAX,
+    SETTINGS_BODY_BYTES_MAX, SINGLE_BODY_BYTES_MAX,
 };
 use crate::params;
 use http::header::AUTHORIZATION;
@@ -12,36 +13,65 @@ use std::borrow::Cow;
 
 pub(crate) const PREFIX: &str = "/v1/";
 
+/// A mount ends before the first of these segments.
+#[rustfmt::skip]
+const OPERATIONS: &[&str] = &[
+    "backup", "byok-export", "cache-config", "config", "data", "datakey", "decrypt", "delete", "derive-key", "destroy", "encrypt", "export",
+    "hash", "hmac", "keys", "metadata", "random", "restore", "rewrap", "sign", "undelete", "verify", "wrapping_key",
+];
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Route<'a> {
     Public(Public),
-    LookupToken,
-    RenewToken,
-    /// Clients of the key-value engine ask for its version.
+    LogIn,
+    Token(TokenAction),
+    ListMounts,
     Mount {
-        mount: &'a str,
+        mount: String,
+        action: MountAction,
     },
     Secret {
         /// With its keyring.
         name: String,
     },
     ListKeys {
-        mount: &'a str,
+        mount: String,
+    },
+    WrappingKey {
+        mount: String,
     },
     Random {
-        mount: &'a str,
+        mount: String,
         /// The source, the length, both or none.
         rest: Vec<&'a str>,
     },
     Hash {
-        mount: &'a str,
+        mount: String,
         hash: Option<&'a str>,
     },
     Key {
-        /// With its keyring.
-        name: String,
+        mount: String,
+        key: &'a str,
         action: Action<'a>,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TokenAction {
+    LookUp,
+    Renew,
+    Revoke,
+    Create,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MountAction {
+    Read,
+    /// Clients of the key-value engine ask for its version.
+    ReadAsSecrets,
+    Enable,
+    Tune,
+    Disable,
 }
 
 /// What strangers may ask.
@@ -60,6 +90,11 @@ pub(crate) enum Action<'a> {
     Delete,
     Rotate,
     Configure,
+    Trim,
+    Csr,
+    Import,
+    ImportVersion,
+    ExportPublic { version: Option<&'a str> },
     Encrypt,
     Decrypt,
     Rewrap,
@@ -82,47 +117,97 @@ impl<'a> Route<'a> {
         let segments = admit(head)?;
         let verb = Verb::of(head)?;
         let public = |it| verb.only(Verb::Read, Self::Public(it));
+        let token = |it| verb.only(Verb::Write, Self::Token(it));
         match segments[..] {
             ["sys", "health"] => public(Public::Health),
             ["sys", "seal-status"] => public(Public::SealStatus),
             ["sys", "init"] => public(Public::Init),
             ["sys", "leader"] => public(Public::Leader),
-            ["auth", "token", "lookup-self"] if verb == Verb::Write => Ok(Self::LookupToken),
-            ["auth", "token", "lookup-self"] => verb.only(Verb::Read, Self::LookupToken),
-            ["auth", "token", "renew-self"] => verb.only(Verb::Write, Self::RenewToken),
-            ["sys", "mounts", mount, "tune"] | ["sys", "internal", "ui", "mounts", mount, ..] => {
-                verb.only(Verb::Read, Self::Mount { mount })
+            ["auth", "token", "lookup-self"] if verb == Verb::Read => {
+                Ok(Self::Token(TokenAction::LookUp))
             }
-            ["auth", _, "login", ..] => Err(DoorError::NotOffered(
-                "logins of Vault: use a credential from `conclave access credential create` as the token",
-            )),
+            ["auth", "token", "lookup-self"] => token(TokenAction::LookUp),
+            ["auth", "token", "renew-self"] => token(TokenAction::Renew),
+            ["auth", "token", "revoke-self"] => token(TokenAction::Revoke),
+            ["auth", "token", "create"] => token(TokenAction::Create),
+            ["auth", _, .., "login"] | ["auth", _, .., "login", _] => {
+                verb.only(Verb::Write, Self::LogIn)
+            }
+            ["sys", "mounts"] => verb.only(Verb::Read, Self::ListMounts),
+            ["sys", "mounts", ref path @ ..] => Self::of_mount(verb, path),
+            ["sys", "internal", "ui", "mounts", mount, ..] => verb.only(
+                Verb::Read,
+                Self::Mount {
+                    mount: mount.to_owned(),
+                    action: MountAction::ReadAsSecrets,
+                },
+            ),
             [] | ["sys" | "auth", ..] => Err(DoorError::NoRoute),
-            [mount, "data", ref path @ ..] if verb == Verb::Read && !path.is_empty() => {
-                let name = format!("{mount}/{}", path.join("/"));
-                Ok(Self::Secret { name })
+            [_, ref rest @ ..] => {
+                let more = rest
+                    .iter()
+                    .position(|it| OPERATIONS.contains(it))
+                    .ok_or(DoorError::NoRoute)?;
+                Self::in_mount(verb, segments[..=more].join("/"), &rest[more..])
             }
-            [mount, "keys"] => verb.only(Verb::List, Self::ListKeys { mount }),
-            [mount, "random", ref rest @ ..] if rest.len() <= 2 => {
-                let rest = rest.to_vec();
-                verb.only(Verb::Write, Self::Random { mount, rest })
+        }
+    }
+
+    fn of_mount(verb: Verb, path: &[&str]) -> Result<Self> {
+        let (mount, action) = match (path, verb) {
+            ([mount @ .., "tune"], Verb::Read) if !mount.is_empty() => {
+                (mount, MountAction::ReadAsSecrets)
             }
-            [mount, "hash", ref rest @ ..] if rest.len() <= 1 => {
-                let hash = rest.first().copied();
-                verb.only(Verb::Write, Self::Hash { mount, hash })
-            }
-            [mount, ref rest @ ..] => {
-                let (key, action) = Action::parse(verb, rest)?;
-                let name = format!("{mount}/{key}");
-                Ok(Self::Key { name, action })
-            }
+            ([mount @ .., "tune"], Verb::Write) if !mount.is_empty() => (mount, MountAction::Tune),
+            (_, Verb::Read) => (path, MountAction::Read),
+            (_, Verb::Write) => (path, MountAction::Enable),
+            (_, Verb::Delete) => (path, MountAction::Disable),
+            (_, Verb::List) => return Err(DoorError::Method),
+        };
+        Ok(Self::Mount {
+            mount: mount.join("/"),
+            action,
+        })
+    }
+
+    fn in_mount(verb: Verb, mount: String, segments: &[&'a str]) -> Result<Self> {
+        match *segments {
+            ["data", ref path @ ..] if verb == Verb::Read && !path.is_empty() => Ok(Self::Secret {
+                name: format!("{mount}/{}", path.join("/")),
+            }),
+            ["keys"] => verb.only(Verb::List, Self::ListKeys { mount }),
+            ["wrapping_key"] => verb.only(Verb::Read, Self::WrappingKey { mount }),
+            ["random", ref rest @ ..] if rest.len() <= 2 => verb.only(
+                Verb::Write,
+                Self::Random {
+                    mount,
+                    rest: rest.to_vec(),
+                },
+            ),
+            ["hash", ref rest @ ..] if rest.len() <= 1 => verb.only(
+                Verb::Write,
+                Self::Hash {
+                    mount,
+                    hash: rest.first().copied(),
+                },
+            ),
+            _ => match Action::parse(verb, segments)? {
+                (key, _) if key.len() > KEY_NAME_BYTES_MAX => Err(DoorError::TooMany {
+                    what: "bytes in a key's name",
+                    max: KEY_NAME_BYTES_MAX,
+                }),
+                (key, action) => Ok(Self::Key { mount, key, action }),
+            },
         }
     }
 
     pub(crate) fn body_bytes_max(&self) -> usize {
         match self {
             Self::Public(_) => 0,
-            Self::LookupToken
-            | Self::RenewToken
+            Self::LogIn => LOGIN_BODY_BYTES_MAX,
+            Self::Token(_)
+            | Self::ListMounts
+            | Self::WrappingKey { .. }
             | Self::Mount { .. }
             | Self::Secret { .. }
             | Self::ListKeys { .. }
@@ -143,6 +228,14 @@ impl<'a> Action<'a> {
             ["keys", key] => (key, Self::Create),
             ["keys", key, "rotate"] => (key, Self::Rotate),
             ["keys", key, "config"] => (key, Self::Configure),
+            ["keys", key, "trim"] => (key, Self::Trim),
+            ["keys", key, "csr"] => (key, Self::Csr),
+            ["keys", key, "import"] => (key, Self::Import),
+            ["keys", key, "import_version"] => (key, Self::ImportVersion),
+            ["export", "public-key", key] | ["export", "public-key", key, _] => {
+                let version = segments.get(3).copied();
+                return verb.only(Verb::Read, (key, Self::ExportPublic { version }));
+            }
             ["encrypt", key] => (key, Self::Encrypt),
             ["decrypt", key] => (key, Self::Decrypt),
             ["rewrap", key] => (key, Self::Rewrap),
@@ -166,10 +259,16 @@ impl<'a> Action<'a> {
 
     fn body_bytes_max(self) -> usize {
         match self {
-            Self::Create | Self::Read | Self::Delete | Self::Rotate | Self::Configure => {
-                SETTINGS_BODY_BYTES_MAX
+            Self::Create
+            | Self::Read
+            | Self::Delete
+            | Self::Rotate
+            | Self::Configure
+            | Self::Trim
+            | Self::ExportPublic { .. } => SETTINGS_BODY_BYTES_MAX,
+            Self::DataKey { .. } | Self::Csr | Self::Import | Self::ImportVersion => {
+                SINGLE_BODY_BYTES_MAX
             }
-            Self::DataKey { .. } => SINGLE_BODY_BYTES_MAX,
             Self::Encrypt
             | Self::Decrypt
             | Self::Rewrap
@@ -214,8 +313,8 @@ pub(crate) fn admit(head: &Parts) -> Result<Vec<&str>> {
     }
     let path = head.uri.path().strip_prefix(PREFIX);
     let mut path = path.ok_or(DoorError::Path)?;
-    // Vault's clients end the path of a list with a slash.
-    if matches!(Verb::of(head), Ok(Verb::List)) {
+    // Vault's clients end the path of a list, and of a mount, with a slash.
+    if matches!(Verb::of(head), Ok(Verb::List)) || path.starts_with("sys/mounts/") {
         path = path.strip_suffix('/').unwrap_or(path);
     }
     if path.len() > PATH_BYTES_MAX || !path.split('/').all(is_segment) {
@@ -244,23 +343,19 @@ pub(crate) fn query<'a>(head: &'a Parts, name: &str) -> Option<Cow<'a, str>> {
 
 fn is_segment(text: &str) -> bool {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
-    text.starts_with(|it: char| it.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
+    text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '_')
+        && text.chars().all(is_allowed)
 }
 
 fn not_offered(segments: &[&str]) -> Option<&'static str> {
     Some(match segments {
-        ["export", "public-key", ..] => "this export: read the key, which shows its public keys",
         ["export" | "byok-export", ..] => "this export: private key material is not exportable",
         ["backup" | "restore", ..] => "plaintext backups of keys: back up the cluster",
-        ["wrapping_key"] | ["keys", _, "import" | "import_version"] => {
-            "import in Vault's format: use `conclave key import-vault`"
-        }
         ["data" | "metadata" | "delete" | "undelete" | "destroy", ..] => {
             "this call of the key-value engine: the door only reads, so use `conclave datakey`"
         }
-        ["keys", _, "trim"] => "trimming: use `conclave key destroy --version`",
         ["keys", _, "soft-delete" | "soft-delete-restore"] => "soft deletion: disable the key",
-        ["keys", _, "csr" | "set-certificate"] => "certificates of keys",
+        ["keys", _, "set-certificate"] => "certificates of keys",
         ["cache-config"] | ["config", "keys"] => "settings of a mount",
         ["derive-key", ..] => "key agreement through Vault's API",
         _ => return None,

@@ -5,6 +5,7 @@ use crate::hash::Hash;
 use crate::key_view;
 use crate::params::Params;
 use base64::engine::general_purpose::{GeneralPurpose, STANDARD, URL_SAFE_NO_PAD};
+use conclave_door_kit::json::RawJson;
 use conclave_proto::v1::{Algorithm, SignatureScheme};
 use std::mem::take;
 
@@ -15,6 +16,9 @@ pub(crate) struct Scheme {
     digest_bytes: Option<usize>,
     hash: Hash,
     is_prehashed: bool,
+    is_ecdsa: bool,
+    /// For PSS: a signature verifies whatever the length of its salt is.
+    pub(crate) has_any_salt: bool,
 }
 
 pub(crate) enum Signed {
@@ -24,18 +28,28 @@ pub(crate) enum Signed {
 
 impl Scheme {
     pub(crate) fn read(params: &mut Params, algorithm: Algorithm, hash: Hash) -> Result<Self> {
-        use Algorithm::{EcdsaP256, EcdsaP384, Ed25519, MlDsa65, Rsa2048, Rsa3072, Rsa4096};
+        use Algorithm::{
+            EcdsaP256, EcdsaP384, EcdsaP521, Ed25519, MlDsa65, Rsa2048, Rsa3072, Rsa4096,
+        };
         let name = "marshaling_algorithm";
         let (ecdsa, base64) = match params.text(name)?.as_deref().map(String::as_str) {
             Some("asn1") | None => (SignatureScheme::EcdsaDer, &STANDARD),
             Some("jws") => (SignatureScheme::EcdsaRaw, &URL_SAFE_NO_PAD),
             Some(_) => return Err(DoorError::invalid(name, "choose asn1 or jws")),
         };
+        // Go writes `auto` as 0.
+        let salt = params.peek("salt_length").and_then(RawJson::text);
+        let has_any_salt = salt.is_none_or(|it| {
+            ["", "auto", "0"]
+                .iter()
+                .any(|any| any.eq_ignore_ascii_case(&it))
+        });
         #[expect(clippy::wildcard_enum_match_arm, reason = "the others do not sign")]
         let (of_node, digest_bytes) = match algorithm {
             Ed25519 | MlDsa65 => (SignatureScheme::Unspecified, None),
             EcdsaP256 => (ecdsa, Some(32)),
             EcdsaP384 => (ecdsa, Some(48)),
+            EcdsaP521 => (ecdsa, Some(64)),
             Rsa2048 | Rsa3072 | Rsa4096 => (rsa(params, hash)?, Some(hash.digest_bytes())),
             other => return Err(key_view::lacks(other, "signing")),
         };
@@ -50,6 +64,8 @@ impl Scheme {
             digest_bytes,
             hash,
             is_prehashed,
+            is_ecdsa: of_node == ecdsa,
+            has_any_salt,
         })
     }
 
@@ -64,7 +80,9 @@ impl Scheme {
         if !self.is_prehashed {
             return Ok(Signed::Digest(fit(&self.hash.digest(&input), length)));
         }
-        if input.len() != self.hash.digest_bytes() {
+        // ECDSA does not name its hash, so some clients name none.
+        let is_digest = self.is_ecdsa && [28, 32, 48, 64].contains(&input.len());
+        if !is_digest && input.len() != self.hash.digest_bytes() {
             let why = "a prehashed input must be as long as a digest of hash_algorithm";
             return Err(DoorError::invalid("input", why));
         }

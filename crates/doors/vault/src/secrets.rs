@@ -4,13 +4,12 @@
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
-use crate::reply::{self, Secret};
+use crate::reply::Secret;
 use crate::{params, route};
 use conclave_door_kit::Answer;
 use conclave_proto::v1;
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
-use http::StatusCode;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -25,15 +24,6 @@ struct SecretView {
 }
 
 impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
-    /// As Vault does, this gives the settings twice: in `data`, and beside it.
-    pub(crate) fn describe_mount(&self, mount: &str) -> Result<Answer> {
-        self.check_scope(mount)?;
-        let mut view =
-            json!({ "type": "kv", "path": format!("{mount}/"), "options": { "version": "2" } });
-        view["data"] = view.clone();
-        Ok(reply::bare(StatusCode::OK, &view))
-    }
-
     pub(crate) async fn read_secret(&mut self, name: String) -> Result<Answer> {
         let wanted = route::query(&self.visit.head, "version");
         let wanted = wanted.map_or(Ok(0), |it| params::number("version", &it))?;

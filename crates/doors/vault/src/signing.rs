@@ -1,13 +1,12 @@
 //! The operations `sign`, `hmac` and `verify`. Each reads the key first, because the meaning of Vault's parameters depends on the
 //! algorithm. The calls then use the key's own name, so an alias that moves meanwhile does no harm.
 
-use crate::batch::{Batch, Context, Item, Operation, Output, outcomes};
+use crate::batch::{Batch, Item, Operation, Output, outcomes};
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::hash::Hash;
-use crate::key_view;
 use crate::limits::BATCH_ITEMS_MAX;
-use crate::params::Params;
+use crate::params::{Bytes, Params};
 use crate::scheme::{Scheme, Signed};
 use crate::versioned::{self, Versioned};
 use base64::engine::general_purpose::STANDARD;
@@ -16,8 +15,8 @@ use conclave_door_kit::json::RawJson;
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{
-    self, Algorithm, Key, batch_generate_mac_request, batch_sign_request, batch_verify_mac_request,
-    batch_verify_request,
+    self, Algorithm, Key, VaultHash, batch_generate_mac_request, batch_sign_request,
+    batch_verify_mac_request, batch_verify_request,
 };
 use std::mem::take;
 
@@ -57,7 +56,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
     pub(crate) async fn hmac(&mut self, name: &str, hash: Option<&str>) -> Result<Answer> {
         let hash = Hash::read(&mut self.params, hash)?;
         let key = self.key(name).await?;
-        check_hmac_key(&key, hash)?;
+        let vault_hash = vault_hash(&key, hash).into();
         let version = self.params.number("key_version")?.unwrap_or(0);
         let (mut batch, groups) = Batch::read(&mut self.params, Operation::Sign, |item| {
             let version = item.number("key_version")?.unwrap_or(version);
@@ -72,6 +71,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
                 request_id: self.next_request_id(),
                 key: key.name.clone(),
                 version: group.version,
+                vault_hash,
                 items: group.inputs(),
             };
             let answer = self.crypto.batch_generate_mac(self.request(request)).await;
@@ -115,6 +115,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
         })?;
         for group in groups {
             let request = v1::BatchVerifyRequest {
+                any_salt_length: scheme.has_any_salt,
                 request_id: self.next_request_id(),
                 key: key.name.clone(),
                 version: group.version,
@@ -128,7 +129,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
     }
 
     async fn verify_hmacs(&mut self, key: &Key, hash: Hash) -> Result<Batch> {
-        check_hmac_key(key, hash)?;
+        let vault_hash = vault_hash(key, hash).into();
         let (mut batch, groups) = Batch::read(&mut self.params, Operation::Verify, |item| {
             let Versioned { version, bytes } = Versioned::read(item, "hmac", &STANDARD)?;
             let (message, mac) = (read_message(item)?, bytes);
@@ -142,6 +143,7 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
                 request_id: self.next_request_id(),
                 key: key.name.clone(),
                 version: group.version,
+                vault_hash,
                 items: group.inputs(),
             };
             let answer = self.crypto.batch_verify_mac(self.request(request)).await;
@@ -162,15 +164,16 @@ fn proofs(params: &Params) -> (bool, bool) {
     found.fold((false, false), |all, it| (all.0 || it.0, all.1 || it.1))
 }
 
-fn check_hmac_key(key: &Key, hash: Hash) -> Result<()> {
+/// A key's own hash needs no special use, so it also works inside an HSM.
+fn vault_hash(key: &Key, hash: Hash) -> VaultHash {
     match (key.algorithm(), hash) {
         (Algorithm::HmacSha256, Hash::Sha256)
         | (Algorithm::HmacSha384, Hash::Sha384)
-        | (Algorithm::HmacSha512, Hash::Sha512) => Ok(()),
-        (Algorithm::HmacSha256, _) => Err(DoorError::Hash("this key has only sha2-256")),
-        (Algorithm::HmacSha384, _) => Err(DoorError::Hash("this key has only sha2-384")),
-        (Algorithm::HmacSha512, _) => Err(DoorError::Hash("this key has only sha2-512")),
-        (other, _) => Err(key_view::lacks(other, "HMAC: create a key of type hmac")),
+        | (Algorithm::HmacSha512, Hash::Sha512) => VaultHash::Unspecified,
+        (_, Hash::Sha224) => VaultHash::Sha224,
+        (_, Hash::Sha256) => VaultHash::Sha256,
+        (_, Hash::Sha384) => VaultHash::Sha384,
+        (_, Hash::Sha512) => VaultHash::Sha512,
     }
 }
 
@@ -182,7 +185,7 @@ fn read_message(item: &mut Params) -> Result<Vec<u8>> {
 }
 
 fn unbound<T>(version: u32, input: T) -> Item<T> {
-    Item::new(version, Context::new(), input)
+    Item::new(version, Bytes::default(), input)
 }
 
 fn valid<T>(_verified: T) -> Output {

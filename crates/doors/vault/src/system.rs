@@ -1,50 +1,15 @@
-//! The paths under `sys/` and `auth/` that clients of the transit engine call.
+//! The paths under `sys/` that need no token.
 
 use crate::error::Result;
-use crate::exchange::Exchange;
 use crate::params;
 use crate::reply;
 use crate::route::{self, Public};
 use conclave_door_kit::{Answer, Visit};
-use conclave_proto::v1::key_service_server::KeyService;
 use http::{Method, StatusCode};
-use prost_types::Timestamp;
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-#[derive(Serialize)]
-struct TokenView<'a> {
-    /// The caller's own token. `bao login` stores what it finds here.
-    id: &'a str,
-    #[serde(flatten)]
-    rest: Value,
-}
-
-impl<C, K: KeyService> Exchange<'_, C, K> {
-    pub(crate) fn look_up_token(&mut self) -> Result<Answer> {
-        let (holder, visit) = (self.holder, self.visit);
-        let why = "the lookup of another token";
-        self.params.refuse_text("token", why)?;
-        let left = holder.expires_at.duration_since(visit.now);
-        let rest = json!({
-            "accessor": holder.credential_id,
-            "display_name": holder.principal,
-            "entity_id": "",
-            "expire_time": Timestamp::from(holder.expires_at).to_string(),
-            "explicit_max_ttl": 0,
-            "meta": { "keyring": holder.keyring.as_deref().unwrap_or("*") },
-            "num_uses": 0,
-            "orphan": true,
-            "policies": [],
-            "renewable": false,
-            // To Vault's clients, 0 means that a token never expires.
-            "ttl": left.unwrap_or_default().as_secs().max(1),
-            "type": "service",
-        });
-        let id = route::token(&visit.head).unwrap_or_default();
-        Ok(self.answer(&TokenView { id, rest }))
-    }
-}
+/// The release of Vault whose transit API this door follows. Terraform's provider chooses its calls by it.
+const VERSION: &str = "1.14.0+conclave";
 
 /// All but `initialized` and `sealed` are constants, for clients that need the fields.
 pub(crate) fn tell(public: Public, visit: &Visit) -> Result<Answer> {
@@ -53,11 +18,11 @@ pub(crate) fn tell(public: Public, visit: &Visit) -> Result<Answer> {
     let body = match public {
         Public::Health => {
             status = health(visit)?;
-            json!({ "initialized": initialized, "sealed": sealed, "standby": false, "version": "" })
+            json!({ "initialized": initialized, "sealed": sealed, "standby": false, "version": VERSION })
         }
         Public::SealStatus => json!({
             "type": "shamir", "initialized": initialized, "sealed": sealed,
-            "t": 0, "n": 0, "progress": 0, "nonce": "", "version": "",
+            "t": 0, "n": 0, "progress": 0, "nonce": "", "version": VERSION,
             "migration": false, "recovery_seal": false,
         }),
         Public::Init => json!({ "initialized": initialized }),

@@ -38,14 +38,17 @@ impl Versioned {
 
     /// Whether a ciphertext is our message, with the version of its prefix. One in 2⁴⁰ of Vault's own ciphertexts looks like this.
     pub(crate) fn is_message(&self) -> bool {
-        let names_version = self.bytes.get(VERSION) == Some(&self.version.to_be_bytes());
-        self.bytes.first() == Some(&FORMAT) && names_version
+        is_message(self.version, &self.bytes)
     }
 
     /// Only for a ciphertext.
     pub(crate) fn names_key(&self, key_id: &[u8]) -> bool {
         self.bytes.get(KEY_ID) == Some(key_id)
     }
+}
+
+pub(crate) fn is_message(version: u32, bytes: &[u8]) -> bool {
+    bytes.first() == Some(&FORMAT) && bytes.get(VERSION) == Some(&version.to_be_bytes())
 }
 
 pub(crate) fn write(version: u32, bytes: &[u8], base64: &GeneralPurpose) -> String {
