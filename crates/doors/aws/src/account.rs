@@ -6,6 +6,8 @@ use conclave_door_kit::uuid;
 use sha2::{Digest as _, Sha256};
 
 const ALIAS: &str = "alias/";
+/// Begins each segment of an alias that is no valid name as it is. AWS allows no dot in an alias.
+const ESCAPED: &str = "0.";
 const RESERVED_ALIAS: &str = "alias/aws/";
 
 /// The caller's keyring, in the region that the caller has signed for.
@@ -76,17 +78,37 @@ impl Account {
 
     /// `alias/x` is `<keyring>/x`. `None` if no such alias can exist.
     pub(crate) fn name_of_alias(&self, alias: &str) -> Option<String> {
-        let path = alias.strip_prefix(ALIAS)?;
-        let name = format!("{}{path}", self.name_prefix);
-        let fits = name.len() <= NAME_BYTES_MAX && name.split('/').count() <= NAME_SEGMENTS_MAX;
-        (fits && path.split('/').all(is_segment) && !alias.starts_with(RESERVED_ALIAS))
-            .then_some(name)
+        let path = alias
+            .strip_prefix(ALIAS)
+            .filter(|it| !it.is_empty() && !alias.starts_with(RESERVED_ALIAS))?;
+        let is_plain =
+            path.split('/').all(is_segment) && path.split('/').count() < NAME_SEGMENTS_MAX;
+        let name = format!(
+            "{}{}",
+            self.name_prefix,
+            if is_plain {
+                path.to_owned()
+            } else {
+                escape(path)?
+            }
+        );
+        (name.len() <= NAME_BYTES_MAX).then_some(name)
     }
 
     /// `None` if the door cannot reach an alias with this name.
     pub(crate) fn alias_of_name(&self, name: &str) -> Option<String> {
-        let alias = format!("{ALIAS}{}", name.strip_prefix(&self.name_prefix)?);
-        (!alias.starts_with(RESERVED_ALIAS)).then_some(alias)
+        let path = name.strip_prefix(&self.name_prefix)?;
+        let pieces = path
+            .split('/')
+            .map(|it| it.strip_prefix(ESCAPED))
+            .collect::<Option<String>>();
+        let unescaped = pieces.map(|it| it.replace(".c", ":").replace(".s", "/"));
+        let mut aliases = unescaped
+            .as_deref()
+            .into_iter()
+            .chain([path])
+            .map(|it| format!("{ALIAS}{it}"));
+        aliases.find(|it| self.name_of_alias(it).as_deref() == Some(name))
     }
 
     /// The key's id or the alias in an ARN.
@@ -116,6 +138,22 @@ fn partition(region: &str) -> &'static str {
         _ if region.starts_with("us-gov-") => "aws-us-gov",
         _ => "aws",
     }
+}
+
+/// Stored aliases depend on this, so it can never change.
+fn escape(path: &str) -> Option<String> {
+    if !path
+        .bytes()
+        .all(|it| it.is_ascii_alphanumeric() || b":/_-".contains(&it))
+    {
+        return None;
+    }
+    let text = path.replace('/', ".s").replace(':', ".c");
+    let pieces = text.as_bytes().chunks(SEGMENT_BYTES_MAX - ESCAPED.len());
+    let segments: Vec<_> = pieces
+        .map(|it| format!("{ESCAPED}{}", String::from_utf8_lossy(it)))
+        .collect();
+    Some(segments.join("/"))
 }
 
 fn is_segment(segment: &str) -> bool {

@@ -75,7 +75,7 @@ impl<'a, C, K: KeyService> Call<'a, C, K> {
         algorithm: &'static str,
     ) -> Result<v1::Key, DoorError> {
         let key = self.read(reference).await?;
-        if !Spec::of(key.algorithm()).is_some_and(|it| it.offers(algorithm)) {
+        if !Spec::of(key.algorithm()).is_some_and(|it| it.offered(&key).contains(&algorithm)) {
             return Err(DoorError::KeyUsage(algorithm));
         }
         Ok(key)

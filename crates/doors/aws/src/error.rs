@@ -1,8 +1,6 @@
 //! Why a request fails. `exception.rs` gives each error its name at AWS.
 
-use crate::limits::{
-    LABELS_MAX, NAME_BYTES_MAX, NAME_SEGMENTS_MAX, QUOTED_CHARS_MAX, SEGMENT_BYTES_MAX,
-};
+use crate::limits::{NAME_BYTES_MAX, QUOTED_CHARS_MAX, TAGS_MAX};
 use conclave_door_kit as web;
 use conclave_proto::Reason;
 use conclave_proto::v1::KeyState;
@@ -102,10 +100,7 @@ pub(crate) enum DoorError {
     #[error("there is no policy {0}; what to do: ask for `default`")]
     NoPolicy(Quoted),
     #[error(
-        "{0} cannot be an alias: `alias/aws/` is reserved, and `alias/` is followed by at most {segments} segments. Each begins \
-         with a letter or digit, and has at most {SEGMENT_BYTES_MAX} letters, digits, '-' and '_'. With the keyring, a name \
-         has at most {NAME_BYTES_MAX} bytes",
-        segments = NAME_SEGMENTS_MAX - 1
+        "{0} cannot be an alias: `alias/aws/` is reserved, and the keyring and the alias have at most {NAME_BYTES_MAX} bytes together; what to do: choose a shorter name"
     )]
     AliasName(Quoted),
     #[error(
@@ -114,16 +109,36 @@ pub(crate) enum DoorError {
     ReservedTag(Quoted),
     #[error("the tag {0} is given twice")]
     RepeatedTag(Quoted),
-    #[error("a key has at most {LABELS_MAX} tags, and its description counts as a tag")]
+    #[error("a key has at most {TAGS_MAX} tags")]
     TooManyTags,
 
     #[error("key {0} is disabled; what to do: call EnableKey")]
     Disabled(String),
-    #[error("key {key} is {}, and this state does not allow the operation", .state.as_str_name().trim_start_matches("KEY_STATE_"))]
+    #[error("key {key} is {}, and this state does not allow the operation", words_for(*.state))]
     State { key: String, state: KeyState },
+    #[error(
+        "the material of key {0} is imported, and the key takes no other material; what to do: create another key, and move the alias"
+    )]
+    ImportedMaterial(String),
+    #[error(
+        "the tag `conclave:protection` is `hsm` or `software`, and only CreateKey can choose it"
+    )]
+    Protection,
+    #[error("the policy is not a JSON object with a Statement")]
+    PolicyForm,
+    #[error(
+        "a key policy can only allow `kms:*` to {root}, because Conclave's rules decide; what to do: remove the other statements, and {rule}"
+    )]
+    Policy { root: String, rule: String },
+    #[error("the request would have succeeded, but DryRun is set")]
+    DryRun,
+    #[error(
+        "the ciphertext is from AWS KMS, which never gives its keys away; what to do: decrypt it at AWS, or see `conclave migrate`"
+    )]
+    CiphertextOfAws,
     #[error("the key does not offer {0}; what to do: DescribeKey shows the algorithms of the key")]
     KeyUsage(&'static str),
-    #[error("the ciphertext does not belong to the key in SourceKeyId")]
+    #[error("the ciphertext does not belong to the key that the request names")]
     IncorrectKey,
     #[error("the ciphertext is not from Conclave")]
     ForeignCiphertext,
@@ -145,6 +160,15 @@ impl DoorError {
 impl From<Status> for DoorError {
     fn from(status: Status) -> Self {
         Self::Node(Box::new(status))
+    }
+}
+
+/// Terraform looks for AWS's words.
+fn words_for(state: KeyState) -> &'static str {
+    if state == KeyState::DestroyScheduled {
+        "pending deletion"
+    } else {
+        state.as_str_name().trim_start_matches("KEY_STATE_")
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn name(error: &DoorError) -> &'static str {
         E::UnknownOperation(_)
         | E::Method
         | E::Path                                                           => "UnknownOperationException",
-        E::Unsupported { .. }                     => "UnsupportedOperationException",
+        E::Unsupported { .. } | E::Policy { .. }  => "UnsupportedOperationException",
         E::NotJson(_)     | E::WrongType { .. }   => "SerializationException",
         E::UnknownParameter(_)
         | E::Missing(_)
@@ -44,13 +44,15 @@ pub(crate) fn name(error: &DoorError) -> &'static str {
         E::NotFound(_) | E::MaterialId
         | E::NoPolicy(_)                          => "NotFoundException",
         E::AliasName(_)                           => "InvalidAliasNameException",
-        E::ReservedTag(_) | E::RepeatedTag(_)     => "TagException",
-        E::TooManyTags                            => "LimitExceededException",
+        E::ReservedTag(_) | E::RepeatedTag(_)
+            | E::TooManyTags | E::Protection      => "TagException",
+        E::PolicyForm                             => "MalformedPolicyDocumentException",
+        E::DryRun                                 => "DryRunOperationException",
         E::Disabled(_)                            => "DisabledException",
-        E::State { .. }                           => "KMSInvalidStateException",
+        E::State { .. } | E::ImportedMaterial(_)  => "KMSInvalidStateException",
         E::KeyUsage(_)                            => "InvalidKeyUsageException",
         E::IncorrectKey                           => "IncorrectKeyException",
-        E::ForeignCiphertext                      => "InvalidCiphertextException",
+        E::ForeignCiphertext | E::CiphertextOfAws => "InvalidCiphertextException",
         E::ImportToken                            => "InvalidImportTokenException",
         E::MacLength                              => "KMSInvalidMacException",
     }

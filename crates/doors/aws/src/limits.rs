@@ -45,8 +45,10 @@ pub const XKS_DATA_BYTES: RangeInclusive<usize> = 0..=16 * 1024;
 pub const XKS_TEXT_CHARS: RangeInclusive<usize> = 1..=2048;
 pub const XKS_MESSAGE_CHARS_MAX: usize = 511;
 
+pub const TAGS_MAX: usize = 50;
+pub const POLICY_CHARS: RangeInclusive<usize> = 1..=32 * 1024;
+
 // Limits of `conclave.v1`. The door checks them first, because AWS has other exceptions for them than for an invalid request.
-pub const LABELS_MAX: usize = 32;
 pub const NAME_BYTES_MAX: usize = 255;
 pub const NAME_SEGMENTS_MAX: usize = 8;
 pub const SEGMENT_BYTES_MAX: usize = 63;

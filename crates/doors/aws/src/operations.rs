@@ -27,7 +27,7 @@ macro_rules! operations {
                 match operation {
                     $(stringify!($operation) => {
                         self.check_parameters(&[$(stringify!($parameter)),*])?;
-                        self.$method($($argument)?).await
+                        self.withhold_if_dry(self.$method($($argument)?).await?)
                     })+
                     _ => Err(refuse(operation)),
                 }
@@ -53,6 +53,7 @@ operations! {
     DeleteImportedKeyMaterial => delete_imported_key_material() [KeyId KeyMaterialId];
 
     GetKeyPolicy         => get_key_policy()          [KeyId PolicyName];
+    PutKeyPolicy         => put_key_policy()          [KeyId PolicyName Policy BypassPolicyLockoutSafetyCheck];
     ListKeyPolicies      => list_key_policies()       [KeyId Limit Marker];
     ListGrants           => list_grants()             [KeyId Limit Marker GrantId GranteePrincipal GranteeServicePrincipal];
 
@@ -103,13 +104,12 @@ const KEY_STORES: &str = "Conclave has no custom key stores; what to do: create 
 const PUBLIC_KEY: &str =
     "nodes do not encapsulate; what to do: call GetPublicKey, and use the public key yourself";
 const DESCRIPTIONS: &str = "material has no description of its own; what to do: describe the key";
-const DRY_RUN: &str = "Conclave cannot decide a request without doing it, so nothing was checked and nothing was done";
+const DRY_RUN: &str = "a dry run checks the whole request; what to do: send a ciphertext";
 const ENCLAVES: &str =
     "Conclave does not verify attestation documents, and will not answer in clear instead";
 
 #[rustfmt::skip]
 const REFUSED_OPERATIONS: &[(&[&str], &str)] = &[
-    (&["PutKeyPolicy"],                                                                    RULES),
     (&["CreateGrant", "ListRetirableGrants", "RetireGrant", "RevokeGrant"],                RULES),
     (&["ReplicateKey", "UpdatePrimaryRegion"],                                             REGIONS),
     (&["CreateCustomKeyStore", "DescribeCustomKeyStores", "UpdateCustomKeyStore"],         KEY_STORES),
@@ -119,9 +119,7 @@ const REFUSED_OPERATIONS: &[(&[&str], &str)] = &[
 
 #[rustfmt::skip]
 const REFUSED_PARAMETERS: &[(&str, &str)] = &[
-    ("DryRun",           DRY_RUN),
     ("DryRunModifiers",  DRY_RUN),
-    ("Policy",           RULES),
     ("GrantTokens",      RULES),
     ("Recipient",        ENCLAVES),
     ("MultiRegion",      REGIONS),
@@ -131,6 +129,15 @@ const REFUSED_PARAMETERS: &[(&str, &str)] = &[
 ];
 
 impl<C, K: KeyService> Call<'_, C, K> {
+    /// Only uses have `DryRun`, and they change nothing. A use is made and audited, because even its success tells the caller something.
+    fn withhold_if_dry(&self, answer: Json) -> Result<Json, DoorError> {
+        if self.get("DryRun").is_off() {
+            Ok(answer)
+        } else {
+            Err(DoorError::DryRun)
+        }
+    }
+
     fn check_parameters(&self, known: &[&str]) -> Result<(), DoorError> {
         self.request.expect_only(known)?;
         match REFUSED_PARAMETERS

@@ -4,6 +4,7 @@ use crate::error::DoorError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::json::Json;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use prost_types::Timestamp;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -141,7 +142,7 @@ impl<'a> Parameter<'a> {
             let Json::Text(text) = value else {
                 return Err(self.wrong_type("an object of texts"));
             };
-            Ok((name.clone(), text.as_str().to_owned()))
+            Ok(escape_pair(name, text))
         });
         pairs.collect()
     }
@@ -188,4 +189,33 @@ impl<'a> Parameter<'a> {
             expected,
         }
     }
+}
+
+/// AWS allows any text in a context, but the audit log takes no control characters. Two different pairs never get the same result.
+/// Ciphertexts are bound to the result, so it can never change.
+fn escape_pair(name: &str, value: &str) -> (String, String) {
+    const ESCAPED: &str = "conclave:percent-encoded:";
+    if !name.is_empty()
+        && !name.starts_with(ESCAPED)
+        && !name.chars().chain(value.chars()).any(char::is_control)
+    {
+        return (name.to_owned(), value.to_owned());
+    }
+    (format!("{ESCAPED}{}", escape(name)), escape(value))
+}
+
+/// Percent-encodes control characters, and `%`.
+pub(crate) fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if character.is_control() || character == '%' {
+            escaped.extend(utf8_percent_encode(
+                &character.to_string(),
+                NON_ALPHANUMERIC,
+            ));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }

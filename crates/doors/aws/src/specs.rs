@@ -3,7 +3,7 @@
 use crate::error::DoorError;
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
-use conclave_proto::v1::Algorithm;
+use conclave_proto::v1::{Algorithm, Key, Protection};
 
 pub(crate) const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
 pub(crate) const ENCRYPT: &str = "ENCRYPT_DECRYPT";
@@ -33,12 +33,15 @@ const RSA_SIGNATURES: &[&str] = &[
 const SPECS: &[Spec] = &[
     row(Algorithm::Aes256Gcm,        SYMMETRIC,               ENCRYPT,     &[SYMMETRIC]),
     row(Algorithm::Chacha20Poly1305, SYMMETRIC,               ENCRYPT,     &[SYMMETRIC]),
+    row(Algorithm::Aes128Gcm,        SYMMETRIC,               ENCRYPT,     &[SYMMETRIC]),
+    row(Algorithm::Xchacha20Poly1305, SYMMETRIC,              ENCRYPT,     &[SYMMETRIC]),
     row(Algorithm::HmacSha256,       "HMAC_256",              MAC,         &["HMAC_SHA_256"]),
     row(Algorithm::HmacSha384,       "HMAC_384",              MAC,         &["HMAC_SHA_384"]),
     row(Algorithm::HmacSha512,       "HMAC_512",              MAC,         &["HMAC_SHA_512"]),
     row(Algorithm::Ed25519,          "ECC_NIST_EDWARDS25519", SIGN,        &["ED25519_SHA_512"]),
     row(Algorithm::EcdsaP256,        "ECC_NIST_P256",         SIGN,        &["ECDSA_SHA_256"]),
     row(Algorithm::EcdsaP384,        "ECC_NIST_P384",         SIGN,        &["ECDSA_SHA_384"]),
+    row(Algorithm::EcdsaP521,        "ECC_NIST_P521",         SIGN,        &["ECDSA_SHA_512"]),
     row(Algorithm::Rsa2048,          "RSA_2048",              SIGN,        RSA_SIGNATURES),
     row(Algorithm::Rsa3072,          "RSA_3072",              SIGN,        RSA_SIGNATURES),
     row(Algorithm::Rsa4096,          "RSA_4096",              SIGN,        RSA_SIGNATURES),
@@ -71,7 +74,7 @@ impl Spec {
             return Ok(spec);
         }
         let is_known = SPECS.iter().any(|it| it.name == name);
-        if is_known && (name, usage) != ("ECC_NIST_P384", AGREE) {
+        if is_known && !matches!((name, usage), ("ECC_NIST_P384" | "ECC_NIST_P521", AGREE)) {
             return Err(DoorError::Invalid("KeyUsage does not fit the KeySpec"));
         }
         Err(DoorError::Unsupported {
@@ -80,8 +83,15 @@ impl Spec {
         })
     }
 
-    pub(crate) fn offers(&self, algorithm: &str) -> bool {
-        self.offered.contains(&algorithm)
+    /// An HSM locks an RSA key to one hash.
+    pub(crate) fn offered(&self, key: &Key) -> &'static [&'static str] {
+        let has_both =
+            self.usage == ENCRYPT && !self.is_symmetric() && key.protection() != Protection::Hsm;
+        if has_both {
+            &["RSAES_OAEP_SHA_1", "RSAES_OAEP_SHA_256"]
+        } else {
+            self.offered
+        }
     }
 
     pub(crate) fn is_symmetric(&self) -> bool {
@@ -93,9 +103,10 @@ impl Spec {
     }
 
     /// The members that `KeyMetadata` and the answer of `GetPublicKey` share.
-    pub(crate) fn describe(&self) -> Json {
-        let offered_for =
-            |usage| (self.usage == usage).then(|| self.offered.iter().copied().collect::<Json>());
+    pub(crate) fn describe(&self, key: &Key) -> Json {
+        let offered_for = |usage| {
+            (self.usage == usage).then(|| self.offered(key).iter().copied().collect::<Json>())
+        };
         // AWS stopped adding specs to the deprecated member.
         let is_new = self.name.starts_with("ML_") || self.algorithm == Algorithm::Ed25519;
         object! {

@@ -7,11 +7,13 @@ use crate::error::DoorError;
 use crate::limits::{CIPHERTEXT_BYTES, PLAINTEXT_BYTES};
 use crate::specs::SYMMETRIC;
 use conclave_door_kit::json::Json;
-use conclave_door_kit::object;
+use conclave_door_kit::{has_reason, object};
+use conclave_proto::Reason;
 use conclave_proto::v1;
 use conclave_proto::v1::crypto_service_server::CryptoService;
 use conclave_proto::v1::key_service_server::KeyService;
 use std::collections::BTreeMap;
+use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
 const ALGORITHMS: &[&str] = &[
@@ -56,7 +58,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
         if let Some(algorithm) = self.asymmetric_algorithm(&context)? {
             return self.decrypt_with_private_key(ciphertext, algorithm).await;
         }
-        let key = self.optional_key("KeyId")?;
+        let (key, is_of_aws) = (self.optional_key("KeyId")?, is_of_aws(&ciphertext));
         let request = v1::DecryptRequest {
             request_id: self.request_id.into(),
             key: key.as_ref().map(KeyReference::name).unwrap_or_default(),
@@ -65,7 +67,13 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
             aad: Vec::new(),
         };
         let answer = match (self.crypto.decrypt(self.caller.request(request)).await, key) {
-            (Err(refusal), Some(key)) => return Err(self.explain(refusal, &key, SYMMETRIC).await),
+            (Err(refusal), _) if is_of_aws && is_unknown(&refusal) => {
+                return Err(DoorError::CiphertextOfAws);
+            }
+            // The ciphertext belongs to a symmetric key, so a key of another kind is the wrong one.
+            (Err(refusal), Some(key)) if !has_reason(&refusal, Reason::KeyMismatch) => {
+                return Err(self.explain(refusal, &key, SYMMETRIC).await);
+            }
             (result, _) => Zeroizing::new(result?.into_inner()),
         };
         Ok(object! {
@@ -99,14 +107,23 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
                 });
             }
         }
+        let is_of_aws = is_of_aws(&request.ciphertext);
         if let Some(source) = self.optional_key("SourceKeyId")? {
-            self.check_source(&source, &request.ciphertext).await?;
+            let checked = self.check_source(&source, &request.ciphertext).await;
+            checked.map_err(|error| {
+                if is_of_aws {
+                    DoorError::CiphertextOfAws
+                } else {
+                    error
+                }
+            })?;
         }
-        let answer = self
-            .crypto
-            .re_encrypt(self.caller.request(request))
-            .await?
-            .into_inner();
+        let answer = match self.crypto.re_encrypt(self.caller.request(request)).await {
+            Err(refusal) if is_of_aws && is_unknown(&refusal) => {
+                return Err(DoorError::CiphertextOfAws);
+            }
+            answer => answer?.into_inner(),
+        };
         Ok(object! {
             "CiphertextBlob": Json::blob(&answer.ciphertext),
             "SourceKeyId": self.account.key_arn(&answer.source_key_id),
@@ -128,6 +145,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
             request_id: self.request_id.into(),
             key: self.read_offering(key, algorithm).await?.name,
             version: 0,
+            oaep_hash: oaep_hash(algorithm).into(),
             plaintext: hand_over(plaintext),
         };
         let answer = self.crypto.asymmetric_encrypt(self.caller.request(request));
@@ -150,6 +168,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
         let request = v1::AsymmetricDecryptRequest {
             request_id: self.request_id.into(),
             key: key.name,
+            oaep_hash: oaep_hash(algorithm).into(),
             ciphertext,
             ..Default::default()
         };
@@ -199,4 +218,21 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
         }
         Err(DoorError::IncorrectKey)
     }
+}
+
+fn oaep_hash(algorithm: &str) -> v1::OaepHash {
+    if algorithm == "RSAES_OAEP_SHA_1" {
+        v1::OaepHash::Sha1
+    } else {
+        v1::OaepHash::Sha256
+    }
+}
+
+/// One of our messages could begin like this too, so this only explains a refusal.
+fn is_of_aws(ciphertext: &[u8]) -> bool {
+    matches!(ciphertext, [1, 1 | 2, 1..=3, 0, 0x78, ..])
+}
+
+fn is_unknown(refusal: &Status) -> bool {
+    refusal.code() == Code::NotFound || has_reason(refusal, Reason::CiphertextInvalid)
 }

@@ -30,6 +30,7 @@ impl<C, K: KeyService> Call<'_, C, K> {
                 });
             }
         };
+        let labels = self.labels_of_new_key()?;
         let request = v1::CreateKeyRequest {
             request_id: self.request_id.into(),
             name: format!(
@@ -38,7 +39,8 @@ impl<C, K: KeyService> Call<'_, C, K> {
                 uuid::format(&self.request_id)
             ),
             algorithm: self.spec_of_new_key()?.algorithm.into(),
-            labels: self.labels_of_new_key()?,
+            protection: tags::protection(&labels)?.unwrap_or_default().into(),
+            labels,
             origin: origin.into(),
             ..Default::default()
         };
@@ -164,6 +166,9 @@ impl<C, K: KeyService> Call<'_, C, K> {
         if let Some(list) = self.get("Tags").given() {
             tags::add(list, &mut labels)?;
         }
+        if self.get("Policy").given().is_some() {
+            labels.extend([self.policy_label()?]);
+        }
         Ok(labels)
     }
 
@@ -200,9 +205,9 @@ impl<C, K: KeyService> Call<'_, C, K> {
             "Origin": origin(key),
             "KeyManager": "CUSTOMER",
             "MultiRegion": false,
-            "CurrentKeyMaterialId": (is_symmetric && !lacks_material(key)).then(|| material_id(&key.key_id, key.primary_version)),
+            "CurrentKeyMaterialId": (is_symmetric && key.versions.iter().any(|it| it.imported || !it.lacks_material)).then(|| material_id(&key.key_id, key.primary_version)),
         };
-        metadata.and(spec.map(Spec::describe).into())
+        metadata.and(spec.map(|it| it.describe(key)).into())
     }
 
     fn transition(&self, id: &KeyReference) -> Request<v1::TransitionRequest> {

@@ -23,7 +23,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
         })?;
         check_enabled(&key)?;
         let request = v1::GetPublicKeyRequest {
-            name: key.name,
+            name: key.name.clone(),
             ..Default::default()
         };
         let public = self
@@ -32,7 +32,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
             .await?
             .into_inner();
         let answer = object! { "KeyId": self.account.key_arn(&key.key_id), "PublicKey": Json::blob(&public.der) };
-        Ok(answer.and(spec.describe()))
+        Ok(answer.and(spec.describe(&key)))
     }
 
     pub(super) async fn derive_shared_secret(&self) -> Result<Json, DoorError> {

@@ -11,7 +11,8 @@ use crate::limits::{
 use crate::page::{Page, continuation};
 use crate::specs::Spec;
 use conclave_door_kit::json::Json;
-use conclave_door_kit::object;
+use conclave_door_kit::{has_reason, object, uuid};
+use conclave_proto::Reason;
 use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, KeyState};
 use std::collections::BTreeMap;
@@ -57,13 +58,24 @@ impl<C, K: KeyService> Call<'_, C, K> {
     }
 
     pub(super) async fn rotate_key_on_demand(&self) -> Result<Json, DoorError> {
-        let key = self.read_rotatable().await?;
+        let key = self.read(&self.key_id()?).await?;
         check_enabled(&key)?;
-        let request = v1::RotateKeyRequest {
-            request_id: self.request_id.into(),
-            name: key.name,
+        check_rotatable(&key)?;
+        if key.origin() == v1::Origin::Lent {
+            return Err(DoorError::ImportedMaterial(uuid::format(&key.key_id)));
+        }
+        let rotate = |keep_schedule| {
+            let request = v1::RotateKeyRequest {
+                request_id: self.request_id.into(),
+                name: key.name.clone(),
+                keep_schedule,
+            };
+            self.keys.rotate_key(self.caller.request(request))
         };
-        self.keys.rotate_key(self.caller.request(request)).await?;
+        match rotate(true).await {
+            Err(refusal) if has_reason(&refusal, Reason::AboveLevel) => rotate(false).await?,
+            rotated => rotated?,
+        };
         Ok(object! { "KeyId": self.account.key_arn(&key.key_id) })
     }
 
@@ -96,13 +108,7 @@ impl<C, K: KeyService> Call<'_, C, K> {
 
     async fn read_rotatable(&self) -> Result<v1::Key, DoorError> {
         let key = self.read(&self.key_id()?).await?;
-        if !Spec::of(key.algorithm()).is_some_and(Spec::is_symmetric) {
-            return Err(DoorError::Unsupported {
-                what: "rotation",
-                why: "the key is not a symmetric encryption key; what to do: create another key, and move the alias",
-            });
-        }
-        Ok(key)
+        check_rotatable(&key).map(|()| key)
     }
 
     /// By version. Only the history knows who made a version.
@@ -142,4 +148,15 @@ impl<C, K: KeyService> Call<'_, C, K> {
         }
         Ok(types)
     }
+}
+
+fn check_rotatable(key: &v1::Key) -> Result<(), DoorError> {
+    if Spec::of(key.algorithm()).is_some_and(Spec::is_symmetric) {
+        return Ok(());
+    }
+    let why = "the key is not a symmetric encryption key; what to do: create another key, and move the alias";
+    Err(DoorError::Unsupported {
+        what: "rotation",
+        why,
+    })
 }

@@ -27,7 +27,7 @@ const ALGORITHMS: &[(&str, Method)] = &[
     ("ECDSA_SHA_384",             Some((Scheme::EcdsaDer,       Some(Hash::Sha384)))),
     ("ED25519_SHA_512",           Some((Scheme::Ed25519,        None))),
     ("ML_DSA_SHAKE_256",          Some((Scheme::MlDsa65,        None))),
-    ("ECDSA_SHA_512",             None),
+    ("ECDSA_SHA_512",             Some((Scheme::EcdsaDer,       Some(Hash::Sha512)))),
     ("ED25519_PH_SHA_512",        None),
     ("SM2DSA",                    None),
 ];
@@ -118,6 +118,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
             input: Some(input(hand_over(bytes))),
             scheme: scheme.into(),
             signature: hand_over(signature),
+            any_salt_length: false,
         };
         let answer = match self.crypto.verify(self.caller.request(request)).await {
             Ok(answer) => answer.into_inner(),

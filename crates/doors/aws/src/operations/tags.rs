@@ -3,19 +3,21 @@
 use crate::call::Call;
 use crate::error::DoorError;
 use crate::limits::{
-    DESCRIPTION_CHARS, LABELS_MAX, PAGE_ITEMS_DEFAULT, TAG_KEY_CHARS, TAG_VALUE_CHARS,
+    DESCRIPTION_CHARS, PAGE_ITEMS_DEFAULT, TAG_KEY_CHARS, TAG_VALUE_CHARS, TAGS_MAX,
 };
 use crate::page::{Page, continuation};
-use crate::parameters::Parameter;
+use crate::parameters::{Parameter, escape};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
 use conclave_proto::v1;
 use conclave_proto::v1::key_service_server::KeyService;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// AWS lets no customer write tags that begin like this, in any case.
 const RESERVED: &str = "aws:";
+/// AWS has no parameter for it, but every tool can set a tag.
+const PROTECTION: &str = "conclave:protection";
 const DESCRIPTION: &str = "aws:description";
 
 type Labels = BTreeMap<String, String>;
@@ -62,8 +64,27 @@ impl<C, K: KeyService> Call<'_, C, K> {
         }
     }
 
-    async fn update_labels(&self, set: Labels, remove: Vec<String>) -> Result<Json, DoorError> {
-        let name = self.read_changeable(&self.key_id()?).await?.name;
+    pub(super) async fn update_labels(
+        &self,
+        set: Labels,
+        remove: Vec<String>,
+    ) -> Result<Json, DoorError> {
+        let key = self.read_changeable(&self.key_id()?).await?;
+        if protection(&set)?.is_some_and(|it| it != key.protection()) {
+            return Err(DoorError::Protection);
+        }
+        if set
+            .keys()
+            .any(|it| !is_reserved(it) && !key.labels.contains_key(it))
+        {
+            check_count(
+                set.keys()
+                    .chain(key.labels.keys())
+                    .collect::<BTreeSet<_>>()
+                    .into_iter(),
+            )?;
+        }
+        let name = key.name;
         if !set.is_empty() || !remove.is_empty() {
             let request = v1::UpdateKeyLabelsRequest {
                 request_id: self.request_id.into(),
@@ -88,25 +109,34 @@ pub(super) fn add(tags: Parameter<'_>, labels: &mut Labels) -> Result<(), DoorEr
             return Err(DoorError::RepeatedTag(name.into()));
         }
     }
-    if labels.len() > LABELS_MAX {
-        return Err(DoorError::TooManyTags);
+    check_count(labels.keys())
+}
+
+fn check_count<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), DoorError> {
+    if names.filter(|it| !is_reserved(it)).count() > TAGS_MAX {
+        Err(DoorError::TooManyTags)
+    } else {
+        Ok(())
     }
-    Ok(())
+}
+
+/// The protection that the tags ask for.
+pub(super) fn protection(labels: &Labels) -> Result<Option<v1::Protection>, DoorError> {
+    match labels
+        .get(PROTECTION)
+        .map(|it| it.to_ascii_lowercase())
+        .as_deref()
+    {
+        None => Ok(None),
+        Some("hsm") => Ok(Some(v1::Protection::Hsm)),
+        Some("software") => Ok(Some(v1::Protection::Software)),
+        Some(_) => Err(DoorError::Protection),
+    }
 }
 
 /// An empty description has no label. A description may have line breaks, but a label may not, so they are percent-encoded.
 pub(super) fn description_label(description: &str) -> Option<(String, String)> {
-    let mut value = String::new();
-    for character in description.chars() {
-        if character.is_control() || character == '%' {
-            value.extend(utf8_percent_encode(
-                &character.to_string(),
-                NON_ALPHANUMERIC,
-            ));
-        } else {
-            value.push(character);
-        }
-    }
+    let value = escape(description);
     (!value.is_empty()).then(|| (DESCRIPTION.to_owned(), value))
 }
 
