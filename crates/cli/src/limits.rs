@@ -98,3 +98,8 @@ pub(crate) const WAITING_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const RENEWAL_NOTICE_MS: u64 = 60 * 86_400_000;
 /// How often a backup schedule asks whether the authority has renewed its certificate.
 pub(crate) const RENEWAL_LOOK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Keys of a mount that move at the same time.
+pub(crate) const VAULT_KEYS_AHEAD: usize = 16;
+pub(crate) const VAULT_DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const VAULT_ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -166,6 +166,26 @@ Examples:
   vault read -format=json transit/backup/orders | conclave key import-vault transit/orders -
   conclave key import-vault transit/orders export.json --derived")]
     ImportVault(import_vault::VaultArgs),
+    /// Import all keys of a transit mount from a running Vault or OpenBao
+    #[command(after_help = "\
+It reads VAULT_ADDR, VAULT_TOKEN, VAULT_CACERT and VAULT_NAMESPACE, or the same with BAO_.
+It prints a line for each key, and ends with 1 if a key was refused. A second run goes on where the first has stopped.
+
+Examples:
+  conclave key import-vault-mount transit --dry-run
+  conclave key import-vault-mount transit --allow-backup --vault-format")]
+    ImportVaultMount(import_vault::MountArgs),
+    /// Free the name of a key that is destroyed, or waits for its destruction
+    #[command(after_help = "\
+The key is then called KEYRING/released/ID. Under this name, you can still cancel its destruction.
+
+Example:
+  conclave key release-name payments/card-pan")]
+    ReleaseName {
+        /// The key's name
+        #[arg(value_parser = key_name)]
+        name: String,
+    },
     /// Remove imported material that can expire (a key with --lent), without a waiting period
     #[command(after_help = "\
 Nobody can use the key until you import the same material again, with `conclave key import --lent`.
@@ -306,6 +326,16 @@ pub(crate) struct TransitionArgs {
     version: Option<u32>,
 }
 
+impl From<RotationArgs> for v1::SetKeyRotationRequest {
+    fn from(args: RotationArgs) -> Self {
+        Self {
+            request_id: Vec::new(),
+            name: args.name,
+            rotation_period: args.every,
+        }
+    }
+}
+
 pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let key = match command {
@@ -318,6 +348,14 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
         KeyCommand::Export(args) => return import::export(&client, args).await,
         KeyCommand::Import(args) => Ok(import::import(&client, args, session.output).await?),
         KeyCommand::ImportVault(args) => Ok(import_vault::run(&client, args, session).await?),
+        KeyCommand::ImportVaultMount(args) => {
+            return import_vault::run_mount(&client, args, session).await;
+        }
+        KeyCommand::ReleaseName { name } => {
+            let request_id = Vec::new();
+            let request = v1::ReleaseKeyNameRequest { request_id, name };
+            client.release_key_name(request).await
+        }
         KeyCommand::RemoveMaterial { name } => {
             let request_id = Vec::new();
             let request = v1::RemoveKeyMaterialRequest { request_id, name };
@@ -337,7 +375,7 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
             client
                 .rotate_key(v1::RotateKeyRequest {
                     name,
-                    request_id: Vec::new(),
+                    ..Default::default()
                 })
                 .await
         }
@@ -356,15 +394,7 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
         KeyCommand::Compromise(args) => client.mark_key_compromised(args.into()).await,
         KeyCommand::Destroy(args) => client.schedule_key_destruction(args.into()).await,
         KeyCommand::CancelDestroy(args) => client.cancel_key_destruction(args.into()).await,
-        KeyCommand::SetRotation(RotationArgs { name, every, .. }) => {
-            client
-                .set_key_rotation(v1::SetKeyRotationRequest {
-                    request_id: Vec::new(),
-                    name,
-                    rotation_period: every,
-                })
-                .await
-        }
+        KeyCommand::SetRotation(args) => client.set_key_rotation(args.into()).await,
     }?;
     session
         .output

@@ -30,7 +30,12 @@ impl MaterialFile {
         output: Output,
     ) -> Result<PrivateMaterial, CliError> {
         let material = PrivateMaterial::from_slice(&self.found.bytes);
-        if material.is_ok_and(|it| fits(algorithm, protection, &it)) {
+        // The digits or the base64 of a key of 32 bytes would fit an HMAC too.
+        let is_doubtful = self.found.looks_like.is_some()
+            && self.found.bytes.len() != 32
+            && protection == Protection::Software;
+        let is_doubtful = is_doubtful && matches!(algorithm.mechanism(), Mechanism::Mac(_));
+        if !is_doubtful && material.is_ok_and(|it| fits(algorithm, protection, &it)) {
             return self.unchecked(output);
         }
         let (name, found) = (self.file.name(), self.found.describe());
@@ -46,7 +51,11 @@ impl MaterialFile {
         let signing = match algorithm.mechanism() {
             Mechanism::Sign(kind) => Some(kind),
             Mechanism::Receive(kind) => kind.as_signing(),
-            Mechanism::Aes256Gcm | Mechanism::ChaCha20Poly1305 | Mechanism::Mac(_) => None,
+            Mechanism::Aes128Gcm
+            | Mechanism::Aes256Gcm
+            | Mechanism::ChaCha20Poly1305
+            | Mechanism::XChaCha20Poly1305
+            | Mechanism::Mac(_) => None,
         };
         let takes = if signing.is_some_and(|it| it != SigningKind::MlDsa65) {
             "a private key of this algorithm"

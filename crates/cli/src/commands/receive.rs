@@ -102,6 +102,7 @@ pub(crate) async fn decrypt(
         version: args.which.version.unwrap_or(0),
         ciphertext: read(args.input.as_deref(), session).await?,
         label: args.oaep_label.map(String::into_bytes).unwrap_or_default(),
+        oaep_hash: 0,
     };
     let opened = session.client()?.asymmetric_decrypt(request).await?;
     out.put(opened.plaintext.expose()).await

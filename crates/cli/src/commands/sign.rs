@@ -148,6 +148,7 @@ pub(crate) async fn verify(args: VerifyArgs, session: &Session) -> Result<(), Cl
         scheme: scheme(args.signed.scheme.or(signature.scheme)),
         input: Some(given.map_or_else(It::Digest, It::Message)),
         signature: signature.bytes,
+        any_salt_length: false,
     };
     let verified = session.client()?.verify(request).await?;
     let (key, version) = (verified.key, verified.version);

@@ -81,6 +81,7 @@ fn origin(key: &v1::Key) -> Option<String> {
         (v1::Origin::Lent, Some(end)) => format!("lent until {}", time(Some(&end))),
         (v1::Origin::Lent, None) => "lent".to_owned(),
         (v1::Origin::Vault, _) => "Vault".to_owned(),
+        (v1::Origin::VaultConvergent, _) => "Vault, convergent".to_owned(),
         (v1::Origin::VaultDerived, _) => "Vault, derived".to_owned(),
     })
 }

@@ -1,45 +1,38 @@
 //! Reads an export or a backup of a key of Vault's transit engine. An error says what was expected, and repeats nothing of the file.
 
+use super::settings::{Expected, HKDF, Settings, TYPE};
 use conclave_client::v1::Algorithm;
 use conclave_core::Protection;
+use conclave_core::algorithm::Mechanism;
 use conclave_core::limits::VERSIONS_PER_KEY_MAX;
-use conclave_crypto::PrivateMaterial;
 use conclave_crypto::import::fits;
+use conclave_crypto::vault::Stored;
+use conclave_crypto::{KeyMaterial, PrivateMaterial};
 use conclave_input::encoded::from_base64;
 use conclave_input::{Bytes, Input, Material};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 use zeroize::Zeroize as _;
 
-type Expected = &'static str;
-
 const FORM: Expected =
     "Vault's answer to transit/backup or transit/export, as `vault read -format=json` prints it";
-const TYPE: Expected = "a key of a type that Conclave has: aes256-gcm96, chacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, rsa or hmac";
-/// Vault's number for HKDF with SHA-256.
-const HKDF: u8 = 1;
-
-/// With the number in a backup.
+const MATERIAL: Expected = "a key whose versions all have their private half, and its type";
+/// The types by their numbers in a backup. Vault and OpenBao agree up to 9.
 #[rustfmt::skip]
-const TYPES: [(&str, u8, Algorithm); 8] = [
-    ("aes256-gcm96",      0, Algorithm::Aes256Gcm),
-    ("chacha20-poly1305", 5, Algorithm::Chacha20Poly1305),
-    ("ed25519",           2, Algorithm::Ed25519),
-    ("ecdsa-p256",        1, Algorithm::EcdsaP256),
-    ("ecdsa-p384",        6, Algorithm::EcdsaP384),
-    ("rsa-2048",          3, Algorithm::Rsa2048),
-    ("rsa-3072",          9, Algorithm::Rsa3072),
-    ("rsa-4096",          4, Algorithm::Rsa4096),
+const TYPES: [&str; 10] = [
+    "aes256-gcm96", "ecdsa-p256", "ed25519", "rsa-2048", "rsa-4096", "chacha20-poly1305", "ecdsa-p384", "ecdsa-p521", "aes128-gcm96", "rsa-3072",
 ];
+/// A longer number is a part of a key.
+const SHORT_NUMBER_DIGITS_MAX: usize = 19;
 
 pub(super) struct VaultKey {
     pub(super) algorithm: Algorithm,
     /// Not empty. It lacks the versions that Vault has trimmed, or has left out of an export.
-    pub(super) versions: BTreeMap<u32, PrivateMaterial>,
-    pub(super) is_derived: bool,
-    pub(super) is_convergent: bool,
-    pub(super) min_decryption: u32,
-    pub(super) min_encryption: u32,
+    pub(super) versions: BTreeMap<u32, Stored>,
+    pub(super) settings: Settings,
+    /// An export has no settings, and no HMAC keys.
+    pub(super) is_export: bool,
 }
 
 #[derive(Deserialize)]
@@ -73,15 +66,21 @@ struct Backup {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "Vault has them")]
 struct Policy {
     keys: BTreeMap<u32, Entry>,
     #[serde(rename = "type")]
-    kind: u8,
-    /// Only a key of the type `hmac` has it. Vault and OpenBao give this type different numbers.
-    key_size: Option<u32>,
+    kind: usize,
+    /// Only a key of the type `hmac` has it.
+    key_size: u32,
     derived: bool,
     kdf: u8,
     convergent_encryption: bool,
+    convergent_version: i32,
+    soft_deleted: bool,
+    deletion_allowed: bool,
+    /// In nanoseconds.
+    auto_rotate_period: i64,
     min_decryption_version: u32,
     min_encryption_version: u32,
     /// The version of the archive's first entry.
@@ -93,39 +92,64 @@ struct Archive {
     keys: Vec<Entry>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Entry {
     key: Option<Secret>,
     hmac_key: Option<Secret>,
+    ec_d: Option<Secret>,
+    ec_x: Option<Secret>,
+    ec_y: Option<Secret>,
+    rsa_key: Option<Rsa>,
+    public_key: String,
+    convergent_version: i32,
+    certificate_chain: Option<Vec<IgnoredAny>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Rsa {
+    n: Secret,
+    e: u32,
+    d: Secret,
+    primes: [Secret; 2],
 }
 
 impl VaultKey {
     pub(super) fn parse(text: &[u8], is_derived: bool, wants_hmac: bool) -> Result<Self, Expected> {
         let VaultResponse { data } = serde_json::from_slice(text).map_err(|_| FORM)?;
         let key = match data.backup {
-            Some(backup) => Self::of_backup(&decode(&backup)?, wants_hmac)?,
+            Some(backup) => Self::of_backup(&quote_long_numbers(&decode(&backup)?), wants_hmac)?,
             None if data.keys.is_empty() => return Err(FORM),
-            None if wants_hmac || data.kind == "hmac" => {
-                Self::new(Algorithm::HmacSha256, data.keys)?
-            }
             None => {
-                let algorithm = TYPES.iter().find(|row| row.0 == data.kind).ok_or(TYPE)?.2;
+                let key_type = if wants_hmac {
+                    "hmac".to_owned()
+                } else {
+                    data.kind
+                };
+                let settings = Settings {
+                    key_type,
+                    derived: is_derived,
+                    kdf: HKDF.to_owned(),
+                    ..Settings::default()
+                };
+                let entries = data.keys.into_iter().map(|(number, key)| {
+                    (
+                        number,
+                        Entry {
+                            key: Some(key),
+                            ..Entry::default()
+                        },
+                    )
+                });
                 Self {
-                    is_derived,
-                    ..Self::new(algorithm, data.keys)?
+                    is_export: true,
+                    ..Self::new(settings, entries)?
                 }
             }
         };
-        if is_derived && !key.is_derived {
+        if is_derived && !key.settings.derived {
             return Err("a derived key: omit --derived");
-        }
-        if key.is_derived
-            && !matches!(
-                key.algorithm,
-                Algorithm::Aes256Gcm | Algorithm::Chacha20Poly1305
-            )
-        {
-            return Err("a key that Conclave can derive from: it derives only keys for encryption");
         }
         Ok(key)
     }
@@ -139,57 +163,133 @@ impl VaultKey {
             policy,
             archived_keys,
         } = serde_json::from_slice(json).map_err(|_| FORM)?;
-        let algorithm = if wants_hmac || policy.key_size.is_some() {
-            Algorithm::HmacSha256
-        } else {
-            TYPES.iter().find(|row| row.1 == policy.kind).ok_or(TYPE)?.2
+        let key_type = match policy.kind {
+            _ if wants_hmac || policy.key_size > 0 => "hmac",
+            // Vault has `hmac` and a CMAC at these numbers.
+            11 => "xchacha20-poly1305",
+            13 if policy.keys.values().all(|it| !it.public_key.is_empty()) => "mldsa-65",
+            number => TYPES.get(number).ok_or(TYPE)?,
         };
-        let is_derived = policy.derived && !wants_hmac;
-        if is_derived && policy.kdf != HKDF {
-            return Err(
-                "a key that Vault derives by HKDF: Conclave does not know the older method",
-            );
-        }
         let archived = (policy.min_available_version..u32::MAX)
             .zip(archived_keys.into_iter().flat_map(|it| it.keys));
+        // The archive has an empty entry for version 0.
+        let mut entries: BTreeMap<_, _> = archived
+            .filter(|(number, _)| *number > 0)
+            .chain(policy.keys)
+            .collect();
+        let methods = entries.values().map(|it| {
+            if it.convergent_version == 0 {
+                policy.convergent_version
+            } else {
+                it.convergent_version
+            }
+        });
         // Of a key of the type `hmac`, Vault uses only `key`.
-        let is_second = wants_hmac && policy.key_size.is_none();
-        let secret = |(number, it): (u32, Entry)| {
-            Some((number, if is_second { it.hmac_key } else { it.key }?))
+        let is_second = wants_hmac && policy.key_size == 0;
+        let settings = Settings {
+            key_type: key_type.to_owned(),
+            derived: policy.derived && !is_second,
+            kdf: if policy.kdf == 1 { HKDF } else { "" }.to_owned(),
+            convergent_encryption: policy.convergent_encryption && !is_second,
+            convergent_encryption_version: methods.min().unwrap_or_default(),
+            soft_deleted: policy.soft_deleted,
+            deletion_allowed: policy.deletion_allowed,
+            auto_rotate_period: policy.auto_rotate_period / 1_000_000_000,
+            min_decryption_version: policy.min_decryption_version,
+            min_encryption_version: policy.min_encryption_version,
+            min_available_version: policy.min_available_version,
+            key_size: policy.key_size,
+            has_certificate: entries.values().any(|it| {
+                it.certificate_chain
+                    .as_ref()
+                    .is_some_and(|it| !it.is_empty())
+            }),
+            ..Settings::default()
         };
-        let secrets: BTreeMap<_, _> = archived.chain(policy.keys).filter_map(secret).collect();
-        if secrets.is_empty() {
-            return Err(
-                "an export: read keys for ECDSA and RSA from transit/export/signing-key/NAME",
-            );
+        for entry in entries.values_mut().filter(|_| key_type == "hmac") {
+            let second = entry.hmac_key.take();
+            if is_second {
+                entry.key = second;
+            }
         }
-        Ok(Self {
-            is_derived,
-            is_convergent: policy.convergent_encryption && !wants_hmac,
-            min_decryption: policy.min_decryption_version,
-            min_encryption: policy.min_encryption_version,
-            ..Self::new(algorithm, secrets)?
-        })
+        Self::new(settings, entries.into_iter())
     }
 
-    fn new(algorithm: Algorithm, secrets: BTreeMap<u32, Secret>) -> Result<Self, Expected> {
-        if !secrets
-            .keys()
-            .all(|it| (1..=VERSIONS_PER_KEY_MAX).contains(it))
-        {
-            return Err("a key whose versions have numbers from 1 to 10,000");
+    fn new(
+        settings: Settings,
+        entries: impl Iterator<Item = (u32, Entry)>,
+    ) -> Result<Self, Expected> {
+        let (algorithm, mut versions) = (settings.algorithm()?, BTreeMap::new());
+        for (number, entry) in entries {
+            if !(1..=VERSIONS_PER_KEY_MAX).contains(&number) {
+                return Err("a key whose versions have numbers from 1 to 10,000");
+            }
+            let hmac_key = entry
+                .hmac_key
+                .as_ref()
+                .map(|it| KeyMaterial::from_slice(&decode(it)?).map_err(|_| FORM));
+            versions.insert(
+                number,
+                Stored {
+                    material: entry.material(algorithm).ok_or(MATERIAL)?,
+                    hmac_key: hmac_key.transpose()?,
+                },
+            );
         }
-        let versions = secrets
-            .into_iter()
-            .map(|(number, it)| Ok((number, material(algorithm, &it)?)));
+        if versions.is_empty() {
+            return Err(FORM);
+        }
         Ok(Self {
             algorithm,
-            versions: versions.collect::<Result<_, Expected>>()?,
-            is_derived: false,
-            is_convergent: false,
-            min_decryption: 0,
-            min_encryption: 0,
+            versions,
+            settings,
+            is_export: false,
         })
+    }
+}
+
+impl Entry {
+    /// In the form that `ImportKey` takes.
+    fn material(&self, algorithm: Algorithm) -> Option<PrivateMaterial> {
+        let known = conclave_core::Algorithm::from_number(algorithm.into())?;
+        let bytes = match (&self.key, &self.rsa_key) {
+            (Some(pem), _) if pem.0.contains("-----") => {
+                Input::new("", pem.0.as_bytes()).private_key().ok()?
+            }
+            // The seed, and then the public key.
+            (Some(pair), _) if algorithm == Algorithm::Ed25519 => Material::ed25519(
+                decode(pair)
+                    .ok()
+                    .filter(|it| it.len() == 64)?
+                    .first_chunk()?,
+            ),
+            (Some(key), _) => decode(key).ok()?,
+            (
+                None,
+                Some(Rsa {
+                    n,
+                    e,
+                    d,
+                    primes: [p, q],
+                }),
+            ) => Material::rsa([&n.0, &e.to_string(), &d.0, &p.0, &q.0])?,
+            (None, None) => {
+                let Mechanism::Sign(kind) = known.mechanism() else {
+                    return None;
+                };
+                Material::ecdsa(
+                    kind.seed_bytes()?,
+                    [
+                        &self.ec_d.as_ref()?.0,
+                        &self.ec_x.as_ref()?.0,
+                        &self.ec_y.as_ref()?.0,
+                    ],
+                )?
+            }
+        };
+        PrivateMaterial::from_slice(&bytes)
+            .ok()
+            .filter(|it| fits(known, Protection::Software, it))
     }
 }
 
@@ -197,29 +297,20 @@ fn decode(base64: &Secret) -> Result<Bytes, Expected> {
     from_base64(&base64.0).ok_or(FORM)
 }
 
-/// In the form that `ImportKey` takes.
-fn material(algorithm: Algorithm, secret: &Secret) -> Result<PrivateMaterial, Expected> {
-    let wrong = "a private key, or a symmetric key of 32 bytes";
-    let bytes = if algorithm == Algorithm::Ed25519 && !secret.0.contains("-----") {
-        // The seed, and then the public key.
-        let pair = Some(decode(secret)?).filter(|it| it.len() == 64);
-        Material::ed25519(pair.ok_or(wrong)?.first_chunk().ok_or(wrong)?)
-    } else if matches!(
-        algorithm,
-        Algorithm::Aes256Gcm | Algorithm::Chacha20Poly1305 | Algorithm::HmacSha256
-    ) {
-        Some(decode(secret)?)
-            .filter(|it| it.len() == 32)
-            .ok_or(wrong)?
-    } else {
-        Input::new("", secret.0.as_bytes())
-            .private_key()
-            .map_err(|_| wrong)?
-    };
-    let material = PrivateMaterial::from_slice(&bytes).map_err(|_| FORM)?;
-    let known = conclave_core::Algorithm::from_number(algorithm.into());
-    let is_right = known.is_some_and(|it| fits(it, Protection::Software, &material));
-    is_right
-        .then_some(material)
-        .ok_or("a key whose versions all have its type")
+/// Go writes the numbers of a key without quotes, and `serde_json` would round them.
+fn quote_long_numbers(json: &[u8]) -> Bytes {
+    // The buffer never grows, so it leaves no copy behind.
+    let mut quoted = Bytes::new(Vec::with_capacity(json.len() + json.len() / 8));
+    let (mut in_text, mut is_escaped) = (false, false);
+    for run in json.chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit()) {
+        let quote: &[u8] = if !in_text && run.len() > SHORT_NUMBER_DIGITS_MAX {
+            b"\""
+        } else {
+            b""
+        };
+        quoted.extend([quote, run, quote].into_iter().flatten());
+        in_text ^= run == b"\"" && !is_escaped;
+        is_escaped = run == b"\\" && !is_escaped;
+    }
+    quoted
 }
