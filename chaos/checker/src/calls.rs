@@ -154,7 +154,11 @@ impl Caller {
             }
             Asked::RotateKey { key } => {
                 let name = key.clone();
-                let request = v1::RotateKeyRequest { request_id, name };
+                let request = v1::RotateKeyRequest {
+                    request_id,
+                    name,
+                    keep_schedule: false,
+                };
                 answers::key(client.rotate_key(request).await)
             }
             Asked::Transition {

@@ -49,8 +49,8 @@ pub struct Model {
     loans: BTreeMap<String, u64>,
     data_keys: BTreeMap<Vec<u8>, kept::DataKey>,
     aliases: BTreeMap<String, String>,
-    /// By principal and key: the binding, and when the login ends.
-    logins: BTreeMap<(String, String), (String, u64)>,
+    /// By principal, and by the hash of the key or the token.
+    logins: BTreeMap<(String, String), logins::Login>,
     has_issuer_keys: bool,
 }
 

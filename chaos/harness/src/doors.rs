@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_client::v1;
 use conclave_crypto::credential::access_keys;
 use conclave_env::os::OsClock;
-use conclave_env::{Clock as _, Expect, Io, Network as _};
+use conclave_env::{Clock as _, Expect, Io, Network};
 use prost_types::Timestamp;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ impl Door {
 
 /// A credential: a token for Vault's door, and an access key for the door of AWS.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Bearer(String);
+pub struct Bearer(pub String);
 
 impl Bearer {
     pub async fn draw(cluster: &Cluster, principal: &str, keyring: &str) -> Result<Self> {
@@ -59,12 +59,18 @@ impl Bearer {
 
     /// A whole request that encrypts `plaintext` with the key `KEYRING/NAME`.
     pub fn encrypt(&self, door: Door, key: &str, plaintext: &[u8]) -> String {
+        self.encrypt_at(door, key, plaintext, in_seconds(0))
+    }
+
+    /// The same, for a caller with another clock.
+    pub fn encrypt_at(&self, door: Door, key: &str, plaintext: &[u8], now: Timestamp) -> String {
         let (keyring, name) = key.split_once('/').expect("a key has a keyring");
         let plaintext = STANDARD.encode(plaintext);
         match door {
             Door::Aws => self.aws(
                 "Encrypt",
                 &json!({ "KeyId": format!("alias/{name}"), "Plaintext": plaintext }),
+                now,
             ),
             Door::Vault => self.vault(
                 &format!("{keyring}/encrypt/{name}"),
@@ -84,9 +90,9 @@ impl Bearer {
     }
 
     /// Signs with Signature Version 4.
-    fn aws(&self, operation: &str, body: &Value) -> String {
+    fn aws(&self, operation: &str, body: &Value, now: Timestamp) -> String {
         let (access_key, secret) = access_keys(&self.0).expect("a node drew it");
-        let (body, time) = (body.to_string(), in_seconds(0).to_string());
+        let (body, time) = (body.to_string(), now.to_string());
         let time = time.replace(['-', ':'], "");
         let scope = format!("{}/eu-west-1/kms/aws4_request", &time[..8]);
         let names = "host;x-amz-date;x-amz-target";
@@ -136,6 +142,10 @@ pub struct WebAnswer {
 impl WebConnection {
     pub async fn open(ca: &Path, address: &str) -> Result<Self> {
         let network = BareTls::new(ca, None)?.with_protocol(b"http/1.1");
+        Self::over(&network, address).await
+    }
+
+    pub async fn over(network: &dyn Network, address: &str) -> Result<Self> {
         let io = network.connect(address, Expect::AnyNode).await?;
         Ok(Self(BufReader::new(io)))
     }
@@ -150,10 +160,10 @@ impl WebConnection {
         let status = self.status().await?;
         let (mut line, mut length, mut cookie) = (String::new(), 0, None);
         while self.0.read_line(&mut line).await? > "\r\n".len() {
-            if let Some(value) = line.strip_prefix("content-length:") {
+            if let Some(value) = line.strip_prefix("Content-Length:") {
                 length = value.trim().parse()?;
             }
-            if let Some(value) = line.strip_prefix("set-cookie: ") {
+            if let Some(value) = line.strip_prefix("Set-Cookie: ") {
                 cookie = value.split(';').next().map(str::to_owned);
             }
             line.clear();

@@ -97,6 +97,12 @@ fn materials(write: Write) -> Vec<Material> {
             material,
             ..
         }
+        | Change::RotateOffSchedule {
+            id,
+            version,
+            material,
+            ..
+        }
         | Change::PrepareRotation {
             id,
             version,
@@ -278,6 +284,13 @@ impl Ledger {
                 "EraseKeyMaterial" => self.saw("material erased"),
                 "RaiseLevel" if record.outcome() == AuditOutcome::Allowed => {
                     self.saw("level raised");
+                }
+                "RenewLogin" if record.outcome() == AuditOutcome::Allowed => {
+                    self.saw("token renewed");
+                }
+                "SignOut" if record.outcome() == AuditOutcome::Allowed => self.saw("token revoked"),
+                "ReleaseKeyName" if record.outcome() == AuditOutcome::Allowed => {
+                    self.saw("name released");
                 }
                 "SetKeyNote" if record.outcome() == AuditOutcome::Allowed => {
                     self.saw("command of the next level");

@@ -127,7 +127,8 @@ fn config(plan: &Plan, id: u64, joining: Option<JoinFile>) -> Config {
     write!(
         text,
         "[node]\n{id}\ndata_dir = \"unused\"\n[tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n\
-         [web]\nlisten = \"any:{WEB_PORT}\"\n[hsm]\nkind = \"software\"\n[raft]\nheartbeat_ms = {}\nelection_timeout_min_ms = {}\n\
+         [web]\nlisten = \"any:{WEB_PORT}\"\ndoors = [\"aws\", \"vault\"]\n\
+         [hsm]\nkind = \"software\"\n[raft]\nheartbeat_ms = {}\nelection_timeout_min_ms = {}\n\
          election_timeout_max_ms = {}\nsnapshot_every_entries = {}\nkeep_log_bytes = {}\n",
         raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms, raft.snapshot_every, raft.keep
     )

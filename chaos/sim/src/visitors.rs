@@ -1,4 +1,4 @@
-//! The simulated visitors. They log in, or show a credential, and call several nodes at once. Meanwhile an administrator changes
+//! The simulated visitors. They log in, or show a credential, and call several nodes, also through the doors. Meanwhile an administrator changes
 //! their bindings, credentials, hours and quotas. The audit log says what was done, and `conclave_checker::model` judges it.
 
 use super::machine::{CLUSTER, api, web};
@@ -10,10 +10,10 @@ use conclave_checker::issuer;
 use conclave_checker::issuer::Signer;
 use conclave_checker::model::{ISSUER, THIEF};
 use conclave_checker::rules::hours_from;
-use conclave_client::{Client, ClientConfig, ClientError, Login};
+use conclave_client::{Client, ClientConfig, ClientError, Login, v1};
 use conclave_core::sha256;
 use conclave_env::{Network, RemoteIdentity};
-use conclave_harness::{channel, requests};
+use conclave_harness::{Bearer, Door, WebConnection, channel, requests};
 use conclave_mem::MemEntropy;
 use conclave_tls::subject_of;
 use futures::FutureExt as _;
@@ -23,7 +23,7 @@ use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -32,6 +32,8 @@ use tokio::time::{sleep, timeout};
 const DEADLINE: Duration = Duration::from_secs(3);
 /// A quota counts the uses of the second key.
 const KEYS: [&str; 2] = ["lobby/k2", "queue/k2"];
+/// Nobody uses it. It is created, destroyed and created again.
+const SPARE: &str = "lobby/k5";
 /// The oldest caller, credential or rule goes when there are more.
 const KEPT_MAX: usize = 4;
 /// Around each full minute, the visitors call without a pause. The hours of rules begin and end there.
@@ -44,6 +46,8 @@ struct Visitors {
     /// Each has one node. Some renew their logins, and some do not.
     callers: Vec<Client>,
     credentials: Vec<String>,
+    /// From logins at the door for Vault.
+    tokens: Vec<Bearer>,
     /// Rules that were drawn, and may be removed.
     drawn: Vec<String>,
 }
@@ -61,6 +65,7 @@ pub(crate) async fn run(shared: Shared) {
         admin,
         callers: Vec::new(),
         credentials: Vec::new(),
+        tokens: Vec::new(),
         drawn: Vec::new(),
     };
     let mut is_set_up = false;
@@ -123,7 +128,20 @@ impl Visitors {
                     .boxed_local(),
             );
         }
+        let now = prost_types::Timestamp {
+            seconds: (now(&self.shared).time_ms / 1_000).cast_signed(),
+            nanos: 0,
+        };
+        let mut bearers: Vec<_> = self
+            .tokens
+            .iter()
+            .map(|it| (Door::Vault, it.clone()))
+            .collect();
         for credential in self.credentials.clone() {
+            if let Some(door) = Door::ALL.get(self.rng.random_range(0..=Door::ALL.len())) {
+                bearers.push((*door, Bearer(credential)));
+                continue;
+            }
             let web =
                 channel(self.stranger(), &web(self.node())).expect("our own addresses are valid");
             let call = async move {
@@ -137,7 +155,98 @@ impl Visitors {
             };
             calls.push(call.boxed_local());
         }
+        for (door, bearer) in bearers {
+            calls.push(
+                self.ask(bearer.encrypt_at(door, key, b"x", now))
+                    .map(drop)
+                    .boxed_local(),
+            );
+        }
         calls
+    }
+
+    /// Sends a request to the web port of some node. `None` unless the answer is JSON.
+    fn ask(&mut self, request: String) -> impl Future<Output = Option<Value>> + use<> {
+        let (network, address) = (self.stranger(), web(self.node()));
+        let asking = async move {
+            let answer = WebConnection::over(&*network, &address)
+                .await
+                .ok()?
+                .ask(&request)
+                .await
+                .ok()?;
+            serde_json::from_str(&answer.body).ok()
+        };
+        timeout(DEADLINE, asking).map(|it| it.ok().flatten())
+    }
+
+    /// Gets, renews or revokes a token.
+    async fn handle_token(&mut self) {
+        let claims = issuer::claims(
+            ISSUER,
+            &CLUSTER.to_string(),
+            "one",
+            now(&self.shared).time_ms,
+        );
+        let (own, seconds) = (
+            self.tokens.choose(&mut self.rng).cloned(),
+            self.rng.random_range(1..30),
+        );
+        let (path, body) = match (self.rng.random_range(0..8), &own) {
+            (0..2, Some(_)) => ("token/create", json!({ "ttl": seconds })),
+            (2, Some(_)) => ("token/renew-self", json!({ "increment": seconds })),
+            (3, Some(_)) => ("token/revoke-self", json!({})),
+            (4..6, _) if !self.credentials.is_empty() => (
+                "approle/login",
+                json!({ "role_id": "visitor", "secret_id": self.credentials.last() }),
+            ),
+            _ => (
+                "jwt/login",
+                json!({ "role": "visitor", "jwt": Signer::of("lasting").token(&claims) }),
+            ),
+        };
+        let request = own
+            .unwrap_or(Bearer(String::new()))
+            .vault(&format!("auth/{path}"), &body);
+        let answer = self.ask(request).await.unwrap_or_default();
+        if let Some(token) = answer["auth"]["client_token"]
+            .as_str()
+            .filter(|_| path != "token/renew-self")
+        {
+            keep(&mut self.tokens, Bearer(token.to_owned()), KEPT_MAX);
+        }
+    }
+
+    /// A step may fail because an earlier turn has stopped halfway.
+    async fn reuse_name(&mut self) -> Result<(), ClientError> {
+        let (admin, name) = (&self.admin, || SPARE.to_owned());
+        drop(admin.create_key(requests::create_key(SPARE)).await);
+        drop(
+            admin
+                .rotate_key(v1::RotateKeyRequest {
+                    name: name(),
+                    keep_schedule: true,
+                    ..Default::default()
+                })
+                .await,
+        );
+        let waiting_period = Duration::from_secs(86_400).try_into().ok();
+        drop(
+            admin
+                .schedule_key_destruction(v1::ScheduleKeyDestructionRequest {
+                    name: name(),
+                    waiting_period,
+                    ..Default::default()
+                })
+                .await,
+        );
+        admin
+            .release_key_name(v1::ReleaseKeyNameRequest {
+                name: name(),
+                ..Default::default()
+            })
+            .await
+            .map(drop)
     }
 
     async fn change(&mut self) -> Result<(), ClientError> {
@@ -149,7 +258,12 @@ impl Visitors {
             "admit visitor on lobby".to_owned(),
         ];
         let line = toggled.choose(&mut self.rng).expect("there are some");
-        let request = match self.rng.random_range(0..20) {
+        let request = match self.rng.random_range(0..29) {
+            20..28 => {
+                self.handle_token().await;
+                return Ok(());
+            }
+            28 => return self.reuse_name().await,
             0..6 => return self.arrive().await,
             6..8 => return self.steal().await,
             8..10 => return self.refresh().await,
@@ -246,7 +360,7 @@ impl Visitors {
     fn login(
         &mut self,
         subject: &'static str,
-        sign: impl Fn(serde_json::Value) -> String + Send + Sync + 'static,
+        sign: impl Fn(Value) -> String + Send + Sync + 'static,
     ) -> Login {
         let (shared, audience) = (self.shared.clone(), CLUSTER.to_string());
         let token = move || {

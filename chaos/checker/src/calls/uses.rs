@@ -27,6 +27,7 @@ impl Caller {
                 version,
                 context,
                 items: plaintexts.iter().map(item).collect(),
+                as_vault: None,
             };
             let answer = self.client.batch_encrypt(request).await;
             return match answers::batch_encrypted(answer, plaintexts) {

@@ -3,6 +3,7 @@
 use super::{LENDER, Model, Reason};
 use crate::history::{Asked, History, KeySeen};
 use crate::invariants::approvals_are_given;
+use crate::named::keyring_of;
 use conclave_core::{AuditRecord, KeyState, Transition};
 use std::collections::BTreeMap;
 
@@ -69,7 +70,9 @@ impl Model {
         }
         Some(match operation {
             "CreateKey" if !may(self, "create") => Err("PERMISSION_DENIED"),
-            "ScheduleKeyDestruction" if !may(self, "destroy") => Err("PERMISSION_DENIED"),
+            "ScheduleKeyDestruction" | "ReleaseKeyName" if !may(self, "destroy") => {
+                Err("PERMISSION_DENIED")
+            }
             "ScheduleKeyDestruction" if self.is_in_service(record) && !may(self, "state") => {
                 Err("PERMISSION_DENIED")
             }
@@ -92,6 +95,10 @@ impl Model {
                 self.change_loan(record, own)
             }
             "Login" => self.log_in(record),
+            "RenewLogin" => self.renew_token(record),
+            "SignOut" if record.authentication == "login" => self.revoke_token(record),
+
+            "ReleaseKeyName" => self.release_name(record),
             "RefreshIssuer" => self.refresh(record),
             "DeleteDataKey" => self.delete_data_key(record),
             "RewrapDataKeys" => self.judge_rewrap(record),
@@ -126,6 +133,33 @@ impl Model {
         };
         self.keys.insert(record.key.clone(), key);
         self.made.insert((record.key.clone(), 1), record.time_ms);
+        Ok(())
+    }
+
+    fn release_name(&mut self, record: &AuditRecord) -> Result<(), Reason> {
+        fn rename<T>(all: &mut BTreeMap<(String, u32), T>, old: &str, new: &str) {
+            let renamed = |((key, version), it): ((String, u32), T)| {
+                ((if key == old { new.to_owned() } else { key }, version), it)
+            };
+            *all = std::mem::take(all).into_iter().map(renamed).collect();
+        }
+        let old = &record.key;
+        if !matches!(
+            self.keys.get(old).ok_or("KEY_NOT_FOUND")?.state,
+            KeyState::DestroyScheduled | KeyState::Destroyed
+        ) {
+            return Err("KEY_STATE");
+        }
+        let new = format!(
+            "{}/released/{}",
+            keyring_of(old),
+            hex::encode(&record.key_id)
+        );
+        let key = self.keys.remove(old).expect("it was just found");
+        rename(&mut self.dates, old, &new);
+        rename(&mut self.earlier, old, &new);
+        self.used.retain(|(key, _)| key != old);
+        self.keys.insert(new, key);
         Ok(())
     }
 

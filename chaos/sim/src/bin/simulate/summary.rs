@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 60] = [
+const RARE: [&str; 63] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -53,6 +53,9 @@ const RARE: [&str; 60] = [
     "client with single calls",
     "lie of a peer refused",
     "rotation waited for a backup",
+    "token renewed",
+    "token revoked",
+    "name released",
     "connection refused by a closed port",
     "connection without an answer",
     "level raised",
