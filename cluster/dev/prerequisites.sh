@@ -6,8 +6,9 @@
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh test-clients      for `make test-clients`
 #   prerequisites.sh packages          for making and testing Debian packages
-#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, cargo-nextest, minio, mongod,
-#                                      etcd, helm, kubectl, kube-apiserver or kube-controller-manager
+#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, cargo-nextest, minio, mongod, vault, tofu,
+#                                      cosign, etcd, helm, kubectl, kube-apiserver, kube-apiserver-old or kube-controller-manager
+#   prerequisites.sh providers         prints the folders with Terraform's providers for AWS and Vault, one a line
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #
 # These make an environment in ~/.cache/conclave/tools if needed, and print where it is:
@@ -128,14 +129,18 @@ prebuilt_tool() {
     fi
 }
 
-# conda_tool NAME PACKAGE [OPTION…]: for a program that Debian lacks.
-conda_tool() {
-    command -v "$1" && return
-    if [[ ! -x $tools/$2/bin/$1 ]]; then
-        has micromamba || fail "$1 is missing: install it, or install micromamba, which fetches it from conda-forge"
+# conda_file PATH PACKAGE [OPTION…]: prints where a file or folder of this package is.
+conda_file() {
+    if [[ ! -e $tools/$2/$1 ]]; then
+        has micromamba || fail "$2 is missing: install micromamba, which fetches it from conda-forge"
         micromamba create --quiet --yes --prefix "$tools/$2" --channel conda-forge "${@:3}" "$2" >&2
     fi
-    echo "$tools/$2/bin/$1"
+    echo "$tools/$2/$1"
+}
+
+# conda_tool NAME PACKAGE [OPTION…]: for a program that Debian lacks.
+conda_tool() {
+    command -v "$1" || conda_file "bin/$1" "${@:2}"
 }
 
 # Sets `packages` to the Debian packages that are missing.
@@ -152,6 +157,12 @@ find_missing() {
         [[ -e /usr/lib/mysql/plugin/hashicorp_key_management.so ]] || packages+=(mariadb-server mariadb-plugin-hashicorp-key-management)
         [[ -x /usr/sbin/nginx ]] || packages+=(nginx-light)
         has jarsigner || packages+=(default-jdk-headless)
+        has certutil || packages+=(libnss3-tools)
+        has p11tool || packages+=(gnutls-bin)
+        has p11-kit || packages+=(p11-kit)
+        [[ -x /usr/sbin/cryptsetup ]] || packages+=(cryptsetup-bin)
+        # Since Debian 13, systemd-cryptenroll has a package of its own.
+        has systemd-cryptenroll || packages+=("$(apt-cache show systemd-cryptsetup >/dev/null 2>&1 && echo systemd-cryptsetup || echo systemd)")
     fi
     if [[ $purpose == test ]]; then
         has chromium || packages+=(chromium)
@@ -254,12 +265,20 @@ tool)
     mongod) conda_tool mongod mongodb ;;
     minio) conda_tool minio minio-server ;;
     # These programs are linked statically. The dependencies of kubernetes-server are 300 MB of other programs.
+    vault | cosign) conda_tool "$2" "$2" --no-deps ;;
+    tofu) conda_tool tofu opentofu --no-deps ;;
     etcd) conda_tool etcd etcd --no-deps ;;
     helm) conda_tool helm kubernetes-helm --no-deps ;;
     kubectl) conda_tool kubectl kubernetes-client --no-deps ;;
     kube-apiserver | kube-controller-manager) conda_tool "$2" kubernetes-server --no-deps ;;
-    *) fail "usage: $0 tool cargo-deb|cargo-deny|cargo-nextest|minio|mongod|etcd|helm|kubectl|kube-apiserver|kube-controller-manager" ;;
+    kube-apiserver-old) conda_file bin/kube-apiserver kubernetes-server=1.29.4 --no-deps ;;
+    *) fail "usage: $0 tool NAME. The head of this script lists the names" ;;
     esac
+    exit
+    ;;
+providers)
+    conda_file plugins terraform-provider-aws --no-deps
+    conda_file plugins terraform-provider-vault --no-deps
     exit
     ;;
 python)
@@ -297,7 +316,7 @@ modules)
     echo "$modules"
     exit
     ;;
-*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|python [MODULE]|venv|clients|clouds|linters|browser|modules" ;;
+*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|python [MODULE]|venv|clients|clouds|linters|browser|modules" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
