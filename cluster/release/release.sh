@@ -19,14 +19,16 @@ changes() {
 
 # Prints what was checked. Fails if there is an advisory.
 check_advisories() {
-    local deny
+    local deny manifest
     deny=$(cluster/dev/prerequisites.sh tool cargo-deny)
     if ! "$deny" fetch db >&2; then
         echo 'NOT CHECKED: the RustSec database could not be fetched.'
         return
     fi
-    "$deny" --locked check advisories >&2 ||
-        fail 'RustSec has an advisory. Update the crate, or give a reason to ignore it under [advisories] in deny.toml'
+    for manifest in Cargo.toml crates/bridge/Cargo.toml; do
+        "$deny" --locked --manifest-path "$manifest" check advisories >&2 ||
+            fail "RustSec has an advisory for $manifest. Update the crate, or give a reason to ignore it under [advisories] in deny.toml"
+    done
     echo "RustSec had no advisory on $(date --utc +%F), except those that deny.toml ignores."
 }
 
