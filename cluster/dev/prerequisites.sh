@@ -15,6 +15,7 @@
 #
 #   prerequisites.sh venv              the Python for the tests of the Python client
 #   prerequisites.sh clients           the folder with the clients of the doors
+#   prerequisites.sh ansible           the folder with Ansible
 #   prerequisites.sh clouds            the Python for the tests of the bridge
 #   prerequisites.sh linters           the folder with ruff and mypy
 #   prerequisites.sh browser           the modules for the tests of the console
@@ -86,7 +87,7 @@ make_venv() {
     python=$(find_python ensurepip) || fail "no Python with the module 'ensurepip': run cluster/dev/prerequisites.sh test"
     echo "conclave: pip will now install $1/requirements.txt into $venv" >&2
     "$python" -m venv --clear "$venv" >&2
-    "$venv/bin/python" -m pip install --quiet --only-binary :all: --requirement "$requirements" >&2 </dev/null ||
+    "$venv/bin/python" -m pip install --quiet --no-compile --only-binary :all: --requirement "$requirements" >&2 </dev/null ||
         fail "pip could not install $requirements, which needs Python 3.10 or newer"
     touch "$venv/complete"
 }
@@ -296,6 +297,11 @@ clients)
     echo "$venv/bin"
     exit
     ;;
+ansible)
+    make_venv crates/doors/tests/ansible
+    echo "$venv/bin"
+    exit
+    ;;
 clouds)
     make_venv crates/bridge/tests
     echo "$venv/bin/python"
@@ -316,7 +322,7 @@ modules)
     echo "$modules"
     exit
     ;;
-*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|python [MODULE]|venv|clients|clouds|linters|browser|modules" ;;
+*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|python [MODULE]|venv|clients|ansible|clouds|linters|browser|modules" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"

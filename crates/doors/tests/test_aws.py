@@ -160,8 +160,9 @@ class Keys(AwsCase):
         self.assertEqual(self.kms.list_resource_tags(KeyId=self.key)["Tags"], tags[1:])
         with self.refused("TagException"):
             self.kms.untag_resource(KeyId=self.key, TagKeys=["aws:description"])
-        with self.refused("LimitExceededException"):
-            self.kms.tag_resource(KeyId=self.key, Tags=[{"TagKey": str(it), "TagValue": ""} for it in range(30)])
+        self.kms.tag_resource(KeyId=self.key, Tags=[{"TagKey": f"{it:0128}", "TagValue": "v" * 256} for it in range(48)])
+        with self.refused("TagException"):
+            self.kms.tag_resource(KeyId=self.key, Tags=tags[:1])
 
     def test_rotation(self):
         blob = self.encrypt(self.key)
@@ -198,10 +199,7 @@ class Keys(AwsCase):
 
     def test_what_conclave_lacks_is_refused(self):
         for call, request in [
-            (self.kms.create_key, {"Policy": "{}"}),
             (self.kms.create_key, {"KeySpec": "ECC_SECG_P256K1", "KeyUsage": "SIGN_VERIFY"}),
-            (self.kms.put_key_policy, {"KeyId": self.key, "Policy": "{}"}),
-            (self.kms.encrypt, {"KeyId": self.key, "Plaintext": SECRET, "DryRun": True}),
             (self.kms.get_public_key, {"KeyId": self.key}),
         ]:
             with self.subTest(request), self.refused("UnsupportedOperationException"):

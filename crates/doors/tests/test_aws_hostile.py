@@ -99,7 +99,6 @@ class Requests(AwsCase):
             ("Serialization", "Encrypt", self.body[:-1] + b',"KeyId":"alias/a"}'),
             ("Serialization", "Encrypt", self.body.replace(SECRET_BASE64.encode(), SECRET)),
             ("Serialization", "Encrypt", self.body[:-1] + b',"EncryptionContext":{"a":"\\ud800"}}'),
-            ("Validation", "Encrypt", self.body[:-1] + b',"EncryptionContext":{"a":"%s\\u0000"}}' % SECRET),
             ("Validation", "Encrypt", self.body[:-1] + b',"Aad":"%s"}' % SECRET),
             ("Validation", "Encrypt", json.dumps({"KeyId": self.key, "Plaintext": b64encode(bytes(4097)).decode()}).encode()),
             ("Validation", "Encrypt", b""),

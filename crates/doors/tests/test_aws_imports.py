@@ -82,5 +82,5 @@ class Imports(AwsCase):
         with self.refused("InvalidImportTokenException"):
             self.kms.import_key_material(**good)
         for call, target in [(self.kms.delete_imported_key_material, self.key), (self.kms.rotate_key_on_demand, key)]:
-            with self.refused("UnsupportedOperationException"):
+            with self.refused("KMSInvalidStateException"):
                 call(KeyId=target)

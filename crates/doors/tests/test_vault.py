@@ -97,7 +97,38 @@ class Keys(VaultCase):
         self.assertRaises(InvalidPath, self.transit.read_key, "k")
         self.assertRaisesRegex(InvalidRequest, "key not found", self.decrypt, ciphertext)
         self.assertRaisesRegex(InvalidRequest, "key not found", self.encrypt)
-        self.assertRaisesRegex(InvalidRequest, "was deleted", self.transit.create_key, "k")
+        self.transit.create_key("k")
+        self.assertEqual(self.decrypt(self.encrypt()), MESSAGE)
+        self.assertRaises(InvalidRequest, self.decrypt, ciphertext)
+        (old,) = [it for it in conclave("key", "list", self.keyring).split() if "/released/" in it]
+        conclave("key", "cancel-destroy", old)
+        conclave("key", "enable", old)
+        (self.directory / "message").write_bytes(payload(ciphertext))
+        self.assertEqual(conclave("decrypt", "--in", self.directory / "message"), MESSAGE.decode())
+
+    def test_a_name_that_a_rule_guards_is_not_released(self) -> None:
+        self.transit.create_key("k")
+        conclave("access", "add", f"deny stranger decrypt on {self.keyring}/k")
+        self.transit.update_key_configuration("k", deletion_allowed=True)
+        self.transit.delete_key("k")
+        self.assertRaisesRegex(InvalidRequest, "deny stranger", self.transit.create_key, "k")
+
+    def test_long_names_and_mounts_with_slashes(self) -> None:
+        transit, names = Transit(self.client, f"{self.keyring}/team/transit"), sorted(["_a", "k", "x" * 254 + "a", "x" * 254 + "b"])
+        for name in names:
+            transit.create_key(name)
+            self.assertEqual(transit.decrypt_data(name, transit.encrypt_data(name, TEXT)["ciphertext"])["plaintext"], TEXT)
+        self.assertEqual(transit.list_keys()["keys"], names)
+        self.assertIn(f"{self.keyring}/team/transit/", self.client.sys.list_mounted_secrets_engines()["data"])
+        self.assertRaisesRegex(InvalidRequest, "has keys", self.client.sys.disable_secrets_engine, f"{self.keyring}/team/transit")
+
+    def test_derived_and_convergent_keys(self) -> None:
+        for name, is_convergent in [("derived", False), ("convergent", True)]:
+            self.transit.create_key(name, derived=True, convergent_encryption=is_convergent)
+            first, again, other = [self.encrypt(name, context=it) for it in [TEXT, TEXT, "AAAA"]]
+            self.assertEqual((first == again, first == other, self.decrypt(first, name, context=TEXT)), (is_convergent, False, MESSAGE))
+            self.assertRaisesRegex(InvalidRequest, "context", self.encrypt, name)
+            self.assertRaises(InvalidRequest, self.decrypt, first, name, context="AAAA")
 
     def test_minimum_versions(self) -> None:
         first, second, _ = self.versions(3)
@@ -123,7 +154,7 @@ class Keys(VaultCase):
 class Encryption(VaultCase):
     def test_a_ciphertext_is_bound_and_any_node_decrypts_it(self) -> None:
         binding = {"context": b64(b"acme"), "associated_data": b64(b"row 7")}
-        for kind in ["aes256-gcm96", "chacha20-poly1305"]:
+        for kind in ["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "xchacha20-poly1305"]:
             ciphertext = self.encrypt(kind, type=kind, **binding)
             self.assertEqual(self.transit.read_key(kind)["type"], kind)
             self.assertEqual(len(payload(ciphertext)), len(MESSAGE) + 102)
@@ -227,7 +258,7 @@ class Signatures(VaultCase):
             public.from_public_bytes(b64decode(self.public_key(kind))).verify(payload(self.sign(kind)), MESSAGE)
 
     def test_ecdsa(self) -> None:
-        for kind in ["ecdsa-p256", "ecdsa-p384"]:
+        for kind in ["ecdsa-p256", "ecdsa-p384", "ecdsa-p521"]:
             public = load_pem_public_key(self.public_key(kind).encode())
             for name, algorithm in HASHES.items():
                 public.verify(payload(self.sign(kind, hash_algorithm=name)), MESSAGE, ec.ECDSA(algorithm))
@@ -265,7 +296,7 @@ class Signatures(VaultCase):
         self.assertEqual(len(payload(code)), 32)
         self.assertTrue(self.transit.verify_signed_data("k", TEXT, hmac=code)["valid"])
         self.assertFalse(self.transit.verify_signed_data("k", b64(b"other"), hmac=code)["valid"])
-        self.assertRaises(InvalidRequest, self.transit.generate_hmac, "k", TEXT, algorithm="sha2-512")
+        self.assertEqual(len(payload(self.transit.generate_hmac("k", TEXT, algorithm="sha2-512")["hmac"])), 64)
         self.assertRaises(InvalidRequest, self.transit.sign_data, "k", TEXT)
 
 
@@ -281,7 +312,6 @@ class WithoutKeys(VaultCase):
     def test_the_token_and_the_node(self) -> None:
         self.assertEqual(self.client.auth.token.lookup_self()["data"]["display_name"], self.principal)
         self.assertRaisesRegex(InvalidRequest, "not renewable", self.client.auth.token.renew_self)
-        self.assertRaises(InvalidPath, self.client.sys.list_mounted_secrets_engines)
         stranger = self.connect("")
         self.assertTrue(stranger.sys.is_initialized())
         self.assertFalse(stranger.sys.is_sealed())

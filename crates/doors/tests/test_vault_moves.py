@@ -10,7 +10,7 @@ import cluster
 import hvac
 from cluster import conclave
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
-from test_vault import TEXT, Transit, VaultCase, b64
+from test_vault import MESSAGE, TEXT, Transit, VaultCase, b64
 from test_vault_openbao import POLL_S, Children, OpenBaoCase
 
 
@@ -81,6 +81,52 @@ class FromOpenBao(OpenBaoCase, VaultCase):
             side.rotate_key("other")
         with self.assertRaisesRegex(AssertionError, "their own version 2"):
             self.move("backup/other", "other")
+
+    def move_mount(self, *options: str) -> dict[str, dict]:
+        variables = cluster.variables() | {"VAULT_ADDR": f"http://{self.address}", "VAULT_TOKEN": "root"}
+        command = [cluster.PROGRAMS / "conclave", "key", "import-vault-mount", "transit", "--to", self.keyring, "--output", "json", *options]
+        done = subprocess.run(command, env=variables, capture_output=True, text=True)
+        keys = {it["name"]: it for it in map(json.loads, done.stdout.splitlines())}
+        self.assertEqual(done.returncode != 0, any(it["problem"] for it in keys.values()), done.stderr)
+        return keys
+
+    def test_a_whole_mount_moves_with_its_settings_or_is_refused_by_name(self) -> None:
+        keys = {"settings": {"auto_rotate_period": "720h"}, "x" * 255: {}, "unused": {}, "used": {}, "tree": {"type": "ed25519", "derived": True}}
+        for name, options in keys.items():
+            self.old_client.write_data(f"transit/keys/{name}", data=options)
+        for _ in range(3):
+            self.old.rotate_key("settings")
+        self.old.update_key_configuration("settings", min_decryption_version=3, min_encryption_version=4, deletion_allowed=True)
+        self.old.trim_key("settings", 2)
+        self.transit.create_key("unused")
+        kept, old = self.encrypt("used"), {it: self.old.encrypt_data(it, TEXT)["ciphertext"] for it in list(keys)[:3]}
+
+        planned = self.move_mount("--dry-run")
+        self.assertEqual({name for name, it in planned.items() if it["result"] == "refused"}, {"used", "tree"})
+        self.assertRegex(" ".join(planned["settings"]["notes"]), "rotation period.*--allow-backup")
+        self.assertEqual({it["result"] for it in self.move_mount().values()}, {"refused"})
+        self.assertEqual((self.transit.list_keys()["keys"], self.old.read_key("settings")["exportable"]), (["unused", "used"], False))
+        for _ in range(2):
+            moved = self.move_mount("--allow-backup")
+            self.assertEqual({name for name, it in moved.items() if it["result"] == "moved"}, set(old))
+        self.assertEqual([self.decrypt(it, name) for name, it in (old | {"used": kept}).items()], [MESSAGE] * 4)
+        self.assertFalse(self.old.read_key("tree")["exportable"])
+        here, there = self.transit.read_key("settings"), self.old.read_key("settings")
+        differences = {name for name in there if here[name] != there[name]} - {"keys"}
+        self.assertEqual((differences, list(here["keys"])), ({"exportable", "allow_plaintext_backup", "imported_key"}, list(there["keys"])))
+
+    def test_a_rolling_switch_and_the_way_back(self) -> None:
+        self.create("k")
+        self.move("backup/k", "k", "--vault-format")
+        made = [self.encrypt(), self.transit.rewrap_data("k", self.encrypt())["ciphertext"]]
+        self.assertEqual([self.old.decrypt_data("k", it)["plaintext"] for it in made], [TEXT] * 2)
+        self.write("keys/k/config", ciphertext_format="conclave")
+        own = self.transit.rewrap_data("k", made[0], context=TEXT)["ciphertext"]
+        self.assertRaises(InvalidRequest, self.old.decrypt_data, "k", own)
+        # OpenBao ignores the context of such a key, so some programs send it, and some do not.
+        self.assertEqual([self.decrypt(own), self.decrypt(own, context=TEXT)], [MESSAGE] * 2)
+        self.write("keys/k/config", ciphertext_format="vault")
+        self.assertEqual(self.old.decrypt_data("k", self.transit.rewrap_data("k", own)["ciphertext"])["plaintext"], TEXT)
 
     def test_signatures_and_codes_stay_valid(self) -> None:
         for kind in ["ed25519", "ecdsa-p256", "ecdsa-p384", "rsa-2048"]:

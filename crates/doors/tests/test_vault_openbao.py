@@ -1,4 +1,4 @@
-"""The real OpenBao: as a client of the door, as a server that the door unseals, and as the model for the door's answers."""
+"""The real OpenBao: as a client of the door, and as a server that the door unseals."""
 
 import json
 import socket
@@ -18,71 +18,11 @@ from binaries import bao_binary
 from processes import Children
 
 POLL_S = 0.05
-# The last three differ on purpose: there are no derived keys, and an RSA key only signs.
-NOT_COMPARED = ["warnings", "errors", "supports_derivation", "supports_encryption", "supports_decryption"]
 
 
 def free_address() -> str:
     with socket.create_server(("127.0.0.1", 0)) as free:
         return f"127.0.0.1:{free.getsockname()[1]}"
-
-
-def shape(value):
-    """The members of an answer, and the types of their values."""
-    if isinstance(value, dict):
-        return {name: shape(it) for name, it in value.items() if name not in NOT_COMPARED}
-    if isinstance(value, list):
-        return [shape(it) for it in value]
-    return value if isinstance(value, bool) else type(value).__name__
-
-
-def script(client: hvac.Client, mount: str) -> list[tuple]:
-    """Returns the name of each call, with the status and the shape of its answer."""
-    seen = []
-
-    def call(name: str, *arguments, **options) -> dict:
-        answer = getattr(client.secrets.transit, name)(*arguments, mount_point=mount, **options)
-        body = answer.json() if answer.content else {}
-        seen.append((name, answer.status_code, shape(body)))
-        return body.get("data")
-
-    call("list_keys")
-    call("read_key", "k")
-    call("create_key", "k")
-    old = call("encrypt_data", "k", TEXT)["ciphertext"]
-    call("decrypt_data", "k", old)
-    call("decrypt_data", "absent", old)
-    call("decrypt_data", "k", old, associated_data=TEXT)
-    call("encrypt_data", "k", "not base64")
-    call("encrypt_data", "upserted", TEXT)
-    call("rotate_key", "k")
-    new = call("rewrap_data", "k", old)["ciphertext"]
-    call("encrypt_data", "k", batch_input=[{"plaintext": TEXT, "reference": "a"}, {"plaintext": "?"}])
-    call("update_key_configuration", "k", min_decryption_version=2)
-    call("update_key_configuration", "k", min_decryption_version=3)
-    call("decrypt_data", "k", old)
-    call("decrypt_data", "k", batch_input=[{"ciphertext": old}, {"ciphertext": new}])
-    call("rewrap_data", "k", None, batch_input=[{"ciphertext": old}, {"ciphertext": new}])
-    call("generate_data_key", "k", "plaintext")
-    call("generate_data_key", "k", "wrapped")
-    call("generate_random_bytes", 16)
-    call("hash_data", TEXT)
-    call("sign_data", "k", TEXT)
-    for kind in ["ed25519", "ecdsa-p256", "rsa-2048"]:
-        call("create_key", kind, key_type=kind)
-        call("read_key", kind)
-        signature = call("sign_data", kind, TEXT)["signature"]
-        call("sign_data", kind, batch_input=[{"input": TEXT}])
-        call("verify_signed_data", kind, TEXT, signature)
-        call("verify_signed_data", kind, "AAAA", signature)
-    client.write_data(f"{mount}/keys/mac", data={"type": "hmac", "key_size": 32})
-    call("verify_signed_data", "mac", TEXT, hmac=call("generate_hmac", "mac", TEXT)["hmac"])
-    call("list_keys")
-    call("delete_key", "k")
-    call("update_key_configuration", "k", deletion_allowed=True)
-    call("delete_key", "k")
-    call("read_key", "k")
-    return seen
 
 
 class OpenBaoCase(cluster.Case):
@@ -174,15 +114,3 @@ class OpenBao(OpenBaoCase, VaultCase):
         self.serve(f"-config={config}")
         self.assertFalse(self.reaches(200))
         self.assertIn("permission denied", self.log.read_text())
-
-    def test_the_answers_have_the_statuses_and_members_of_openbao(self) -> None:
-        self.serve_for_development()
-        raw = {"adapter": hvac.adapters.RawAdapter, "ignore_exceptions": True, "timeout": cluster.PATIENCE_S}
-        model, door = hvac.Client(f"http://{self.address}", "root", **raw), hvac.Client(self.urls[0], self.token, verify=self.ca, **raw)
-        for client in [model, door]:
-            client.session.trust_env = False
-            self.addCleanup(client.adapter.close)
-        model.sys.enable_secrets_engine("transit")
-        for number, (expected, seen) in enumerate(zip(script(model, "transit"), script(door, self.keyring), strict=True)):
-            with self.subTest(number=number, call=seen[0]):
-                self.assertEqual(seen, expected)

@@ -38,7 +38,7 @@ pub(crate) fn material(kind: SigningKind) -> PrivateMaterial {
         SigningKind::Ed25519
         | SigningKind::EcdsaP256
         | SigningKind::EcdsaP384
-        | SigningKind::MlDsa65 => generate(kind, &vec![7; kind.seed_bytes().unwrap()])
+        | SigningKind::EcdsaP521 | SigningKind::MlDsa65 => generate(kind, &vec![7; kind.seed_bytes().unwrap()])
             .ok()
             .unwrap(),
     }
@@ -52,7 +52,7 @@ pub(crate) fn schemes(kind: SigningKind) -> Vec<Scheme> {
     match kind {
         SigningKind::Ed25519 => vec![Scheme::Ed25519],
         SigningKind::MlDsa65 => vec![Scheme::MlDsa65],
-        SigningKind::EcdsaP256 | SigningKind::EcdsaP384 => {
+        SigningKind::EcdsaP256 | SigningKind::EcdsaP384 | SigningKind::EcdsaP521 => {
             vec![Scheme::Ecdsa(EcdsaForm::Der), Scheme::Ecdsa(EcdsaForm::Raw)]
         }
         SigningKind::Rsa2048 | SigningKind::Rsa3072 | SigningKind::Rsa4096 => {

@@ -6,10 +6,11 @@ use conclave_crypto::sign::{EcdsaForm, Hash, Input, Scheme, SigningKind, Verifyi
 
 const MESSAGE: &[u8] = b"attack at dawn";
 const PSS: &str = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest";
-const KINDS: [SigningKind; 6] = [
+const KINDS: [SigningKind; 7] = [
     SigningKind::Ed25519,
     SigningKind::EcdsaP256,
     SigningKind::EcdsaP384,
+ SigningKind::EcdsaP521,
     SigningKind::Rsa2048,
     SigningKind::Rsa3072,
     SigningKind::Rsa4096,
@@ -26,6 +27,7 @@ fn private_der(kind: SigningKind) -> Vec<u8> {
         SigningKind::Ed25519 => frame("302e020100300506032b657004220420", ""),
         SigningKind::EcdsaP256 => frame("30310201010420", "a00a06082a8648ce3d030107"),
         SigningKind::EcdsaP384 => frame("303e0201010430", "a00706052b81040022"),
+SigningKind::EcdsaP521 => frame("30500201010442", "a00706052b81040023"),
         SigningKind::Rsa2048
         | SigningKind::Rsa3072
         | SigningKind::Rsa4096

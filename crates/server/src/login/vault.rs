@@ -129,7 +129,7 @@ impl TokenApi {
                     .await;
             }
             (Evidence::Certificate, RemoteIdentity::Stranger(chain))
-                if Proof::id(chain).is_ok() =>
+                if Proof::id(chain).is_ok_and(|it| it.starts_with("spiffe://")) =>
             {
                 return self
                     .admit_bound(Proof::Chain(chain), remote, role, (id, terms))

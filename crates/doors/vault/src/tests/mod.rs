@@ -67,8 +67,7 @@ fn visit(line: &str, body: &str) -> Visit {
             principal: "shop".to_owned(),
             credential_id: "c1".to_owned(),
             keyring: Some("t".to_owned()),
-            expires_at: UNIX_EPOCH + Duration::from_secs(60),
-        }),
+            expires_at: UNIX_EPOCH + Duration::from_secs(60), token: None }),
         request_id: [1; 16],
         now: UNIX_EPOCH,
         node: NodeState {
