@@ -9,7 +9,7 @@ from cluster import conclave
 from cryptography.hazmat.primitives import keywrap
 from kmip.core import enums
 from kmip.core.enums import BatchErrorContinuationOption, KeyFormatType, LinkType, ObjectType, Operation, QueryFunction, State, Tags
-from ttlv import ACTIVE, DATE, INTERVAL, LONG, VERSIONS, KmipCase, Refused, T, aes, custom, decode, key_block, mask, name, parameters
+from ttlv import ACTIVE, DATE, ENUMERATION, INTERVAL, LONG, VERSIONS, KmipCase, Refused, T, aes, custom, decode, key_block, mask, name, parameters
 
 ECB = parameters(block_cipher_mode=enums.BlockCipherMode.ECB)
 BLOCK = T.DATA(bytes(16))
@@ -107,7 +107,7 @@ class Life(KmipCase):
             self.assertEqual(kmip.state(kmip("REKEY", new, T.OFFSET(3_600, kind=INTERVAL)).UNIQUE_IDENTIFIER), "PRE_ACTIVE")
 
     def test_rekey_replaces_an_object_whose_time_is_over(self):
-        old = self.kmip.create(ACTIVE, T.PROTECT_STOP_DATE(1))
+        old = self.kmip.create(ACTIVE, T.PROTECT_STOP_DATE(ACTIVE.value + 3_600))
         self.kmip.revoke(old)
         self.kmip("ENCRYPT", self.kmip("REKEY", old).UNIQUE_IDENTIFIER, ECB, BLOCK)
 
@@ -161,11 +161,12 @@ class Attributes(KmipCase):
         other, id = first.create(), first.create(*self.VALUES[:5])
         for it in self.VALUES[5:]:
             second.add(id, it)
+        material = first.material(id)
         for kmip in [first, second]:
             for it in self.VALUES:
                 self.assertIn(it, kmip.attributes(id).value)
             found = kmip.attributes(id)
-            self.assertEqual(found.DIGEST.DIGEST_VALUE, hashlib.sha256(kmip.material(id)).digest())
+            self.assertEqual(found.DIGEST.DIGEST_VALUE, hashlib.sha256(material).digest())
             for it in found.value:
                 is_shared = it in kmip.attributes(other).value
                 self.assertEqual(sorted(kmip.locate(it)), sorted([id, other] if is_shared else [id]), it)
@@ -200,7 +201,7 @@ class Attributes(KmipCase):
     def test_no_client_gets_what_its_version_lacks(self):
         last_tags = [Tags.PASSWORD, Tags.X_509_CERTIFICATE_SUBJECT, Tags.ATTESTATION_CAPABLE_INDICATOR, Tags.CAPABILITY_INFORMATION, Tags.REPLACE_EXISTING]
         vendors = T.ATTRIBUTE(T.VENDOR_IDENTIFICATION("acme"), T.ATTRIBUTE_NAME("rack"), T.ATTRIBUTE_VALUE(1))
-        id = self.connect((2, 1)).create(T.COMMENT("new"), vendors, parameters(block_cipher_mode=enums.BlockCipherMode.GCM, salt_length=1))
+        id = self.connect((2, 1)).register(bytes(16), T.COMMENT("new"), vendors, parameters(block_cipher_mode=enums.BlockCipherMode.GCM, salt_length=1))
         for version, last in zip(VERSIONS, last_tags):
             kmip = self.connect(version)
             found = kmip.attributes(id)
@@ -337,7 +338,7 @@ class Batches(KmipCase):
         self.refuses("UNSUPPORTED_PROTOCOL_VERSION", self.connect((3, 0)), "LOCATE")
         query = ["QUERY", T.QUERY_FUNCTION(QueryFunction.QUERY_OPERATIONS)]
         newest = [Operation(self.connect(it)(*query).all("OPERATION")[-1]).name for it in VERSIONS]
-        self.assertEqual(newest, ["QUERY", "DISCOVER_VERSIONS", "HASH", "HASH", "EXPORT", "SET_ATTRIBUTE", "SET_ATTRIBUTE"])
+        self.assertEqual(newest, ["QUERY", "DISCOVER_VERSIONS", "JOIN_SPLIT_KEY", "JOIN_SPLIT_KEY", "EXPORT", "SET_ATTRIBUTE", "SET_ATTRIBUTE"])
         self.refuses("OPERATION_NOT_SUPPORTED", self.kmip, "POLL")
 
     def test_the_placeholder_is_one_object_or_none(self):
@@ -354,7 +355,7 @@ class Batches(KmipCase):
         twice = [self.kmip.creation(*aes())] * 2
         for option, reason in [
             (T.BATCH_ERROR_CONTINUATION_OPTION(BatchErrorContinuationOption.UNDO), "FEATURE_NOT_SUPPORTED"),
-            (T.ASYNCHRONOUS_INDICATOR(True), "FEATURE_NOT_SUPPORTED"),
+            (T.ASYNCHRONOUS_INDICATOR(1, kind=ENUMERATION), "FEATURE_NOT_SUPPORTED"),
             (T.MAXIMUM_RESPONSE_SIZE(128), "RESPONSE_TOO_LARGE"),
         ]:
             self.assertEqual([it.reason for it in self.kmip.batch(twice, option)], [reason])

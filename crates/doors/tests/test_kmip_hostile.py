@@ -119,9 +119,10 @@ class Hostile(KmipCase):
             ("REGISTER", kind, kmip.template(), T.SYMMETRIC_KEY(key_block(bytes(48), *aes(), T.KEY_WRAPPING_DATA(*wrap)))),
             ("GET", id, T.KEY_FORMAT_TYPE(enums.KeyFormatType.RAW), T.KEY_WRAPPING_SPECIFICATION(*wrap)),
             ("DERIVE_KEY", kind, id, T.DERIVATION_METHOD(enums.DerivationMethod.PBKDF2), derivation, kmip.template(*aes())),
+            ("CREATE_SPLIT_KEY", kind, id, T.SPLIT_KEY_PARTS(2), T.SPLIT_KEY_THRESHOLD(2), T.SPLIT_KEY_METHOD(enums.SplitKeyMethod.XOR)),
             ("MODIFY_ATTRIBUTE", id, kmip.attribute(custom("a", 2)), T.NEW_ATTRIBUTE(custom("a", 2))),
             ("LOCATE", T.OFFSET_ITEMS(1), *kmip.listed(name("n"), *attributes)),
-            *((it, *data) for it in ["ENCRYPT", "DECRYPT", "MAC", "HASH", "EXPORT"]),
+            *((it, *data) for it in ["ENCRYPT", "DECRYPT", "MAC", "HASH", "EXPORT", "JOIN_SPLIT_KEY", "OBTAIN_LEASE"]),
         ]
         return [kmip.message([it]) for it in items]
 

@@ -1,8 +1,12 @@
 //! Attributes, who may set them, and their two forms in messages: that of KMIP 1, and that of KMIP 2.
 
+mod list;
+
+pub(crate) use list::Attributes;
+
 use crate::failure::{Reason, Result};
-use crate::limits::{ATTRIBUTES_MAX, NAME_BYTES_MAX, VALUE_ITEMS_MAX};
-use crate::spec::{Enumeration, LinkType, NameType, Tag, UsageUnit, missing};
+use crate::limits::{NAME_BYTES_MAX, VALUE_ITEMS_MAX};
+use crate::spec::{LinkType, NameType, Tag, UsageUnit};
 use crate::ttlv::{Item, Kind, Ttlv};
 use crate::version::Version;
 use std::fmt;
@@ -31,17 +35,20 @@ const ATTRIBUTES: [(Setter, &[Tag]); 6] = {
     let table: [(Setter, &[Tag]); 6] = [
         (Setter::Nobody, &[
             It::UniqueIdentifier, It::ObjectType, It::State, It::InitialDate, It::LastChangeDate, It::CompromiseDate, It::Digest,
-            It::AlwaysSensitive, It::NeverExtractable, It::DestroyDate, It::ArchiveDate, It::LeaseTime, It::Fresh,
-            It::RandomNumberGenerator, It::ShortUniqueIdentifier, It::ProtectionStorageMask,
+            It::AlwaysSensitive, It::NeverExtractable, It::DestroyDate, It::ArchiveDate, It::LeaseTime,
+            It::ShortUniqueIdentifier, It::ProtectionStorageMask,
         ]),
-        (Setter::Door, &[It::CompromiseOccurrenceDate, It::RevocationReason, It::CertificateLength]),
+        (Setter::Door, &[
+            It::CompromiseOccurrenceDate, It::RevocationReason, It::CertificateLength, It::SplitKeyParts, It::KeyPartIdentifier,
+            It::SplitKeyThreshold, It::SplitKeyMethod, It::PrimeFieldSize, It::CorrelationValue,
+        ]),
         (Setter::Maker, &[
             It::CryptographicAlgorithm, It::CryptographicLength, It::CryptographicDomainParameters, It::CryptographicUsageMask,
-            It::UsageLimits, It::Sensitive, It::Extractable, It::OriginalCreationDate, It::OperationPolicyName, It::KeyFormatType,
-            It::CertificateType, It::OpaqueDataType, It::SecretDataType,
+            It::UsageLimits, It::Sensitive, It::Extractable, It::OriginalCreationDate, It::Fresh, It::KeyFormatType,
+            It::CertificateType, It::OpaqueDataType, It::SecretDataType, It::RandomNumberGenerator,
         ]),
         (Setter::Date, &[It::ActivationDate, It::DeactivationDate, It::ProcessStartDate, It::ProtectStopDate]),
-        (Setter::Client, &[It::ContactInformation, It::Description, It::Comment]),
+        (Setter::Client, &[It::ContactInformation, It::Description, It::Comment, It::OperationPolicyName]),
         (Setter::ClientMany, &[
             It::Name, It::AlternativeName, It::ObjectGroup, It::Link, It::ApplicationSpecificInformation, It::CryptographicParameters,
         ]),
@@ -68,9 +75,6 @@ pub(crate) struct Attribute {
     /// Has the attribute's own tag, if it is a standard one.
     pub(crate) value: Ttlv,
 }
-
-#[derive(Clone, Default)]
-pub(crate) struct Attributes(pub(crate) Vec<Attribute>);
 
 fn standard() -> impl Iterator<Item = (Tag, Setter)> {
     ATTRIBUTES
@@ -143,7 +147,16 @@ impl Id {
 
     pub(crate) fn is_in(&self, version: Version) -> bool {
         match self {
-            Self::Standard(Tag::SecretDataType) | Self::Unknown(_) => false,
+            Self::Standard(
+                Tag::SecretDataType
+                | Tag::SplitKeyParts
+                | Tag::KeyPartIdentifier
+                | Tag::SplitKeyThreshold
+                | Tag::SplitKeyMethod
+                | Tag::PrimeFieldSize
+                | Tag::CorrelationValue,
+            )
+            | Self::Unknown(_) => false,
             Self::Standard(Tag::KeyFormatType | Tag::OpaqueDataType) => version.is_second(),
             Self::Standard(Tag::OperationPolicyName) => !version.is_second(),
             Self::Standard(tag) => version.has(*tag as u32),
@@ -295,147 +308,4 @@ pub(crate) fn link(kind: LinkType, to: &str) -> Ttlv {
 
 pub(crate) fn name(text: &str, kind: NameType) -> Ttlv {
     Tag::Name.around([Tag::NameValue.text(text), Tag::NameType.number(kind)])
-}
-
-impl Attributes {
-    /// The attributes of a payload, as they come: those in the two structures, and those that stand in the payload itself.
-    pub(crate) fn read(payload: Item<'_>, [first, second]: [Tag; 2]) -> Result<Self> {
-        if payload.all(first).any(|it| it.get(Tag::Name).is_some()) {
-            return Err(Reason::NotFound
-                .because("Conclave has no templates: send the attributes themselves"));
-        }
-        let inside = payload
-            .all(first)
-            .chain(payload.all(second))
-            .flat_map(Item::children);
-        let all = payload
-            .all(Tag::Attribute)
-            .chain(inside)
-            .take(ATTRIBUTES_MAX + 1);
-        let all = all.map(Attribute::read).collect::<Result<Vec<_>>>()?;
-        if all.len() > ATTRIBUTES_MAX {
-            return Err(Reason::Limit.because(format!(
-                "an operation has at most {ATTRIBUTES_MAX} attributes"
-            )));
-        }
-        Ok(Self(all))
-    }
-
-    pub(crate) fn of(payload: Item<'_>) -> Result<Self> {
-        Self::read(payload, [Tag::TemplateAttribute, Tag::Attributes])
-    }
-
-    /// Checks what a client wants for a new object, and numbers the instances.
-    pub(crate) fn for_new_object(self) -> Result<Self> {
-        let mut new = Self::default();
-        for it in self.0 {
-            let setter = it.id.setter()?;
-            it.check_whole()?;
-            if matches!(setter, Setter::Nobody | Setter::Door) {
-                return Err(Reason::ReadOnly
-                    .because(format!("a client cannot set {}: leave it out", it.id)));
-            }
-            if new
-                .named(&it.id)
-                .any(|known| known.value.bytes() == it.value.bytes())
-            {
-                continue;
-            }
-            if setter != Setter::ClientMany && new.named(&it.id).next().is_some() {
-                return Err(
-                    Reason::SingleValued.because(format!("an object has only one {}", it.id))
-                );
-            }
-            new.put(it);
-        }
-        Ok(new)
-    }
-
-    pub(crate) fn named<'a>(&'a self, id: &Id) -> impl Iterator<Item = &'a Attribute> {
-        self.0.iter().filter(move |it| it.id == *id)
-    }
-
-    pub(crate) fn get(&self, tag: Tag) -> Option<Item<'_>> {
-        self.0
-            .iter()
-            .find(|it| it.is(tag))
-            .map(|it| it.value.item())
-    }
-
-    pub(crate) fn number(&self, tag: Tag) -> Option<i64> {
-        self.get(tag).map(Item::number)
-    }
-
-    pub(crate) fn need<E: Enumeration>(&self, tag: Tag) -> Result<E> {
-        self.get(tag).ok_or_else(|| missing(tag))?.choice()
-    }
-
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        let names = self.0.iter().filter(|it| it.is(Tag::Name));
-        names
-            .filter_map(|it| it.value.item().get(Tag::NameValue))
-            .map(Item::text)
-    }
-
-    pub(crate) fn linked(&self, kind: LinkType) -> Option<&str> {
-        let mut links = self
-            .0
-            .iter()
-            .filter(|it| it.is(Tag::Link))
-            .map(|it| it.value.item());
-        let link = links.find(|it| it.get(Tag::LinkType).map(Item::number) == Some(kind.into()))?;
-        link.get(Tag::LinkedObjectIdentifier).map(Item::text)
-    }
-
-    /// The attribute as the next instance.
-    pub(crate) fn next(&self, attribute: impl Into<Attribute>) -> Attribute {
-        let attribute = attribute.into();
-        let last = self.named(&attribute.id).map(|it| it.index).max();
-        Attribute {
-            index: last.map_or(0, |it| it.saturating_add(1)),
-            ..attribute
-        }
-    }
-
-    /// Adds an instance, or replaces the only one.
-    pub(crate) fn put(&mut self, attribute: impl Into<Attribute>) {
-        let attribute = attribute.into();
-        if !matches!(attribute.id.setter(), Ok(Setter::ClientMany)) {
-            self.0.retain(|it| it.id != attribute.id);
-        }
-        self.0.push(self.next(attribute));
-    }
-
-    /// These attributes, with those of `other` over them.
-    pub(crate) fn under(mut self, other: Self) -> Self {
-        for it in other.0 {
-            if !self
-                .named(&it.id)
-                .any(|known| known.value.bytes() == it.value.bytes())
-            {
-                self.put(it);
-            }
-        }
-        self
-    }
-
-    /// Removes all instances, and returns the numeric value of the first.
-    pub(crate) fn take(&mut self, tag: Tag) -> Option<i64> {
-        let number = self.number(tag);
-        self.0.retain(|it| !it.is(tag));
-        number
-    }
-
-    pub(crate) fn write(&self, version: Version) -> Vec<Ttlv> {
-        let known = self
-            .0
-            .iter()
-            .filter(|it| it.id.is_in(version))
-            .map(|it| it.write(version));
-        if version.is_second() {
-            vec![Tag::Attributes.around(known)]
-        } else {
-            known.collect()
-        }
-    }
 }

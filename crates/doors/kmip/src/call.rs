@@ -3,8 +3,8 @@
 use crate::attribute::Attributes;
 use crate::failure::{Failure, Reason, Result};
 use crate::label::{self, Labels};
-use crate::limits::{ATTEMPTS_MAX, NAME_BYTES_MAX};
-use crate::object::{self, Home, Object, timestamp};
+use crate::limits::{ATTEMPTS_MAX, NAME_BYTES_MAX, OBJECT_BYTES_MAX, WRAPPED_BYTES_MAX};
+use crate::object::{self, Home, Object, Origin, timestamp};
 use crate::spec::{Enumeration as _, ObjectType, State, Tag};
 use crate::ttlv::{Item, Kind};
 use crate::version::Version;
@@ -67,7 +67,29 @@ pub(crate) struct Call<'a, N> {
 #[derive(Clone, Copy)]
 pub(crate) enum Material<'a> {
     Drawn { bytes: usize },
-    Given(&'a [u8]),
+    Given(&'a [u8], Origin),
+}
+
+impl Material<'_> {
+    /// Checks the length, too.
+    fn origin(self) -> Result<Origin> {
+        let Self::Given(bytes, origin) = self else {
+            return Ok(Origin::Generated);
+        };
+        let max = if origin == Origin::Wrapped {
+            WRAPPED_BYTES_MAX
+        } else {
+            OBJECT_BYTES_MAX
+        };
+        if !(1..=max).contains(&bytes.len()) {
+            let why = format!(
+                "an object has 1 to {max} bytes, and this object has {}",
+                bytes.len()
+            );
+            return Err(Reason::InvalidField.because(why));
+        }
+        Ok(origin)
+    }
 }
 
 /// Calls the node as the caller: `ask!(self.keys.get_key(GetKeyRequest { name }))`. The other fields have their defaults.
@@ -248,6 +270,7 @@ impl<'a, N: Node> Call<'a, N> {
                 out both attributes, or use `conclave key import`";
             return Err(Reason::FeatureNotSupported.because(why));
         }
+        let origin = material.origin()?;
         self.check_names(&attributes).await?;
         self.wrapping_key().await?;
         let activate_at = attributes.take(Tag::ActivationDate);
@@ -265,14 +288,8 @@ impl<'a, N: Node> Call<'a, N> {
         let imported = attributes
             .get(Tag::UniqueIdentifier)
             .map(|it| it.text().to_owned());
-        attributes.take(Tag::UniqueIdentifier);
-        let mut labels = label::write_all(&attributes);
-        labels.extend(
-            imported
-                .iter()
-                .map(|id| (format!("{}{id}", label::IMPORTED), String::new())),
-        );
-        let (key, context) = (self.wrapping_key.clone(), object::context(kind));
+        let labels = label::of_new_object(attributes, origin.label());
+        let (key, context) = (self.wrapping_key.clone(), object::context(kind, origin));
         let id = match material {
             Material::Drawn { bytes } => {
                 let length = u32::try_from(bytes).unwrap_or(u32::MAX);
@@ -287,15 +304,20 @@ impl<'a, N: Node> Call<'a, N> {
                 }));
                 made?.data_key_id
             }
-            Material::Given(bytes) => {
-                ask!(self.crypto.register_data_key(RegisterDataKeyRequest {
+            Material::Given(bytes, _) => {
+                let made = ask!(self.crypto.register_data_key(RegisterDataKeyRequest {
                     key,
                     context,
                     labels,
                     life,
                     plaintext: bytes.to_vec()
-                }))?
-                .data_key_id
+                }));
+                // Below feature level 3 the node has a lower limit, and names its own field.
+                let reworded = |it: Failure| {
+                    it.reason
+                        .because(it.message.replacen("plaintext", "object", 1))
+                };
+                made.map_err(Failure::from).map_err(reworded)?.data_key_id
             }
         };
         Ok(imported.unwrap_or_else(|| uuid::format(&id)))
@@ -308,6 +330,7 @@ impl<'a, N: Node> Call<'a, N> {
         set: Labels,
         remove: Vec<String>,
     ) -> Result<()> {
+        let (set, remove) = label::with_room(&object.labels, set, remove);
         match &object.home {
             Home::DataKey { id, revision } => {
                 ask!(self.keys.change_data_key(ChangeDataKeyRequest {
@@ -317,7 +340,7 @@ impl<'a, N: Node> Call<'a, N> {
                     remove
                 }))?;
             }
-            Home::Key => drop(ask!(self.keys.update_key_labels(UpdateKeyLabelsRequest {
+            Home::Key { .. } => drop(ask!(self.keys.update_key_labels(UpdateKeyLabelsRequest {
                 name: object.id.clone(),
                 set,
                 remove

@@ -18,15 +18,25 @@ const RSA_NUMBERS: [Tag; 8] = [
 const FACTS: [Tag; 2] = [Tag::CryptographicAlgorithm, Tag::CryptographicLength];
 
 impl ObjectType {
-    /// The structure of such an object, and the field in it that says what kind it is.
-    pub(crate) fn tags(self) -> (Tag, Option<Tag>) {
+    /// The structure of such an object, and its fields before the material. The object stores these fields like attributes.
+    pub(crate) fn tags(self) -> (Tag, &'static [Tag]) {
         match self {
-            Self::Certificate => (Tag::Certificate, Some(Tag::CertificateType)),
-            Self::SymmetricKey => (Tag::SymmetricKey, None),
-            Self::PublicKey => (Tag::PublicKey, None),
-            Self::PrivateKey => (Tag::PrivateKey, None),
-            Self::SecretData => (Tag::SecretData, Some(Tag::SecretDataType)),
-            Self::OpaqueObject => (Tag::OpaqueObject, Some(Tag::OpaqueDataType)),
+            Self::Certificate => (Tag::Certificate, &[Tag::CertificateType]),
+            Self::SymmetricKey => (Tag::SymmetricKey, &[]),
+            Self::PublicKey => (Tag::PublicKey, &[]),
+            Self::PrivateKey => (Tag::PrivateKey, &[]),
+            Self::SplitKey => (
+                Tag::SplitKey,
+                &[
+                    Tag::SplitKeyParts,
+                    Tag::KeyPartIdentifier,
+                    Tag::SplitKeyThreshold,
+                    Tag::SplitKeyMethod,
+                    Tag::PrimeFieldSize,
+                ],
+            ),
+            Self::SecretData => (Tag::SecretData, &[Tag::SecretDataType]),
+            Self::OpaqueObject => (Tag::OpaqueObject, &[Tag::OpaqueDataType]),
         }
     }
 
@@ -35,13 +45,19 @@ impl ObjectType {
         match self {
             Self::Certificate => Some(Tag::CertificateValue),
             Self::OpaqueObject => Some(Tag::OpaqueDataValue),
-            Self::SymmetricKey | Self::PublicKey | Self::PrivateKey | Self::SecretData => None,
+            Self::SymmetricKey
+            | Self::PublicKey
+            | Self::PrivateKey
+            | Self::SplitKey
+            | Self::SecretData => None,
         }
     }
 
     fn formats(self) -> &'static [Format] {
         match self {
-            Self::SymmetricKey => &[Format::Raw, Format::Opaque, Format::TransparentSymmetricKey],
+            Self::SymmetricKey | Self::SplitKey => {
+                &[Format::Raw, Format::Opaque, Format::TransparentSymmetricKey]
+            }
             Self::PublicKey => &[
                 Format::Raw,
                 Format::Pkcs1,
@@ -117,22 +133,17 @@ pub(crate) fn read(
             Zeroizing::new(material.bytes().to_vec())
         }
     };
-    *attributes = attributes
-        .clone()
-        .under(Attributes::of(value)?.for_new_object()?);
-    for tag in FACTS {
-        match (block.get(tag), attributes.number(tag)) {
-            (Some(said), Some(known)) if said.number() != known => {
-                return Err(invalid(&format!(
-                    "Key Block and the attributes must have the same {tag}"
-                )));
-            }
-            (Some(said), None) => attributes.put(Attribute::read(said)?),
-            (None, None) if kind != ObjectType::SecretData => {
-                return Err(crate::spec::missing(tag));
-            }
-            (Some(_) | None, _) => {}
-        }
+    *attributes = attributes.clone().under(
+        Attributes::of(value)?
+            .without_type(kind)?
+            .for_new_object()?,
+    );
+    read_facts(kind, block, attributes)?;
+    let lacking = FACTS.into_iter().find(|it| attributes.get(*it).is_none());
+    if let Some(tag) =
+        lacking.filter(|_| !matches!(kind, ObjectType::SecretData | ObjectType::SplitKey))
+    {
+        return Err(crate::spec::missing(tag));
     }
     let is_aes = kind == ObjectType::SymmetricKey
         && attributes.number(Tag::CryptographicAlgorithm) == Some(Algorithm::Aes.into());
@@ -142,8 +153,28 @@ pub(crate) fn read(
             "Cryptographic Length must be the number of bits in Key Material",
         ));
     }
-    attributes.put(Tag::KeyFormatType.number(format));
     Ok(bytes)
+}
+
+/// Adds the format, the algorithm and the length in `Key Block` to the attributes.
+pub(crate) fn read_facts(
+    kind: ObjectType,
+    block: Item<'_>,
+    attributes: &mut Attributes,
+) -> Result<()> {
+    let format: Format = block.need(Tag::KeyFormatType)?.choice()?;
+    kind.check(format)?;
+    attributes.put(Tag::KeyFormatType.number(format));
+    for tag in FACTS {
+        let Some(said) = block.get(tag) else { continue };
+        if attributes.number(tag).is_some_and(|it| it != said.number()) {
+            return Err(Reason::InvalidField.because(format!(
+                "Key Block and the attributes must have the same {tag}"
+            )));
+        }
+        attributes.put(Attribute::read(said)?);
+    }
+    Ok(())
 }
 
 /// The format in which the object was made or registered.

@@ -8,8 +8,13 @@
 //! | a name | `unique:name:NAME` = its index and its type |
 //! | the id of an imported object | `unique:id:ID` |
 //! | the object that this one has replaced | `unique:replaces:ID` |
+//! | how the material came to be | `kmip-origin` = `Registered`, `Generated`, `Derived` or `Unwrapped` |
+//! | the Deactivation Date that Revoke has overwritten | `kmip-planned-end` = the date, or `never` |
+//!
+//! `kmip:Fresh` is there only while it is true.
 
 use crate::attribute::{self, Attribute, Attributes, Id, Setter};
+use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use crate::spec::{Enumeration as _, NameType, Tag};
 use crate::ttlv::{Item, Kind, Ttlv};
 use std::collections::BTreeMap;
@@ -20,6 +25,39 @@ const ATTRIBUTE: &str = "kmip:";
 pub(crate) const NAME: &str = "unique:name:";
 pub(crate) const REPLACES: &str = "unique:replaces:";
 pub(crate) const IMPORTED: &str = "unique:id:";
+pub(crate) const FRESH: &str = "kmip:Fresh";
+pub(crate) const ORIGIN: &str = "kmip-origin";
+pub(crate) const PLANNED_END: &str = "kmip-planned-end";
+/// The door's own notes. An object works without them, so they never take the room of a client's attributes.
+const NOTES: [&str; 3] = [FRESH, ORIGIN, PLANNED_END];
+
+pub(crate) fn fit<'a>(labels: impl Iterator<Item = (&'a String, &'a String)>) -> bool {
+    let (count, bytes) = labels.fold((0, 0), |(count, bytes), (name, value)| {
+        (count + 1, bytes + name.len() + value.len())
+    });
+    count <= LABELS_MAX && bytes <= LABEL_BYTES_MAX
+}
+
+/// The same change of the labels `old`. It also drops the notes if the result would not fit.
+pub(crate) fn with_room(
+    old: &Labels,
+    mut set: Labels,
+    mut remove: Vec<String>,
+) -> (Labels, Vec<String>) {
+    let kept = old
+        .iter()
+        .filter(|(name, _)| !set.contains_key(*name) && !remove.contains(name));
+    if !fit(kept.chain(&set)) {
+        set.retain(|name, _| !NOTES.contains(&name.as_str()));
+        remove.extend(
+            NOTES
+                .into_iter()
+                .filter(|it| old.contains_key(*it))
+                .map(str::to_owned),
+        );
+    }
+    (set, remove)
+}
 
 pub(crate) fn write(attribute: &Attribute) -> (String, String) {
     let (value, index) = (attribute.value.item(), attribute.index);
@@ -48,6 +86,23 @@ pub(crate) fn write(attribute: &Attribute) -> (String, String) {
 
 pub(crate) fn write_all(attributes: &Attributes) -> Labels {
     attributes.0.iter().map(write).collect()
+}
+
+/// `Unique Identifier` is among the attributes only if the object is imported.
+pub(crate) fn of_new_object(
+    mut attributes: Attributes,
+    origin: Option<(String, String)>,
+) -> Labels {
+    let imported = attributes
+        .get(Tag::UniqueIdentifier)
+        .map(|id| (format!("{IMPORTED}{}", id.text()), String::new()));
+    attributes.take(Tag::UniqueIdentifier);
+    if attributes.take(Tag::Fresh) != Some(0) {
+        attributes.put(Tag::Fresh.number(true));
+    }
+    let mut labels = write_all(&attributes);
+    labels.extend(imported.into_iter().chain(origin));
+    with_room(&Labels::new(), labels, Vec::new()).0
 }
 
 /// Leaves out the labels of others, and those that are not well-formed: anybody with the right can set labels through the API.

@@ -4,6 +4,7 @@
 mod attribute;
 mod call;
 mod crypto;
+mod describe;
 mod failure;
 mod key_block;
 mod label;

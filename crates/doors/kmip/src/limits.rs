@@ -33,3 +33,13 @@ pub(crate) const ATTEMPTS_MAX: usize = 16;
 pub(crate) const ITERATIONS_MAX: usize = 600_000;
 /// The length of a symmetric key that the door makes or derives.
 pub(crate) const KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=1024;
+/// The material of an object.
+pub(crate) const OBJECT_BYTES_MAX: usize = 32 * 1024;
+/// A `Key Block` that stays wrapped, with its `Key Wrapping Data`.
+pub(crate) const WRAPPED_BYTES_MAX: usize = OBJECT_BYTES_MAX + 1024;
+/// The parts of a key that the door splits or joins. Each part is a write or a use.
+pub(crate) const SPLIT_PARTS: std::ops::RangeInclusive<usize> = 2..=16;
+/// `Lease Time`: how long a client may use an object before it should ask again.
+pub(crate) const LEASE_SECONDS: i64 = 3_600;
+/// How far the cluster's time can be behind this node's clock.
+pub(crate) const CLOCK_LAG_SECONDS_MAX: i64 = 60;

@@ -142,13 +142,13 @@ impl<'a> Request<'a> {
                 "Unique Batch Item ID and Client Correlation Value have at most {ECHO_BYTES_MAX} bytes"
             )));
         }
-        // 1 is "true" up to KMIP 2.0, and "mandatory" in KMIP 2.1.
+        // "True" only permits a late answer. The enumeration of later versions can demand one, by the value 1.
         if header
             .get(Tag::AsynchronousIndicator)
-            .is_some_and(|it| it.number() == 1)
+            .is_some_and(|it| (it.kind(), it.number()) == (Kind::Enumeration, 1))
         {
             return Err(Reason::FeatureNotSupported.because(
-                "Conclave has no asynchronous operations: leave out Asynchronous Indicator",
+                "Conclave has no asynchronous operations: make Asynchronous Indicator Optional, or leave it out",
             ));
         }
         let on_error = header

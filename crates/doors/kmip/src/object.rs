@@ -1,6 +1,7 @@
 //! A managed object: a registered data key that has a life, or a key whose material never leaves the cluster (docs/adr/0044).
 
 use crate::attribute::{self, Attributes};
+use crate::failure::{Reason, Result};
 use crate::label;
 use crate::spec::{Algorithm, Enumeration as _, NameType, ObjectType, State, Tag};
 use crate::ttlv::Ttlv;
@@ -10,6 +11,8 @@ use prost_types::Timestamp;
 
 /// The pair of the encryption context that holds a data key's object type.
 const TYPE: &str = "kmip";
+/// The context has this pair too if the material is a wrapped `Key Block`. Unlike a label, nobody can change it.
+const WRAPPED: &str = "kmip-wrapped";
 
 /// The keys that KMIP can describe, with their algorithm and length there.
 #[rustfmt::skip]
@@ -30,11 +33,58 @@ pub(crate) struct Object {
     pub(crate) id: String,
     pub(crate) kind: ObjectType,
     pub(crate) state: State,
-    /// All but `Digest`, which needs the material.
+    /// All but `Digest`, which needs the material, and those that [`Self::described`] adds.
     pub(crate) attributes: Attributes,
     /// In milliseconds.
     pub(crate) created_at: i64,
     pub(crate) home: Home,
+    pub(crate) origin: Origin,
+    pub(crate) labels: label::Labels,
+}
+
+/// How the material came to be. Labels store these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// Release 0.1.0 has stored the object, or the object has no room for the label.
+    Unknown,
+    Registered,
+    Generated,
+    Derived,
+    /// A client sent it wrapped, and the door unwrapped it.
+    Unwrapped,
+    /// A client sent it wrapped, and it stays so.
+    Wrapped,
+}
+
+impl Origin {
+    const IN_LABELS: [Self; 4] = [
+        Self::Registered,
+        Self::Generated,
+        Self::Derived,
+        Self::Unwrapped,
+    ];
+
+    fn of(data_key: &v1::DataKey) -> Self {
+        if data_key.context.contains_key(WRAPPED) {
+            return Self::Wrapped;
+        }
+        let named = |name: &String| {
+            Self::IN_LABELS
+                .into_iter()
+                .find(|it| format!("{it:?}") == *name)
+        };
+        data_key
+            .labels
+            .get(label::ORIGIN)
+            .and_then(named)
+            .unwrap_or(Self::Unknown)
+    }
+
+    pub(crate) fn label(self) -> Option<(String, String)> {
+        Self::IN_LABELS
+            .contains(&self)
+            .then(|| (label::ORIGIN.to_owned(), format!("{self:?}")))
+    }
 }
 
 pub(crate) enum Home {
@@ -43,11 +93,18 @@ pub(crate) enum Home {
         revision: u64,
     },
     /// The object's id is the key's name.
-    Key,
+    Key {
+        is_exportable: bool,
+        is_in_hsm: bool,
+    },
 }
 
-pub(crate) fn context(kind: ObjectType) -> label::Labels {
-    [(TYPE.to_owned(), format!("{kind:?}"))].into()
+pub(crate) fn context(kind: ObjectType, origin: Origin) -> label::Labels {
+    let wrapped = (origin == Origin::Wrapped).then(|| (WRAPPED.to_owned(), "true".to_owned()));
+    [(TYPE.to_owned(), format!("{kind:?}"))]
+        .into_iter()
+        .chain(wrapped)
+        .collect()
 }
 
 pub(crate) fn timestamp(seconds: i64) -> Timestamp {
@@ -97,6 +154,8 @@ impl Object {
             state,
             attributes: label::read_all(&it.labels),
             created_at: 0,
+            origin: Origin::of(&it),
+            labels: it.labels,
             home: Home::DataKey {
                 id: it.data_key_id,
                 revision: it.revision,
@@ -127,6 +186,18 @@ impl Object {
         let is_pair = matches!(algorithm, Algorithm::Rsa | Algorithm::Ec);
         let mut object = Self {
             state: state(it.state())?,
+            origin: if it.origin() == v1::Origin::Unspecified
+                && !it.versions.iter().any(|it| it.imported)
+            {
+                Origin::Generated
+            } else {
+                Origin::Registered
+            },
+            home: Home::Key {
+                is_exportable: it.exportable,
+                is_in_hsm: it.protection() == v1::Protection::Hsm,
+            },
+            labels: it.labels,
             id: it.name,
             kind: if is_pair {
                 ObjectType::PrivateKey
@@ -135,7 +206,6 @@ impl Object {
             },
             attributes,
             created_at: 0,
-            home: Home::Key,
         };
         object.complete(
             it.created_at?,
@@ -147,7 +217,22 @@ impl Object {
     }
 
     pub(crate) fn is_key(&self) -> bool {
-        matches!(self.home, Home::Key)
+        matches!(self.home, Home::Key { .. })
+    }
+
+    pub(crate) fn has_digest(&self) -> bool {
+        !self.is_key() && self.origin != Origin::Wrapped
+    }
+
+    pub(crate) fn check_not_wrapped(&self) -> Result<()> {
+        if self.origin == Origin::Wrapped {
+            let why = format!(
+                "object {} is stored as its client wrapped it: Register the key in clear to use it here",
+                self.id
+            );
+            return Err(Reason::WrongType.because(why));
+        }
+        Ok(())
     }
 
     pub(crate) fn write_id(&self) -> Ttlv {

@@ -63,20 +63,21 @@ tags! {
         ResponsePayload = 0x7C, RevocationReason = 0x81, SecretData = 0x85, ServerInformation = 0x88, SymmetricKey = 0x8F,
         TemplateAttribute = 0x91, UsageLimits = 0x95, AlternativeName = 0xBF, RandomNumberGenerator = 0xDE,
         CapabilityInformation = 0xF7, Attributes = 0x125, CommonAttributes = 0x126, PrivateKeyAttributes = 0x127,
-        PublicKeyAttributes = 0x128, CurrentAttribute = 0x13C, NewAttribute = 0x13D,
+        PublicKeyAttributes = 0x128, CurrentAttribute = 0x13C, NewAttribute = 0x13D, SplitKey = 0x89,
     }
     Some(Kind::Integer) => {
         AttributeIndex = 0x09, BatchCount = 0x0D, CryptographicLength = 0x2A, CryptographicUsageMask = 0x2C, IterationCount = 0x3C,
         MaximumItems = 0x4F, MaximumResponseSize = 0x50, ProtocolVersionMajor = 0x6A, ProtocolVersionMinor = 0x6B,
         StorageStatusMask = 0x8E, CertificateLength = 0xAD, DataLength = 0xC4, IvLength = 0xCD, TagLength = 0xCE,
-        OffsetItems = 0xD4, LocatedItems = 0xD5, SaltLength = 0x100, ProtectionStorageMask = 0x15E,
+        OffsetItems = 0xD4, LocatedItems = 0xD5, SaltLength = 0x100, ProtectionStorageMask = 0x15E, KeyPartIdentifier = 0x44,
+        SplitKeyParts = 0x8B, SplitKeyThreshold = 0x8C,
     }
     Some(Kind::LongInteger) => {
         UsageLimitsCount = 0x96, UsageLimitsTotal = 0x97,
     }
     Some(Kind::BigInteger) => {
         CrtCoefficient = 0x27, Modulus = 0x52, P = 0x5E, PrimeExponentP = 0x60, PrimeExponentQ = 0x61, PrivateExponent = 0x63,
-        PublicExponent = 0x6C, Q = 0x71,
+        PublicExponent = 0x6C, Q = 0x71, PrimeFieldSize = 0x62,
     }
     Some(Kind::Enumeration) => {
         BatchErrorContinuationOption = 0x0E, BlockCipherMode = 0x11, CertificateType = 0x1D, CryptographicAlgorithm = 0x28,
@@ -85,7 +86,7 @@ tags! {
         RecommendedCurve = 0x75, ResultReason = 0x7E, ResultStatus = 0x7F, RevocationReasonCode = 0x82, SecretDataType = 0x86,
         State = 0x8D, UsageLimitsUnit = 0x98, ValidityIndicator = 0x9B, WrappingMethod = 0x9E, EncodingOption = 0xA3,
         ObjectGroupMember = 0xAC, DigitalSignatureAlgorithm = 0xAE, AlternativeNameType = 0xC1, KeyWrapType = 0xF8,
-        MaskGeneratorHashingAlgorithm = 0x102,
+        MaskGeneratorHashingAlgorithm = 0x102, SplitKeyMethod = 0x8A, RngAlgorithm = 0xDA,
     }
     Some(Kind::Boolean) => {
         CriticalityIndicator = 0x26, Fresh = 0xA8, RandomIv = 0xC5, InitIndicator = 0xD7, FinalIndicator = 0xD8,
@@ -123,13 +124,13 @@ tags! {
 enumerations! {
     Operation: OperationNotSupported {
         Create = 0x1, CreateKeyPair = 0x2, Register = 0x3, Rekey = 0x4, DeriveKey = 0x5, Locate = 0x8, Check = 0x9, Get = 0xA,
-        GetAttributes = 0xB, GetAttributeList = 0xC, AddAttribute = 0xD, ModifyAttribute = 0xE, DeleteAttribute = 0xF,
+        GetAttributes = 0xB, GetAttributeList = 0xC, AddAttribute = 0xD, ModifyAttribute = 0xE, DeleteAttribute = 0xF, ObtainLease = 0x10,
         Activate = 0x12, Revoke = 0x13, Destroy = 0x14, Query = 0x18, RekeyKeyPair = 0x1D, DiscoverVersions = 0x1E, Encrypt = 0x1F,
         Decrypt = 0x20, Sign = 0x21, SignatureVerify = 0x22, Mac = 0x23, MacVerify = 0x24, RngRetrieve = 0x25, Hash = 0x27,
-        Import = 0x2A, Export = 0x2B, SetAttribute = 0x31,
+        CreateSplitKey = 0x28, JoinSplitKey = 0x29, Import = 0x2A, Export = 0x2B, SetAttribute = 0x31,
     }
     ObjectType: InvalidField {
-        Certificate = 0x1, SymmetricKey = 0x2, PublicKey = 0x3, PrivateKey = 0x4, SecretData = 0x7, OpaqueObject = 0x8,
+        Certificate = 0x1, SymmetricKey = 0x2, PublicKey = 0x3, PrivateKey = 0x4, SplitKey = 0x5, SecretData = 0x7, OpaqueObject = 0x8,
     }
     State: InvalidField {
         PreActive = 0x1, Active = 0x2, Deactivated = 0x3, Compromised = 0x4,
@@ -186,6 +187,12 @@ enumerations! {
     }
     Encoding: InvalidField {
         None = 0x1, Ttlv = 0x2,
+    }
+    SplitMethod: InvalidField {
+        Xor = 0x1, Gf65536 = 0x2, PrimeField = 0x3, Gf256 = 0x4,
+    }
+    GroupMember: FeatureNotSupported {
+        Fresh = 0x1,
     }
     Continuation: InvalidField {
         Continue = 0x1, Stop = 0x2, Undo = 0x3,

@@ -1,6 +1,6 @@
 //! Signatures by RSA and ECDSA, and RSA-OAEP.
 
-use super::{Parameters, algorithm_of, bad, does_not_open};
+use super::{Parameters, algorithm_of, bad, does_not_open, pss};
 use crate::attribute::Attributes;
 use crate::call::Secret;
 use crate::failure::{Failure, Reason, Result};
@@ -27,6 +27,8 @@ pub(crate) struct Scheme {
     hash: Hash,
     signer: Signer,
     verifier: &'static dyn VerificationAlgorithm,
+    /// `Salt Length`, if the parameters name it.
+    salt_bytes: Option<usize>,
 }
 
 /// A message, or its digest.
@@ -62,8 +64,11 @@ impl Scheme {
         };
         let is_curve = matches!(key.need(Tag::CryptographicAlgorithm)?, Algorithm::Ec | Algorithm::Ecdsa);
         let curve = key.number(Tag::CryptographicLength).filter(|_| is_curve);
-        let rsa = |ours, hash, signer, verifier: &'static sig::RsaParameters| Self { ours, hash, signer: Signer::Rsa(signer), verifier };
-        let ecdsa = |hash, signer, verifier| Self { ours: Ours::EcdsaDer, hash, signer: Signer::Ecdsa(signer), verifier };
+        let salt_bytes = parameters.0.map(|it| it.count_of(Tag::SaltLength)).transpose()?.flatten();
+        let rsa = |ours, hash, signer, verifier: &'static sig::RsaParameters| {
+            Self { ours, hash, signer: Signer::Rsa(signer), verifier, salt_bytes }
+        };
+        let ecdsa = |hash, signer, verifier| Self { ours: Ours::EcdsaDer, hash, signer: Signer::Ecdsa(signer), verifier, salt_bytes };
         let scheme = match (curve, padding, hash) {
             (Some(256), _, None | Some(Sha256)) => ecdsa(Sha256, &sig::ECDSA_P256_SHA256_ASN1_SIGNING, &sig::ECDSA_P256_SHA256_ASN1),
             (Some(384), _, None | Some(Sha384)) => ecdsa(Sha384, &sig::ECDSA_P384_SHA384_ASN1_SIGNING, &sig::ECDSA_P384_SHA384_ASN1),
@@ -77,8 +82,33 @@ impl Scheme {
             _ => return Err(bad("RSA needs the Padding Method PKCS1 v1.5 or PSS, and SHA-256, SHA-384 or SHA-512")),
         };
         check_mask(parameters, scheme.hash)?;
-        parameters.allow_only(Tag::SaltLength, algorithm_of(scheme.hash).output_len().try_into().unwrap_or(0))?;
         Ok(scheme)
+    }
+
+    pub(crate) fn is_pss(self) -> bool {
+        use SignatureScheme::{RsaPssSha256, RsaPssSha384, RsaPssSha512};
+        matches!(self.ours, RsaPssSha256 | RsaPssSha384 | RsaPssSha512)
+    }
+
+    pub(crate) fn names_salt(self) -> bool {
+        self.salt_bytes.is_some()
+    }
+
+    /// Whether `aws-lc-rs` has this scheme. Its salt is always as long as the hash.
+    fn allows_usual_salt(self) -> bool {
+        !self.is_pss()
+            || self
+                .salt_bytes
+                .is_none_or(|it| it == algorithm_of(self.hash).output_len())
+    }
+
+    pub(crate) fn for_signing(self) -> Result<Self> {
+        if !self.allows_usual_salt() {
+            return Err(bad(
+                "Conclave signs only with a salt as long as the hash: correct Salt Length, or leave it out",
+            ));
+        }
+        Ok(self)
     }
 
     fn digest(self, signed: Signed<'_>) -> Result<Digest> {
@@ -123,15 +153,29 @@ impl Scheme {
         if numbers.is_some_and(|it| !(256..=1024).contains(&it[0].len())) {
             return Err(unusable(()));
         }
-        let key = ParsedPublicKey::new(self.verifier, key).map_err(unusable)?;
-        Ok(key
-            .verify_digest_sig(&self.digest(signed)?, signature)
-            .is_ok())
+        let parsed = ParsedPublicKey::new(self.verifier, key).map_err(unusable)?;
+        let digest = self.digest(signed)?;
+        if self.allows_usual_salt() && parsed.verify_digest_sig(&digest, signature).is_ok() {
+            return Ok(true);
+        }
+        if !self.is_pss() {
+            return Ok(false);
+        }
+        pss::verify(
+            key,
+            (self.hash, self.salt_bytes),
+            digest.as_ref(),
+            signature,
+        )
+        .ok_or_else(|| unusable(()))
     }
 }
 
 /// Returns the hash of OAEP, and its label. The padding of PKCS#1 v1.5 is refused, because attackers can learn plaintexts from its errors.
 pub(crate) fn oaep_of(parameters: Parameters<'_>) -> Result<(Hash, &[u8])> {
+    if parameters.0.is_none() {
+        return Ok((Hash::Sha256, &[]));
+    }
     if parameters.need::<Padding>(Tag::PaddingMethod)? != Padding::Oaep {
         return Err(bad("RSA encrypts only with the Padding Method OAEP"));
     }

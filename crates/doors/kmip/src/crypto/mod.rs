@@ -1,7 +1,8 @@
-//! Plain mechanisms on the material of an opened object. `aws-lc-rs` does all of the cryptography.
+//! Plain mechanisms on the material of an opened object. `aws-lc-rs` does all of the cryptography, except in [`pss`].
 
 pub(crate) mod asymmetric;
 pub(crate) mod derive;
+mod pss;
 pub(crate) mod symmetric;
 
 use crate::attribute::Attributes;

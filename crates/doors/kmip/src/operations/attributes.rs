@@ -6,7 +6,7 @@ use crate::call::{Call, Node, name_taken};
 use crate::failure::{Failure, Reason, Result};
 use crate::label::{self, Labels};
 use crate::limits::ATTRIBUTES_MAX;
-use crate::object::Object;
+use crate::object::{Object, Origin};
 use crate::spec::{Hash, Operation, State, Tag, missing};
 use crate::ttlv::{Item, Ttlv};
 use crate::version::Version;
@@ -32,6 +32,21 @@ pub(super) fn digest(object: &Object, material: &[u8], version: Version) -> Ttlv
         .into_iter()
         .chain(format),
     )
+}
+
+/// The attributes that a structure names.
+pub(super) fn asked_ids(item: Item<'_>) -> Result<Vec<Id>> {
+    let asked = item
+        .all(Tag::AttributeName)
+        .chain(item.all(Tag::AttributeReference));
+    let asked = asked
+        .take(ATTRIBUTES_MAX + 1)
+        .map(Id::read)
+        .collect::<Result<Vec<_>>>()?;
+    if asked.len() > ATTRIBUTES_MAX {
+        return Err(Reason::Limit.because(format!("ask for at most {ATTRIBUTES_MAX} attributes")));
+    }
+    Ok(asked)
 }
 
 /// The attribute in `New Attribute` or `Current Attribute`.
@@ -61,12 +76,7 @@ impl<N: Node> Call<'_, N> {
     async fn digest_of(&self, object: &Object) -> Result<Option<Ttlv>> {
         match self.open(object, DataKeyIntent::Unspecified).await {
             Ok(material) => Ok(Some(digest(object, &material, self.version))),
-            Err(it)
-                if matches!(
-                    it.reason,
-                    Reason::PermissionDenied | Reason::WrongState | Reason::NotExtractable
-                ) =>
-            {
+            Err(it) if matches!(it.reason, Reason::PermissionDenied | Reason::WrongState) => {
                 Ok(None)
             }
             Err(failure) => Err(failure),
@@ -74,33 +84,20 @@ impl<N: Node> Call<'_, N> {
     }
 
     pub(super) async fn get_attributes(&self, payload: Item<'_>) -> Fields {
-        let asked = payload
-            .all(Tag::AttributeName)
-            .chain(payload.all(Tag::AttributeReference));
-        let asked = asked
-            .take(ATTRIBUTES_MAX + 1)
-            .map(Id::read)
-            .collect::<Result<Vec<_>>>()?;
-        if asked.len() > ATTRIBUTES_MAX {
-            return Err(
-                Reason::Limit.because(format!("ask for at most {ATTRIBUTES_MAX} attributes"))
-            );
-        }
+        let asked = asked_ids(payload)?;
         let mut object = self.object_in(payload).await?;
+        // A client that compares all attributes of an old object sees no change after an upgrade.
+        if !asked.is_empty() || object.origin != Origin::Unknown {
+            object = object.described();
+        }
         if (asked.is_empty() || asked.contains(&DIGEST))
+            && object.has_digest()
             && let Some(digest) = self.digest_of(&object).await?
         {
             object.attributes.put(digest);
         }
         if asked.is_empty() {
-            // PyKMIP cannot read an answer of KMIP 2 that has these, and Get tells them anyway.
-            let told_by_get = [Tag::KeyFormatType, Tag::OpaqueDataType, Tag::Extractable];
-            if self.version.is_second() && !object.is_key() {
-                object
-                    .attributes
-                    .0
-                    .retain(|it| !told_by_get.iter().any(|tag| it.is(*tag)));
-            }
+            object.omit_what_pykmip_cannot_read(self.version);
         } else {
             object.attributes.0.retain(|it| asked.contains(&it.id));
             object
@@ -116,8 +113,8 @@ impl<N: Node> Call<'_, N> {
     }
 
     pub(super) async fn get_attribute_list(&self, payload: Item<'_>) -> Fields {
-        let object = self.object_in(payload).await?;
-        let mut ids = Vec::from_iter((!object.is_key()).then_some(&DIGEST));
+        let object = self.object_in(payload).await?.described();
+        let mut ids = Vec::from_iter(object.has_digest().then_some(&DIGEST));
         for it in &object.attributes.0 {
             if it.id.is_in(self.version) && !ids.contains(&&it.id) {
                 ids.push(&it.id);
@@ -145,6 +142,7 @@ impl<N: Node> Call<'_, N> {
         );
         new.check_whole()?;
         let put = |object: Object| async move {
+            let object = object.described();
             let instances: Vec<_> = object.attributes.named(&new.id).collect();
             let several = || {
                 let why = format!(
@@ -154,6 +152,12 @@ impl<N: Node> Call<'_, N> {
                 Reason::SingleValued.because(why)
             };
             let old = match (operation, current, &instances[..]) {
+                // Appliances add it to each key, also to a key that has it from Create or Rekey.
+                (Operation::AddAttribute, _, [only])
+                    if new.is(Tag::OperationPolicyName) && is_same(only, new) =>
+                {
+                    Some(only)
+                }
                 (Operation::AddAttribute, _, [_, ..]) if setter != Setter::ClientMany => {
                     return Err(several());
                 }
@@ -199,6 +203,7 @@ impl<N: Node> Call<'_, N> {
             (_, Id::Standard(Tag::Name)) if object.is_key() => return Err(read_only(&new.id)),
             (Setter::Date, _)
                 if old.is_none_or(|it| it.value.item().number() > self.node.now()) => {}
+            (_, Id::Standard(Tag::OriginalCreationDate)) if old.is_none() => {}
             (Setter::Client | Setter::ClientMany, _) => {}
             (Setter::Nobody | Setter::Door | Setter::Maker | Setter::Date, _) => {
                 return Err(read_only(&new.id));
@@ -231,6 +236,7 @@ impl<N: Node> Call<'_, N> {
             ),
         };
         let delete = |object: Object| async move {
+            let object = object.described();
             let is_meant = |it: &&Attribute| {
                 index.is_none_or(|index| it.index == index)
                     && current.as_ref().is_none_or(|other| is_same(it, other))

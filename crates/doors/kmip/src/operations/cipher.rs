@@ -6,7 +6,7 @@ use crate::crypto::symmetric::{self, Input, TAG_BYTES};
 use crate::crypto::{Parameters, asymmetric, bad};
 use crate::failure::Result;
 use crate::object::Object;
-use crate::spec::{Algorithm, Hash, Mode, ObjectType, Tag, Usage};
+use crate::spec::{Algorithm, Hash, Mode, ObjectType, Padding, Tag, Usage};
 use crate::ttlv::Item;
 use conclave_proto::v1::crypto_service_server::CryptoService as _;
 use zeroize::Zeroizing;
@@ -44,6 +44,11 @@ impl<'a> Cipher<'a> {
                 ));
             }
             (ObjectType::SymmetricKey, Algorithm::Aes, None) if wraps => Some(Mode::NistKeyWrap),
+            (ObjectType::SymmetricKey, Algorithm::Aes, None)
+                if leaves_mode_open(object, parameters) =>
+            {
+                Some(Mode::Gcm)
+            }
             (ObjectType::SymmetricKey, Algorithm::Aes, _) => {
                 Some(parameters.need(Tag::BlockCipherMode)?)
             }
@@ -71,6 +76,15 @@ impl<'a> Cipher<'a> {
             mode,
         })
     }
+}
+
+/// Whether neither the request nor the object hints at a mode.
+fn leaves_mode_open(object: &Object, parameters: Parameters<'_>) -> bool {
+    let own = Parameters(object.attributes.get(Tag::CryptographicParameters));
+    let pads = parameters
+        .get(Tag::PaddingMethod)
+        .is_some_and(|it| it.number() != i64::from(Padding::None));
+    !pads && own.get(Tag::BlockCipherMode).is_none()
 }
 
 /// A key makes a message of Conclave, which has its own nonce. The caller's IV is authenticated instead.
@@ -175,8 +189,9 @@ impl<N: Node> Call<'_, N> {
             data: payload.need(Tag::Data)?.bytes(),
         };
         let encrypted = self.encrypt_by(cipher, input).await?;
-        // Before KMIP 1.4, the tag is the end of the data.
+        // Before KMIP 1.4, the tag is the end of the data. So it is for a client that has not asked for GCM, and might drop the tag.
         let has_tag = cipher.mode == Some(Mode::Gcm)
+            && (object.is_key() || cipher.parameters.get(Tag::BlockCipherMode).is_some())
             && self.version.has(Tag::AuthenticatedEncryptionTag as u32);
         let (data, tag) = encrypted.split_at(encrypted.len() - if has_tag { TAG_BYTES } else { 0 });
         let more = [

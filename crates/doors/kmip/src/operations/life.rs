@@ -36,10 +36,15 @@ impl<N: Node> Call<'_, N> {
         } else {
             State::Deactivated
         };
-        match self
-            .step(&object, state, None, label::write_all(&why))
-            .await
-        {
+        let mut labels = label::write_all(&why);
+        if state == State::Deactivated && !object.is_key() {
+            let planned = object.attributes.number(Tag::DeactivationDate);
+            labels.insert(
+                label::PLANNED_END.to_owned(),
+                planned.map_or_else(|| "never".to_owned(), |it| it.to_string()),
+            );
+        }
+        match self.step(&object, state, None, labels).await {
             // An object without room for the reason must be revoked all the same.
             Err(it) if matches!(it.reason, Reason::Limit | Reason::InvalidField) => {
                 self.step(&object, state, None, Labels::new()).await?;
@@ -78,13 +83,28 @@ impl<N: Node> Call<'_, N> {
             return Ok(());
         };
         let state = key_state(state);
+        let (set, remove) = label::with_room(&object.labels, set, Vec::new());
         ask!(self.keys.change_data_key(ChangeDataKeyRequest {
             data_key_id: id.clone(),
             state: state.into(),
             time: at.map(timestamp),
-            set
+            set,
+            remove
         }))?;
         Ok(())
+    }
+
+    /// Ends `Fresh`. A caller who may get the object but not change it gets it all the same.
+    pub(super) async fn mark_served(&self, object: &Object) {
+        if let Home::DataKey { id, .. } = &object.home
+            && object.labels.contains_key(label::FRESH)
+        {
+            let (data_key_id, remove) = (id.clone(), vec![label::FRESH.to_owned()]);
+            drop(ask!(self.keys.change_data_key(ChangeDataKeyRequest {
+                data_key_id,
+                remove
+            })));
+        }
     }
 
     pub(super) async fn destroy(&self, payload: Item<'_>) -> Fields {

@@ -4,13 +4,14 @@ use super::Fields;
 use super::attributes::digest;
 use crate::attribute::{Attribute, Attributes, Id, covers};
 use crate::call::{Call, Node, ask};
+use crate::describe::DESCRIBED;
 use crate::failure::{Reason, Result};
 use crate::label;
 use crate::limits::{
     BATCH_SECONDS_MAX, DIGESTS_MAX, LOCATED_MAX, PAGE_BYTES, PAGE_SIZE, VALUE_ITEMS_MAX,
 };
 use crate::object::Object;
-use crate::spec::Tag;
+use crate::spec::{GroupMember, Tag};
 use crate::ttlv::{Item, Kind};
 use conclave_proto::v1::DataKeyIntent;
 use conclave_proto::v1::key_service_server::KeyService as _;
@@ -45,11 +46,33 @@ fn fits(value: Item<'_>, wanted: &Attribute, all: &Attributes) -> bool {
 }
 
 fn take_matching(found: &mut Found, objects: impl Iterator<Item = Object>, wanted: &Attributes) {
+    let describes = DESCRIBED.into_iter().any(|it| wanted.get(it).is_some());
     found.extend(
         objects
+            .map(|it| if describes { it.described() } else { it })
             .filter(|it| matches(it, wanted))
             .map(|it| (Reverse(it.created_at), it.id)),
     );
+}
+
+fn check_fields(payload: Item<'_>) -> Result<()> {
+    let fields = [
+        Tag::MaximumItems,
+        Tag::OffsetItems,
+        Tag::StorageStatusMask,
+        Tag::ObjectGroupMember,
+        Tag::Attribute,
+        Tag::Attributes,
+        Tag::TemplateAttribute,
+    ];
+    if payload
+        .children()
+        .any(|it| !fields.iter().any(|tag| it.is(*tag)))
+    {
+        let why = "Locate takes attributes, Maximum Items, Offset Items, Storage Status Mask and Object Group Member, and no other field";
+        return Err(Reason::FeatureNotSupported.because(why));
+    }
+    Ok(())
 }
 
 fn too_many(what: &str) -> crate::failure::Failure {
@@ -58,21 +81,7 @@ fn too_many(what: &str) -> crate::failure::Failure {
 
 impl<N: Node> Call<'_, N> {
     pub(super) async fn locate(&self, payload: Item<'_>) -> Fields {
-        let fields = [
-            Tag::MaximumItems,
-            Tag::OffsetItems,
-            Tag::StorageStatusMask,
-            Tag::Attribute,
-            Tag::Attributes,
-            Tag::TemplateAttribute,
-        ];
-        if payload
-            .children()
-            .any(|it| !fields.iter().any(|tag| it.is(*tag)))
-        {
-            let why = "Locate takes attributes, Maximum Items, Offset Items and Storage Status Mask, and no other field";
-            return Err(Reason::FeatureNotSupported.because(why));
-        }
+        check_fields(payload)?;
         let (offset, count) = (
             payload.count_of(Tag::OffsetItems)?,
             payload.count_of(Tag::MaximumItems)?,
@@ -81,7 +90,11 @@ impl<N: Node> Call<'_, N> {
             .0
             .into_iter()
             .partition(|it| it.is(Tag::Digest));
-        let (digests, wanted) = (Attributes(digests), Attributes(wanted));
+        let (digests, mut wanted) = (Attributes(digests), Attributes(wanted));
+        let wants_fresh = payload.choice_of(Tag::ObjectGroupMember)? == Some(GroupMember::Fresh);
+        wanted
+            .0
+            .extend(wants_fresh.then(|| Tag::Fresh.number(true).into()));
         if wanted.0.iter().chain(&digests.0).any(|it| {
             it.value.item().kind() == Kind::Structure && it.value.item().bytes().is_empty()
         }) {
@@ -111,6 +124,10 @@ impl<N: Node> Call<'_, N> {
             found = self.with_digest(found, &digests).await?;
         }
         found.sort();
+        if wants_fresh {
+            // A group hands out its objects in the order in which they came.
+            found.reverse();
+        }
         let tells = offset.or(count).is_some() && self.version.has(Tag::LocatedItems as u32);
         let total = tells.then(|| Tag::LocatedItems.count(found.len()));
         let ids = found
@@ -212,7 +229,7 @@ impl<N: Node> Call<'_, N> {
         }
         let mut found = Found::new();
         for (created_at, id) in candidates {
-            let Some(object) = self.find(&id).await?.filter(|it| !it.is_key()) else {
+            let Some(object) = self.find(&id).await?.filter(Object::has_digest) else {
                 continue;
             };
             let material = self.open(&object, DataKeyIntent::Unspecified).await?;

@@ -6,7 +6,7 @@ use crate::call::{Call, Material, Node, ask, name_taken};
 use crate::crypto::{Parameters, bad, derive::derive};
 use crate::failure::{Reason, Result};
 use crate::limits::{KEY_BYTES, LABELS_MAX};
-use crate::object::{self, KEYS, timestamp};
+use crate::object::{self, KEYS, Origin, timestamp};
 use crate::spec::{
     Algorithm, Curve, Derivation, Format, LinkType, ObjectType, Tag, Usage, missing,
 };
@@ -22,21 +22,24 @@ use zeroize::Zeroizing;
 pub(super) type Pair = [Attributes; 2];
 
 pub(super) fn pair_attributes(payload: Item<'_>) -> Result<Pair> {
-    let read = |tags| Attributes::read(payload, tags)?.for_new_object();
-    let common = read([Tag::CommonTemplateAttribute, Tag::CommonAttributes])?;
-    let mut public = common.clone();
+    let read = |tags, kind| Attributes::read(payload, tags)?.for_generated(kind);
+    let common = |kind| read([Tag::CommonTemplateAttribute, Tag::CommonAttributes], kind);
+    let (private, mut public) = (
+        common(ObjectType::PrivateKey)?,
+        common(ObjectType::PublicKey)?,
+    );
     for tag in [Tag::Sensitive, Tag::Extractable] {
         public.take(tag);
     }
     Ok([
-        common.under(read([
-            Tag::PrivateKeyTemplateAttribute,
-            Tag::PrivateKeyAttributes,
-        ])?),
-        public.under(read([
-            Tag::PublicKeyTemplateAttribute,
-            Tag::PublicKeyAttributes,
-        ])?),
+        private.under(read(
+            [Tag::PrivateKeyTemplateAttribute, Tag::PrivateKeyAttributes],
+            ObjectType::PrivateKey,
+        )?),
+        public.under(read(
+            [Tag::PublicKeyTemplateAttribute, Tag::PublicKeyAttributes],
+            ObjectType::PublicKey,
+        )?),
     ])
 }
 
@@ -65,7 +68,7 @@ fn length_in_bytes(attributes: &Attributes) -> Result<usize> {
     bytes.ok_or_else(|| Reason::InvalidField.because(rule()))
 }
 
-fn symmetric_bytes(attributes: &Attributes) -> Result<usize> {
+pub(super) fn symmetric_bytes(attributes: &Attributes) -> Result<usize> {
     use Algorithm as It;
     match (attributes.need(Tag::CryptographicAlgorithm), length_in_bytes(attributes)) {
         // XTS takes two keys as one.
@@ -134,7 +137,7 @@ impl<N: Node> Call<'_, N> {
                 .because("Create makes only symmetric keys: use Create Key Pair or Register"));
         }
         let id = self
-            .make_symmetric(Attributes::of(payload)?.for_new_object()?)
+            .make_symmetric(Attributes::of(payload)?.for_generated(kind)?)
             .await?;
         Ok(vec![
             Tag::ObjectType.number(kind),
@@ -242,7 +245,7 @@ impl<N: Node> Call<'_, N> {
         public.put(Tag::KeyFormatType.number(formats[1]));
         let (private_id, x509) = self.make_private(private, algorithm, bits).await?;
         public.put(link(LinkType::PrivateKey, &private_id));
-        let material = Material::Given(rsa::pkcs1(&x509).unwrap_or(&x509));
+        let material = Material::Given(rsa::pkcs1(&x509).unwrap_or(&x509), Origin::Generated);
         let kept = self.keep(ObjectType::PublicKey, public, material).await;
         let public_id = self.or_discard(kept, &[&private_id]).await?;
         let linked = self.add_link(&private_id, LinkType::PublicKey, &public_id);
@@ -261,7 +264,10 @@ impl<N: Node> Call<'_, N> {
         let kind = ObjectType::PrivateKey;
         if !stays_inside(&attributes) {
             let algorithm = key_algorithm(algorithm, bits, false)?.into();
-            let (key, context) = (self.wrapping_key.clone(), object::context(kind));
+            let (key, context) = (
+                self.wrapping_key.clone(),
+                object::context(kind, Origin::Generated),
+            );
             let made = ask!(
                 self.crypto
                     .generate_data_key_pair(GenerateDataKeyPairRequest {
@@ -273,7 +279,11 @@ impl<N: Node> Call<'_, N> {
             let made = Zeroizing::new(made?);
             let material = rsa::pkcs1(&made.private_key).unwrap_or(&made.private_key);
             let id = self
-                .keep(kind, attributes, Material::Given(material))
+                .keep(
+                    kind,
+                    attributes,
+                    Material::Given(material, Origin::Generated),
+                )
                 .await?;
             return Ok((id, made.public_key.clone()));
         }
@@ -312,7 +322,7 @@ impl<N: Node> Call<'_, N> {
         let method: Derivation = payload.need(Tag::DerivationMethod)?.choice()?;
         let (asked, mut attributes) = (
             payload.need(Tag::DerivationParameters)?,
-            Attributes::of(payload)?.for_new_object()?,
+            Attributes::of(payload)?.for_generated(kind)?,
         );
         if payload.all(Tag::UniqueIdentifier).count() > 1 {
             return Err(Reason::FeatureNotSupported
@@ -346,7 +356,7 @@ impl<N: Node> Call<'_, N> {
         Ok(vec![
             Tag::UniqueIdentifier.text(
                 &self
-                    .keep(kind, attributes, Material::Given(&derived))
+                    .keep(kind, attributes, Material::Given(&derived, Origin::Derived))
                     .await?,
             ),
         ])

@@ -7,8 +7,10 @@ mod locate;
 mod make;
 mod rekey;
 mod sign;
+mod split;
 mod transfer;
 mod usage;
+mod wrapping;
 
 use crate::call::{Call, Node};
 use crate::failure::Result;
@@ -44,6 +46,8 @@ impl Operation {
                 | Self::Rekey
                 | Self::RekeyKeyPair
                 | Self::DeriveKey
+                | Self::CreateSplitKey
+                | Self::JoinSplitKey
         )
     }
 }
@@ -58,6 +62,9 @@ impl<N: Node> Call<'_, N> {
             It::Create => Box::pin(self.create(payload)),
             It::CreateKeyPair => Box::pin(self.create_key_pair(payload)),
             It::DeriveKey => Box::pin(self.derive_key(payload)),
+            It::CreateSplitKey => Box::pin(self.create_split_key(payload)),
+            It::JoinSplitKey => Box::pin(self.join_split_key(payload)),
+            It::ObtainLease => Box::pin(self.obtain_lease(payload)),
             It::Rekey => Box::pin(self.rekey(payload)),
             It::RekeyKeyPair => Box::pin(self.rekey_key_pair(payload)),
             It::Register => Box::pin(self.register(payload)),
@@ -90,7 +97,7 @@ impl<N: Node> Call<'_, N> {
             });
             self.placeholder = ids
                 .next()
-                .filter(|_| ids.next().is_none())
+                .filter(|_| operation == It::CreateSplitKey || ids.next().is_none())
                 .map(|it| it.text().to_owned());
         }
         Ok(fields)

@@ -9,7 +9,7 @@ use crate::attribute::{Attributes, Setter, link};
 use crate::call::{Call, Node, ask};
 use crate::failure::{Failure, Reason, Result};
 use crate::label::{self, Labels};
-use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use crate::limits::CLOCK_LAG_SECONDS_MAX;
 use crate::object::{Home, Object, timestamp};
 use crate::spec::{LinkType, ObjectType, State, Tag};
 use crate::ttlv::Item;
@@ -57,16 +57,67 @@ fn check_room(old: &Object, new: &Attributes) -> Result<()> {
         &new.next(link(LinkType::PublicKey, &"0".repeat(36))),
     )]);
     labels.extend(handed_over(old, new));
-    let bytes: usize = labels
-        .iter()
-        .map(|(name, value)| name.len() + value.len())
-        .sum();
-    if labels.len() > LABELS_MAX || bytes > LABEL_BYTES_MAX {
+    if !label::fit(labels.iter()) {
         return Err(Reason::Limit.because(
             "the new object would have too many attributes: delete some of the old one's",
         ));
     }
     Ok(())
+}
+
+/// The Deactivation Date that the object had before anybody revoked it. The time of a revocation says nothing about its lifetime.
+fn planned_end(old: &Object) -> Option<i64> {
+    match old.labels.get(label::PLANNED_END) {
+        Some(date) => date.parse().ok(),
+        None if old.state == State::Deactivated
+            && old.attributes.get(Tag::RevocationReason).is_some() =>
+        {
+            None
+        }
+        None => old.attributes.number(Tag::DeactivationDate),
+    }
+}
+
+/// Shifts the inherited dates to the new start. Without an Offset they stay, unless the new object would be expired from its start.
+fn move_dates(
+    old: &Object,
+    new: &mut Attributes,
+    asked: &Attributes,
+    offset: Option<i64>,
+    now: i64,
+) -> Result<()> {
+    new.take(Tag::DeactivationDate);
+    if let Some(date) = planned_end(old) {
+        new.put(Tag::DeactivationDate.number(date));
+    }
+    let past_end = |new: &Attributes| {
+        let mut ends = [Tag::DeactivationDate, Tag::ProtectStopDate].into_iter();
+        ends.find(|it| asked.get(*it).is_none() && new.number(*it).is_some_and(|date| date <= now))
+    };
+    let is_expired = past_end(new).is_some();
+    let began = new.number(Tag::ActivationDate).unwrap_or(if is_expired {
+        old.created_at / 1_000
+    } else {
+        now
+    });
+    let anew = is_expired.then(|| asked.number(Tag::ActivationDate).unwrap_or(now).max(now));
+    let begins = offset.map(|it| now.saturating_add(it)).or(anew);
+    if let Some(begins) = begins {
+        for tag in DATES {
+            if let Some(date) = new.number(tag) {
+                new.put(tag.number(date.saturating_add(begins.saturating_sub(began))));
+            }
+        }
+    }
+    // An imported object may lack its date.
+    if offset.is_some() || (old.state != State::PreActive && new.get(Tag::ActivationDate).is_none())
+    {
+        new.put(Tag::ActivationDate.number(begins.unwrap_or(now)));
+    }
+    past_end(new).map_or(Ok(()), |tag| {
+        let why = format!("the {tag} of object {} is not after its start, so it tells no lifetime: send a new {tag}", old.id);
+        Err(Reason::InvalidField.because(why))
+    })
 }
 
 fn public_id(private: &Object) -> Result<&str> {
@@ -77,7 +128,7 @@ fn public_id(private: &Object) -> Result<&str> {
 impl<N: Node> Call<'_, N> {
     pub(super) async fn rekey(&self, payload: Item<'_>) -> Fields {
         let old = self.object_in(payload).await?;
-        let asked = Attributes::of(payload)?.for_new_object()?;
+        let asked = Attributes::of(payload)?.for_generated(ObjectType::SymmetricKey)?;
         let mut attributes = self.inherited(&old, ObjectType::SymmetricKey, payload, asked)?;
         let begins = attributes.take(Tag::ActivationDate);
         if let Some(new) = self.labelled(replaces(&old)).await? {
@@ -148,33 +199,21 @@ impl<N: Node> Call<'_, N> {
         let mut new = old.attributes.clone();
         new.0
             .retain(|it| !matches!(it.id.setter(), Ok(Setter::Nobody | Setter::Door)));
-        for tag in [Tag::Name, Tag::Link, Tag::OriginalCreationDate] {
+        for tag in [
+            Tag::Name,
+            Tag::Link,
+            Tag::OriginalCreationDate,
+            Tag::Fresh,
+            Tag::RandomNumberGenerator,
+        ] {
             new.take(tag);
         }
         if let Some(limits) = old.attributes.get(Tag::UsageLimits) {
             let fresh = limits.children().filter(|it| !it.is(Tag::UsageLimitsCount));
             new.put(Tag::UsageLimits.around(fresh.map(|it| it.copy_as(it.tag()))));
         }
-        let now = self.node.now();
-        // An imported object may lack its date.
-        if old.state != State::PreActive && new.get(Tag::ActivationDate).is_none() {
-            new.put(Tag::ActivationDate.number(now));
-        }
-        if let Some(offset) = payload.get(Tag::Offset) {
-            let begins = now.saturating_add(offset.number());
-            let shift = begins.saturating_sub(new.number(Tag::ActivationDate).unwrap_or(now));
-            for tag in DATES {
-                if let Some(date) = new.number(tag) {
-                    new.put(tag.number(date.saturating_add(shift)));
-                }
-            }
-            new.put(Tag::ActivationDate.number(begins));
-        }
-        // Otherwise the new object would be useless from its start.
-        new.0.retain(|it| {
-            let ends = it.is(Tag::DeactivationDate) || it.is(Tag::ProtectStopDate);
-            !ends || it.value.item().number() > now
-        });
+        let offset = payload.get(Tag::Offset).map(Item::number);
+        move_dates(old, &mut new, &asked, offset, self.node.now())?;
         let is_inherited = |value: Item<'_>| {
             old.attributes
                 .names()
@@ -195,12 +234,18 @@ impl<N: Node> Call<'_, N> {
                 .because("the Link to the public key leads to a key that is not extractable"));
         };
         let begins = begins.filter(|_| new.state == State::PreActive);
+        let (set, remove) =
+            label::with_room(&new.labels, handed_over(old, &new.attributes), Vec::new());
+        // Without a date, the object is Active at once, also if the cluster's time is behind.
+        let now = self.node.now();
+        let date = begins.filter(|it| !(now - CLOCK_LAG_SECONDS_MAX..=now).contains(it));
         let written = ask!(self.keys.change_data_key(ChangeDataKeyRequest {
             data_key_id: id.clone(),
-            set: handed_over(old, &new.attributes),
+            set,
+            remove,
             take_from: from.clone(),
             state: begins.map_or(0, |_| KeyState::Active.into()),
-            time: begins.filter(|it| *it > self.node.now()).map(timestamp),
+            time: date.map(timestamp),
         }));
         if let Err(status) = written {
             match self.labelled(replaces(old)).await? {

@@ -11,6 +11,7 @@ use crate::ttlv::{Item, Ttlv};
 use aws_lc_rs::hmac;
 use conclave_door_kit::has_reason;
 use conclave_proto::v1::crypto_service_server::CryptoService as _;
+use conclave_proto::v1::key_service_server::KeyService as _;
 use conclave_proto::v1::{sign_request, verify_request};
 use tonic::Status;
 use zeroize::Zeroizing;
@@ -76,7 +77,8 @@ impl<N: Node> Call<'_, N> {
         let scheme = Scheme::of(
             Parameters::of(payload, &object.attributes),
             &object.attributes,
-        )?;
+        )?
+        .for_signing()?;
         let signature = if object.is_key() {
             let input = if signed.is_digest {
                 sign_request::Input::Digest
@@ -118,20 +120,24 @@ impl<N: Node> Call<'_, N> {
             } else {
                 verify_request::Input::Message
             };
-            let (key, input, signature) = (
-                object.id.clone(),
-                Some(input(signed.bytes.to_vec())),
-                signature.to_vec(),
-            );
-            is_valid(
-                ask!(self.crypto.verify(VerifyRequest {
-                    key,
-                    input,
-                    signature,
-                    scheme: scheme.ours.into()
-                })),
-                conclave_proto::Reason::SignatureInvalid,
-            )?
+            let (key, input) = (object.id.clone(), Some(input(signed.bytes.to_vec())));
+            let verified = ask!(self.crypto.verify(VerifyRequest {
+                key,
+                input,
+                signature: signature.to_vec(),
+                scheme: scheme.ours.into()
+            }));
+            let is_valid = is_valid(verified, conclave_proto::Reason::SignatureInvalid)?;
+            // The node has judged the caller and the key's state, but it knows nothing of Salt Length.
+            if scheme.is_pss() && (!is_valid || scheme.names_salt()) {
+                let name = object.id.clone();
+                let key = ask!(self.keys.get_public_key(GetPublicKeyRequest { name }))?.der;
+                self.node
+                    .compute(|| scheme.verify(&key, signed, signature))
+                    .await??
+            } else {
+                is_valid
+            }
         } else {
             let key = self.open_for(&object, Usage::Verify, 0).await?;
             self.node

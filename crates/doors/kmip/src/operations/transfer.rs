@@ -2,38 +2,28 @@
 
 use super::Fields;
 use super::attributes::digest;
-use super::cipher::Cipher;
+use super::wrapping::wrapping;
 use crate::attribute::{Attribute, Attributes, Setter};
 use crate::call::{Call, Material, Node, Secret};
-use crate::crypto::symmetric::Input;
 use crate::failure::{Reason, Result};
 use crate::key_block;
-use crate::object::Object;
-use crate::spec::{
-    Encoding, Enumeration as _, Format, ObjectType, State, Tag, Usage, WrapType, WrappingMethod,
-};
-use crate::ttlv::{Item, Kind, Ttlv};
+use crate::object::{Object, Origin};
+use crate::spec::{Enumeration as _, Format, ObjectType, SplitMethod, State, Tag, WrapType};
+use crate::ttlv::{Item, Ttlv};
 use conclave_proto::v1::DataKeyIntent;
 use zeroize::Zeroizing;
 
-/// Reads `Key Wrapping Specification` or `Key Wrapping Data`. Returns `Encryption Key Information`, and the encoding.
-fn wrapping(item: Item<'_>) -> Result<(Item<'_>, Encoding)> {
-    item.need(Tag::WrappingMethod)?.choice::<WrappingMethod>()?;
-    if item
-        .get(Tag::AttributeName)
-        .or(item.get(Tag::AttributeReference))
-        .is_some()
-    {
-        return Err(Reason::FeatureNotSupported
-            .because("Conclave wraps no attributes: use Export, or Get Attributes"));
+fn check_split_key(part: Item<'_>) -> Result<()> {
+    let method: SplitMethod = part.need(Tag::SplitKeyMethod)?.choice()?;
+    if method == SplitMethod::PrimeField {
+        part.need(Tag::PrimeFieldSize)?;
     }
-    let information = item.need(Tag::EncryptionKeyInformation)?;
-    information.need(Tag::UniqueIdentifier)?;
-    Ok((
-        information,
-        item.choice_of(Tag::EncodingOption)?
-            .unwrap_or(Encoding::Ttlv),
-    ))
+    let parts = part.need(Tag::SplitKeyParts)?.number();
+    if !(1..=parts).contains(&part.need(Tag::SplitKeyThreshold)?.number()) {
+        return Err(Reason::InvalidField
+            .because("Split Key Threshold must be at least 1, and at most Split Key Parts"));
+    }
+    Ok(())
 }
 
 /// The attributes to store. Those that the other server has worked out are left out.
@@ -74,20 +64,14 @@ fn imported(theirs: &Attributes, state: Option<State>) -> Result<Attributes> {
 impl<N: Node> Call<'_, N> {
     pub(super) async fn register(&self, payload: Item<'_>) -> Fields {
         let kind = payload.need(Tag::ObjectType)?.choice()?;
-        let mut attributes = Attributes::of(payload)?;
-        // Some clients repeat the type as an attribute.
-        attributes
-            .0
-            .retain(|it| !it.is(Tag::ObjectType) || it.value.item().number() != i64::from(kind));
-        let mut attributes = attributes.for_new_object()?;
-        let material = self.material_in(payload, kind, &mut attributes).await?;
-        Ok(vec![
-            Tag::UniqueIdentifier.text(
-                &self
-                    .keep(kind, attributes, Material::Given(&material))
-                    .await?,
-            ),
-        ])
+        let mut attributes = Attributes::of(payload)?
+            .without_type(kind)?
+            .for_new_object()?;
+        let (material, origin) = self.material_in(payload, kind, &mut attributes).await?;
+        let id = self
+            .keep(kind, attributes, Material::Given(&material, origin))
+            .await?;
+        Ok(vec![Tag::UniqueIdentifier.text(&id)])
     }
 
     /// Like Register, but the object keeps its id and its state.
@@ -113,9 +97,9 @@ impl<N: Node> Call<'_, N> {
         let theirs = Attributes::of(payload)?;
         let state = theirs.get(Tag::State).map(Item::choice).transpose()?;
         let mut attributes = imported(&theirs, state)?;
-        let material = self.material_in(payload, kind, &mut attributes).await?;
+        let (material, origin) = self.material_in(payload, kind, &mut attributes).await?;
         attributes.put(Tag::UniqueIdentifier.text(&id));
-        self.keep(kind, attributes, Material::Given(&material))
+        self.keep(kind, attributes, Material::Given(&material, origin))
             .await?;
         Ok(vec![Tag::UniqueIdentifier.text(&id)])
     }
@@ -126,11 +110,16 @@ impl<N: Node> Call<'_, N> {
         payload: Item<'_>,
         kind: ObjectType,
         attributes: &mut Attributes,
-    ) -> Result<Secret> {
-        let (tag, subtype) = kind.tags();
+    ) -> Result<(Secret, Origin)> {
+        let (tag, fields) = kind.tags();
         let object = payload.need(tag)?;
-        if let Some(subtype) = subtype {
-            attributes.put(Attribute::read(object.need(subtype)?)?);
+        if kind == ObjectType::SplitKey {
+            check_split_key(object)?;
+        }
+        for field in fields {
+            if *field != Tag::PrimeFieldSize || object.get(*field).is_some() {
+                attributes.put(Attribute::read(object.need(*field)?)?);
+            }
         }
         if let Some(tag) = kind.bare_value() {
             let bytes = object.need(tag)?.bytes();
@@ -138,46 +127,29 @@ impl<N: Node> Call<'_, N> {
             if kind == ObjectType::Certificate {
                 attributes.put(Tag::CertificateLength.count(bytes.len()));
             }
-            return Ok(Zeroizing::new(bytes.to_vec()));
+            return Ok((Zeroizing::new(bytes.to_vec()), Origin::Registered));
         }
         let block = object.need(Tag::KeyBlock)?;
         let value = block.need(Tag::KeyValue)?;
         let Some(data) = block.get(Tag::KeyWrappingData) else {
-            return key_block::read(kind, block, value, attributes);
+            return Ok((
+                key_block::read(kind, block, value, attributes)?,
+                Origin::Registered,
+            ));
         };
-        if payload.choice_of(Tag::KeyWrapType)? == Some(WrapType::AsRegistered) {
-            return Err(Reason::FeatureNotSupported
-                .because("Conclave cannot keep a client's wrapping: leave out Key Wrap Type"));
-        }
-        let (information, encoding) = wrapping(data)?;
-        let key = self.usable_in(information, Usage::UnwrapKey).await?;
-        let input = Input {
-            iv: data.bytes_of(Tag::IvCounterNonce),
-            aad: &[],
-            data: value.get(Tag::KeyMaterial).unwrap_or(value).bytes(),
+        let unwraps = match payload.choice_of::<WrapType>(Tag::KeyWrapType)? {
+            Some(asked) => asked == WrapType::NotWrapped,
+            None => self.can_unwrap(data).await?,
         };
-        let clear = self
-            .decrypt_by(Cipher::new(&key, information, Usage::UnwrapKey)?, input)
-            .await?;
-        if encoding == Encoding::None {
-            return key_block::read(
-                kind,
-                block,
-                Tag::KeyValue
-                    .around([Tag::KeyMaterial.bytes(&clear)])
-                    .item(),
-                attributes,
-            );
+        if unwraps {
+            return Ok((
+                self.unwrap_block(kind, block, attributes).await?,
+                Origin::Unwrapped,
+            ));
         }
-        // The error says nothing about the unwrapped bytes.
-        let value = Item::decode(&clear)
-            .ok()
-            .filter(|it| it.is(Tag::KeyValue) && it.check_types().is_ok());
-        let value = value.ok_or_else(|| {
-            Reason::CryptographicFailure
-                .because("the unwrapped bytes are not a Key Value structure: check Encoding Option")
-        })?;
-        key_block::read(kind, block, value, attributes)
+        key_block::read_facts(kind, block, attributes)?;
+        let stored = block.copy_as(block.tag());
+        Ok((Zeroizing::new(stored.bytes().to_vec()), Origin::Wrapped))
     }
 
     /// Get, or Export with its attributes.
@@ -196,88 +168,101 @@ impl<N: Node> Call<'_, N> {
             .choice_of(Tag::KeyFormatType)?
             .unwrap_or_else(|| key_block::format_of(&object));
         key_block::check_format(&object, format)?;
-        let specification = payload
-            .get(Tag::KeyWrappingSpecification)
-            .map(wrapping)
-            .transpose()?;
+        let specification = payload.get(Tag::KeyWrappingSpecification);
+        specification.map(wrapping).transpose()?;
         if specification.is_some() && object.kind.bare_value().is_some() {
             return Err(Reason::WrongType.because(format!("KMIP cannot wrap a {:?}", object.kind)));
+        }
+        if exports || specification.is_some() {
+            object = object.described();
+            object.attributes.put(Tag::Fresh.number(false));
         }
         let material = self.open(&object, DataKeyIntent::Unspecified).await?;
         let value = match object.kind.bare_value() {
             Some(tag) => tag.bytes(&material),
-            None => {
-                self.key_block(&object, &material, format, specification)
-                    .await?
-            }
+            None => self.key_block(&object, &material, format, payload).await?,
         };
-        let (tag, subtype) = object.kind.tags();
-        let subtype = subtype
-            .and_then(|it| object.attributes.get(it))
-            .map(|it| it.copy_as(it.tag()));
+        self.mark_served(&object).await;
         let mut fields = vec![Tag::ObjectType.number(object.kind), object.write_id()];
         if exports {
-            object
-                .attributes
-                .put(digest(&object, &material, self.version));
+            if object.has_digest() {
+                object
+                    .attributes
+                    .put(digest(&object, &material, self.version));
+            }
             fields.extend(object.attributes.write(self.version));
         }
-        fields.push(tag.around(subtype.into_iter().chain([value])));
+        let (tag, own) = object.kind.tags();
+        let own = own
+            .iter()
+            .filter_map(|it| object.attributes.get(*it))
+            .map(|it| it.copy_as(it.tag()));
+        fields.push(tag.around(own.chain([value])));
         Ok(fields)
     }
 
+    /// `Key Block`, in clear or wrapped, as the payload asks for it.
     async fn key_block(
         &self,
         object: &Object,
-        bytes: &[u8],
+        stored: &[u8],
         format: Format,
-        wrap: Option<(Item<'_>, Encoding)>,
+        payload: Item<'_>,
     ) -> Result<Ttlv> {
-        let material = key_block::material(object, bytes, format)?;
-        let value = Tag::KeyValue.around([material.clone()]);
-        let Some((information, encoding)) = wrap else {
-            return Ok(key_block::write(object, format, value, None));
-        };
-        if encoding == Encoding::None && material.item().kind() != Kind::ByteString {
-            return Err(
-                Reason::InvalidField.because("a transparent format needs the Encoding Option TTLV")
-            );
+        let wrap_type = payload.choice_of(Tag::KeyWrapType)?;
+        let specification = payload.get(Tag::KeyWrappingSpecification);
+        if object.origin == Origin::Unwrapped
+            && wrap_type == Some(WrapType::AsRegistered)
+            && specification.is_none()
+        {
+            let why = "Conclave unwrapped this key when it was registered: send a Key Wrapping Specification to get it wrapped";
+            return Err(Reason::FeatureNotSupported.because(why));
         }
-        let key = self.usable_in(information, Usage::WrapKey).await?;
-        let cipher = Cipher::new(&key, information, Usage::WrapKey)?;
-        let (iv, data) = (
-            self.draw_iv(cipher),
-            if encoding == Encoding::None {
-                material.item().bytes()
-            } else {
-                value.bytes()
-            },
-        );
-        let wrapped = self
-            .encrypt_by(
-                cipher,
-                Input {
-                    iv: &iv,
-                    aad: &[],
-                    data,
-                },
-            )
-            .await?;
-        let value = match encoding {
-            Encoding::None => Tag::KeyValue.around([Tag::KeyMaterial.bytes(&wrapped)]),
-            Encoding::Ttlv => Tag::KeyValue.bytes(&wrapped),
+        let material = if object.origin == Origin::Wrapped {
+            let block = Item::decode(stored)
+                .ok()
+                .filter(|it| it.is(Tag::KeyBlock) && it.check_types().is_ok());
+            let block = block.ok_or_else(|| {
+                Reason::General.because("the object holds no Key Block: Register it again")
+            })?;
+            if wrap_type != Some(WrapType::NotWrapped) && specification.is_none() {
+                if format != key_block::format_of(object) {
+                    return Err(Reason::FormatNotSupported
+                        .because("the key is stored wrapped: leave out Key Format Type"));
+                }
+                return Ok(self.version.copy(block, block.tag()));
+            }
+            let clear = self
+                .unwrap_block(
+                    object.kind,
+                    block,
+                    &mut Attributes::clone(&object.attributes),
+                )
+                .await;
+            // "Not found" would say that this object is gone.
+            let clear = clear.map_err(|it| {
+                let reason = if it.reason == Reason::NotFound {
+                    Reason::CryptographicFailure
+                } else {
+                    it.reason
+                };
+                reason.because(format!(
+                    "the key is stored wrapped, and Conclave cannot unwrap it: {}",
+                    it.message
+                ))
+            })?;
+            key_block::material(object, &clear, format)?
+        } else {
+            key_block::material(object, stored, format)?
         };
-        let mut data = vec![
-            Tag::WrappingMethod.number(WrappingMethod::Encrypt),
-            self.version.copy(information, information.tag()),
-        ];
-        data.extend((!iv.is_empty()).then(|| Tag::IvCounterNonce.bytes(&iv)));
-        data.extend((encoding == Encoding::None).then(|| Tag::EncodingOption.number(encoding)));
-        Ok(key_block::write(
-            object,
-            format,
-            value,
-            Some(Tag::KeyWrappingData.around(data)),
-        ))
+        match specification {
+            Some(it) => self.wrap_block(object, format, material, it).await,
+            None => Ok(key_block::write(
+                object,
+                format,
+                Tag::KeyValue.around([material]),
+                None,
+            )),
+        }
     }
 }

@@ -5,8 +5,9 @@ use crate::attribute::Attribute;
 use crate::call::{Call, Node, Secret};
 use crate::failure::{Reason, Result};
 use crate::label;
+use crate::limits::LEASE_SECONDS;
 use crate::object::Object;
-use crate::spec::{ObjectType, Tag, Usage, UsageUnit};
+use crate::spec::{ObjectType, State, Tag, Usage, UsageUnit};
 use crate::ttlv::Item;
 use conclave_proto::v1::DataKeyIntent;
 
@@ -88,6 +89,7 @@ impl<N: Node> Call<'_, N> {
                 object.kind
             )));
         }
+        object.check_not_wrapped()?;
         check_mask(&object, usage.into())?;
         let (now, date) = (self.node.now(), |tag| object.attributes.number(tag));
         if usage.intent() == DataKeyIntent::Protect
@@ -158,6 +160,34 @@ impl<N: Node> Call<'_, N> {
         ) {
             left_after(limits, units.number())?;
         }
+        if payload
+            .get(Tag::LeaseTime)
+            .is_some_and(|it| it.number() > LEASE_SECONDS)
+        {
+            return Err(Reason::UsageLimit.because(format!(
+                "a lease lasts at most {LEASE_SECONDS} s: ask for a shorter Lease Time"
+            )));
+        }
         Ok(vec![object.write_id()])
+    }
+
+    /// A lease is advice to the client. The cluster stores nothing about it.
+    pub(super) async fn obtain_lease(&self, payload: Item<'_>) -> Fields {
+        let object = self.object_in(payload).await?;
+        if matches!(object.state, State::Deactivated | State::Compromised) {
+            return Err(Reason::WrongState.because(format!(
+                "the object is {:?}, so it gets no lease: Rekey it",
+                object.state
+            )));
+        }
+        let changed_at = object
+            .attributes
+            .number(Tag::LastChangeDate)
+            .unwrap_or(object.created_at / 1_000);
+        Ok(vec![
+            object.write_id(),
+            Tag::LeaseTime.number(LEASE_SECONDS),
+            Tag::LastChangeDate.number(changed_at),
+        ])
     }
 }
