@@ -29,11 +29,19 @@ impl Https {
 
     /// The issuer's description of itself (OIDC Discovery 1.0).
     pub(crate) async fn discover(&self, issuer: &str) -> Result<Value, CliError> {
+        self.discover_with(issuer, None).await
+    }
+
+    pub(crate) async fn discover_with(
+        &self,
+        issuer: &str,
+        token: Option<&str>,
+    ) -> Result<Value, CliError> {
         let url = format!(
             "{}/.well-known/openid-configuration",
             issuer.trim_end_matches('/')
         );
-        let found = self.get(&url, None).await?;
+        let found = self.get_published(&url, token).await?;
         if found["issuer"] != issuer {
             return Err(failed(
                 &url,
@@ -47,10 +55,26 @@ impl Https {
         let request = bearer
             .iter()
             .fold(self.0.get(url), RequestBuilder::bearer_auth);
-        match ask(url, request).await? {
-            (status, _) if !status.is_success() => Err(failed(url, format!("it answers {status}"))),
-            (_, Value::Null) => Err(failed(url, "the answer is not JSON")),
-            (_, json) => Ok(json),
+        successful(url, ask(url, request).await?)
+    }
+
+    /// Sends the token only to a server that refuses without it, because an issuer may keep its keys at a stranger's host.
+    pub(crate) async fn get_published(
+        &self,
+        url: &str,
+        token: Option<&str>,
+    ) -> Result<Value, CliError> {
+        match ask(url, self.0.get(url)).await? {
+            (status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN), _) if token.is_none() => {
+                Err(failed(
+                    url,
+                    format!(
+                        "it answers {status} to a caller without a token (`conclave access issuer refresh` sends one with --token-file)"
+                    ),
+                ))
+            }
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => self.get(url, token).await,
+            answer => successful(url, answer),
         }
     }
 
@@ -89,10 +113,19 @@ pub(crate) fn text<'a>(answer: &'a Value, name: &str, url: &str) -> Result<&'a s
         })
 }
 
+fn successful(url: &str, answer: (StatusCode, Value)) -> Result<Value, CliError> {
+    match answer {
+        (status, _) if !status.is_success() => Err(failed(url, format!("it answers {status}"))),
+        (_, Value::Null) => Err(failed(url, "the answer is not JSON")),
+        (_, json) => Ok(json),
+    }
+}
+
 async fn ask(url: &str, request: RequestBuilder) -> Result<(StatusCode, Value), CliError> {
     let broken = |error| failed(url, causes(error));
     let mut answer = request
-        .header(ACCEPT, "application/json")
+        // Kubernetes serves its keys only as the second type (RFC 7517, section 8.5).
+        .header(ACCEPT, "application/json, application/jwk-set+json")
         .send()
         .await
         .map_err(broken)?;

@@ -39,6 +39,9 @@ Examples:
         /// A file with the keys, - for standard input, or an https URL [default: the `jwks_uri` in the issuer's configuration]
         #[arg(long, requires = "issuer")]
         from: Option<String>,
+        /// A file with a bearer token, for an issuer that shows its keys only to known callers, as Kubernetes does
+        #[arg(long, value_name = "FILE", requires = "issuer")]
+        token_file: Option<PathBuf>,
     },
 }
 
@@ -85,12 +88,22 @@ pub(super) async fn issuer(
     client: &Client,
     session: &Session,
 ) -> Result<(), CliError> {
-    let (issuer, from) = match command {
+    let (issuer, from, token_file) = match command {
         IssuerCommand::List => return print(&list(client).await?, session),
-        IssuerCommand::Refresh { issuer, from } => (issuer, from),
+        IssuerCommand::Refresh {
+            issuer,
+            from,
+            token_file,
+        } => (issuer, from, token_file),
     };
     if let Some(issuer) = issuer {
-        return print(&[refresh(issuer, from.as_deref(), client).await?], session);
+        let token = token_file.map(|file| Input::read_or_stdin(&file, Kind::TOKEN)?.lines());
+        let token = token.transpose()?;
+        let token = token.as_ref().map(|it| it.trim());
+        return print(
+            &[refresh(issuer, from.as_deref(), token, client).await?],
+            session,
+        );
     }
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for it in list(client)
@@ -99,7 +112,7 @@ pub(super) async fn issuer(
         .filter(|it| !it.url.starts_with(SPIFFE))
     {
         // One issuer that is down must not leave the others with old keys.
-        match refresh(it.url.clone(), None, client).await {
+        match refresh(it.url.clone(), None, None, client).await {
             Ok(issuer) => done.push(issuer),
             Err(error) => failed.push((it.url, error)),
         }
@@ -132,10 +145,13 @@ async fn list(client: &Client) -> Result<Vec<v1::Issuer>, CliError> {
 async fn refresh(
     issuer: String,
     from: Option<&str>,
+    token: Option<&str>,
     client: &Client,
 ) -> Result<v1::Issuer, CliError> {
     let key_set = match from {
-        Some(url) if url.contains("://") => Https::new()?.get(url, None).await?.to_string(),
+        Some(url) if url.contains("://") => {
+            Https::new()?.get_published(url, token).await?.to_string()
+        }
         Some(file) => Input::read_or_stdin(file.as_ref(), Kind::KEY_SET)?
             .lines()?
             .to_string(),
@@ -147,9 +163,9 @@ async fn refresh(
         }
         None => {
             let https = Https::new()?;
-            let found = https.discover(&issuer).await?;
+            let found = https.discover_with(&issuer, token).await?;
             https
-                .get(text(&found, "jwks_uri", &issuer)?, None)
+                .get_published(text(&found, "jwks_uri", &issuer)?, token)
                 .await?
                 .to_string()
         }
