@@ -2,7 +2,9 @@
 //! protocol KMS v2, over a unix socket.
 
 mod cli;
+mod connection;
 mod error;
+mod frames;
 mod limits;
 mod socket;
 
@@ -12,6 +14,7 @@ use conclave_client::{Client, ClientConfig, Presented, Services, harden_process}
 use conclave_door_kubernetes::Door;
 use conclave_door_kubernetes::api::KeyManagementServiceServer;
 use conclave_door_kubernetes::limits::REQUEST_BYTES_MAX;
+use connection::Connection;
 use error::PluginError;
 use limits::{ATTEMPT_MAX, REQUESTS_MAX, STOP_MAX, USE_MAX};
 use std::io::{self, Write as _};
@@ -19,6 +22,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 
@@ -72,10 +76,11 @@ async fn serve(door: Door<Services>, path: &Path) -> Result<(), PluginError> {
         // Before the listener closes: after that, the path may belong to the next plugin.
         drop(std::fs::remove_file(path));
     };
+    let connections = UnixListenerStream::new(listener).map(|socket| socket.map(Connection::new));
     let serving = Server::builder()
         .max_concurrent_streams(REQUESTS_MAX)
         .add_service(service)
-        .serve_with_incoming_shutdown(UnixListenerStream::new(listener), stop);
+        .serve_with_incoming_shutdown(connections, stop);
     let too_late = async {
         stopped().await;
         tokio::time::sleep(STOP_MAX).await;
