@@ -45,7 +45,7 @@ class Programs(ModuleCase):
         return uri, file
 
     def test_pkcs11_tool(self):
-        # With an RSA key that signs, the tool asks for a signature with SHA-1.
+        # With an RSA key that signs, the tool asks for a signature with SHA-1. test_pkcs11_tokens.py has that case.
         for algorithm in ["rsa-oaep-2048", "ecdsa-p256", "ed25519", "aes-256-gcm"]:
             self.create(algorithm, algorithm)
         said = self.program("pkcs11-tool", "--module", MODULE, "--login", "--pin", "any", "--test")

@@ -7,7 +7,7 @@
 
 use crate::host;
 use crate::pointers::{Attribute, Buffer, Chosen, Ignored, Out, OutBuffer, Reserved};
-use conclave_token::{Error, Function, MECHANISMS, Mechanism, Module, Output, Result, Session};
+use conclave_token::{Error, Function, Mechanism, Module, Output, Result, Session};
 use cryptoki_sys::{self as ck, CK_ULONG};
 use std::sync::Arc;
 
@@ -30,8 +30,13 @@ pub(crate) fn initialize(arguments: Option<ck::CK_C_INITIALIZE_ARGS>) -> Result<
         if !given.pReserved.is_null() || (locks.contains(&true) && locks.contains(&false)) {
             ck::CKR_ARGUMENTS_BAD
         } else if given.flags & ck::CKF_LIBRARY_CANT_CREATE_OS_THREADS != 0 {
-            let problem = "the module needs its own thread, and this program forbids threads: the manual (PKCS#11) lists programs that work";
-            return Err(Error::explained(ck::CKR_NEED_TO_CREATE_THREADS, problem));
+            // NSS, which brings its locks, takes this code and asks again without the flag.
+            if !locks.contains(&true) {
+                let problem = "the module needs its own thread, and this program forbids threads: load the module through p11-kit, \
+                               as the manual (PKCS#11) shows for GnuTLS";
+                return Err(Error::explained(ck::CKR_NEED_TO_CREATE_THREADS, problem));
+            }
+            ck::CKR_NEED_TO_CREATE_THREADS
         } else if locks.contains(&true) && given.flags & ck::CKF_OS_LOCKING_OK == 0 {
             ck::CKR_CANT_LOCK
         } else {
@@ -63,7 +68,7 @@ pub(crate) fn token_info(slot: Handle, out: Out<ck::CK_TOKEN_INFO>) -> Result<()
 
 pub(crate) fn mechanisms(slot: Handle, answer: OutBuffer<CK_ULONG>) -> Result<()> {
     Module::current()?.keyring(slot)?;
-    answer.give(&MECHANISMS.map(|it| it.id))
+    answer.give(&Mechanism::offered().map(|it| it.id).collect::<Vec<_>>())
 }
 
 pub(crate) fn mechanism_info(
@@ -112,6 +117,36 @@ pub(crate) fn create(handle: Handle, template: Template, out: Out<Handle>) -> Re
     session(handle)?
         .create(&pairs(&template))
         .map(|it| out.write(it))
+}
+
+pub(crate) fn generate_pair(
+    handle: Handle,
+    chosen: Chosen,
+    public: Template,
+    private: Template,
+    public_out: Out<Handle>,
+    private_out: Out<Handle>,
+) -> Result<()> {
+    let [public, private] =
+        session(handle)?.generate_pair(chosen.0, &pairs(&public), &pairs(&private))?;
+    public_out.write(public);
+    private_out.write(private);
+    Ok(())
+}
+
+pub(crate) fn copy(
+    handle: Handle,
+    object: Handle,
+    template: Template,
+    out: Out<Handle>,
+) -> Result<()> {
+    session(handle)?
+        .copy(object, &pairs(&template))
+        .map(|it| out.write(it))
+}
+
+pub(crate) fn set_attributes(handle: Handle, object: Handle, template: Template) -> Result<()> {
+    session(handle)?.set_attributes(object, &pairs(&template))
 }
 
 pub(crate) fn destroy(handle: Handle, object: Handle) -> Result<()> {

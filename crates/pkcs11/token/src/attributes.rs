@@ -3,7 +3,7 @@
 use crate::certificate;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
-use crate::mechanism::{ED25519, Kind, MECHANISMS};
+use crate::mechanism::{ED25519, Kind, Mechanism};
 use crate::object::{Class, Object, Template, value_in};
 use crate::operation::Function;
 use crate::value::flag;
@@ -22,18 +22,34 @@ impl Object {
         name: CK_ATTRIBUTE_TYPE,
         cluster: &Cluster,
     ) -> Result<Option<Vec<u8>>> {
-        let is_certificate = matches!(self.class, Class::Certificate(_));
+        let is_certificate = matches!(self.class, Class::Certificate(_) | Class::Authority(_));
+        let is_authority = matches!(self.class, Class::Authority(_));
         Ok(Some(match name {
             ck::CKA_CLASS => number(self.class.number()),
+            ck::CKA_LABEL if is_authority => Vec::new(),
             ck::CKA_LABEL => self.version.label().into_bytes(),
-            ck::CKA_ID => self.version.id.clone(),
-            ck::CKA_TOKEN => flag(true),
-            ck::CKA_PRIVATE | ck::CKA_MODIFIABLE | ck::CKA_COPYABLE => flag(false),
-            ck::CKA_DESTROYABLE => flag(is_certificate),
+            ck::CKA_ID => match &self.class {
+                Class::Authority(der) => certificate::fingerprint(der),
+                Class::Secret | Class::Private | Class::Public | Class::Certificate(_) => {
+                    self.version.shown_id().to_vec()
+                }
+            },
+            ck::CKA_CERTIFICATE_CATEGORY if is_authority => {
+                number(ck::CK_CERTIFICATE_CATEGORY_AUTHORITY)
+            }
+            ck::CKA_TOKEN => flag(!self.is_temporary),
+            ck::CKA_PRIVATE => flag(false),
+            ck::CKA_MODIFIABLE => {
+                flag(!is_certificate && (self.version.is_unnamed() || self.version.can_choose_id()))
+            }
+            ck::CKA_COPYABLE => flag(self.is_temporary),
+            ck::CKA_DESTROYABLE => flag(is_certificate || self.is_temporary),
             ck::CKA_START_DATE | ck::CKA_END_DATE => Vec::new(),
             _ => {
                 return match &self.class {
-                    Class::Certificate(der) => Ok(certificate::attribute(der, name)),
+                    Class::Certificate(der) | Class::Authority(der) => {
+                        Ok(certificate::attribute(der, name))
+                    }
                     Class::Secret => Ok(self.of_key(name)),
                     Class::Private | Class::Public => match self.of_key(name) {
                         Some(value) => Ok(Some(value)),
@@ -52,15 +68,17 @@ impl Object {
                 (ck::CKA_PRIVATE_EXPONENT..=ck::CKA_COEFFICIENT).contains(&name)
             }
             Class::Private | Class::Secret => name == ck::CKA_VALUE,
-            Class::Public | Class::Certificate(_) => false,
+            Class::Public | Class::Certificate(_) | Class::Authority(_) => false,
         }
     }
 
     pub(crate) fn matches(&self, template: &Template<'_>, cluster: &Cluster) -> Result<bool> {
         let has_id = value_in(template, ck::CKA_ID).is_some();
+        let is_of_key = !matches!(self.class, Class::Authority(_));
         for &(name, wanted) in template {
             let is_same = match name {
-                ck::CKA_LABEL => self.version.answers_to(wanted, has_id),
+                ck::CKA_LABEL if is_of_key => self.version.answers_to(wanted, has_id),
+                ck::CKA_ID if is_of_key => self.version.has_id(wanted),
                 _ => self
                     .attribute(name, cluster)?
                     .is_some_and(|it| it == wanted),
@@ -94,7 +112,7 @@ impl Object {
                 Kind::Cipher { key_type } => key_type,
             }),
             ck::CKA_ALLOWED_MECHANISMS => {
-                let fitting = MECHANISMS.iter().filter(|it| it.fits(version.kind));
+                let fitting = Mechanism::offered().filter(|it| it.fits(version.kind));
                 fitting.flat_map(|it| number(it.id)).collect()
             }
             ck::CKA_KEY_GEN_MECHANISM => number(ck::CK_UNAVAILABLE_INFORMATION),

@@ -1,39 +1,73 @@
-//! Certificates beside keys. The certificate of a version is a label of its key, so it is replicated and audited like any label.
+//! Certificates beside keys. The certificate of a version, and that of each authority in its chain, is a label of the key. So it is
+//! replicated and audited like any label.
 
-use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::value::{flag, number};
-use crate::version::Version;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_client::{Client, v1};
+use conclave_client::v1;
 use cryptoki_sys::{self as ck, CK_ATTRIBUTE_TYPE};
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
 const INTEGER: u8 = 2;
+const ANY: &str = "certificate.";
+const AUTHORITY: &str = "certificate.ca.";
 
-/// `None` also if somebody has put something else into the label.
+pub(crate) type Labels = BTreeMap<String, String>;
+
 pub(crate) fn of(key: &v1::Key, version: u32) -> Option<Arc<[u8]>> {
-    let der = STANDARD.decode(key.labels.get(&label(version))?).ok()?;
-    parse(&der).is_some().then(|| der.into())
+    read(key.labels.get(&label(version))?)
 }
 
-/// Replaces the version's certificate, or removes it.
-pub(crate) fn store(version: &Version, der: Option<&[u8]>, cluster: &Cluster) -> Result<()> {
-    let mut request = v1::UpdateKeyLabelsRequest {
-        name: version.key.clone(),
-        ..Default::default()
-    };
-    match der {
-        Some(der) => request
-            .set
-            .extend([(label(version.number), STANDARD.encode(der))]),
-        None => request.remove.push(label(version.number)),
+pub(crate) fn authorities_of(key: &v1::Key) -> impl Iterator<Item = Arc<[u8]>> {
+    stored(&key.labels).filter_map(|(label, der)| (label == authority_label(&der)).then_some(der))
+}
+
+/// Whether a certificate in these labels names `authority` as its issuer, and is not self-issued.
+pub(crate) fn has_issuer(labels: &Labels, authority: &[u8]) -> bool {
+    stored(labels).any(|(_, der)| is_issued_by(&der, authority))
+}
+
+/// The labels of authorities to which no chain leads.
+pub(crate) fn unused_authorities(labels: &Labels) -> Vec<String> {
+    let (mut unused, mut reached): (Vec<_>, Vec<_>) =
+        stored(labels).partition(|it| is_authority_label(it.0));
+    while let Some((_, issued)) = reached.pop() {
+        reached.extend(unused.extract_if(.., |(_, authority)| is_issued_by(&issued, authority)));
     }
-    cluster.call(async move |client: Client| client.update_key_labels(request).await)?;
-    Ok(())
+    unused
+        .into_iter()
+        .map(|(label, _)| label.to_owned())
+        .collect()
+}
+
+pub(crate) fn label(version: u32) -> String {
+    format!("{ANY}{version}")
+}
+
+pub(crate) fn authority_label(der: &[u8]) -> String {
+    let hash = u64::from_be_bytes(*fingerprint(der).first_chunk().expect("it has 32 bytes"));
+    format!("{AUTHORITY}{hash:016x}")
+}
+
+pub(crate) fn is_authority_label(label: &str) -> bool {
+    label.starts_with(AUTHORITY)
+}
+
+pub(crate) fn fingerprint(der: &[u8]) -> Vec<u8> {
+    Sha256::digest(der).to_vec()
+}
+
+pub(crate) fn encode(bytes: &[u8]) -> String {
+    STANDARD.encode(bytes)
+}
+
+pub(crate) fn decode(value: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(value).ok()
 }
 
 /// The certificate's `SubjectPublicKeyInfo`.
@@ -64,8 +98,25 @@ pub(crate) fn attribute(der: &[u8], name: CK_ATTRIBUTE_TYPE) -> Option<Vec<u8>> 
     })
 }
 
-fn label(version: u32) -> String {
-    format!("certificate.{version}")
+fn stored(labels: &Labels) -> impl Iterator<Item = (&str, Arc<[u8]>)> {
+    let ours = labels.iter().filter(|(label, _)| label.starts_with(ANY));
+    ours.filter_map(|(label, value)| Some((label.as_str(), read(value)?)))
+}
+
+/// `None` if somebody has put something else into the label.
+fn read(value: &str) -> Option<Arc<[u8]>> {
+    let der = decode(value)?;
+    parse(&der).is_some().then(|| der.into())
+}
+
+/// Compares only names. Programs verify chains themselves.
+fn is_issued_by(der: &[u8], authority: &[u8]) -> bool {
+    parse(der)
+        .zip(parse(authority))
+        .is_some_and(|(issued, authority)| {
+            let issuer = issued.issuer().as_raw();
+            issuer != issued.subject().as_raw() && issuer == authority.subject().as_raw()
+        })
 }
 
 fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {

@@ -42,6 +42,18 @@ impl Cluster {
         run(&self.runtime, call(self.client.clone()))
     }
 
+    pub(crate) fn key(&self, name: &str) -> Result<v1::Key> {
+        let request = v1::GetKeyRequest {
+            name: name.to_owned(),
+            ..Default::default()
+        };
+        self.call(async move |client: Client| client.get_key(request).await)
+    }
+
+    pub(crate) fn relabel(&self, request: v1::UpdateKeyLabelsRequest) -> Result<()> {
+        self.call(async move |client: Client| client.update_key_labels(request).await.map(drop))
+    }
+
     /// The keys that the caller may see. `remedy` says what to do if there are too many.
     pub(crate) fn keys(&self, prefix: &str, remedy: &str) -> Result<Vec<v1::Key>> {
         let (mut keys, mut page_token) = (Vec::new(), String::new());

@@ -36,6 +36,7 @@ impl Error {
                     | Code::FailedPrecondition
                     | Code::ResourceExhausted,
                 ) => ck::CKR_FUNCTION_REJECTED,
+                Some(Code::AlreadyExists) => ck::CKR_ATTRIBUTE_VALUE_INVALID,
                 Some(_) => ck::CKR_DEVICE_ERROR,
                 None => ck::CKR_FUNCTION_FAILED,
             },

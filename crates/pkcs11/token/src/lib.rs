@@ -5,9 +5,11 @@
 
 mod attributes;
 mod certificate;
+mod chains;
 mod cluster;
 mod error;
 mod fork;
+mod generation;
 mod input;
 pub mod limits;
 mod mechanism;
@@ -15,13 +17,15 @@ mod module;
 mod object;
 mod objects;
 mod operation;
+mod program;
 mod session;
+mod settings;
 mod slots;
 mod value;
 mod version;
 
 pub use error::{Error, Result};
-pub use mechanism::{MECHANISMS, Mechanism, Parameter};
+pub use mechanism::{Mechanism, Parameter};
 pub use module::Module;
 pub use object::Template;
 pub use operation::{Function, Output};

@@ -1,5 +1,7 @@
 //! All limits of the module.
 
+use std::time::Duration;
+
 pub const SESSIONS_MAX: usize = 65_536;
 /// Keys that one search reads, and keys that the module reads to find the keyrings.
 pub const KEYS_LISTED_MAX: usize = 100_000;
@@ -15,3 +17,5 @@ pub const ECDSA_DIGEST_BYTES_MIN: usize = 28;
 pub const OAEP_LABEL_BYTES_MAX: usize = 1_024;
 /// The module ignores PINs, but a token must name their greatest length.
 pub const PIN_BYTES_MAX: u8 = 255;
+/// How long after the removal of a certificate a refused successor brings it back.
+pub const RENEWAL_MAX: Duration = Duration::from_secs(60);

@@ -3,10 +3,14 @@
 use crate::error::{Error, Result};
 use conclave_client::v1::{Algorithm, SignatureScheme};
 use cryptoki_sys::{self as ck, CK_MECHANISM_TYPE, CK_ULONG};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Conclave's own messages (docs/internals/format/message.md). No standard mechanism fits, because the node chooses the salt. The low bytes
 /// spell `CV`, and 1.
 pub(crate) const CKM_CONCLAVE_MESSAGE: CK_MECHANISM_TYPE = ck::CKM_VENDOR_DEFINED | 0x0043_5601;
+
+/// `C_Initialize` sets it.
+pub(crate) static OFFERS_RAW_RSA: AtomicBool = AtomicBool::new(true);
 
 pub struct Mechanism {
     pub id: CK_MECHANISM_TYPE,
@@ -24,6 +28,9 @@ pub(crate) enum Method {
     Hmac(Hash),
     Oaep,
     Message,
+    GenerateRsa,
+    GenerateEcdsa,
+    GenerateEddsa,
 }
 
 const fn row(id: CK_MECHANISM_TYPE, method: Method, hash: Option<Hash>) -> Mechanism {
@@ -31,7 +38,7 @@ const fn row(id: CK_MECHANISM_TYPE, method: Method, hash: Option<Hash>) -> Mecha
 }
 
 #[rustfmt::skip]
-pub const MECHANISMS: [Mechanism; 18] = [
+static MECHANISMS: [Mechanism; 21] = [
     row(ck::CKM_SHA256_RSA_PKCS,     Method::RsaPkcs1,           Some(Hash::Sha256)),
     row(ck::CKM_SHA384_RSA_PKCS,     Method::RsaPkcs1,           Some(Hash::Sha384)),
     row(ck::CKM_SHA512_RSA_PKCS,     Method::RsaPkcs1,           Some(Hash::Sha512)),
@@ -50,11 +57,22 @@ pub const MECHANISMS: [Mechanism; 18] = [
     row(ck::CKM_SHA512_HMAC,         Method::Hmac(Hash::Sha512), None),
     row(ck::CKM_RSA_PKCS_OAEP,       Method::Oaep,               None),
     row(CKM_CONCLAVE_MESSAGE,        Method::Message,            None),
+
+    row(ck::CKM_RSA_PKCS_KEY_PAIR_GEN,   Method::GenerateRsa,   None),
+    row(ck::CKM_EC_KEY_PAIR_GEN,         Method::GenerateEcdsa, None),
+    row(ck::CKM_EC_EDWARDS_KEY_PAIR_GEN, Method::GenerateEddsa, None),
 ];
 
 impl Mechanism {
+    pub fn offered() -> impl Iterator<Item = &'static Self> {
+        let offers_raw_rsa = OFFERS_RAW_RSA.load(Ordering::Relaxed);
+        MECHANISMS
+            .iter()
+            .filter(move |it| offers_raw_rsa || it.id != ck::CKM_RSA_PKCS)
+    }
+
     pub fn find(id: CK_MECHANISM_TYPE) -> Result<&'static Self> {
-        let found = MECHANISMS.iter().find(|it| it.id == id);
+        let found = Self::offered().find(|it| it.id == id);
         found.ok_or(Error::Code(ck::CKR_MECHANISM_INVALID))
     }
 
@@ -74,6 +92,9 @@ impl Mechanism {
             Method::Hmac(_) => (32, 64, SIGNS),
             Method::Oaep => (2048, 4096, ENCRYPTS),
             Method::Message => (32, 32, ENCRYPTS),
+            Method::GenerateRsa => (2048, 4096, ck::CKF_GENERATE_KEY_PAIR),
+            Method::GenerateEcdsa => (256, 384, ck::CKF_GENERATE_KEY_PAIR | CURVES),
+            Method::GenerateEddsa => (255, 255, ck::CKF_GENERATE_KEY_PAIR),
         };
         ck::CK_MECHANISM_INFO {
             ulMinKeySize: smallest,
@@ -123,8 +144,8 @@ pub(crate) enum Kind {
 }
 
 /// Object identifiers in DER (RFC 5480, RFC 8410).
-const P256: &[u8] = &[6, 8, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 3, 1, 7];
-const P384: &[u8] = &[6, 5, 0x2B, 0x81, 4, 0, 0x22];
+pub(crate) const P256: &[u8] = &[6, 8, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 3, 1, 7];
+pub(crate) const P384: &[u8] = &[6, 5, 0x2B, 0x81, 4, 0, 0x22];
 pub(crate) const ED25519: &[u8] = &[6, 3, 0x2B, 0x65, 0x70];
 
 impl Kind {

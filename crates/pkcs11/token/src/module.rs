@@ -2,15 +2,18 @@
 
 use crate::cluster::Cluster;
 use crate::error::{Error, Result, ensure};
-use crate::fork::{Mutex, new_handle};
+use crate::fork::Mutex;
 use crate::limits::SESSIONS_MAX;
+use crate::mechanism::OFFERS_RAW_RSA;
 use crate::objects::Objects;
 use crate::session::Session;
+use crate::settings;
 use crate::slots::{Slots, slot_info, token_info};
 use arc_swap::ArcSwapOption;
 use cryptoki_sys::{self as ck, CK_FLAGS, CK_SESSION_HANDLE, CK_SLOT_ID, CK_ULONG};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Not a lock, because another thread could hold a lock at the moment of a fork.
 static CURRENT: ArcSwapOption<Module> = ArcSwapOption::const_empty();
@@ -35,10 +38,12 @@ impl Module {
         let before = CURRENT.load_full();
         let is_ours = before.as_ref().is_some_and(|it| it.is_of_this_process());
         ensure(!is_ours, ck::CKR_CRYPTOKI_ALREADY_INITIALIZED)?;
+        let protection = settings::protection()?;
+        OFFERS_RAW_RSA.store(settings::offers_raw_rsa()?, Ordering::Relaxed);
         let module = Self {
             process: std::process::id(),
             slots: Slots::from_environment()?,
-            objects: Arc::new(Objects::new(Cluster::connect(on_thread_start)?)),
+            objects: Arc::new(Objects::new(Cluster::connect(on_thread_start)?, protection)),
             sessions: Mutex::default(),
         };
         let replaced = CURRENT.compare_and_swap(&before, Some(Arc::new(module)));
@@ -50,9 +55,9 @@ impl Module {
 
     /// Calls that are under way finish, and the last one ends the module's thread.
     pub fn finalize() -> Result<()> {
-        Self::current()?;
+        let module = Self::current()?;
         CURRENT.store(None);
-        Ok(())
+        module.objects.discard(|_, _| true)
     }
 
     pub fn current() -> Result<Arc<Self>> {
@@ -88,7 +93,7 @@ impl Module {
         let session = Session::new(self.objects.clone(), slot, self.keyring(slot)?, may_write);
         let mut sessions = self.sessions.lock();
         ensure(sessions.open.len() < SESSIONS_MAX, ck::CKR_SESSION_COUNT)?;
-        let handle = new_handle();
+        let handle = session.handle;
         sessions.open.insert(handle, Arc::new(session));
         Ok(handle)
     }
@@ -101,21 +106,21 @@ impl Module {
     pub fn close_session(&self, handle: CK_SESSION_HANDLE) -> Result<()> {
         let mut sessions = self.sessions.lock();
         let closed = sessions.open.remove(&handle);
-        let slot = closed
-            .ok_or(Error::Code(ck::CKR_SESSION_HANDLE_INVALID))?
-            .slot;
-        if sessions.open.values().all(|it| it.slot != slot) {
-            sessions.logged_in.remove(&slot);
+        let closed = closed.ok_or(Error::Code(ck::CKR_SESSION_HANDLE_INVALID))?;
+        if sessions.open.values().all(|it| it.slot != closed.slot) {
+            sessions.logged_in.remove(&closed.slot);
         }
-        Ok(())
+        drop(sessions);
+        closed.end()
     }
 
     pub fn close_all_sessions(&self, slot: CK_SLOT_ID) -> Result<()> {
-        self.keyring(slot)?;
+        let prefix = self.keyring(slot)? + "/";
         let mut sessions = self.sessions.lock();
         sessions.open.retain(|_, it| it.slot != slot);
         sessions.logged_in.remove(&slot);
-        Ok(())
+        drop(sessions);
+        self.objects.discard(|key, _| key.starts_with(&prefix))
     }
 
     pub fn session_info(&self, handle: CK_SESSION_HANDLE) -> Result<ck::CK_SESSION_INFO> {

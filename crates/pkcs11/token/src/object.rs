@@ -3,6 +3,7 @@
 use crate::certificate;
 use crate::cluster::Cluster;
 use crate::error::Result;
+use crate::generation::{ID_LABEL, came_unnamed};
 use crate::mechanism::Kind;
 use crate::version::Version;
 use conclave_client::v1::{self, KeyState};
@@ -16,10 +17,16 @@ pub(crate) fn value_in<'a>(template: &Template<'a>, name: CK_ATTRIBUTE_TYPE) -> 
     template.iter().find(|it| it.0 == name).map(|it| it.1)
 }
 
+pub(crate) fn is_true(template: &Template<'_>, name: CK_ATTRIBUTE_TYPE) -> bool {
+    value_in(template, name).is_some_and(|it| it != [0])
+}
+
 #[derive(Clone)]
 pub(crate) struct Object {
     pub(crate) version: Arc<Version>,
     pub(crate) class: Class,
+    /// Ends with the session that has made it.
+    pub(crate) is_temporary: bool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -29,6 +36,8 @@ pub(crate) enum Class {
     Public,
     /// In DER.
     Certificate(Arc<[u8]>),
+    /// The certificate of an issuer, in DER. The version only says which key has it in its labels.
+    Authority(Arc<[u8]>),
 }
 
 impl Class {
@@ -37,7 +46,7 @@ impl Class {
             Self::Secret => ck::CKO_SECRET_KEY,
             Self::Private => ck::CKO_PRIVATE_KEY,
             Self::Public => ck::CKO_PUBLIC_KEY,
-            Self::Certificate(_) => ck::CKO_CERTIFICATE,
+            Self::Certificate(_) | Self::Authority(_) => ck::CKO_CERTIFICATE,
         }
     }
 }
@@ -64,6 +73,16 @@ impl Object {
             number,
             kind,
             id: [&key.key_id[..], &number.to_be_bytes()].concat(),
+            chosen_id: key
+                .labels
+                .get(ID_LABEL)
+                .filter(|_| number == 1)
+                .and_then(|it| certificate::decode(it)),
+            alias: key
+                .aliases
+                .first()
+                .filter(|_| came_unnamed(&key.name))
+                .cloned(),
             is_primary: [0, key.primary_version].contains(&number),
             is_imported,
             is_exportable: key.exportable,
@@ -78,6 +97,7 @@ impl Object {
         } else {
             versions.map(|it| version(it.number, it.imported)).collect()
         };
+        let mut authorities = certificate::authorities_of(key).map(Class::Authority);
         let objects = versions.into_iter().map(Arc::new).flat_map(|version| {
             let classes = if kind.is_secret() {
                 vec![Class::Secret]
@@ -86,11 +106,13 @@ impl Object {
                 [Class::Private, Class::Public]
                     .into_iter()
                     .chain(certificate)
+                    .chain(&mut authorities)
                     .collect()
             };
             classes.into_iter().map(move |class| Self {
                 version: version.clone(),
                 class,
+                is_temporary: false,
             })
         });
         objects.collect()

@@ -46,8 +46,11 @@ impl Operation {
         key: &Object,
     ) -> Result<Self> {
         let kind = key.version.kind;
-        let encrypts = matches!(function, Function::Encrypt | Function::Decrypt);
-        let is_for_it = matches!(mechanism.method, Method::Oaep | Method::Message) == encrypts;
+        let flag = match function {
+            Function::Sign | Function::Verify => ck::CKF_SIGN,
+            Function::Encrypt | Function::Decrypt => ck::CKF_ENCRYPT,
+        };
+        let is_for_it = mechanism.info().flags & flag != 0;
         ensure(is_for_it, ck::CKR_MECHANISM_INVALID)?;
         ensure(key.can(function), ck::CKR_KEY_FUNCTION_NOT_PERMITTED)?;
         ensure(mechanism.fits(kind), ck::CKR_KEY_TYPE_INCONSISTENT)?;

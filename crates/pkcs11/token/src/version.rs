@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::error::Result;
+use crate::generation::came_unnamed;
 use crate::mechanism::Kind;
 use conclave_client::Client;
 use conclave_client::v1;
@@ -14,8 +15,11 @@ pub(crate) struct Version {
     /// 0 for a cipher's key: it has one object for all versions, because each message names its version.
     pub(crate) number: u32,
     pub(crate) kind: Kind,
-    /// `CKA_ID`: the key's id and the number. It never changes.
+    /// The key's id and the number. It never changes, and is `CKA_ID` unless a program has chosen that.
     pub(crate) id: Vec<u8>,
+    pub(crate) chosen_id: Option<Vec<u8>>,
+    /// With the keyring. Only for a key that came without a label.
+    pub(crate) alias: Option<String>,
     pub(crate) is_primary: bool,
     pub(crate) is_imported: bool,
     pub(crate) is_exportable: bool,
@@ -29,7 +33,29 @@ impl Version {
     }
 
     fn name(&self) -> &str {
-        self.key.split_once('/').unwrap_or_default().1
+        let name = self.alias.as_ref().unwrap_or(&self.key);
+        name.split_once('/').unwrap_or_default().1
+    }
+
+    pub(crate) fn is_unnamed(&self) -> bool {
+        came_unnamed(&self.key) && self.alias.is_none()
+    }
+
+    pub(crate) fn shown_id(&self) -> &[u8] {
+        self.chosen_id.as_ref().unwrap_or(&self.id)
+    }
+
+    pub(crate) fn has_id(&self, id: &[u8]) -> bool {
+        id == self.id || id == self.shown_id()
+    }
+
+    /// Java gives its label as the id of each certificate and key that it writes, and then reads the real id.
+    pub(crate) fn accepts_id(&self, id: &[u8]) -> bool {
+        self.has_id(id) || self.answers_to(id, false)
+    }
+
+    pub(crate) fn can_choose_id(&self) -> bool {
+        came_unnamed(&self.key) && self.number == 1 && self.chosen_id.is_none()
     }
 
     /// `www` for the primary version, and `www@1` for an older one.

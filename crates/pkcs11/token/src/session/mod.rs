@@ -1,16 +1,19 @@
 //! [`Session`]: a program's searches and operations in one token.
 
-use crate::certificate;
+mod writes;
+
 use crate::error::{Error, Result, ensure};
-use crate::fork::Mutex;
+use crate::fork::{Mutex, new_handle};
 use crate::limits::{MESSAGE_BYTES_MAX, RANDOM_BYTES_PER_USE};
 use crate::mechanism::{Mechanism, Parameter};
-use crate::object::{Class, Object, Template, value_in};
+use crate::object::{Object, Template};
 use crate::objects::Objects;
 use crate::operation::{Function, Operation, Output};
-use crate::value::number;
+use crate::program;
 use conclave_client::{Client, v1};
-use cryptoki_sys::{self as ck, CK_ATTRIBUTE_TYPE, CK_OBJECT_HANDLE, CK_RV, CK_SLOT_ID};
+use cryptoki_sys::{
+    self as ck, CK_ATTRIBUTE_TYPE, CK_OBJECT_HANDLE, CK_RV, CK_SESSION_HANDLE, CK_SLOT_ID,
+};
 use std::sync::Arc;
 use std::vec;
 use zeroize::Zeroizing;
@@ -19,6 +22,7 @@ const NOT_BEGUN: Error = Error::Code(ck::CKR_OPERATION_NOT_INITIALIZED);
 
 pub struct Session {
     objects: Arc<Objects>,
+    pub(crate) handle: CK_SESSION_HANDLE,
     pub(crate) slot: CK_SLOT_ID,
     keyring: String,
     pub(crate) may_write: bool,
@@ -36,6 +40,7 @@ impl Session {
     ) -> Self {
         Self {
             objects,
+            handle: new_handle(),
             slot,
             keyring,
             may_write,
@@ -45,6 +50,7 @@ impl Session {
     }
 
     pub fn begin_search(&self, template: &Template<'_>) -> Result<()> {
+        program::refuse_enrolment()?;
         let mut found = self.found.lock();
         ensure(found.is_none(), ck::CKR_OPERATION_ACTIVE)?;
         let objects = self.objects.find(&self.keyring, template)?.into_iter();
@@ -78,56 +84,6 @@ impl Session {
             }))
         });
         values.collect()
-    }
-
-    /// Puts a certificate beside the version that has its public key. The certificate gets the label and the id of this version.
-    pub fn create(&self, template: &Template<'_>) -> Result<CK_OBJECT_HANDLE> {
-        ensure(self.may_write, ck::CKR_SESSION_READ_ONLY)?;
-        let given = |name| value_in(template, name).ok_or(Error::Code(ck::CKR_TEMPLATE_INCOMPLETE));
-        let inconsistent = |problem| Error::explained(ck::CKR_TEMPLATE_INCONSISTENT, problem);
-        // Without CKA_TOKEN, the program wants an object that ends with the session.
-        let is_lasting = value_in(template, ck::CKA_TOKEN).is_some_and(|it| it != [0]);
-        if given(ck::CKA_CLASS)? != number(ck::CKO_CERTIFICATE) || !is_lasting {
-            return Err(inconsistent(
-                "the module stores only certificates, with CKA_TOKEN; `conclave key` makes and imports keys",
-            ));
-        }
-        let der = given(ck::CKA_VALUE)?;
-        let class = number(ck::CKO_PUBLIC_KEY);
-        let names = [ck::CKA_LABEL, ck::CKA_ID].into_iter();
-        let names = names
-            .filter_map(|name| Some((name, value_in(template, name).filter(|it| !it.is_empty())?)));
-        let wanted = [
-            (ck::CKA_CLASS, &class[..]),
-            (ck::CKA_PUBLIC_KEY_INFO, certificate::public_key(der)?),
-        ];
-        let wanted: Vec<_> = names.chain(wanted).collect();
-        let Some(Object { version, .. }) = self
-            .objects
-            .find(&self.keyring, &wanted)?
-            .into_iter()
-            .next()
-        else {
-            return Err(inconsistent(
-                "no key of this token has the certificate's public key: check the certificate, and leave out the label and the id",
-            ));
-        };
-        certificate::store(&version, Some(der), self.objects.cluster())?;
-        let class = Class::Certificate(der.into());
-        Ok(self.objects.handle(Object { version, class }))
-    }
-
-    pub fn destroy(&self, handle: CK_OBJECT_HANDLE) -> Result<()> {
-        ensure(self.may_write, ck::CKR_SESSION_READ_ONLY)?;
-        let object = self.object(handle, ck::CKR_OBJECT_HANDLE_INVALID)?;
-        if !matches!(object.class, Class::Certificate(_)) {
-            let problem =
-                "the module removes only certificates; `conclave key destroy` destroys keys";
-            return Err(Error::explained(ck::CKR_ACTION_PROHIBITED, problem));
-        }
-        certificate::store(&object.version, None, self.objects.cluster())?;
-        self.objects.forget(handle);
-        Ok(())
     }
 
     pub fn begin(
