@@ -121,13 +121,12 @@ class Life(Case):
             self.round()
             self.assertEqual(place.decrypt(name, old), b"old")
 
-    def test_aws_may_refuse_the_first_method(self):
-        self.addCleanup(setattr, clouds().aws, "refuses_rsa_aes", False)
-        clouds().aws.refuses_rsa_aes = True
+    def test_aws_gets_a_secret_key_by_oaep_at_once(self):
         place = self.target(AtAws)
-        [key] = self.push(place, "orders")
+        [key], before = self.push(place, "orders"), len(clouds().calls)
         self.round()
         self.assertEqual(place.materials("orders"), [self.original(key, 1)])
+        self.assertEqual([it[2] for it in clouds().calls[before:]].count("GetParametersForImport"), 1)
 
     def test_the_bridge_must_be_in_the_account_of_the_target(self):
         target = f"{self.keyring}/aws"

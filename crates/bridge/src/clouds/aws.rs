@@ -30,6 +30,16 @@ use reading::{sighting, some};
 
 const VERSION: &str = "Conclave version ";
 const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
+/// How the regions of each partition begin (`partitions.json` of AWS's SDKs). All other regions are in `aws`.
+const PARTITIONS: [(&str, &str); 7] = [
+    ("cn-", "aws-cn"),
+    ("eu-isoe-", "aws-iso-e"),
+    ("eusc-", "aws-eusc"),
+    ("us-gov-", "aws-us-gov"),
+    ("us-iso-", "aws-iso"),
+    ("us-isob-", "aws-iso-b"),
+    ("us-isof-", "aws-iso-f"),
+];
 
 pub(super) struct Aws {
     kms: aws_sdk_kms::Client,
@@ -51,7 +61,7 @@ impl Aws {
             .region(Region::new(place.region.clone()));
         let mut config = loader.retry_config(RetryConfig::disabled()).load().await;
         if let Some(role) = &access.aws_role {
-            let partition = [("cn-", "aws-cn"), ("us-gov-", "aws-us-gov")]
+            let partition = PARTITIONS
                 .into_iter()
                 .find(|it| place.region.starts_with(it.0));
             let arn = format!(
@@ -248,27 +258,26 @@ impl Cloud for Aws {
         if key.algorithm != SYMMETRIC && !key.versions.is_empty() {
             return Err(stuck("AWS cannot rotate a key of this algorithm"));
         }
-        let ask = |algorithm: AlgorithmSpec| {
-            let request = self
-                .kms
-                .get_parameters_for_import()
-                .key_id(&key.id)
-                .wrapping_key_spec(WrappingKeySpec::Rsa4096);
-            self.wrapping_keys.call("GetParametersForImport", move || {
-                request.clone().wrapping_algorithm(algorithm.clone()).send()
-            })
-        };
-        // AWS documents the first method only for pairs of keys.
-        let (job, method) = match unless(
-            Fault::Refused,
-            ask(AlgorithmSpec::RsaAesKeyWrapSha256).await,
-        )? {
-            Some(job) => (job, ExportMethod::Unspecified),
-            None => (
-                ask(AlgorithmSpec::RsaesOaepSha256).await?,
-                ExportMethod::RsaOaepSha256,
-            ),
-        };
+        // AWS documents RSA with AES only for key pairs. A private RSA key is too long for OAEP alone.
+        let (algorithm, method) =
+            if key.algorithm == SYMMETRIC || key.algorithm.starts_with("HMAC_") {
+                (AlgorithmSpec::RsaesOaepSha256, ExportMethod::RsaOaepSha256)
+            } else {
+                (
+                    AlgorithmSpec::RsaAesKeyWrapSha256,
+                    ExportMethod::Unspecified,
+                )
+            };
+        let ask = self
+            .kms
+            .get_parameters_for_import()
+            .key_id(&key.id)
+            .wrapping_key_spec(WrappingKeySpec::Rsa4096)
+            .wrapping_algorithm(algorithm);
+        let job = self
+            .wrapping_keys
+            .call("GetParametersForImport", || ask.clone().send())
+            .await?;
         let wrapped = original
             .wrapped_for(
                 job.public_key.map(Blob::into_inner).unwrap_or_default(),

@@ -40,7 +40,7 @@ class Clouds(ThreadingHTTPServer):
         here = f"127.0.0.1:{self.server_port}"
         return {
             "AWS_ENDPOINT_URL": f"http://{here}", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": TOKEN,
-            "GCE_METADATA_HOST": here,
+            "AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": here,
             "IDENTITY_ENDPOINT": f"http://{here}/azure-token", "IDENTITY_HEADER": "test",
             "HTTPS_PROXY": f"http://{here}", "SSL_CERT_FILE": self.roots.name,
         }

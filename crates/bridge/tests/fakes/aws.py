@@ -4,6 +4,7 @@ the last use, pages, and some refusals."""
 import json
 import time
 from types import SimpleNamespace
+from urllib.parse import parse_qs
 
 from ministack.core.responses import request_scope
 from ministack.services import kms
@@ -21,13 +22,18 @@ kms.rsa = SimpleNamespace(**{**vars(kms.rsa), "generate_private_key": lambda pub
 
 class Aws:
     def __init__(self) -> None:
-        self.refuses_rsa_aes = False
+        self.assumed: list[str] = []
         self.aliases: dict[str, list] = {}
 
     def route(self, request: Request):
+        if request.path == "/federation/credentials":
+            assert request.headers["x-amz-sso_bearer_token"] == "portal"
+            keys = {"accessKeyId": f"role{request.query['account_id']}", "secretAccessKey": "s", "sessionToken": "t", "expiration": 4 * 10**12}
+            return "GetRoleCredentials", lambda: {"roleCredentials": keys}
         key_id, _, region = request.headers["authorization"].split("Credential=")[1].split("/")[:3]
         account = key_id.removeprefix("role") if key_id.startswith("role") else ACCOUNT
         if b"Action=AssumeRole" in request.body:
+            self.assumed += parse_qs(request.body.decode())["RoleArn"]
             return "AssumeRole", lambda: ROLE.format(request.body.decode().split("%3A%3A")[1][:12])
         if b"Action=GetCallerIdentity" in request.body:
             return "GetCallerIdentity", lambda: IDENTITY.format(account)
@@ -65,7 +71,7 @@ class Aws:
         return paged("Aliases", self.aliases[kms.get_region()], data, 100)
 
     def GetParametersForImport(self, data: dict) -> dict:
-        if self.refuses_rsa_aes and data["WrappingAlgorithm"].startswith("RSA_AES"):
+        if data["WrappingAlgorithm"].startswith("RSA_AES") and not in_state(data)["KeySpec"].startswith(("RSA", "ECC")):
             raise Refused(400, "UnsupportedOperationException", "the algorithm does not fit the key")
         return ministack("GetParametersForImport", data)
 
