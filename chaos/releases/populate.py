@@ -13,9 +13,9 @@ from kmip.pie import objects
 from probes import answer, b64, member, output, refusal
 from programs import ROOT, Cluster, Failed, documents, prerequisite, sha256, share
 
-CIPHERS = ["aes-256-gcm", "chacha20-poly1305"]
+CIPHERS = ["aes-256-gcm", "chacha20-poly1305", "aes-128-gcm", "xchacha20-poly1305"]
 MACS = ["hmac-sha-256", "hmac-sha-384", "hmac-sha-512"]
-SIGNERS = ["ed25519", "ecdsa-p256", "ecdsa-p384", "rsa-2048", "rsa-3072", "rsa-4096", "ml-dsa-65"]
+SIGNERS = ["ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ml-dsa-65"]
 RECEIVERS = [f"rsa-oaep-{bits}{digest}" for bits in (2048, 3072, 4096) for digest in ("", "-sha-1")]
 ALGORITHMS = [*CIPHERS, *MACS, *SIGNERS, *RECEIVERS, "ml-kem-768", "x25519", "ecdh-p256"]
 # The HSM of `conclaved dev` offers no others, and imports none.
@@ -155,6 +155,11 @@ class Population:
         cli("key remove-material all/returned")
         self.keep(refusal, old, known=["KEY_STATE"])
 
+        cli("key create all/reused")
+        for line in ("destroy all/reused", "release-name all/reused", "create all/reused"):
+            cli(f"key {line}")
+        self.use("all/reused")
+
         cli(f"key import all/exportable --exportable --material {self.random('own.exportable')}")
         cli("key export all/exportable --to-key all/hsm/aes-256-gcm --out exported")
         self.opens("decrypt --in exported", "own.exportable")
@@ -207,6 +212,11 @@ class Population:
         request = {"ciphertext": probes.vault(cli, "token", "all/encrypt/from-vault", {"plaintext": text})["ciphertext"]}
         self.keep(probes.vault, "token", "all/decrypt/from-vault", request, known={"plaintext": text})
         self.keep(probes.vault, "revoked.token", "all/decrypt/from-vault", request, known=403)
+        self.allow("allow program create on all")
+        probes.vault(cli, "token", "all/keys/convergent", {"derived": True, "convergent_encryption": True})
+        for path, request in [("encrypt/convergent", {"plaintext": text, "context": text}), ("hmac/convergent", {"input": text})]:
+            self.keep(probes.vault, "token", f"all/{path}", request)
+        probes.vault(cli, "token", "auth/token/create", {})
         blob = probes.aws(cli, "Encrypt", {"KeyId": "alias/current", "Plaintext": text})["CiphertextBlob"]
         self.keep(probes.aws, "Decrypt", {"CiphertextBlob": blob}, known={"Plaintext": text})
 

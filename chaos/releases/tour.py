@@ -30,7 +30,9 @@ def keys(cli: Cluster) -> None:
     cli.attempt("cloud apply --all --target clouds/aws")
     cli.attempt("cloud diff")
 
-    # The cluster's own door plays AWS KMS.
+    # The cluster's own doors play Vault and AWS KMS.
+    vault = {"VAULT_ADDR": f"https://{cli.address('WEB')}", "VAULT_CACERT": "cluster/ca.pem", "VAULT_TOKEN": cli.read("token").decode()}
+    cli.attempt("key import-vault-mount all/imported --to tour/moved --dry-run", b"", True, **vault)
     blob = probes.aws(cli, "Encrypt", {"KeyId": "alias/current", "Plaintext": "AAAA"})["CiphertextBlob"]
     credentials = dict(it.split(" = ") for it in cli.read("aws.credentials").decode().splitlines() if it.startswith("aws_"))
     aws = {"AWS_REGION": "eu-west-1", "AWS_ENDPOINT_URL_KMS": f"https://{cli.address('WEB')}", "AWS_CA_BUNDLE": "cluster/ca.pem"}

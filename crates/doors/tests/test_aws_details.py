@@ -2,11 +2,12 @@
 
 import json
 
-from cluster import conclave
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 from test_aws import SECRET, AwsCase
+
+from cluster import conclave
 
 
 class Details(AwsCase):
@@ -38,7 +39,10 @@ class Details(AwsCase):
         key = self.create("RSA_2048")
         public = load_der_public_key(self.kms.get_public_key(KeyId=key)["PublicKey"])
         for name, digest in [("RSAES_OAEP_SHA_1", hashes.SHA1()), ("RSAES_OAEP_SHA_256", hashes.SHA256())]:
-            for blob in [public.encrypt(SECRET, padding.OAEP(padding.MGF1(digest), digest, None)), self.encrypt(key, EncryptionAlgorithm=name)]:
+            for blob in [
+                public.encrypt(SECRET, padding.OAEP(padding.MGF1(digest), digest, None)),
+                self.encrypt(key, EncryptionAlgorithm=name),
+            ]:
                 self.assertEqual(self.kms.decrypt(KeyId=key, CiphertextBlob=blob, EncryptionAlgorithm=name)["Plaintext"], SECRET)
         with self.refused("InvalidCiphertextException"):
             self.kms.decrypt(KeyId=key, CiphertextBlob=blob, EncryptionAlgorithm="RSAES_OAEP_SHA_1")
@@ -71,7 +75,10 @@ class Details(AwsCase):
 
         key = self.kms.create_key(Tags=tags("hsm"))["KeyMetadata"]["KeyId"]
         self.assertEqual(self.conclave_json("key", "get", key)["protection"], "HSM")
-        for call, request in [(self.kms.tag_resource, {"KeyId": self.key, "Tags": tags("hsm")}), (self.kms.create_key, {"Tags": tags("?")})]:
+        for call, request in [
+            (self.kms.tag_resource, {"KeyId": self.key, "Tags": tags("hsm")}),
+            (self.kms.create_key, {"Tags": tags("?")}),
+        ]:
             with self.refused("TagException"):
                 call(**request)
 

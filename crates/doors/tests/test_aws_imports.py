@@ -81,6 +81,7 @@ class Imports(AwsCase):
         self.kms.import_key_material(**good)
         with self.refused("InvalidImportTokenException"):
             self.kms.import_key_material(**good)
-        for call, target in [(self.kms.delete_imported_key_material, self.key), (self.kms.rotate_key_on_demand, key)]:
-            with self.refused("KMSInvalidStateException"):
-                call(KeyId=target)
+        with self.refused("UnsupportedOperationException"):
+            self.kms.delete_imported_key_material(KeyId=self.key)
+        with self.refused("KMSInvalidStateException"):
+            self.kms.rotate_key_on_demand(KeyId=key)

@@ -5,13 +5,14 @@ import re
 import socket
 import subprocess
 
-import cluster
-from cluster import needs_download, run
 from pymongo import MongoClient
 from pymongo.encryption import Algorithm, ClientEncryption
 from test_aws import REGION, AwsCase, keys_in
 from test_vault import MESSAGE, VaultCase
 from test_vault_logins import tool
+
+import cluster
+from cluster import needs_download, run
 
 AWS = """
 terraform {
@@ -48,7 +49,7 @@ resource "aws_kms_alias" "orders" {
 }
 data "aws_kms_key" "by_id" { key_id = aws_kms_key.plain.key_id }
 resource "aws_kms_ciphertext" "card" {
-  key_id    = data.aws_kms_key.by_id.arn
+  key_id    = aws_kms_alias.orders.name
   plaintext = "attack at dawn"
 }
 data "aws_kms_secrets" "card" {

@@ -11,7 +11,6 @@ from base64 import b64decode
 from collections import defaultdict
 from pathlib import Path
 
-import cluster
 import requests
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, keywrap
@@ -20,12 +19,14 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from test_vault import TEXT, VaultCase, b64
 from test_vault_openbao import OpenBaoCase
 
+import cluster
+
 PAGE = Path(__file__).resolve().parents[3] / "docs/reference/vault-differences.md"
 HEAD = """# Differences from OpenBao's transit engine
 
-A test makes this page. It sends the same {count} requests to OpenBao {version} and to [the door](../integrations/vault-transit.md), with the
-same key material. They cover each path and parameter of OpenBao's own OpenAPI description. Apart from the rows below, and from the texts of
-errors, the answers are equal, and each side decrypts and verifies what the other has made. A row shows the first request of its kind.
+A test makes this page. It sends the same {count} requests to OpenBao {version} and to [the door](../integrations/vault-transit.md), with
+the same key material. They cover each path and parameter of OpenBao's own OpenAPI description. Apart from the rows below, and from the
+texts of errors, the answers are equal, and each side decrypts and verifies what the other has made. A row shows the first request of its kind.
 
 | request | OpenBao | Conclave |
 |---|---|---|
@@ -36,20 +37,24 @@ HASHES = ["sha1", "sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-256", "n
 MOVED = {it: {"type": it} for it in [*CIPHERS, *SIGNERS]} | {"hmac": {"type": "hmac", "key_size": 100}}
 MOVED |= {f"{it}-derived": {"type": it, "derived": True} for it in CIPHERS}
 MOVED |= {f"{it}-convergent": {"type": it, "derived": True, "convergent_encryption": True} for it in CIPHERS}
-# Only these members may differ between two successes. Any other difference would be silent.
-DESCRIPTIVE = {"exportable", "allow_plaintext_backup", "imported_key", "imported_key_allow_rotation", "supports_derivation"}
+# Of the members in a success of OpenBao, only these may differ here. Any other difference would be silent.
+DESCRIPTIVE = {"exportable", "allow_plaintext_backup", "imported_key", "imported_key_allow_rotation", "backup_info", "supports_derivation"}
 RANDOM = {"ciphertext", "signature", "plaintext", "random_bytes", "public_key", "csr", "hmac", "keys"}
 
 
 def comparable(value, loose: set[str], name: str = ""):
     """Without times and error texts. Of a member in `loose`, only the version counts."""
     if isinstance(value, dict):
-        return {key: comparable(it, loose, key) for key, it in value.items() if it not in ["", None]}
+        return {key: comparable(it, loose, key) for key, it in value.items() if it not in ["", None] and (key, it) != ("key_version", 0)}
     if isinstance(value, list):
         return [comparable(it, loose) for it in value]
-    if name in {"error", "creation_time"} or (name.isdigit() and isinstance(value, int)):
+    if name in {"error", "creation_time", "time"} or (name.isdigit() and isinstance(value, int)):
         return None
-    return re.match(r"(vault:v\d+)?", value)[0] if name in loose else value
+    return re.match(r"(vault:v\d+)?", value)[0] if name in loose else value.strip() if isinstance(value, str) else value
+
+
+def member(name: str, data: dict) -> str:
+    return f"`{name}` is " + ("absent" if name not in data else json.dumps(data[name]) if isinstance(data[name], bool) else "there")
 
 
 @cluster.needs_download
@@ -68,9 +73,9 @@ class Differences(OpenBaoCase, VaultCase):
         if status < 300 and our_status < 300:
             left, right = (comparable(it, loose) for it in data)
             names = sorted(name for name in {*left, *right} if left.get(name) != right.get(name))
-            self.silent += [(request, it, left.get(it), right.get(it)) for it in names if it not in DESCRIPTIVE]
+            self.silent += [(request, it, left.get(it), right.get(it)) for it in names if it not in DESCRIPTIVE and it in left]
             for name in names:
-                self.rows[f"`{name}`: {json.dumps(left.get(name))}", f"`{name}`: {json.dumps(right.get(name))}"].append(request)
+                self.rows[member(name, left), member(name, right)].append(request)
             if status != our_status:
                 self.rows[str(status), str(our_status)].append(request)
             for warning in ours.get("warnings") or [] if not theirs.get("warnings") else []:
@@ -78,19 +83,26 @@ class Differences(OpenBaoCase, VaultCase):
             return data
         if status != our_status:
             error = re.sub(rf"{self.keyring}/[\w-]+", "KEY", (ours.get("errors") or [""])[0])
-            self.rows["works" if status < 300 else str(status), f"{our_status}: {error}" if status < 300 else str(our_status)].append(request)
+            self.rows["works" if status < 300 else str(status), f"{our_status}: {error}" if status < 300 else str(our_status)].append(
+                request
+            )
         return []
 
-    def crosswise(self, path: str, member: str, answers: list[dict], **body) -> list[dict]:
+    def crosswise(self, path: str, name: str, answers: list[dict], **body) -> list[dict]:
         """Gives each side what the other has made."""
-        return answers and self.both(path, each=[{member: it[member]} for it in reversed(answers)], **body)
+        return answers and self.both(path, each=[{name: it[name]} for it in reversed(answers)], **body)
 
     def keys(self) -> None:
         self.both("keys", "LIST")
         self.both("keys/new", "GET")
         for kind in [*CIPHERS, *SIGNERS, "mldsa-44", "aes512"]:
             self.both(f"keys/new-{kind}", loose=RANDOM, type=kind)
-        settings = [{"derived": True}, {"derived": True, "convergent_encryption": True}, {"convergent_encryption": True}, {"exportable": True}]
+        settings = [
+            {"derived": True},
+            {"derived": True, "convergent_encryption": True},
+            {"convergent_encryption": True},
+            {"exportable": True},
+        ]
         settings += [{"allow_plaintext_backup": True}, {"auto_rotate_period": "48h"}, {"auto_rotate_period": "1m"}, {"context": TEXT}]
         settings += [{"type": "hmac", "key_size": it} for it in [32, 64, 100]] + [{"type": "ed25519", "derived": True}, {"key_size": 32}]
         for number, it in enumerate([*settings, {"type": "external-key", "external_key_ref": "hsm"}]):
@@ -102,7 +114,12 @@ class Differences(OpenBaoCase, VaultCase):
         self.both("keys/new/rotate", external_key_ref="hsm")
         old = self.both("encrypt/new", loose=RANDOM, plaintext=TEXT, key_version=1)
         self.both("keys/new/trim", min_available_version=2)
-        for it in [{"min_decryption_version": 9}, {"min_decryption_version": 2}, {"min_encryption_version": 1}, {"min_encryption_version": 3}]:
+        for it in [
+            {"min_decryption_version": 9},
+            {"min_decryption_version": 2},
+            {"min_encryption_version": 1},
+            {"min_encryption_version": 3},
+        ]:
             self.both("keys/new/config", **it)
         self.both("decrypt/new", each=[{"ciphertext": it["ciphertext"]} for it in old])
         self.both("encrypt/new", plaintext=TEXT, key_version=2)
@@ -137,11 +154,19 @@ class Differences(OpenBaoCase, VaultCase):
                     made = self.crosswise(f"rewrap/{name}", "ciphertext", made, loose=loose, **bound)
                     self.assertEqual(self.crosswise(f"decrypt/{name}", "ciphertext", made, **bound), [{"plaintext": TEXT}] * len(made))
                 made = self.both(f"datakey/plaintext/{name}", loose=RANDOM, bits=128, **bound)
-                opened = [self.send(1 - side, "POST", f"decrypt/{name}", bound | it)[1]["data"]["plaintext"] for side, it in enumerate(made)]
+                opened = [
+                    self.send(1 - side, "POST", f"decrypt/{name}", bound | it)[1]["data"]["plaintext"] for side, it in enumerate(made)
+                ]
                 self.assertEqual(opened, [it["plaintext"] for it in made])
         name, items = "aes256-gcm96", [{"plaintext": TEXT, "reference": "a"}, {"plaintext": "?"}]
         (made, _) = self.both(f"encrypt/{name}", loose=RANDOM, plaintext="")
-        for it in [{}, {"plaintext": "?"}, {"plaintext": TEXT, "key_version": 9}, {"plaintext": TEXT, "nonce": "A" * 16}, {"batch_input": []}]:
+        for it in [
+            {},
+            {"plaintext": "?"},
+            {"plaintext": TEXT, "key_version": 9},
+            {"plaintext": TEXT, "nonce": "A" * 16},
+            {"batch_input": []},
+        ]:
             self.both(f"encrypt/{name}", loose=RANDOM, **it)
         self.both(f"encrypt/{name}", loose=RANDOM, plaintext=b64(bytes(65537)))
         self.both(f"encrypt/{name}", loose=RANDOM, batch_input=items[:1], associated_data=TEXT)
@@ -153,7 +178,9 @@ class Differences(OpenBaoCase, VaultCase):
         self.both("decrypt/absent", ciphertext=made["ciphertext"])
         for it in [{}, {"bits": 100}, {"key_version": 1}]:
             self.both(f"datakey/wrapped/{name}", loose=RANDOM, **it)
-        for number, it in enumerate([{}, {"type": "chacha20-poly1305"}, {"context": TEXT}, {"context": TEXT, "convergent_encryption": True}]):
+        for number, it in enumerate(
+            [{}, {"type": "chacha20-poly1305"}, {"context": TEXT}, {"context": TEXT, "convergent_encryption": True}]
+        ):
             self.both(f"encrypt/upsert{number}", loose=RANDOM, plaintext=TEXT, **it)
             self.both(f"encrypt/upsert{number}", loose=RANDOM, plaintext=TEXT)
 
@@ -170,9 +197,12 @@ class Differences(OpenBaoCase, VaultCase):
                 self.crosswise(f"verify/{name}", "signature", made, **body | {"input": b64(b"?" * 32)})
         made = self.both("sign/ecdsa-p256/sha2-384", loose=RANDOM, input=TEXT)
         self.crosswise("verify/ecdsa-p256/sha2-384", "signature", made, input=TEXT)
+        self.both("verify/ecdsa-p256", input=TEXT, signature=made[0]["signature"], context=TEXT)
         self.both("verify/ecdsa-p256", input=TEXT, signature="vault:v1:AAAA")
         (made, _) = self.both("sign/ed25519", batch_input=[{"input": TEXT, "reference": "a"}, {"input": "?"}])
-        self.both("verify/ed25519", batch_input=[{"input": it, "signature": made["batch_results"][0]["signature"]} for it in [TEXT, "AAAA"]])
+        self.both(
+            "verify/ed25519", batch_input=[{"input": it, "signature": made["batch_results"][0]["signature"]} for it in [TEXT, "AAAA"]]
+        )
         for name in MOVED:
             for it in HASHES if name == "hmac" else ["sha2-256"]:
                 made = self.both(f"hmac/{name}/{it}", input=TEXT, key_version=1)
@@ -227,11 +257,21 @@ class Differences(OpenBaoCase, VaultCase):
             self.both(f"hash/{it}", input=TEXT)
         self.both("hash", input=TEXT, algorithm="sha2-384", format="base64")
         self.both("hash", input=TEXT, urlalgorithm="sha2-512")
-        for path, body in [("", {"bytes": 5, "source": "all"}), ("/platform", {"urlbytes": "7"}), ("/9", {}), ("/all/9", {"format": "base64"})]:
+        for path, body in [
+            ("", {"bytes": 5, "source": "all"}),
+            ("/platform", {"urlbytes": "7"}),
+            ("/9", {}),
+            ("/all/9", {"format": "base64"}),
+        ]:
             lengths = [len(b64decode(it["random_bytes"])) for it in self.both(f"random{path}", loose=RANDOM, **body)]
             self.assertEqual(lengths[:1], lengths[1:])
         self.both("random/20000", loose=RANDOM)
-        for path in ["export/public-key/ecdsa-p256", "export/public-key/ed25519/1", "export/public-key/rsa-2048/latest", "export/hmac-key/hmac"]:
+        for path in [
+            "export/public-key/ecdsa-p256",
+            "export/public-key/ed25519/1",
+            "export/public-key/rsa-2048/latest",
+            "export/hmac-key/hmac",
+        ]:
             self.both(path, "GET")
         for path in ["byok-export/rsa-2048/hmac", "byok-export/rsa-2048/hmac/1", "backup/hmac", "cache-config", "config/keys"]:
             self.both(path, "GET")
@@ -257,7 +297,9 @@ class Differences(OpenBaoCase, VaultCase):
                 schema = re.search(r"schemas/(\w+)", json.dumps(described[method].get("requestBody")))
                 stem = re.sub(r"(/\[\^/\]\+)+$", "", pattern) + "(/.*)?"
                 names = {name for _, sent, names in self.sent if re.fullmatch(stem, sent) for name in names}
-                missing += [f"{path} {it}" for it in (api["components"]["schemas"][schema[1]]["properties"] if schema else []) if it not in names]
+                missing += [
+                    f"{path} {it}" for it in (api["components"]["schemas"][schema[1]]["properties"] if schema else []) if it not in names
+                ]
         return missing
 
     def test_each_difference_is_refused_or_warned_of_and_is_in_the_docs(self) -> None:

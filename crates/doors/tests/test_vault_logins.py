@@ -8,14 +8,15 @@ from base64 import urlsafe_b64encode
 from functools import partial
 from pathlib import Path
 
-import cluster
 import hvac
-from cluster import conclave
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hvac.exceptions import Forbidden, InvalidRequest, RateLimitExceeded, VaultError
 from test_races import ACCESS_RACES, Races
 from test_vault import MESSAGE, TEXT, Transit, VaultCase, b64
 from test_vault_openbao import POLL_S, Children
+
+import cluster
+from cluster import conclave
 
 ACCOUNT = "system:serviceaccount:shop:api"
 
@@ -122,6 +123,8 @@ class Logins(LoginCase):
         self.assertEqual([self.works(it) for it in [parent, first, second, grandchild]], [True, False, True, True])
         for terms in [{"policies": ["read-only"]}, {"num_uses": 1}, {"no_parent": True}, {"period": "1h"}]:
             self.assertRaisesRegex(InvalidRequest, "all rights of its parent", parent.auth.token.create, **terms)
+        conclave("access", "revoke", grandchild.auth.token.lookup_self()["data"]["accessor"])
+        self.assertEqual([self.works(it) for it in [second, grandchild]], [True, False])
         parent.auth.token.revoke_self()
         self.assertEqual([self.works(it) for it in [parent, second, grandchild, self.client]], [False, False, False, True])
 
@@ -186,7 +189,10 @@ class Agent(LoginCase):
         template = f'{{{{ with secret "{self.keyring}/decrypt/k" "ciphertext={self.encrypt()}" }}}}{{{{ .Data.plaintext }}}}{{{{ end }}}}'
         config = {
             "vault": {"address": self.urls[1], "ca_cert": self.ca},
-            "auto_auth": {"method": [{"type": method, "config": settings}], "sinks": [{"sink": {"type": "file", "config": {"path": str(sink)}}}]},
+            "auto_auth": {
+                "method": [{"type": method, "config": settings}],
+                "sinks": [{"sink": {"type": "file", "config": {"path": str(sink)}}}],
+            },
             "template": [{"contents": template, "destination": str(rendered)}],
         }
         (self.directory / "agent.json").write_text(json.dumps(config))

@@ -54,6 +54,9 @@ pub const ERROR_DOMAIN: &str = "conclave.v1";
 /// audit log shows encryption contexts, and Vault's clients do not expect this.
 pub const VAULT_CONTEXT: &str = "vault.context-sha256";
 
+/// The encryption context of a KMIP object has this name if the material is a wrapped `Key Block`. Unlike a label, nobody can change it.
+pub const KMIP_WRAPPED: &str = "kmip-wrapped";
+
 pub use conclave_record::Reason;
 
 impl From<&store::v1::AuditRecord> for conclave_record::AuditRecord {

@@ -7,6 +7,8 @@ use sha2::{Digest as _, Sha256};
 /// The label with the key's name in Vault, if its own name differs.
 pub const NAME: &str = "vault.name";
 pub const DELETION_ALLOWED: &str = "vault.deletion-allowed";
+/// With any value, Vault's clients cannot rotate the key: its material was imported without `allow_rotation`.
+pub const NO_ROTATION: &str = "vault.no-rotation";
 // The states enforce the minimums. But they cannot show whether a minimum or an operator has stopped a version.
 pub const MIN_DECRYPTION_VERSION: &str = "vault.min-decryption-version";
 pub const MIN_ENCRYPTION_VERSION: &str = "vault.min-encryption-version";

@@ -5,8 +5,8 @@ mod clouds;
 
 use clouds::{next_of_clouds, target};
 use conclave_core::refusal::{
-    ApprovalRefusal, CloudRefusal, HandoverRefusal, LimitedThing, LoginRefusal, Malformation, NameRefusal,
-    MemberRefusal, SharedThing,
+    ApprovalRefusal, CloudRefusal, HandoverRefusal, LimitedThing, LoginRefusal, Malformation,
+    MemberRefusal, NameRefusal, SharedThing,
 };
 use conclave_core::{
     Act, Algorithm, AuditSequence, DataKeyId, DataKeyRefusal, Denial, Ended, Generation,
@@ -347,11 +347,17 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
             LoginRefusal::NoPasskey(principal("guest")).into()
         }
         It::Login(LoginRefusal::NoPasskey(_)) => LoginRefusal::NotRenewable.into(),
-It::Login(LoginRefusal::NotRenewable) => LoginRefusal::Generations.into(),
-It::Login(LoginRefusal::Generations) => NameRefusal::NotDestroyed(name, KeyState::Active).into(),
-It::Name(NameRefusal::NotDestroyed(..)) => NameRefusal::Guarded(rule("deny portal decrypt on payments/card-pan").into()).into(),
-It::Name(NameRefusal::Guarded(_)) => NameRefusal::Copied(name, self::name("payments/aws-dublin")).into(),
-It::Name(NameRefusal::Copied(..)) => ApprovalRefusal::Expired.into(),
+        It::Login(LoginRefusal::NotRenewable) => LoginRefusal::Generations.into(),
+        It::Login(LoginRefusal::Generations) => {
+            NameRefusal::NotDestroyed(name, KeyState::Active).into()
+        }
+        It::Name(NameRefusal::NotDestroyed(..)) => {
+            NameRefusal::Guarded(rule("deny portal decrypt on payments/card-pan").into()).into()
+        }
+        It::Name(NameRefusal::Guarded(_)) => {
+            NameRefusal::Copied(name, self::name("payments/aws-dublin")).into()
+        }
+        It::Name(NameRefusal::Copied(..)) => ApprovalRefusal::Expired.into(),
         It::Approval(it) => after_approval_refusal(it)?.into(),
     })
 }

@@ -26,6 +26,12 @@ use std::path::Path;
 /// So add a line here only after you have made `apply` check `State::level` before it writes the new thing.
 const GUARDED_IN_APPLY: &[&str] = &[
     "Act.35 Deactivate: unit",
+    "ImportJob.8 later: option struct JobFields(2)",
+    "KeyFields.2 later: option struct ThirdFields(2)",
+    "Login.2 later: option struct LoginFields(2)",
+    "LoginRefusal.4 NotRenewable: unit",
+    "LoginRefusal.5 Generations: unit",
+    "Refusal.48 Name: enum NameRefusal",
     "Seat.5 later: option struct Moved(3)",
     "Succession.7 later: option struct SuccessionFields(2)",
 ];

@@ -14,6 +14,7 @@ mod values;
 
 use crate::refusals::{finding_refusals, full_keyrings, refusals};
 use conclave_core::Transition::{Disable, Enable};
+use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
 use conclave_core::{
     AuditOutcome, AuditRecord, AuditSequence, Body, Change, ClusterId, Command, CreatedKey,
     DataKeyChange, DataKeyFields, DataKeyId, DataKeyLife, DataKeyRefusal, DataKeyUse, ImportJobId,
@@ -75,6 +76,50 @@ fn a_move_and_the_seat_that_it_leaves_are_written_as_before() {
         Command::decode(&golden("moves.txt", &written)[0]),
         Ok(command)
     );
+}
+
+#[test]
+fn tokens_released_names_and_rotations_on_demand_are_written_as_before() {
+    let terms = TokenTerms {
+        ttl_ms: 60_000,
+        age_max_ms: 90_000,
+        is_renewable: true,
+    };
+    let token = |step| Change::Login(LoginStep::Token(step));
+    let all = [
+        (
+            "issue-token",
+            token(TokenStep::Issue {
+                id: [3; 32],
+                terms,
+                verified: None,
+            }),
+        ),
+        ("renew-token", token(TokenStep::Renew { ttl_ms: 60_000 })),
+        ("revoke-token", token(TokenStep::Revoke)),
+        (
+            "release-name",
+            Change::ReleaseName {
+                name: values::key_name(),
+            },
+        ),
+        (
+            "rotate-off-schedule",
+            Change::RotateOffSchedule {
+                name: values::key_name(),
+                id: KeyId([7; 16]),
+                version: VersionNumber(2),
+                material: Box::new(values::wrapped(2).into()),
+            },
+        ),
+    ];
+    let all = all.map(|(name, change)| (name, values::write(1, values::by("ann"), change)));
+    let written = all
+        .each_ref()
+        .map(|(name, command)| ((*name).to_owned(), command.encode()));
+    for (bytes, (name, command)) in golden("tokens.txt", &written).into_iter().zip(all) {
+        assert_eq!(Command::decode(&bytes), Ok(command), "{name}");
+    }
 }
 
 /// These commands have the kinds of changes that no incident has. So a release also records them, at each of its levels.

@@ -14,9 +14,9 @@ use conclave_core::{
 const ISSUER: &str = "issuer https://i.example";
 const BINDING: &str = "bind ann to https://i.example when sub = 1";
 pub(crate) const LOGIN: Authentication = Authentication::Login([5; 32]);
-const CREDENTIAL: Authentication = Authentication::Credential(CredentialId([0x11; 16]));
+pub(crate) const CREDENTIAL: Authentication = Authentication::Credential(CredentialId([0x11; 16]));
 
-fn credential(scope: &str) -> String {
+pub(crate) fn credential(scope: &str) -> String {
     format!(
         "credential ann {} for {scope} until 1970-01-01T00:01:00Z",
         "11".repeat(16)
@@ -61,7 +61,7 @@ impl Cluster {
         it
     }
 
-    fn check_reload(&self) {
+    pub(crate) fn check_reload(&self) {
         let mut copy = self.clone();
         assert!(copy.reloaded() == copy.state);
     }
@@ -73,7 +73,7 @@ impl Cluster {
         }
     }
 
-    fn may(&self, authentication: Authentication, act: Act, name: &str) -> bool {
+    pub(crate) fn may(&self, authentication: Authentication, act: Act, name: &str) -> bool {
         let (ann, name) = (who("ann"), key(name));
         let call = self.state.call(&ann, &authentication, "");
         self.state

@@ -246,8 +246,8 @@ fn quota_evaded_by_encoding() {
     assert!(pairs(String::new(), "v".to_owned()).is_err());
     let many = |n: usize| Pairs::new((0..n).map(|n| (format!("{n}"), String::new())).collect());
     assert!(many(limits::PAIRS_MAX).is_ok() && many(limits::PAIRS_MAX + 1).is_err());
-    // The decoder has the same limits as the constructor, so no command can avoid them.
-    let big = BTreeMap::from([("n".to_owned(), "v".repeat(max))]);
+    // The decoder has the limits of a key's labels, which are the largest, so no command can avoid them.
+    let big = BTreeMap::from([("n".to_owned(), "v".repeat(limits::KEY_LABELS_BYTES_MAX))]);
     assert!(postcard::from_bytes::<Pairs>(&postcard::to_stdvec(&big).unwrap()).is_err());
     // A number that is encoded with more bytes than necessary gives the same command, or an error.
     let command = Command {

@@ -132,6 +132,8 @@ impl Model {
             | Change::DeleteAlias { .. }
             | Change::CreateKey { .. }
             | Change::PrepareRotation { .. }
+            | Change::RotateOffSchedule { .. }
+            | Change::ReleaseName { .. }
             | Change::RewrapDataKeys { .. }
             | Change::DeleteDataKey { .. }
             | Change::DataKey(_)

@@ -124,6 +124,8 @@ impl Model {
             | Change::RewrapDataKeys { .. }
             | Change::CreateImportJob(_)
             | Change::PrepareRotation { .. }
+            | Change::RotateOffSchedule { .. }
+            | Change::ReleaseName { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
@@ -232,6 +234,8 @@ impl Model {
             }
             Change::CreateImportJob(_)
             | Change::PrepareRotation { .. }
+            | Change::RotateOffSchedule { .. }
+            | Change::ReleaseName { .. }
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
@@ -375,6 +379,8 @@ fn asked(change: &Change) -> String {
         | Change::DeleteAlias { .. }
         | Change::CreateImportJob(_)
         | Change::PrepareRotation { .. }
+        | Change::RotateOffSchedule { .. }
+        | Change::ReleaseName { .. }
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }
         | Change::DataKey(_)

@@ -31,6 +31,7 @@ fn hash_of(kind: SigningKind, scheme: Scheme) -> Option<Hash> {
     match scheme {
         Scheme::RsaPkcs1(hash) | Scheme::RsaPss(hash) => Some(hash),
         Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP256 => Some(Hash::Sha256),
+        Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP521 => Some(Hash::Sha512),
         Scheme::Ecdsa(_) => Some(Hash::Sha384),
         Scheme::Ed25519 | Scheme::MlDsa65 => None,
     }

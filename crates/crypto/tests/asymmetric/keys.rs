@@ -38,7 +38,8 @@ pub(crate) fn material(kind: SigningKind) -> PrivateMaterial {
         SigningKind::Ed25519
         | SigningKind::EcdsaP256
         | SigningKind::EcdsaP384
-        | SigningKind::EcdsaP521 | SigningKind::MlDsa65 => generate(kind, &vec![7; kind.seed_bytes().unwrap()])
+        | SigningKind::EcdsaP521
+        | SigningKind::MlDsa65 => generate(kind, &vec![7; kind.seed_bytes().unwrap()])
             .ok()
             .unwrap(),
     }

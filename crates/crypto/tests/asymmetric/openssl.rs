@@ -10,7 +10,7 @@ const KINDS: [SigningKind; 7] = [
     SigningKind::Ed25519,
     SigningKind::EcdsaP256,
     SigningKind::EcdsaP384,
- SigningKind::EcdsaP521,
+    SigningKind::EcdsaP521,
     SigningKind::Rsa2048,
     SigningKind::Rsa3072,
     SigningKind::Rsa4096,
@@ -27,7 +27,7 @@ fn private_der(kind: SigningKind) -> Vec<u8> {
         SigningKind::Ed25519 => frame("302e020100300506032b657004220420", ""),
         SigningKind::EcdsaP256 => frame("30310201010420", "a00a06082a8648ce3d030107"),
         SigningKind::EcdsaP384 => frame("303e0201010430", "a00706052b81040022"),
-SigningKind::EcdsaP521 => frame("30500201010442", "a00706052b81040023"),
+        SigningKind::EcdsaP521 => frame("30500201010442", "a00706052b81040023"),
         SigningKind::Rsa2048
         | SigningKind::Rsa3072
         | SigningKind::Rsa4096
@@ -65,6 +65,7 @@ fn options(kind: SigningKind, scheme: Scheme) -> Option<String> {
     let (hash, padding) = match scheme {
         Scheme::Ed25519 | Scheme::MlDsa65 => return None,
         Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP256 => (Hash::Sha256, ""),
+        Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP521 => (Hash::Sha512, ""),
         Scheme::Ecdsa(_) => (Hash::Sha384, ""),
         Scheme::RsaPkcs1(hash) => (hash, ""),
         Scheme::RsaPss(hash) => (hash, PSS),

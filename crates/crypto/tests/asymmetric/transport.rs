@@ -11,7 +11,7 @@ fn options(kind: SigningKind) -> Option<&'static str> {
         SigningKind::Ed25519 => Some("ED25519"),
         SigningKind::EcdsaP256 => Some("EC -pkeyopt ec_paramgen_curve:P-256"),
         SigningKind::EcdsaP384 => Some("EC -pkeyopt ec_paramgen_curve:P-384"),
-SigningKind::EcdsaP521 => Some("EC -pkeyopt ec_paramgen_curve:P-521"),
+        SigningKind::EcdsaP521 => Some("EC -pkeyopt ec_paramgen_curve:P-521"),
         SigningKind::Rsa2048 => Some("RSA -pkeyopt rsa_keygen_bits:2048"),
         SigningKind::Rsa3072 => Some("RSA -pkeyopt rsa_keygen_bits:3072"),
         // Slow, and no other code path.

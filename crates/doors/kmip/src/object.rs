@@ -6,13 +6,12 @@ use crate::label;
 use crate::spec::{Algorithm, Enumeration as _, NameType, ObjectType, State, Tag};
 use crate::ttlv::Ttlv;
 use conclave_door_kit::uuid;
+use conclave_proto::KMIP_WRAPPED;
 use conclave_proto::v1::{self, KeyState};
 use prost_types::Timestamp;
 
 /// The pair of the encryption context that holds a data key's object type.
 const TYPE: &str = "kmip";
-/// The context has this pair too if the material is a wrapped `Key Block`. Unlike a label, nobody can change it.
-const WRAPPED: &str = "kmip-wrapped";
 
 /// The keys that KMIP can describe, with their algorithm and length there.
 #[rustfmt::skip]
@@ -65,7 +64,7 @@ impl Origin {
     ];
 
     fn of(data_key: &v1::DataKey) -> Self {
-        if data_key.context.contains_key(WRAPPED) {
+        if data_key.context.contains_key(KMIP_WRAPPED) {
             return Self::Wrapped;
         }
         let named = |name: &String| {
@@ -100,7 +99,7 @@ pub(crate) enum Home {
 }
 
 pub(crate) fn context(kind: ObjectType, origin: Origin) -> label::Labels {
-    let wrapped = (origin == Origin::Wrapped).then(|| (WRAPPED.to_owned(), "true".to_owned()));
+    let wrapped = (origin == Origin::Wrapped).then(|| (KMIP_WRAPPED.to_owned(), "true".to_owned()));
     [(TYPE.to_owned(), format!("{kind:?}"))]
         .into_iter()
         .chain(wrapped)

@@ -3,12 +3,13 @@
 use crate::error::{DoorError, Result};
 use crate::exchange::{Exchange, keyring_of};
 use crate::limits::{WRAPPING_KEY_LEFT_SECONDS, WRAPPING_KEY_SECONDS};
-use crate::reply;
+use crate::{key_view, reply};
 use conclave_door_kit::Answer;
 use conclave_proto::Reason;
 use conclave_proto::v1::import_key_request::Target;
 use conclave_proto::v1::key_service_server::KeyService;
-use conclave_proto::v1::{self, ImportJob, ImportMethod, Protection};
+use conclave_proto::v1::{self, ImportJob, ImportMethod, Origin, Protection};
+use conclave_proto::vault::NO_ROTATION;
 use http::StatusCode;
 use prost_types::Timestamp;
 use std::cmp::Reverse;
@@ -45,7 +46,20 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
     }
 
     pub(crate) async fn import_key(&mut self, name: &str) -> Result<Answer> {
-        let new = self.read_new_key(name)?;
+        let mut new = self.read_new_key(name)?;
+        if self.params.flag("allow_rotation")? != Some(true) {
+            if new.rotation_period.is_some() {
+                return Err(DoorError::invalid(
+                    "auto_rotate_period",
+                    "it needs allow_rotation",
+                ));
+            }
+            new.labels.insert(NO_ROTATION.to_owned(), "true".to_owned());
+        }
+        // The same material may be in a Vault too.
+        if new.origin() == Origin::Unspecified && key_view::is_cipher(new.algorithm()) {
+            new.set_origin(Origin::Vault);
+        }
         match self.key_even_if_deleted(name).await {
             Ok(key) => self.release_if_deleted(name, &key).await?,
             Err(DoorError::KeyNotFound) => {}

@@ -1,4 +1,4 @@
-//! The operation `keys/NAME/csr`: a certificate signing request (RFC 2986) for the latest version of a key.
+//! The operation `keys/NAME/csr`: a certificate signing request (RFC 2986) for a version of a key.
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
@@ -44,7 +44,8 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
         let row = IDENTIFIERS.iter().find(|row| row.0 == key.algorithm());
         let (algorithm, identifier) =
             *row.ok_or_else(|| key_view::lacks(key.algorithm(), "signing"))?;
-        let public = self.public_key(&key, key.primary_version).await?;
+        let version = self.params.number("version")?.unwrap_or(0);
+        let public = self.public_key(&key, version).await?;
         let info = info(template.as_deref(), &public.der).ok_or_else(invalid)?;
         let scheme = if identifier == RSA_SHA_256 {
             SignatureScheme::RsaPkcs1Sha256

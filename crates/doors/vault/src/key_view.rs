@@ -163,6 +163,9 @@ pub(crate) fn describe(name: &str, key: &Key, versions: Map<String, Value>) -> V
         "type": type_name(algorithm),
     });
     view["keys"] = versions.into();
+    if view["imported_key"] == true {
+        view["imported_key_allow_rotation"] = (!key.labels.contains_key(vault::NO_ROTATION)).into();
+    }
     if let Some((size, _)) = HMAC_SIZES.iter().find(|row| row.1 == algorithm) {
         view["key_size"] = noted_number(key, KEY_SIZE).max(*size).into();
     }

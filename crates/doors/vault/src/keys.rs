@@ -217,6 +217,19 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
     }
 
     pub(crate) async fn rotate_key(&mut self, name: &str) -> Result<Answer> {
+        self.params
+            .refuse_text("external_key_ref", "external keys")?;
+        // A caller who may rotate need not be allowed to read.
+        if self
+            .key(name)
+            .await
+            .is_ok_and(|it| it.labels.contains_key(vault::NO_ROTATION))
+        {
+            return Err(DoorError::invalid(
+                "key",
+                "it was imported without allow_rotation, so use import_version",
+            ));
+        }
         let request = v1::RotateKeyRequest {
             request_id: self.next_request_id(),
             name: name.to_owned(),

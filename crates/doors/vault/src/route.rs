@@ -135,13 +135,23 @@ impl<'a> Route<'a> {
             }
             ["sys", "mounts"] => verb.only(Verb::Read, Self::ListMounts),
             ["sys", "mounts", ref path @ ..] => Self::of_mount(verb, path),
-            ["sys", "internal", "ui", "mounts", mount, ..] => verb.only(
-                Verb::Read,
-                Self::Mount {
-                    mount: mount.to_owned(),
-                    action: MountAction::ReadAsSecrets,
-                },
-            ),
+            ["sys", "internal", "ui", "mounts", mount, ref rest @ ..] => {
+                // Vault's agent asks before each template. It would put `data` into the path of a key-value engine.
+                let operation = rest.iter().find(|it| OPERATIONS.contains(it));
+                let is_transit = operation.is_some_and(|it| !["data", "metadata"].contains(it));
+                let action = if is_transit {
+                    MountAction::Read
+                } else {
+                    MountAction::ReadAsSecrets
+                };
+                verb.only(
+                    Verb::Read,
+                    Self::Mount {
+                        mount: mount.to_owned(),
+                        action,
+                    },
+                )
+            }
             [] | ["sys" | "auth", ..] => Err(DoorError::NoRoute),
             [_, ref rest @ ..] => {
                 let more = rest

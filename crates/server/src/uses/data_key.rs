@@ -92,7 +92,10 @@ impl Use for DrawDataKey<'_> {
         }
         if let Some(kept) = register.filter(|_| earlier.is_none()) {
             state.check_room_for_data_key(self.key)?;
-            if matches!(self.origin, Origin::Given(it) if it.len() > SHORT_DATA_KEY_BYTES_MAX) {
+            // Older nodes would not open the one, and would take the other for a key in clear.
+            if matches!(self.origin, Origin::Given(it) if it.len() > SHORT_DATA_KEY_BYTES_MAX)
+                || self.context.get(conclave_proto::KMIP_WRAPPED).is_some()
+            {
                 state.check_level(Level::THIRD)?;
             }
             if kept.life.is_some() {

@@ -131,7 +131,9 @@ async fn a_write_repeated_under_its_request_id_happens_once() {
     let world = World::unsealed().await;
     let rotate = || wire::RotateKeyRequest {
         request_id: vec![5; 16],
-        name: "demo/first".to_owned(), keep_schedule: false };
+        name: "demo/first".to_owned(),
+        keep_schedule: false,
+    };
     let first = world
         .keys("admin")
         .rotate_key(rotate())

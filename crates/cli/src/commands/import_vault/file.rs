@@ -79,6 +79,10 @@ struct Policy {
     convergent_version: i32,
     soft_deleted: bool,
     deletion_allowed: bool,
+    #[serde(rename = "Imported")]
+    imported: bool,
+    #[serde(rename = "AllowImportedKeyRotation")]
+    allows_rotation: bool,
     /// In nanoseconds.
     auto_rotate_period: i64,
     min_decryption_version: u32,
@@ -194,6 +198,8 @@ impl VaultKey {
             convergent_encryption_version: methods.min().unwrap_or_default(),
             soft_deleted: policy.soft_deleted,
             deletion_allowed: policy.deletion_allowed,
+            imported_key: policy.imported,
+            imported_key_allow_rotation: policy.allows_rotation,
             auto_rotate_period: policy.auto_rotate_period / 1_000_000_000,
             min_decryption_version: policy.min_decryption_version,
             min_encryption_version: policy.min_encryption_version,

@@ -29,6 +29,8 @@ pub(super) struct Settings {
     pub(super) exportable: bool,
     pub(super) allow_plaintext_backup: bool,
     pub(super) deletion_allowed: bool,
+    pub(super) imported_key: bool,
+    pub(super) imported_key_allow_rotation: bool,
     /// In seconds.
     pub(super) auto_rotate_period: i64,
     pub(super) min_decryption_version: u32,
@@ -91,12 +93,20 @@ impl Settings {
         let numbers = numbers
             .into_iter()
             .filter(|(_, number, default)| number > default);
-        let deletion = self
-            .deletion_allowed
-            .then(|| (vault::DELETION_ALLOWED.to_owned(), "true".to_owned()));
+        let flags = [
+            (vault::DELETION_ALLOWED, self.deletion_allowed),
+            (
+                vault::NO_ROTATION,
+                self.imported_key && !self.imported_key_allow_rotation,
+            ),
+        ];
+        let flags = flags
+            .into_iter()
+            .filter(|it| it.1)
+            .map(|(label, _)| (label.to_owned(), "true".to_owned()));
         numbers
             .map(|(label, number, _)| (label.to_owned(), number.to_string()))
-            .chain(deletion)
+            .chain(flags)
     }
 
     /// Beside what every key loses: the export in clear, and the times at which its versions were made.

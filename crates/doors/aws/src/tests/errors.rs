@@ -58,15 +58,12 @@ async fn numbers_are_whole_and_in_their_range() {
 async fn these_requests_never_reach_the_node() {
     let unsupported = "UnsupportedOperationException";
     for (operation, body, exception) in [
-        ("Encrypt",             json!({"KeyId": UUID, "Plaintext": SECRET, "DryRun": true}),       unsupported),
-        ("Encrypt",             json!({"KeyId": UUID, "Plaintext": SECRET, "DryRun": "true"}),     unsupported),
         ("Encrypt",             json!({"KeyId": UUID, "Plaintext": SECRET, "GrantTokens": ["t"]}), unsupported),
         ("Decrypt",             json!({"CiphertextBlob": SECRET, "Recipient": {}}),                unsupported),
-        ("CreateKey",           json!({"Policy": "{}"}),                                           unsupported),
+        ("CreateKey",           json!({"Policy": "{}"}),                                           "MalformedPolicyDocumentException"),
         ("CreateKey",           json!({"MultiRegion": true}),                                      unsupported),
         ("CreateKey",           json!({"Origin": "AWS_CLOUDHSM"}),                                 unsupported),
-        ("CreateKey",           json!({"KeySpec": "ECC_NIST_P521", "KeyUsage": "SIGN_VERIFY"}),    unsupported),
-        ("PutKeyPolicy",        json!({}),                                                         unsupported),
+        ("CreateKey",           json!({"KeySpec": "ECC_SECG_P256K1", "KeyUsage": "SIGN_VERIFY"}),  unsupported),
         ("Explode",             json!({}),                                                         "UnknownOperationException"),
         ("CreateKey",           json!({"KeySpec": "HMAC_256", "KeyUsage": "SIGN_VERIFY"}),         "ValidationException"),
         ("DisableKey",          json!({"KeyId": UUID, "DryRun": true}),                            "ValidationException"),

@@ -41,7 +41,7 @@ async fn a_new_key_is_named_by_the_request_and_keeps_its_description() {
     assert_eq!(metadata["CreationDate"], 7.5);
     assert_eq!(
         metadata["EncryptionAlgorithms"],
-        json!(["RSAES_OAEP_SHA_256"])
+        json!(["RSAES_OAEP_SHA_1", "RSAES_OAEP_SHA_256"])
     );
 }
 

@@ -38,7 +38,6 @@ fn no_spelling_leads_out_of_the_account() {
         "bank/key",
         "alias/",
         "alias/../bank/key",
-        "alias//x",
         "alias/aws/s3",
         &UUID[1..],
     ] {

@@ -64,7 +64,9 @@ pub(super) fn visit(operation: &str, body: &str) -> Visit {
             principal: "app".into(),
             credential_id: "0".into(),
             keyring: Some("shop".into()),
-            expires_at: UNIX_EPOCH, token: None }),
+            expires_at: UNIX_EPOCH,
+            token: None,
+        }),
         request_id: ID,
         now: UNIX_EPOCH,
         node: NodeState {

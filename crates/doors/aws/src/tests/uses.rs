@@ -114,9 +114,14 @@ async fn a_code_of_another_algorithm_is_not_returned() {
 }
 
 #[tokio::test]
-async fn an_rsa_key_decrypts_only_with_its_own_hash() {
+async fn an_rsa_key_in_an_hsm_decrypts_only_with_its_own_hash() {
     let body = |algorithm| json!({"KeyId": UUID, "CiphertextBlob": "aGk=", "EncryptionAlgorithm": algorithm});
-    let node = || Node::default().then_read(key(Algorithm::RsaOaep2048, KeyState::Active));
+    let node = || {
+        Node::default().then_read(v1::Key {
+            protection: v1::Protection::Hsm.into(),
+            ..key(Algorithm::RsaOaep2048, KeyState::Active)
+        })
+    };
     assert_eq!(
         node().ask("Decrypt", body("RSAES_OAEP_SHA_1")).await["__type"],
         "InvalidKeyUsageException"

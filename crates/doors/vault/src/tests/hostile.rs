@@ -80,9 +80,9 @@ async fn what_the_door_cannot_do_is_refused() {
         ("POST t/random/0", "", 400),
         ("POST t/random/99999", "", 400),
         ("POST t/hash/sha3-256", r#"{"input":""}"#, 400),
-        ("POST t/keys/k", r#"{"derived":"true"}"#, 400),
+        ("POST t/keys/k", r#"{"convergent_encryption":"true"}"#, 400),
         ("POST t/keys/k", r#"{"exportable":1}"#, 400),
-        ("POST t/keys/k", r#"{"type":"aes128-gcm96"}"#, 400),
+        ("POST t/keys/k", r#"{"type":"aes512-gcm96"}"#, 400),
         ("POST t/keys/k", r#"{"auto_rotate_period":"5m"}"#, 400),
         (
             "POST t/encrypt/k",

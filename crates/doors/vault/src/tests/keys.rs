@@ -19,11 +19,12 @@ fn showing(key: &v1::Key, calls: usize) -> Node {
 }
 
 #[tokio::test]
-async fn creating_a_key_twice_is_no_error_unless_it_was_deleted() {
-    for (found, expected) in [(aes(&[Active]), 200), (deleted_key(), 400)] {
-        let node = Node::default()
-            .refuses(Code::AlreadyExists, "KEY_EXISTS")
-            .answers(found);
+async fn creating_a_key_twice_is_no_error_unless_the_name_of_a_deleted_one_stays() {
+    let taken = || Node::default().refuses(Code::AlreadyExists, "KEY_EXISTS");
+    let guarded = taken()
+        .answers(deleted_key())
+        .refuses(Code::FailedPrecondition, "KEY_IN_USE");
+    for (node, expected) in [(taken().answers(aes(&[Active])), 200), (guarded, 400)] {
         assert_eq!(node.ask("PUT t/keys/k", "null").await.0, expected);
     }
 }
@@ -80,7 +81,7 @@ async fn a_list_has_the_keys_that_a_path_can_name() {
                 vec![named("t/a"), named("t/b"), named("t/c/d"), deleted_key()],
                 "on",
             ))
-            .answers(page(vec![named("t/x"), named("t/y")], "on"));
+            .answers(page(vec![named("t/x"), named("t/y")], ""));
         assert_eq!(
             node.ask(line, "").await.1["data"]["keys"],
             json!(["b", "x"])

@@ -7,6 +7,7 @@ mod uses;
 use crate::Door;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_door_kit::tokens::{Evidence, Terms, Tokens};
 use conclave_door_kit::{Answer, Holder, NodeState, Visit, WebDoor as _};
 use conclave_examples::Node;
 use conclave_proto::v1::{self, Algorithm, KeyState};
@@ -17,6 +18,7 @@ use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
+use zeroize::Zeroizing;
 
 const KEY_ID: [u8; 16] = [7; 16];
 
@@ -34,11 +36,35 @@ impl Ask for Node {
     }
 
     fn door(&self) -> Door<Self, Self> {
-        Door::new(self.clone(), self.clone())
+        Door::new(self.clone(), self.clone(), Box::new(NoTokens))
     }
 
     async fn ask(&self, line: &str, body: impl ToString) -> (u16, Value) {
         read(&self.door().answer(visit(line, &body.to_string())).await)
+    }
+}
+
+/// The tests with real clusters cover the logins.
+struct NoTokens;
+
+#[tonic::async_trait]
+impl Tokens for NoTokens {
+    async fn issue(
+        &self,
+        _: &Visit,
+        _: Evidence<'_>,
+        _: Option<&str>,
+        _: Terms,
+    ) -> Result<(Zeroizing<String>, Holder), Status> {
+        Err(status(Code::Unauthenticated, "CREDENTIAL_INVALID"))
+    }
+
+    async fn renew(&self, _: &Visit, _: Option<Duration>) -> Result<Holder, Status> {
+        unreachable!("no caller has a token")
+    }
+
+    async fn revoke(&self, _: &Visit) -> Result<(), Status> {
+        unreachable!("no caller has a token")
     }
 }
 
@@ -67,7 +93,9 @@ fn visit(line: &str, body: &str) -> Visit {
             principal: "shop".to_owned(),
             credential_id: "c1".to_owned(),
             keyring: Some("t".to_owned()),
-            expires_at: UNIX_EPOCH + Duration::from_secs(60), token: None }),
+            expires_at: UNIX_EPOCH + Duration::from_secs(60),
+            token: None,
+        }),
         request_id: [1; 16],
         now: UNIX_EPOCH,
         node: NodeState {

@@ -58,10 +58,7 @@ async fn encrypt_passes_on_what_binds_the_ciphertext() {
         (&*asked.items[0].plaintext, &*asked.items[0].aad),
         (&b"hi"[..], &b"a"[..])
     );
-    assert_eq!(
-        asked.context["vault.context-sha256"],
-        hex::encode(Sha256::digest("c"))
-    );
+    assert_eq!(asked.as_vault.unwrap().context, b"c");
 }
 
 #[tokio::test]
@@ -209,9 +206,7 @@ async fn a_wrong_hmac_is_not_an_error() {
 #[tokio::test]
 async fn a_key_does_only_what_its_algorithm_has() {
     for (algorithm, line) in [
-        (Aes256Gcm, "POST t/hmac/k"),
         (Aes256Gcm, "POST t/sign/k"),
-        (HmacSha256, "POST t/hmac/k/sha2-512"),
         (Rsa2048, "POST t/sign/k/sha2-224"),
         (Rsa2048, "POST t/sign/k"),
     ] {

@@ -1,0 +1,89 @@
+//! A token never has more than its source: no more rights, and no longer life.
+
+use crate::cluster::{Cluster, HOUR};
+use crate::logins::{CREDENTIAL, credential};
+use crate::rules::remove;
+use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
+use conclave_core::{Act, Authentication, Change, Refusal};
+
+const CERTIFICATE: Authentication = Authentication::Certificate([1; 32]);
+
+impl Cluster {
+    fn step(&mut self, proof: Authentication, step: TokenStep) -> Result<(), Refusal> {
+        self.write_by(("ann", proof), Change::Login(LoginStep::Token(step)))
+            .map(drop)
+    }
+
+    /// Asks for the longest terms.
+    fn issue(&mut self, source: Authentication, id: u8) -> Result<Authentication, Refusal> {
+        let terms = TokenTerms {
+            ttl_ms: u64::MAX,
+            age_max_ms: u64::MAX,
+            is_renewable: true,
+        };
+        let id = [id; 32];
+        self.step(
+            source,
+            TokenStep::Issue {
+                id,
+                terms,
+                verified: None,
+            },
+        )?;
+        Ok(Authentication::Login(id))
+    }
+
+    fn renew(&mut self, token: Authentication) -> Result<(), Refusal> {
+        self.step(token, TokenStep::Renew { ttl_ms: u64::MAX })
+    }
+
+    fn accepts(&self, token: Authentication) -> bool {
+        self.may(token, Act::Encrypt, "a/k")
+    }
+}
+
+#[test]
+fn a_token_has_the_scope_and_the_end_of_its_credential() {
+    let mut it = Cluster::with_rules(&["allow ann user on *", &credential("a")]);
+    let token = it.issue(CREDENTIAL, 2).unwrap();
+    let child = it.issue(token, 3).unwrap();
+    assert!(it.accepts(child) && !it.may(child, Act::Encrypt, "b/k"));
+    it.check_reload();
+    let mut revoked = it.clone();
+    revoked.must("root", remove(&credential("a")));
+    it.renew(child).unwrap();
+    it.tick_at(60_000);
+    for mut ended in [it, revoked] {
+        assert!(!ended.accepts(token) && !ended.accepts(child));
+        assert!(ended.renew(child).is_err() && ended.issue(token, 4).is_err());
+    }
+}
+
+#[test]
+fn neither_renewals_nor_children_keep_a_token_for_more_than_a_day() {
+    let mut it = Cluster::with_rules(&["allow ann user on *"]);
+    let token = it.issue(CERTIFICATE, 2).unwrap();
+    let forgotten = it.issue(token, 3).unwrap();
+    for half_hours in 1..=48 {
+        it.tick_at(half_hours * HOUR / 2);
+        it.renew(token).unwrap();
+        assert_eq!(it.accepts(forgotten), half_hours <= 2);
+    }
+    let late = it.issue(token, 4).unwrap();
+    it.tick_at(24 * HOUR + 2_000);
+    assert!(!it.accepts(token) && !it.accepts(late));
+}
+
+#[test]
+fn a_revocation_ends_all_generations_and_there_are_few() {
+    let mut it = Cluster::with_rules(&["allow ann user on *"]);
+    let mut line = vec![CERTIFICATE];
+    for id in 2..6 {
+        line.push(it.issue(line[line.len() - 1], id).unwrap());
+    }
+    assert!(it.accepts(line[4]) && it.issue(line[4], 9).is_err());
+    it.step(line[2], TokenStep::Revoke).unwrap();
+    let accepted: Vec<_> = line.iter().map(|token| it.accepts(*token)).collect();
+    assert_eq!(accepted, [true, true, false, false, false]);
+    it.check_reload();
+}
