@@ -26,7 +26,9 @@ HEAD = """# Differences from OpenBao's transit engine
 
 A test makes this page. It sends the same {count} requests to OpenBao {version} and to [the door](../integrations/vault-transit.md), with
 the same key material. They cover each path and parameter of OpenBao's own OpenAPI description. Apart from the rows below, and from the
-texts of errors, the answers are equal, and each side decrypts and verifies what the other has made. A row shows the first request of its kind.
+texts of errors, the answers are equal, and each side decrypts and verifies what the other has made.
+
+A row shows the first request of its kind.
 
 | request | OpenBao | Conclave |
 |---|---|---|

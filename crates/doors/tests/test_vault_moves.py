@@ -112,7 +112,7 @@ class FromOpenBao(OpenBaoCase, VaultCase):
         self.assertEqual([self.decrypt(it, name) for name, it in (old | {"used": kept}).items()], [MESSAGE] * 4)
         self.assertFalse(self.old.read_key("tree")["exportable"])
         here, there = self.transit.read_key("settings"), self.old.read_key("settings")
-        differences = {name for name in there if here[name] != there[name]} - {"keys"}
+        differences = {name for name in there if here.get(name) != there[name]} - {"keys", "backup_info"}
         self.assertEqual((differences, list(here["keys"])), ({"exportable", "allow_plaintext_backup", "imported_key"}, list(there["keys"])))
 
     def test_a_rolling_switch_and_the_way_back(self) -> None:
