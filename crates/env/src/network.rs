@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use conclave_core::{Authentication, NodeId, PrincipalName, TimeMs};
 use futures::stream::BoxStream;
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -94,12 +95,46 @@ pub enum Audience {
     Peers,
     /// Principals only.
     Clients,
-    /// Principals only, also with TLS 1.2.
+    /// Like `Clients`, at the port for KMIP.
+    KmipClients,
+    /// The same, also with TLS 1.2.
     OldClients,
     /// Anybody. The listener names nobody.
     Strangers,
     /// Like `Strangers`, but under the certificate for browsers. The listener asks for no certificate.
     Browsers,
+}
+
+/// The ports of a node that have TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Port {
+    Peer,
+    Api,
+    Web,
+    Kmip,
+    Console,
+}
+
+impl Port {
+    pub const ALL: [Self; 5] = [Self::Peer, Self::Api, Self::Web, Self::Kmip, Self::Console];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Peer => "peer",
+            Self::Api => "api",
+            Self::Web => "web",
+            Self::Kmip => "kmip",
+            Self::Console => "console",
+        }
+    }
+}
+
+/// Incoming connections since the start whose key exchange was not post-quantum.
+#[derive(Clone, Debug, Default)]
+pub struct ClassicalConnections {
+    pub totals: BTreeMap<Port, u64>,
+    /// The latest ones, the oldest first.
+    pub callers: Vec<(Port, String)>,
 }
 
 /// The node that a caller wants to reach. The connection fails if another node answers.
@@ -110,10 +145,22 @@ pub enum Expect {
 }
 
 impl Audience {
+    pub fn port(self) -> Port {
+        match self {
+            Self::Peers => Port::Peer,
+            Self::Clients => Port::Api,
+            Self::KmipClients | Self::OldClients => Port::Kmip,
+            Self::Strangers => Port::Web,
+            Self::Browsers => Port::Console,
+        }
+    }
+
     pub fn admits(self, identity: &RemoteIdentity) -> bool {
         match identity {
             RemoteIdentity::Node(_) => self == Self::Peers,
-            RemoteIdentity::Principal(_) => matches!(self, Self::Clients | Self::OldClients),
+            RemoteIdentity::Principal(_) => {
+                matches!(self, Self::Clients | Self::KmipClients | Self::OldClients)
+            }
             RemoteIdentity::Stranger(_) => matches!(self, Self::Strangers | Self::Browsers),
         }
     }
@@ -228,6 +275,10 @@ pub trait Network: Send + Sync + 'static {
     /// at the other end counts none.
     fn refused_connections(&self) -> u64 {
         0
+    }
+
+    fn classical_connections(&self) -> ClassicalConnections {
+        ClassicalConnections::default()
     }
 
     /// Makes a TLS handshake with ourselves, without a socket.

@@ -2,6 +2,7 @@
 
 use super::identity::Subject;
 use super::tls::{Proof, Tls};
+use crate::classical::Classical;
 use crate::files::TlsFiles;
 use crate::limits::CREDENTIALS_LOOK_INTERVAL;
 use crate::lock_out::{Connected, check_own};
@@ -11,6 +12,7 @@ use crate::tls_error::TlsError;
 use conclave_core::ClusterId;
 use conclave_env::RemoteIdentity;
 use conclave_env::network::LoginAuthority;
+use conclave_env::network::Port;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Semaphore, watch};
@@ -30,6 +32,9 @@ pub(crate) struct Credentials {
     pub(crate) site: Mutex<Option<Arc<Site>>>,
     pub(crate) proxies: Mutex<Proxies>,
     pub(crate) connected: Connected,
+    /// The ports that take only the hybrid group.
+    pub(crate) post_quantum: Mutex<Vec<Port>>,
+    pub(crate) classical: Classical,
 }
 
 impl Credentials {
@@ -44,6 +49,8 @@ impl Credentials {
             site: Mutex::default(),
             proxies: Mutex::default(),
             connected: Connected::default(),
+            post_quantum: Mutex::default(),
+            classical: Classical::default(),
         }))
     }
 

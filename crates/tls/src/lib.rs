@@ -6,12 +6,15 @@ extern crate aws_lc_rs as ring;
 
 mod authority_dialer;
 mod certificate_key;
+mod classical;
 mod connection;
 mod credentials;
 mod dialer;
 mod distrust;
 mod files;
 mod http;
+#[cfg(not(feature = "fips"))]
+mod hybrid;
 mod identity;
 pub mod limits;
 mod listener;

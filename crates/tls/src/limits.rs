@@ -41,3 +41,6 @@ pub const HTTP_CONNECTION_LIFE: Duration = Duration::from_secs(10);
 pub const HTTP_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The pause after the system could not accept a connection.
 pub const HTTP_ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// For each port: how many callers without a post-quantum key exchange a node names.
+pub const CLASSICAL_CALLERS_MAX: usize = 16;

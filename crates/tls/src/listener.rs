@@ -9,11 +9,13 @@ use crate::limits::{
     ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, SECOND_GREETINGS_MAX,
     STRANGER_CHAIN_BYTES_MAX, STRANGER_CHAIN_MAX,
 };
+use crate::provider::{is_post_quantum, post_quantum_provider, provider};
 use crate::proxy;
 use conclave_core::Authentication;
 use conclave_env::{Audience, Io, Remote, RemoteIdentity, Turns};
 use rustls::HandshakeKind;
 use rustls::server::Acceptor;
+use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -137,8 +139,17 @@ impl Listener {
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
         let tls = self.credentials.current();
         let shaken = self.shake_hands(tcp, address, &tls).await;
-        let mut stream = shaken.map_err(|error| error.to_string())?;
+        let mut stream = shaken.map_err(|error| self.explain(&error))?;
+        let is_classical = !is_post_quantum(stream.get_ref().1);
+        let note = |caller: &dyn Display| {
+            if is_classical {
+                self.credentials
+                    .classical
+                    .note(self.audience.port(), caller.to_string());
+            }
+        };
         if matches!(self.audience, Audience::Strangers | Audience::Browsers) {
+            note(&address.ip());
             return self.greet_stranger(stream, address);
         }
         let peer = Peer::new(
@@ -155,6 +166,7 @@ impl Listener {
             }
         };
         let remote = peer.remote(address.to_string());
+        note(&remote.identity);
         // This door cannot know whether a login still counts. So its name counts for nothing here.
         let holder = if matches!(remote.authentication, Some(Authentication::Login(_))) {
             Holder::Network(network_of(address.ip()))
@@ -166,6 +178,21 @@ impl Listener {
             self.hold(stream, (holder, address), refused),
             remote,
         ))
+    }
+
+    fn requires_post_quantum(&self) -> bool {
+        self.credentials
+            .post_quantum
+            .lock()
+            .contains(&self.audience.port())
+    }
+
+    fn explain(&self, error: &io::Error) -> String {
+        let tls = error.get_ref().and_then(|it| it.downcast_ref());
+        if matches!(tls, Some(rustls::Error::PeerIncompatible(_))) && self.requires_post_quantum() {
+            return format!("{error}, and tls.require_post_quantum demands X25519MLKEM768");
+        }
+        error.to_string()
     }
 
     fn greet_stranger(
@@ -223,9 +250,18 @@ impl Listener {
         let turn = self.answers.take(network, 1).await;
         let mut kind = None;
         let site = self.credentials.site.lock().clone();
+        let provider = if self.requires_post_quantum() {
+            post_quantum_provider()
+        } else {
+            provider()
+        };
         let config = match site.filter(|_| self.audience == Audience::Browsers) {
-            Some(site) => site.config(),
-            None => tls.server(self.audience, self.credentials.logins.lock().clone()),
+            Some(site) => site.config(provider),
+            None => tls.server(
+                self.audience,
+                self.credentials.logins.lock().clone(),
+                provider,
+            ),
         };
         let accepting = greeting.into_stream_with(config, |it| {
             kind = it.handshake_kind();
@@ -248,7 +284,7 @@ impl Listener {
         }
         let port = match self.audience {
             Audience::Peers => "nodes",
-            Audience::Clients | Audience::OldClients => "clients",
+            Audience::Clients | Audience::KmipClients | Audience::OldClients => "clients",
             Audience::Strangers | Audience::Browsers => "strangers",
         };
         Err(format!("{identity} on the port for {port}"))

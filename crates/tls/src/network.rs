@@ -11,12 +11,14 @@ use crate::files::{PrivateKey, TlsFiles};
 use crate::identity::server_name;
 use crate::limits::{CONNECT_TIMEOUT, CONNECTIONS_MAX_DEFAULT, HANDSHAKES_MAX};
 use crate::lock_out::check_own;
+use crate::provider::{is_post_quantum, provider};
 use crate::proxy::Proxies;
 use crate::tls_error::TlsError;
 use async_trait::async_trait;
 use conclave_core::{Authentication, ClusterId};
 use conclave_env::network::{
-    Audience, Credential, Expect, Incoming, Io, LoginAuthority, Network, RemoteIdentity,
+    Audience, ClassicalConnections, Credential, Expect, Incoming, Io, LoginAuthority, Network,
+    Port, RemoteIdentity,
 };
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -94,6 +96,11 @@ impl TlsNetwork {
     pub fn with_proxies(self, proxies: Proxies) -> Self {
         *self.credentials.proxies.lock() = proxies;
         self
+    }
+
+    /// New connections to these ports must agree on X25519MLKEM768. [`Port::Peer`] also holds for our own connections to other nodes.
+    pub fn require_post_quantum(&self, ports: Vec<Port>) {
+        *self.credentials.post_quantum.lock() = ports;
     }
 
     /// Certificates that name no cluster count as those of this one.
@@ -197,6 +204,13 @@ impl TlsNetwork {
     async fn connect_in_time(&self, address: &str, expect: Expect) -> io::Result<Io> {
         let tls = self.credentials.current();
         let (stream, name) = dial(address, tls.client.clone()).await?;
+        if !is_post_quantum(stream.get_ref().1)
+            && self.credentials.post_quantum.lock().contains(&Port::Peer)
+        {
+            return Err(denied(format!(
+                "{address} lacks X25519MLKEM768, which tls.require_post_quantum demands: upgrade that node"
+            )));
+        }
         let certificates = stream.get_ref().1.peer_certificates();
         let peer = Peer::new(certificates, Side::Server(name), (tls, &self.credentials))
             .map_err(|reason| denied(format!("{address} is refused: {reason}")))?;
@@ -253,7 +267,7 @@ impl Network for TlsNetwork {
         let name = name.ok_or_else(|| io::Error::other("the certificate names no host"))?;
         let (near, far) = tokio::io::duplex(HANDSHAKE_BYTES);
         let client = TlsConnector::from(tls.client.clone()).connect(name, near);
-        let server = TlsAcceptor::from(tls.server(Audience::Peers, None)).accept(far);
+        let server = TlsAcceptor::from(tls.server(Audience::Peers, None, provider())).accept(far);
         let (server, client) =
             timeout(CONNECT_TIMEOUT, futures::future::join(server, client)).await?;
         match (server, client) {
@@ -274,6 +288,10 @@ impl Network for TlsNetwork {
             peer.judge().map_err(|error| error.to_string())?;
             Ok(peer.authentication())
         }))
+    }
+
+    fn classical_connections(&self) -> ClassicalConnections {
+        self.credentials.classical.all()
     }
 
     fn refused_connections(&self) -> u64 {

@@ -1,14 +1,43 @@
 //! The cryptography of TLS.
 
 use rustls::crypto::CryptoProvider;
-#[cfg(feature = "fips")]
-use rustls::crypto::default_fips_provider as default_provider;
-#[cfg(not(feature = "fips"))]
-use rustls::crypto::ring::default_provider;
+use rustls::{CommonState, NamedGroup};
 use std::sync::Arc;
+
+const HYBRID: NamedGroup = NamedGroup::X25519MLKEM768;
+
+/// Prefers the hybrid group.
+fn default_provider() -> CryptoProvider {
+    #[cfg(feature = "fips")]
+    let (mut provider, hybrid) = (
+        rustls::crypto::default_fips_provider(),
+        rustls::crypto::aws_lc_rs::kx_group::X25519MLKEM768,
+    );
+    #[cfg(not(feature = "fips"))]
+    let (mut provider, hybrid) = (
+        rustls::crypto::ring::default_provider(),
+        &crate::hybrid::Hybrid,
+    );
+    provider.kx_groups.retain(|it| it.name() != HYBRID);
+    provider.kx_groups.insert(0, hybrid);
+    provider
+}
 
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(default_provider())
+}
+
+/// Has no other group than the hybrid one.
+pub(crate) fn post_quantum_provider() -> Arc<CryptoProvider> {
+    let mut provider = default_provider();
+    provider.kx_groups.truncate(1);
+    Arc::new(provider)
+}
+
+pub(crate) fn is_post_quantum(connection: &CommonState) -> bool {
+    connection
+        .negotiated_key_exchange_group()
+        .is_some_and(|it| it.name() == HYBRID)
 }
 
 /// Lets libraries that make their own TLS connections use our provider.

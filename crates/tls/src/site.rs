@@ -11,7 +11,9 @@ use conclave_env::{Clock as _, Credential, CredentialKind};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::client::verify_server_name;
+use rustls::crypto::CryptoProvider;
 use rustls::server::{NoClientAuth, ParsedCertificate};
+use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +26,7 @@ pub struct Site {
 
 struct Loaded {
     stamps: Vec<Stamp>,
-    config: Arc<ServerConfig>,
+    key: Arc<SingleCertAndKey>,
     credential: Credential,
 }
 
@@ -45,8 +47,11 @@ impl Site {
         })
     }
 
-    pub(crate) fn config(&self) -> Arc<ServerConfig> {
-        self.current(|it| it.config.clone())
+    pub(crate) fn config(&self, provider: Arc<CryptoProvider>) -> Arc<ServerConfig> {
+        let key = self.current(|it| it.key.clone());
+        let mut config = server_config(provider, &[&TLS13], Arc::new(NoClientAuth), key);
+        config.alpn_protocols.push(b"http/1.1".to_vec());
+        Arc::new(config)
     }
 
     pub(crate) fn credential(&self) -> Credential {
@@ -83,12 +88,6 @@ impl Loaded {
                 host: host.to_owned(),
             });
         }
-        let mut config = server_config(
-            &[&TLS13],
-            Arc::new(NoClientAuth),
-            certified_key(files, &chain, &provider())?,
-        );
-        config.alpn_protocols.push(b"http/1.1".to_vec());
         let credential = Credential {
             kind: CredentialKind::Console,
             path: path.display().to_string(),
@@ -96,7 +95,7 @@ impl Loaded {
         };
         Ok(Self {
             stamps,
-            config: Arc::new(config),
+            key: certified_key(files, &chain, &provider())?,
             credential,
         })
     }

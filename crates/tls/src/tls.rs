@@ -108,21 +108,22 @@ impl Tls {
         &self,
         audience: Audience,
         logins: Option<LoginAuthority>,
+        provider: Arc<CryptoProvider>,
     ) -> Arc<ServerConfig> {
         let files = self.trust.clients.clone();
         let callers = match audience {
             Audience::Peers => files,
-            Audience::Clients | Audience::OldClients => {
+            Audience::Clients | Audience::KmipClients | Audience::OldClients => {
                 Arc::new(Callers::principals(files, logins))
             }
             Audience::Strangers | Audience::Browsers => Arc::new(Callers::strangers()),
         };
-        let versions: &[_] = if audience == Audience::OldClients {
+        let versions: &[_] = if audience == Audience::OldClients && provider.kx_groups.len() > 1 {
             &[&TLS13, &TLS12]
         } else {
             &[&TLS13]
         };
-        let mut config = server_config(versions, callers, self.own.key.clone());
+        let mut config = server_config(provider, versions, callers, self.own.key.clone());
         if audience == Audience::Strangers {
             config.alpn_protocols.push(b"http/1.1".to_vec());
         }
@@ -273,11 +274,12 @@ pub(crate) fn client_config(
 /// TLS sessions are not resumed. rustls does not check the certificate of a resumed session, so expired or revoked
 /// certificates would go on working.
 pub(crate) fn server_config(
+    provider: Arc<CryptoProvider>,
     versions: &[&'static SupportedProtocolVersion],
     clients: Arc<dyn ClientCertVerifier>,
     key: Arc<SingleCertAndKey>,
 ) -> ServerConfig {
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)
         .expect("ring speaks both versions")
         .with_client_cert_verifier(clients)
