@@ -4,7 +4,8 @@
 mod kinds;
 
 pub use kinds::{
-    AgreementKind, Hash, HsmKeyKind, Mechanism, OaepHash, ReceivingKind, RsaSize, SigningKind,
+    AgreementKind, Hash, HsmKeyKind, KemSet, Mechanism, OaepHash, ReceivingKind, RsaSize,
+    SigningKind,
 };
 
 use crate::level::Level;
@@ -52,11 +53,13 @@ macro_rules! algorithms {
     };
 }
 
-use AgreementKind::{EcdhP256, X25519};
+use AgreementKind::{EcdhP256, EcdhP384, EcdhP521, X25519};
 use HsmKeyKind::{RsaDecrypt, RsaSign};
-use Mechanism::{Aes128Gcm, Aes256Gcm, ChaCha20Poly1305, Mac, Receive, Sign, XChaCha20Poly1305};
+use Mechanism::{
+    Aes128Gcm, Aes256Gcm, Aes256GcmSiv, ChaCha20Poly1305, Mac, Receive, Sign, XChaCha20Poly1305,
+};
 use OaepHash::{Sha1, Sha256};
-use ReceivingKind::{Agree, MlKem768, Oaep};
+use ReceivingKind::{Agree, MlKem, Oaep};
 use RsaSize::{Bits2048, Bits3072, Bits4096};
 
 // The comment is the help of the command line. Then come the number in the API (proto/conclave/v1/key.proto), the level of
@@ -95,7 +98,7 @@ algorithms! {
     /// The same, longest
     RsaOaep4096,      15, 1, "rsa-oaep-4096",       true,  Receive(Oaep(Bits4096, Sha256)), Some(RsaDecrypt(Bits4096, Sha256));
     /// Open secrets that others encapsulate with the public key; quantum computers cannot open them
-    MlKem768,         16, 1, "ml-kem-768",          true,  Receive(MlKem768),               None;
+    MlKem768,         16, 1, "ml-kem-768",          true,  Receive(MlKem(KemSet::Kem768)),  None;
     /// Agree on secrets with the owners of other keys
     X25519,           17, 1, "x25519",              false, Receive(Agree(X25519)),          None;
     /// The same on P-256
@@ -112,6 +115,20 @@ algorithms! {
     Aes128Gcm,        23, 3, "aes-128-gcm",         true,  Aes128Gcm,                       None;
     /// Encrypt and decrypt: for keys from Vault
     XChaCha20Poly1305, 24, 3, "xchacha20-poly1305", false, XChaCha20Poly1305,               None;
+    /// Sign and verify; quantum computers cannot forge these signatures. The shortest of three
+    MlDsa44,          25, 3, "ml-dsa-44",           true,  Sign(SigningKind::MlDsa44),      None;
+    /// The same, longest, as CNSA 2.0 demands
+    MlDsa87,          26, 3, "ml-dsa-87",           true,  Sign(SigningKind::MlDsa87),      None;
+    /// Open secrets that others encapsulate with the public key, as CNSA 2.0 demands
+    MlKem1024,        27, 3, "ml-kem-1024",         true,  Receive(MlKem(KemSet::Kem1024)), None;
+    /// Agree on secrets, on P-384
+    EcdhP384,         28, 3, "ecdh-p384",           true,  Receive(Agree(EcdhP384)),        None;
+    /// The same on P-521
+    EcdhP521,         29, 3, "ecdh-p521",           true,  Receive(Agree(EcdhP521)),        None;
+    /// Sign and verify, with SHA-256, on the curve of Bitcoin and Ethereum
+    EcdsaSecp256k1,   30, 3, "ecdsa-secp256k1",     false, Sign(SigningKind::EcdsaK256),    None;
+    /// Encrypt and decrypt, for searchable columns. WARNING: equal plaintexts give equal ciphertexts, and everybody sees this
+    Aes256GcmSiv,     31, 3, "aes-256-gcm-siv",     false, Aes256GcmSiv,                    None;
 }
 
 impl Algorithm {
@@ -164,10 +181,12 @@ impl Algorithm {
 
     pub fn purpose(self) -> Purpose {
         match self.mechanism() {
-            Aes128Gcm | Aes256Gcm | ChaCha20Poly1305 | XChaCha20Poly1305 => Purpose::Encrypt,
+            Aes128Gcm | Aes256Gcm | Aes256GcmSiv | ChaCha20Poly1305 | XChaCha20Poly1305 => {
+                Purpose::Encrypt
+            }
             Mac(_) => Purpose::Mac,
             Sign(_) => Purpose::Sign,
-            Receive(Oaep(..) | MlKem768) => Purpose::AsymmetricDecrypt,
+            Receive(Oaep(..) | MlKem(_)) => Purpose::AsymmetricDecrypt,
             Receive(Agree(_)) => Purpose::Agree,
         }
     }

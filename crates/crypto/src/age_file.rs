@@ -1,4 +1,4 @@
-//! Encrypts share files for custodians with age (age-encryption.org), to one X25519 recipient. The server encrypts them
+//! Encrypts share files for custodians with age (age-encryption.org), to one recipient: X25519, or post-quantum. The server encrypts them
 //! in a ceremony, and the custodians' commands decrypt them.
 //!
 //! age draws its file keys and identities from the operating system.
@@ -6,8 +6,12 @@
 use crate::error::{CryptoError, check_size};
 use crate::limits::{IDENTITY_FILE_BYTES_MAX, SHARE_FILE_BYTES_MAX};
 use crate::secret::SecretBytes;
-use age::secrecy::ExposeSecret;
-use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, armor::ArmoredReader, x25519};
+use age::secrecy::{ExposeSecret, SecretString};
+use age::{
+    DecryptError, Decryptor, Encryptor, Identity, Recipient,
+    armor::{ArmoredReader, ArmoredWriter, Format},
+    pq, x25519,
+};
 use std::io::{self, Read, Write};
 
 pub use age::stream::StreamWriter;
@@ -15,20 +19,37 @@ pub use age::stream::StreamWriter;
 /// `recipient` has the form `age1…`. The result is armored.
 pub fn encrypt_to(recipient: &str, plaintext: &[u8]) -> Result<Vec<u8>, CryptoError> {
     check_size("share file", plaintext.len(), SHARE_FILE_BYTES_MAX)?;
-    let recipient = parse_recipient(recipient)?;
-    let armored = age::encrypt_and_armor(&recipient, plaintext);
-    Ok(armored.expect("a vector takes all").into_bytes())
+    let encryptor = encryptor(&[recipient])?;
+    let encrypt = || {
+        let mut out =
+            encryptor.wrap_output(ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?)?;
+        out.write_all(plaintext)?;
+        out.finish()?.finish()
+    };
+    Ok(encrypt().expect("a vector takes all"))
 }
 
-/// For backups, which have any size. The caller must call `finish` on the result. Panics without recipients.
+/// For backups, which have any size. The caller must call `finish` on the result.
 pub fn encrypting<W: Write>(recipients: &[String], out: W) -> io::Result<StreamWriter<W>> {
-    let recipients: Vec<_> = recipients
-        .iter()
-        .map(|it| parse_recipient(it))
-        .collect::<Result<_, _>>()
-        .map_err(io::Error::other)?;
-    let encryptor = Encryptor::with_recipients(recipients.iter().map(|it| it as &dyn Recipient));
-    encryptor.expect("there is a recipient").wrap_output(out)
+    encryptor(recipients)
+        .map_err(io::Error::other)?
+        .wrap_output(out)
+}
+
+/// age refuses to mix the two kinds, because the classical one would undo the other.
+pub fn check_recipients(recipients: &[String]) -> Result<(), CryptoError> {
+    if recipients.is_empty() {
+        Ok(())
+    } else {
+        encryptor(recipients).map(drop)
+    }
+}
+
+fn encryptor(recipients: &[impl AsRef<str>]) -> Result<Encryptor, CryptoError> {
+    let recipients = recipients.iter().map(|it| parse_recipient(it.as_ref()));
+    let recipients: Vec<_> = recipients.collect::<Result<_, _>>()?;
+    Encryptor::with_recipients(recipients.iter().map(Box::as_ref))
+        .map_err(|_| CryptoError::AgeMixed)
 }
 
 pub fn decrypting<R: Read>(
@@ -38,7 +59,7 @@ pub fn decrypting<R: Read>(
     let identities = read_identities(identity_file)?;
     let decryptor = Decryptor::new(age_file).map_err(|e| refusal(&e))?;
     decryptor
-        .decrypt(identities.iter().map(|it| it as &dyn Identity))
+        .decrypt(identities.iter().map(|it| &*it.key))
         .map_err(|e| refusal(&e))
 }
 
@@ -46,18 +67,45 @@ pub fn check_recipient(recipient: &str) -> Result<(), CryptoError> {
     parse_recipient(recipient).map(drop)
 }
 
-fn parse_recipient(recipient: &str) -> Result<x25519::Recipient, CryptoError> {
-    recipient.parse().map_err(|_| CryptoError::AgeRecipient)
+#[expect(deprecated, reason = "custodians have such recipients")]
+fn parse_recipient(recipient: &str) -> Result<Box<dyn Recipient>, CryptoError> {
+    if let Ok(it) = recipient.parse::<pq::Recipient>() {
+        return Ok(Box::new(it));
+    }
+    Ok(Box::new(
+        recipient
+            .parse::<x25519::Recipient>()
+            .map_err(|_| CryptoError::AgeRecipient)?,
+    ))
+}
+
+struct Held {
+    key: Box<dyn Identity>,
+    recipient: String,
+}
+
+fn parse_identity(text: &str) -> Option<Held> {
+    if let Ok(it) = text.parse::<pq::Identity>() {
+        return Some(Held {
+            recipient: it.to_public().to_string(),
+            key: Box::new(it),
+        });
+    }
+    let it: x25519::Identity = text.parse().ok()?;
+    Some(Held {
+        recipient: it.to_public().to_string(),
+        key: Box::new(it),
+    })
 }
 
 /// `identity_file` is the content of the file. The first identity in it counts.
 pub fn recipient_of(identity_file: &str) -> Result<String, CryptoError> {
     let identities = read_identities(identity_file)?;
     let first = identities.first().ok_or(CryptoError::AgeIdentityMissing)?;
-    Ok(first.to_public().to_string())
+    Ok(first.recipient.clone())
 }
 
-/// `identity_file` is the content of an identity file, as age-keygen writes it: comment lines and X25519 identities.
+/// `identity_file` is the content of an identity file, as age-keygen writes it: comment lines and identities.
 /// `age_file` may be armored or not.
 pub fn decrypt_with(identity_file: &str, age_file: &[u8]) -> Result<SecretBytes, CryptoError> {
     let identities = read_identities(identity_file)?;
@@ -70,7 +118,7 @@ pub fn decrypt_with(identity_file: &str, age_file: &[u8]) -> Result<SecretBytes,
     let decryptor =
         Decryptor::new_buffered(ArmoredReader::new(age_file)).map_err(|e| refusal(&e))?;
     let mut reader = decryptor
-        .decrypt(identities.iter().map(|identity| identity as &dyn Identity))
+        .decrypt(identities.iter().map(|it| &*it.key))
         .map_err(|e| refusal(&e))?;
     // Reserves enough at once: a vector that grows would leave plaintext behind in freed memory.
     let mut plaintext = zeroize::Zeroizing::new(Vec::with_capacity(age_file.len()));
@@ -81,10 +129,22 @@ pub fn decrypt_with(identity_file: &str, age_file: &[u8]) -> Result<SecretBytes,
 }
 
 /// Returns the text of the identity file, and the recipient.
+#[expect(
+    deprecated,
+    reason = "older nodes, and age before 1.3, know no other kind"
+)]
 pub fn generate_identity() -> (SecretBytes, String) {
     let identity = x25519::Identity::generate();
-    let recipient = identity.to_public().to_string();
-    let secret = identity.to_string();
+    identity_file(&identity.to_string(), identity.to_public().to_string())
+}
+
+/// Like [`generate_identity`], with ML-KEM-768 and X25519.
+pub fn generate_post_quantum_identity() -> (SecretBytes, String) {
+    let identity = pq::Identity::generate();
+    identity_file(&identity.to_string(), identity.to_public().to_string())
+}
+
+fn identity_file(secret: &SecretString, recipient: String) -> (SecretBytes, String) {
     let parts = [
         "# public key: ",
         &recipient,
@@ -98,14 +158,14 @@ pub fn generate_identity() -> (SecretBytes, String) {
     )
 }
 
-fn read_identities(text: &str) -> Result<Vec<x25519::Identity>, CryptoError> {
+fn read_identities(text: &str) -> Result<Vec<Held>, CryptoError> {
     check_size("identity file", text.len(), IDENTITY_FILE_BYTES_MAX)?;
     let identities = text
         .lines()
         .zip(1..)
         .map(|(line, number)| (line.trim_end(), number))
         .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
-        .map(|(text, line)| text.parse().map_err(|_| CryptoError::AgeIdentity { line }))
+        .map(|(text, line)| parse_identity(text).ok_or(CryptoError::AgeIdentity { line }))
         .collect::<Result<Vec<_>, _>>()?;
     if identities.is_empty() {
         Err(CryptoError::AgeIdentityMissing)
@@ -150,6 +210,19 @@ mod tests {
         assert_eq!(recipient_of(&file), Ok(recipient));
         let windows = file.replace('\n', "\r\n");
         assert_eq!(decrypt(&windows, &encrypted), Ok(b"share".to_vec()));
+    }
+
+    #[test]
+    fn post_quantum_recipients_work_but_not_beside_classical_ones() {
+        let (file, recipient) = generate_post_quantum_identity();
+        let file = std::str::from_utf8(file.expose()).unwrap();
+        let encrypted = encrypt_to(&recipient, b"share").unwrap();
+        assert_eq!(decrypt_with(file, &encrypted).unwrap().expose(), b"share");
+        assert_eq!(recipient_of(file).as_ref(), Ok(&recipient));
+        assert_eq!(
+            check_recipients(&[recipient, identity().1]),
+            Err(CryptoError::AgeMixed)
+        );
     }
 
     #[test]

@@ -1,42 +1,40 @@
 //! Agreement on a shared secret, for asymmetric key versions with protection SOFTWARE: X25519 (RFC 7748) and ECDH on
-//! P-256 (NIST SP 800-56A).
+//! the curves of NIST (NIST SP 800-56A).
 //!
 //! The shared secret is the raw coordinate that both sides compute. Derive keys from it, and do not
-//! use it as a key. Private keys are stored as 32 bytes. For X25519 these are the random bytes,
-//! which are clamped at each use. For P-256 they are the scalar, big-endian.
+//! use it as a key. A private key of X25519 is stored as its random bytes, which are clamped at each use.
+//! The others are the scalar, big-endian.
 
 use crate::error::CryptoError;
 use crate::public_key::PublicKey;
-use crate::secret::{PrivateMaterial, Secret};
+use crate::secret::{PrivateMaterial, SecretBytes};
 use aws_lc_rs::agreement::{self, UnparsedPublicKey};
 pub use conclave_core::algorithm::AgreementKind;
-
-/// The length of a private key, of its seed, and of a shared secret.
-pub const SECRET_BYTES: usize = 32;
+use conclave_core::algorithm::ReceivingKind;
 
 fn algorithm(kind: AgreementKind) -> &'static agreement::Algorithm {
     match kind {
         AgreementKind::X25519 => &agreement::X25519,
         AgreementKind::EcdhP256 => &agreement::ECDH_P256,
+        AgreementKind::EcdhP384 => &agreement::ECDH_P384,
+        AgreementKind::EcdhP521 => &agreement::ECDH_P521,
     }
 }
 
-/// `seed` must be 32 fresh random bytes. The same seed makes the same key. The caller must wipe `seed`.
+/// `seed` must be [`AgreementKind::bytes`] fresh random bytes. The same seed makes the same key. The caller must wipe `seed`.
 ///
-/// Returns [`CryptoError::DrawAgain`] if the bytes are not a valid scalar of P-256. This happens once in 2^32 draws.
+/// Returns [`CryptoError::DrawAgain`] if the bytes are not a valid scalar. This happens at most once in 2^32 draws.
 pub fn generate(kind: AgreementKind, seed: &[u8]) -> Result<PrivateMaterial, CryptoError> {
-    if seed.len() != SECRET_BYTES {
+    if seed.len() != kind.bytes() {
         return Err(CryptoError::SeedLength {
             kind: kind.name(),
-            expected: SECRET_BYTES,
+            expected: kind.bytes(),
             actual: seed.len(),
         });
     }
-    let material = PrivateMaterial::from_slice(seed)?;
-    match AgreementKey::new(kind, &material) {
-        Ok(_) => Ok(material),
-        Err(CryptoError::PrivateKey { .. }) => Err(CryptoError::DrawAgain),
-        Err(error) => Err(error),
+    match ReceivingKind::Agree(kind).as_signing() {
+        Some(curve) => crate::sign::generate(curve, seed),
+        None => PrivateMaterial::from_slice(seed),
     }
 }
 
@@ -70,7 +68,7 @@ impl AgreementKey {
     }
 
     /// Refuses a `peer` of low order, because everybody could know the secret.
-    pub fn agree(&self, peer: &PublicKey) -> Result<Secret<SECRET_BYTES>, CryptoError> {
+    pub fn agree(&self, peer: &PublicKey) -> Result<SecretBytes, CryptoError> {
         if peer.kind() != self.kind.into() {
             return Err(CryptoError::OtherKind {
                 expected: self.kind.name(),
@@ -80,8 +78,8 @@ impl AgreementKey {
         let kind = peer.kind().name();
         let refused = CryptoError::PublicValue { kind };
         let peer = UnparsedPublicKey::new(algorithm(self.kind), peer.raw());
-        agreement::agree(&self.private, peer, refused.clone(), |shared| {
-            Secret::from_slice(shared).map_err(|_| refused)
+        agreement::agree(&self.private, peer, refused, |shared| {
+            Ok(SecretBytes::from_vec(shared.to_vec()))
         })
     }
 }

@@ -154,12 +154,16 @@ pub enum CryptoError {
     #[error("the share file has an invalid name for its custodian: {0}")]
     Custodian(#[from] NameError),
     #[error(
-        "this is not an X25519 age recipient: give the public key of an identity, which begins \
+        "this is not an age recipient: give the public key of an identity, which begins \
          with 'age1' and which age-keygen prints; plugin and SSH recipients are not supported"
     )]
     AgeRecipient,
     #[error(
-        "line {line} of the identity file is not an X25519 age identity ('AGE-SECRET-KEY-1…'); \
+        "a file is post-quantum only if all its recipients are: give only recipients that begin with 'age1pq1', or none of them"
+    )]
+    AgeMixed,
+    #[error(
+        "line {line} of the identity file is not an age identity ('AGE-SECRET-KEY-…'); \
          plugin, SSH and passphrase-protected identities are not supported"
     )]
     AgeIdentity {

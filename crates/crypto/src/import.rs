@@ -2,7 +2,7 @@
 
 use crate::limits::HMAC_KEY_BYTES;
 use crate::{PrivateMaterial, sign};
-use conclave_core::algorithm::{AgreementKind, Hash, Mechanism, ReceivingKind, SigningKind};
+use conclave_core::algorithm::{AgreementKind, Hash, Mechanism, ReceivingKind};
 use conclave_core::{Algorithm, Protection};
 
 /// Describes the bytes to wrap for an import, for error messages.
@@ -15,13 +15,14 @@ pub fn takes(algorithm: Algorithm, protection: Protection) -> &'static str {
         (Mechanism::Aes128Gcm, _) => "the 16 bytes of the key",
         (
             Mechanism::Aes256Gcm
+            | Mechanism::Aes256GcmSiv
             | Mechanism::ChaCha20Poly1305
             | Mechanism::XChaCha20Poly1305
             | Mechanism::Mac(_),
             _,
         ) => "the 32 bytes of the key",
-        (Mechanism::Sign(SigningKind::MlDsa65), _) => "the 32 bytes of the seed",
-        (Mechanism::Receive(ReceivingKind::MlKem768), _) => "the 64 bytes of the seed",
+        (Mechanism::Sign(kind), _) if !kind.is_pkcs8() => "the 32 bytes of the seed",
+        (Mechanism::Receive(ReceivingKind::MlKem(_)), _) => "the 64 bytes of the seed",
         (Mechanism::Receive(ReceivingKind::Agree(AgreementKind::X25519)), _) => {
             "the 32 bytes of the private key"
         }
@@ -36,11 +37,15 @@ pub fn fits(algorithm: Algorithm, protection: Protection, material: &PrivateMate
         (Mechanism::Mac(hash), Protection::Hsm) => bytes == hash.bytes(),
         (Mechanism::Mac(_), Protection::Software) => HMAC_KEY_BYTES.contains(&bytes),
         (Mechanism::Aes128Gcm, _) => bytes == 16,
-        (Mechanism::Aes256Gcm | Mechanism::ChaCha20Poly1305 | Mechanism::XChaCha20Poly1305, _) => {
-            bytes == 32
-        }
+        (
+            Mechanism::Aes256Gcm
+            | Mechanism::Aes256GcmSiv
+            | Mechanism::ChaCha20Poly1305
+            | Mechanism::XChaCha20Poly1305,
+            _,
+        ) => bytes == 32,
         (Mechanism::Sign(kind), _) => sign::import(kind, material).is_ok(),
-        (Mechanism::Receive(ReceivingKind::MlKem768), _) => bytes == 64,
+        (Mechanism::Receive(ReceivingKind::MlKem(_)), _) => bytes == 64,
         (Mechanism::Receive(kind), _) => match kind.as_signing() {
             Some(kind) => sign::import(kind, material).is_ok(),
             None => bytes == 32,

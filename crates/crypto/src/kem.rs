@@ -1,4 +1,4 @@
-//! Encapsulation of a shared secret by ML-KEM-768 (FIPS 203), for asymmetric key versions with protection SOFTWARE.
+//! Encapsulation of a shared secret by ML-KEM (FIPS 203), for asymmetric key versions with protection SOFTWARE.
 //!
 //! Private keys are stored as the seed d ‖ z, 64 bytes. `aws-lc-rs` encapsulates and decapsulates,
 //! but accepts no seed, so `ml-kem` expands the seed. Encapsulation draws random bytes inside the
@@ -7,20 +7,19 @@
 use crate::error::CryptoError;
 use crate::public_key::{PublicKey, PublicKind};
 use crate::secret::{PrivateMaterial, Secret, SecretBytes};
-use aws_lc_rs::kem::{self, AlgorithmId, Ciphertext, ML_KEM_768};
-use conclave_core::Algorithm;
-use ml_kem::{B32, EncodedSizeUser, KemCore, MlKem768};
+use aws_lc_rs::kem::{self, AlgorithmId, Ciphertext, ML_KEM_768, ML_KEM_1024};
+pub use conclave_core::algorithm::KemSet;
+use ml_kem::{DecapsulationKey768, DecapsulationKey1024, KeyExport as _, Seed};
 use zeroize::Zeroize;
 
 pub const SEED_BYTES: usize = 64;
-pub const CIPHERTEXT_BYTES: usize = 1088;
 pub const SECRET_BYTES: usize = 32;
 
 /// `seed` must be 64 fresh random bytes. The same seed makes the same key. The caller must wipe `seed`.
-pub fn generate(seed: &[u8]) -> Result<PrivateMaterial, CryptoError> {
+pub fn generate(set: KemSet, seed: &[u8]) -> Result<PrivateMaterial, CryptoError> {
     if seed.len() != SEED_BYTES {
         return Err(CryptoError::SeedLength {
-            kind: Algorithm::MlKem768.as_str(),
+            kind: set.name(),
             expected: SEED_BYTES,
             actual: seed.len(),
         });
@@ -30,20 +29,20 @@ pub fn generate(seed: &[u8]) -> Result<PrivateMaterial, CryptoError> {
 
 /// Load a key once, then use it in many threads. The library wipes its copy when the key is dropped.
 pub struct DecapsulationKey {
+    set: KemSet,
     key: kem::DecapsulationKey<AlgorithmId>,
     public: PublicKey,
 }
 
 impl DecapsulationKey {
-    pub fn new(material: &PrivateMaterial) -> Result<Self, CryptoError> {
-        let damaged = CryptoError::PrivateKey {
-            kind: Algorithm::MlKem768.as_str(),
-        };
-        let (expanded, public) = expand(material.expose()).ok_or_else(|| damaged.clone())?;
-        let key = kem::DecapsulationKey::new(&ML_KEM_768, expanded.expose());
+    pub fn new(set: KemSet, material: &PrivateMaterial) -> Result<Self, CryptoError> {
+        let damaged = CryptoError::PrivateKey { kind: set.name() };
+        let (expanded, public) = expand(set, material.expose()).ok_or_else(|| damaged.clone())?;
+        let key = kem::DecapsulationKey::new(algorithm(set), expanded.expose());
         Ok(Self {
+            set,
             key: key.map_err(|_| damaged)?,
-            public: PublicKey::from_raw(PublicKind::MlKem768, &public)?,
+            public: PublicKey::from_raw(PublicKind::MlKem(set), &public)?,
         })
     }
 
@@ -53,10 +52,10 @@ impl DecapsulationKey {
 
     /// A ciphertext for another key gives no error, but a secret that nobody else has (FIPS 203, section 6.3).
     pub fn decapsulate(&self, ciphertext: &[u8]) -> Result<Secret<SECRET_BYTES>, CryptoError> {
-        if ciphertext.len() != CIPHERTEXT_BYTES {
+        if ciphertext.len() != self.set.ciphertext_bytes() {
             return Err(CryptoError::CiphertextLength {
-                kind: Algorithm::MlKem768.as_str(),
-                expected: CIPHERTEXT_BYTES,
+                kind: self.set.name(),
+                expected: self.set.ciphertext_bytes(),
                 actual: ciphertext.len(),
             });
         }
@@ -71,17 +70,15 @@ pub struct EncapsulationKey(kem::EncapsulationKey<AlgorithmId>);
 
 impl EncapsulationKey {
     pub fn new(public: &PublicKey) -> Result<Self, CryptoError> {
-        if public.kind() != PublicKind::MlKem768 {
+        let PublicKind::MlKem(set) = public.kind() else {
             return Err(CryptoError::OtherKind {
-                expected: Algorithm::MlKem768.as_str(),
+                expected: "ML-KEM",
                 actual: public.kind().name(),
             });
-        }
-        kem::EncapsulationKey::new(&ML_KEM_768, public.raw())
+        };
+        kem::EncapsulationKey::new(algorithm(set), public.raw())
             .map(Self)
-            .map_err(|_| CryptoError::PublicValue {
-                kind: Algorithm::MlKem768.as_str(),
-            })
+            .map_err(|_| CryptoError::PublicValue { kind: set.name() })
     }
 
     pub fn encapsulate(&self) -> Result<(Vec<u8>, Secret<SECRET_BYTES>), CryptoError> {
@@ -93,15 +90,39 @@ impl EncapsulationKey {
     }
 }
 
+fn algorithm(set: KemSet) -> &'static kem::Algorithm<AlgorithmId> {
+    match set {
+        KemSet::Kem768 => &ML_KEM_768,
+        KemSet::Kem1024 => &ML_KEM_1024,
+    }
+}
+
 /// Returns the private and the public key, in the encoding of FIPS 203.
-fn expand(seed: &[u8]) -> Option<(SecretBytes, Vec<u8>)> {
-    let (d, z) = seed.split_at_checked(SEED_BYTES / 2)?;
-    let (mut d, mut z) = (B32::try_from(d).ok()?, B32::try_from(z).ok()?);
-    let (private, public) = MlKem768::generate_deterministic(&d, &z);
-    let mut encoded = private.as_bytes();
-    let expanded = SecretBytes::from_vec(encoded.to_vec());
-    encoded.as_mut_slice().zeroize();
-    d.as_mut_slice().zeroize();
-    z.as_mut_slice().zeroize();
-    Some((expanded, public.as_bytes().to_vec()))
+#[expect(deprecated, reason = "`aws-lc-rs` takes only the expanded key")]
+fn expand(set: KemSet, seed: &[u8]) -> Option<(SecretBytes, Vec<u8>)> {
+    use ml_kem::ExpandedKeyEncoding as _;
+    let taken = |expanded: &mut [u8]| {
+        let copy = SecretBytes::from_vec(expanded.to_vec());
+        expanded.zeroize();
+        copy
+    };
+    let mut seed = Seed::try_from(seed).ok()?;
+    let both = match set {
+        KemSet::Kem768 => {
+            let key = DecapsulationKey768::from_seed(seed);
+            (
+                taken(&mut key.to_expanded_bytes()),
+                key.encapsulation_key().to_bytes().to_vec(),
+            )
+        }
+        KemSet::Kem1024 => {
+            let key = DecapsulationKey1024::from_seed(seed);
+            (
+                taken(&mut key.to_expanded_bytes()),
+                key.encapsulation_key().to_bytes().to_vec(),
+            )
+        }
+    };
+    seed.as_mut_slice().zeroize();
+    Some(both)
 }

@@ -53,7 +53,10 @@ pub mod stream;
 pub mod vault;
 pub mod wrap;
 
-pub use age_file::{check_recipient, decrypt_with, encrypt_to, generate_identity, recipient_of};
+pub use age_file::{
+    check_recipient, check_recipients, decrypt_with, encrypt_to, generate_identity,
+    generate_post_quantum_identity, recipient_of,
+};
 pub use conclave_core::algorithm::{Hash, OaepHash, RsaSize};
 pub use error::{CryptoError, ShareError};
 pub use message::{Header, OVERHEAD_BYTES, Suite};

@@ -32,6 +32,8 @@ pub enum Suite {
     Aes256GcmHsm = 2,
     /// The cipher is specified in RFC 8439.
     ChaCha20Poly1305Hkdf = 3,
+    /// RFC 8452, with a salt of zeros. So equal inputs give equal messages.
+    Aes256GcmSivHkdf = 4,
 }
 
 impl Suite {
@@ -44,16 +46,14 @@ impl Suite {
             1 => Ok(Self::Aes256GcmHkdf),
             2 => Ok(Self::Aes256GcmHsm),
             3 => Ok(Self::ChaCha20Poly1305Hkdf),
+            4 => Ok(Self::Aes256GcmSivHkdf),
             other => Err(CryptoError::UnknownSuite(other)),
         }
     }
 
-    /// Both ciphers have keys of 32 bytes, nonces of 12 and tags of 16.
-    fn cipher(self) -> &'static aead::Algorithm {
-        match self {
-            Self::Aes256GcmHkdf | Self::Aes256GcmHsm => &aead::AES_256_GCM,
-            Self::ChaCha20Poly1305Hkdf => &aead::CHACHA20_POLY1305,
-        }
+    /// Whether each message needs a fresh salt. Otherwise the salt is zeros.
+    pub fn is_salted(self) -> bool {
+        self != Self::Aes256GcmSivHkdf
     }
 }
 
@@ -121,7 +121,7 @@ impl Header {
     }
 }
 
-/// Makes the pseudorandom key of a message for suites 1 and 3.
+/// Makes the pseudorandom key of a message for all suites but 2.
 pub fn prk_software(material: &impl Symmetric, salt: &[u8; 32]) -> MessagePrk {
     MessagePrk::from_fn(|out| hkdf::extract(salt, material.bytes(), out))
 }
@@ -157,7 +157,7 @@ impl Encrypting {
         })
     }
 
-    /// `salt` must be 32 fresh random bytes, the same that `prk` was made with.
+    /// `salt` must be the same that `prk` was made with: 32 fresh random bytes if the suite [is salted](Suite::is_salted).
     pub fn encrypt(
         &self,
         prk: &MessagePrk,
@@ -184,10 +184,9 @@ impl Encrypting {
             .get_mut(HEADER_BYTES..)
             .expect("the header was written");
         let tag = derived
-            .key()
-            .seal_in_place_separate_tag(derived.nonce(), aead::Aad::from(aad), body)
+            .seal(&aad, body)
             .expect("the plaintext is below the cipher's limit");
-        blob.extend_from_slice(tag.as_ref());
+        blob.extend_from_slice(&tag);
         Ok(blob)
     }
 }
@@ -231,14 +230,8 @@ pub fn open(
     let aad = bound_data(header_bytes, &context::digest(context), aad);
     let mut plaintext = SecretBytes::from_vec(body.to_vec());
     let len = derived
-        .key()
-        .open_in_place(
-            derived.nonce(),
-            aead::Aad::from(aad),
-            plaintext.expose_mut(),
-        )
-        .map_err(|_| CryptoError::DoesNotOpen)?
-        .len();
+        .open(&aad, plaintext.expose_mut())
+        .ok_or(CryptoError::DoesNotOpen)?;
     plaintext.truncate(len);
     Ok(plaintext)
 }
@@ -278,6 +271,31 @@ impl<'a> Bare<'a> {
     }
 }
 
+/// `ring` lacks AES-GCM-SIV. `aws-lc-rs` has it, with the same calls but other types. All ciphers have keys of 32 bytes, nonces of 12 and
+/// tags of 16.
+macro_rules! with_cipher {
+    ($derived:expr, $bytes:expr, |$key:ident, $nonce:ident, $aad:ident| $call:expr) => {{
+        macro_rules! of {
+            ($library:ident, $cipher:ident) => {{
+                let (key, nonce, _) = $derived.parts();
+                let $key = $library::aead::LessSafeKey::new(
+                    $library::aead::UnboundKey::new(&$library::aead::$cipher, key).ok()?,
+                );
+                let ($nonce, $aad) = (
+                    $library::aead::Nonce::assume_unique_for_key(*nonce),
+                    $library::aead::Aad::from($bytes),
+                );
+                $call
+            }};
+        }
+        match $derived.suite {
+            Suite::Aes256GcmHkdf | Suite::Aes256GcmHsm => of!(ring, AES_256_GCM),
+            Suite::ChaCha20Poly1305Hkdf => of!(ring, CHACHA20_POLY1305),
+            Suite::Aes256GcmSivHkdf => of!(aws_lc_rs, AES_256_GCM_SIV),
+        }
+    }};
+}
+
 struct Derived {
     suite: Suite,
     bytes: Secret<DERIVED_BYTES>,
@@ -299,13 +317,21 @@ impl Derived {
         (key, nonce.expect("76 bytes hold 12 between"), commitment)
     }
 
-    fn key(&self) -> aead::LessSafeKey {
-        let key = aead::UnboundKey::new(self.suite.cipher(), self.parts().0);
-        aead::LessSafeKey::new(key.expect("32 bytes are a key of either cipher"))
+    /// Returns the tag.
+    fn seal(&self, aad: &[u8], body: &mut [u8]) -> Option<[u8; TAG_BYTES]> {
+        with_cipher!(self, aad, |key, nonce, aad| key
+            .seal_in_place_separate_tag(nonce, aad, body)
+            .ok()?
+            .as_ref()
+            .try_into()
+            .ok())
     }
 
-    fn nonce(&self) -> aead::Nonce {
-        aead::Nonce::assume_unique_for_key(*self.parts().1)
+    /// Returns the length of the plaintext.
+    fn open(&self, aad: &[u8], body: &mut [u8]) -> Option<usize> {
+        with_cipher!(self, aad, |key, nonce, aad| Some(
+            key.open_in_place(nonce, aad, body).ok()?.len()
+        ))
     }
 
     fn commitment(&self) -> &[u8; 32] {

@@ -74,7 +74,7 @@ impl PublicKey {
     }
 
     /// Contains only the members of a thumbprint (RFC 7638), in order and without white space. So the hash of this text
-    /// is the thumbprint. ML-DSA uses the type `AKP` of draft-ietf-cose-dilithium. ML-KEM-768 has no standard JWK form
+    /// is the thumbprint. ML-DSA uses the type `AKP` of draft-ietf-cose-dilithium. ML-KEM has no standard JWK form
     /// yet.
     pub fn jwk(&self) -> Result<String, CryptoError> {
         jwk::text(self.kind, &self.raw)

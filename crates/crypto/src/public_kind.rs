@@ -1,10 +1,10 @@
 //! The kinds of public keys, with the bytes before and after the key in a `SubjectPublicKeyInfo`.
 
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ECDSA_P521_SHA512_ASN1,
-    EcdsaVerificationAlgorithm,
+    ECDSA_P256_SHA256_ASN1, ECDSA_P256K1_SHA256_ASN1, ECDSA_P384_SHA384_ASN1,
+    ECDSA_P521_SHA512_ASN1, EcdsaVerificationAlgorithm,
 };
-use conclave_core::algorithm::{AgreementKind, Algorithm, RsaSize};
+use conclave_core::algorithm::{AgreementKind, Algorithm, KemSet, RsaSize};
 
 /// The kind does not show the purpose: a P-256 key can be for signatures or for agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -14,10 +14,13 @@ pub enum PublicKind {
     P256,
     P384,
     P521,
+    K256,
     /// The public exponent is 65537.
     Rsa(RsaSize),
+    MlDsa44,
     MlDsa65,
-    MlKem768,
+    MlDsa87,
+    MlKem(KemSet),
 }
 
 impl From<AgreementKind> for PublicKind {
@@ -25,22 +28,28 @@ impl From<AgreementKind> for PublicKind {
         match kind {
             AgreementKind::X25519 => Self::X25519,
             AgreementKind::EcdhP256 => Self::P256,
+            AgreementKind::EcdhP384 => Self::P384,
+            AgreementKind::EcdhP521 => Self::P521,
         }
     }
 }
 
 impl PublicKind {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 14] = [
         Self::Ed25519,
         Self::X25519,
         Self::P256,
         Self::P384,
         Self::P521,
+        Self::K256,
         Self::Rsa(RsaSize::Bits2048),
         Self::Rsa(RsaSize::Bits3072),
         Self::Rsa(RsaSize::Bits4096),
+        Self::MlDsa44,
         Self::MlDsa65,
-        Self::MlKem768,
+        Self::MlDsa87,
+        Self::MlKem(KemSet::Kem768),
+        Self::MlKem(KemSet::Kem1024),
     ];
 
     /// For error messages. A kind that only one algorithm has is called like this algorithm.
@@ -60,8 +69,12 @@ impl PublicKind {
             Self::P384 => "P-384",
             Self::P521 => "P-521",
             Self::Rsa(size) => size.name(),
+            Self::K256 => "secp256k1",
+            Self::MlDsa44 => "ML-DSA-44",
             Self::MlDsa65 => "ML-DSA-65",
-            Self::MlKem768 => "ML-KEM-768",
+            Self::MlDsa87 => "ML-DSA-87",
+            Self::MlKem(KemSet::Kem768) => "ML-KEM-768",
+            Self::MlKem(KemSet::Kem1024) => "ML-KEM-1024",
         }
     }
 
@@ -96,6 +109,14 @@ const ML_DSA_65: &[u8] = b"\x30\x82\x07\xb2\x30\x0b\x06\x09\x60\x86\x48\x01\x65\
     \x03\x82\x07\xa1\x00";
 const ML_KEM_768: &[u8] = b"\x30\x82\x04\xb2\x30\x0b\x06\x09\x60\x86\x48\x01\x65\x03\x04\x04\x02\
     \x03\x82\x04\xa1\x00";
+const ML_DSA_44: &[u8] =
+    b"\x30\x82\x05\x32\x30\x0b\x06\x09\x60\x86\x48\x01\x65\x03\x04\x03\x11\x03\x82\x05\x21\x00";
+const ML_DSA_87: &[u8] =
+    b"\x30\x82\x0a\x32\x30\x0b\x06\x09\x60\x86\x48\x01\x65\x03\x04\x03\x13\x03\x82\x0a\x21\x00";
+const ML_KEM_1024: &[u8] =
+    b"\x30\x82\x06\x32\x30\x0b\x06\x09\x60\x86\x48\x01\x65\x03\x04\x04\x03\x03\x82\x06\x21\x00";
+const K256: &[u8] =
+    b"\x30\x56\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x0a\x03\x42\x00";
 
 pub(crate) struct Layout {
     before: &'static [u8],
@@ -113,7 +134,7 @@ pub(crate) enum Form {
     NistPoint(&'static EcdsaVerificationAlgorithm),
     Modulus,
     MlDsa,
-    MlKem,
+    MlKem(KemSet),
 }
 
 impl Layout {
@@ -124,11 +145,15 @@ impl Layout {
             PublicKind::P256 => (P256, 65, Form::NistPoint(&ECDSA_P256_SHA256_ASN1)),
             PublicKind::P384 => (P384, 97, Form::NistPoint(&ECDSA_P384_SHA384_ASN1)),
             PublicKind::P521 => (P521, 133, Form::NistPoint(&ECDSA_P521_SHA512_ASN1)),
+            PublicKind::K256 => (K256, 65, Form::NistPoint(&ECDSA_P256K1_SHA256_ASN1)),
             PublicKind::Rsa(RsaSize::Bits2048) => (RSA_2048, 256, Form::Modulus),
             PublicKind::Rsa(RsaSize::Bits3072) => (RSA_3072, 384, Form::Modulus),
             PublicKind::Rsa(RsaSize::Bits4096) => (RSA_4096, 512, Form::Modulus),
             PublicKind::MlDsa65 => (ML_DSA_65, 1952, Form::MlDsa),
-            PublicKind::MlKem768 => (ML_KEM_768, 1184, Form::MlKem),
+            PublicKind::MlDsa44 => (ML_DSA_44, 1312, Form::MlDsa),
+            PublicKind::MlDsa87 => (ML_DSA_87, 2592, Form::MlDsa),
+            PublicKind::MlKem(set @ KemSet::Kem768) => (ML_KEM_768, 1184, Form::MlKem(set)),
+            PublicKind::MlKem(set @ KemSet::Kem1024) => (ML_KEM_1024, 1568, Form::MlKem(set)),
         };
         let behind = kind.rsa_size().map_or(&[][..], |_| RSA_EXPONENT);
         Self {

@@ -4,7 +4,7 @@ use crate::error::CryptoError;
 use crate::hkdf;
 use crate::secret::{KeyMaterial, PrivateMaterial, Secret, SecretBytes};
 use aws_lc_rs::hmac;
-use chacha20poly1305::{AeadInPlace as _, KeyInit as _, XChaCha20Poly1305};
+use chacha20poly1305::{AeadInOut as _, KeyInit as _, XChaCha20Poly1305};
 use conclave_core::algorithm::Mechanism;
 use ring::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
 
@@ -64,7 +64,10 @@ impl Cipher {
             Mechanism::XChaCha20Poly1305 => {
                 Aead::LongNonce(XChaCha20Poly1305::new_from_slice(key).ok()?)
             }
-            Mechanism::Mac(_) | Mechanism::Sign(_) | Mechanism::Receive(_) => return None,
+            Mechanism::Aes256GcmSiv
+            | Mechanism::Mac(_)
+            | Mechanism::Sign(_)
+            | Mechanism::Receive(_) => return None,
         };
         let nonce_key = rest
             .get(..32)
@@ -97,7 +100,11 @@ impl Cipher {
                 tag.map_err(|_| FAILED)?.as_ref().to_vec()
             }
             Aead::LongNonce(key) => key
-                .encrypt_in_place_detached(nonce.into(), aad, body.expose_mut())
+                .encrypt_inout_detached(
+                    nonce.try_into().map_err(|_| FAILED)?,
+                    aad,
+                    body.expose_mut().into(),
+                )
                 .map_err(|_| FAILED)?
                 .to_vec(),
         };
@@ -120,8 +127,13 @@ impl Cipher {
             }
             Aead::LongNonce(key) => {
                 let (body, tag) = plaintext.expose_mut().split_at_mut(length);
-                key.decrypt_in_place_detached(nonce.into(), aad, body, (&*tag).into())
-                    .ok()?;
+                key.decrypt_inout_detached(
+                    nonce.try_into().ok()?,
+                    aad,
+                    body.into(),
+                    (&*tag).try_into().ok()?,
+                )
+                .ok()?;
             }
         }
         plaintext.truncate(length);

@@ -104,8 +104,8 @@ fn a_foreign_blob_is_named_as_such() {
         Err(CryptoError::UnknownFormat(b'{'))
     );
     let mut blob = encrypted();
-    blob[1] = 4;
-    assert_eq!(Header::parse(&blob), Err(CryptoError::UnknownSuite(4)));
+    blob[1] = 5;
+    assert_eq!(Header::parse(&blob), Err(CryptoError::UnknownSuite(5)));
     blob[1] = 0;
     assert_eq!(Header::parse(&blob), Err(CryptoError::UnknownSuite(0)));
     let mut blob = encrypted();

@@ -10,8 +10,14 @@ use pkcs8::der::Decode as _;
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
 
 const BARE_KEY_BYTES_MAX: usize = 64;
-const ML_DSA_65: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.18");
-const ML_KEM_768: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.2");
+/// ML-DSA-44, ML-DSA-65, ML-DSA-87, ML-KEM-768 and ML-KEM-1024.
+const WITH_SEED: [ObjectIdentifier; 5] = [
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.17"),
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.18"),
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.19"),
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.2"),
+    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.3"),
+];
 
 /// How a file holds the bytes of a key. No program can tell: 32 hexadecimal digits are also 32 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +121,7 @@ impl Material {
 fn for_import(pkcs8: &Bytes) -> Result<Bytes, Problem> {
     let key = PrivateKeyInfoRef::from_der(pkcs8).ok();
     let Some(key) =
-        key.filter(|it| [der::X25519, ML_DSA_65, ML_KEM_768].contains(&it.algorithm.oid))
+        key.filter(|it| it.algorithm.oid == der::X25519 || WITH_SEED.contains(&it.algorithm.oid))
     else {
         return Ok(pkcs8.clone());
     };

@@ -14,6 +14,8 @@ pub enum Mechanism {
     Aes128Gcm,
     /// Only Vault's format uses this cipher. Messages have derived keys for ChaCha20-Poly1305.
     XChaCha20Poly1305,
+    /// RFC 8452, with one derived key and nonce for all messages of a version.
+    Aes256GcmSiv,
     /// HMAC (RFC 2104).
     Mac(Hash),
     Sign(SigningKind),
@@ -117,24 +119,31 @@ pub enum SigningKind {
     EcdsaP384,
     /// With SHA-512 (FIPS 186-5).
     EcdsaP521,
+    /// On secp256k1 (SEC 2), with SHA-256.
+    EcdsaK256,
     /// PKCS#1 v1.5 or PSS (RFC 8017).
     Rsa2048,
     Rsa3072,
     Rsa4096,
     /// FIPS 204. Safe against quantum computers.
+    MlDsa44,
     MlDsa65,
+    MlDsa87,
 }
 
 impl SigningKind {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 11] = [
         Self::Ed25519,
         Self::EcdsaP256,
         Self::EcdsaP384,
         Self::EcdsaP521,
+        Self::EcdsaK256,
         Self::Rsa2048,
         Self::Rsa3072,
         Self::Rsa4096,
+        Self::MlDsa44,
         Self::MlDsa65,
+        Self::MlDsa87,
     ];
 
     /// For error messages.
@@ -144,7 +153,7 @@ impl SigningKind {
 
     /// Whether verifying a signature takes about a millisecond or more.
     pub fn verifies_long(self) -> bool {
-        matches!(self, Self::EcdsaP384 | Self::EcdsaP521 | Self::MlDsa65)
+        matches!(self, Self::EcdsaP384 | Self::EcdsaP521 | Self::EcdsaK256) || !self.is_pkcs8()
     }
 
     pub const SEED_BYTES_MAX: usize = 66;
@@ -152,7 +161,12 @@ impl SigningKind {
     /// The length of the seed of a new key. `None` for RSA, whose primes the library draws.
     pub fn seed_bytes(self) -> Option<usize> {
         match self {
-            Self::Ed25519 | Self::EcdsaP256 | Self::MlDsa65 => Some(32),
+            Self::Ed25519
+            | Self::EcdsaP256
+            | Self::EcdsaK256
+            | Self::MlDsa44
+            | Self::MlDsa65
+            | Self::MlDsa87 => Some(32),
             Self::EcdsaP384 => Some(48),
             Self::EcdsaP521 => Some(66),
             Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096 => None,
@@ -161,7 +175,7 @@ impl SigningKind {
 
     /// Whether other systems read the private key as PKCS#8. ML-DSA gives its seed instead.
     pub fn is_pkcs8(self) -> bool {
-        self != Self::MlDsa65
+        !matches!(self, Self::MlDsa44 | Self::MlDsa65 | Self::MlDsa87)
     }
 }
 
@@ -171,7 +185,7 @@ pub enum ReceivingKind {
     /// RFC 8017.
     Oaep(RsaSize, OaepHash),
     /// FIPS 203. Safe against quantum computers.
-    MlKem768,
+    MlKem(KemSet),
     Agree(AgreementKind),
 }
 
@@ -188,7 +202,30 @@ impl ReceivingKind {
             Self::Oaep(RsaSize::Bits3072, _) => Some(SigningKind::Rsa3072),
             Self::Oaep(RsaSize::Bits4096, _) => Some(SigningKind::Rsa4096),
             Self::Agree(AgreementKind::EcdhP256) => Some(SigningKind::EcdsaP256),
-            Self::MlKem768 | Self::Agree(AgreementKind::X25519) => None,
+            Self::Agree(AgreementKind::EcdhP384) => Some(SigningKind::EcdsaP384),
+            Self::Agree(AgreementKind::EcdhP521) => Some(SigningKind::EcdsaP521),
+            Self::MlKem(_) | Self::Agree(AgreementKind::X25519) => None,
+        }
+    }
+}
+
+/// The parameter sets of ML-KEM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum KemSet {
+    Kem768,
+    Kem1024,
+}
+
+impl KemSet {
+    /// For error messages.
+    pub fn name(self) -> &'static str {
+        ReceivingKind::MlKem(self).name()
+    }
+
+    pub fn ciphertext_bytes(self) -> usize {
+        match self {
+            Self::Kem768 => 1088,
+            Self::Kem1024 => 1568,
         }
     }
 }
@@ -199,10 +236,21 @@ pub enum AgreementKind {
     X25519,
     /// NIST SP 800-56A.
     EcdhP256,
+    EcdhP384,
+    EcdhP521,
 }
 
 impl AgreementKind {
-    pub const ALL: [Self; 2] = [Self::X25519, Self::EcdhP256];
+    pub const ALL: [Self; 4] = [Self::X25519, Self::EcdhP256, Self::EcdhP384, Self::EcdhP521];
+
+    /// The length of a private key, of its seed, and of a shared secret.
+    pub fn bytes(self) -> usize {
+        match self {
+            Self::X25519 | Self::EcdhP256 => 32,
+            Self::EcdhP384 => 48,
+            Self::EcdhP521 => 66,
+        }
+    }
 
     /// For error messages.
     pub fn name(self) -> &'static str {

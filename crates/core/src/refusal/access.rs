@@ -71,6 +71,10 @@ pub enum LoginRefusal {
     NotRenewable,
     #[error("the caller's token has too many ancestors to get a child: use an earlier token")]
     Generations,
+    #[error(
+        "this change needs approvals, and a token cannot ask for them: use an API key or a certificate"
+    )]
+    NoProposal,
 }
 
 impl LoginRefusal {
@@ -78,7 +82,7 @@ impl LoginRefusal {
         match self {
             Self::NoIssuer(_) => Reason::IssuerNotFound,
             Self::Twice(_) => Reason::CredentialExists,
-            Self::NotRenewable | Self::Generations => Reason::LimitReached,
+            Self::NotRenewable | Self::Generations | Self::NoProposal => Reason::LimitReached,
             Self::NoCertificate => Reason::CertificateNeeded,
             Self::NoPasskey(_) => Reason::PasskeyNotFound,
         }

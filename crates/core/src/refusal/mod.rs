@@ -37,7 +37,7 @@ pub enum Refusal {
     NotFormed,
     #[error("there is no key {0}")]
     KeyNotFound(KeyName),
-    #[error("key {0} exists already, and a name is never used for a second key")]
+    #[error("key {0} exists already, and even a destroyed key keeps its name")]
     KeyExists(KeyName),
     #[error("key {name} has no version {version}")]
     VersionNotFound {

@@ -14,7 +14,9 @@ use crate::limits::{FORGOTTEN_RECORDS_MAX, PROPOSAL_LIFE_MS, STATEMENT_BYTES_MAX
 use crate::names::PrincipalName;
 use crate::outcome::{WriteResult, Written};
 use crate::proposal::{Proposal, statement};
+use crate::refusal::LoginRefusal;
 use crate::refusal::{ApprovalRefusal, LimitedThing, Malformation, Refusal};
+use crate::rules::Authentication;
 use crate::rules::{Actor, Call, Ended, Rule, Target};
 use crate::uses::{Operation, UseRecord, UsedKey};
 
@@ -123,6 +125,11 @@ impl State {
                 self.proposals.remove(&mut self.shared, id);
             }
             return Ok(());
+        }
+        // A proposal outlives a token. Then nobody could tell any more whether the token's source was revoked.
+        if matches!(&write.actor, Actor::Principal(name, Authentication::Login(id)) if self.logins.token(name, id).is_some())
+        {
+            return Err(LoginRefusal::NoProposal.into());
         }
         rules.iter().try_for_each(|it| {
             self.access

@@ -31,6 +31,7 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "Login.2 later: option struct LoginFields(2)",
     "LoginRefusal.4 NotRenewable: unit",
     "LoginRefusal.5 Generations: unit",
+    "LoginRefusal.6 NoProposal: unit",
     "Refusal.48 Name: enum NameRefusal",
     "Seat.5 later: option struct Moved(3)",
     "Succession.7 later: option struct SuccessionFields(2)",

@@ -91,7 +91,10 @@ impl Operation {
     /// Whether keys of this algorithm allow the operation. The purpose alone does not decide: decryption and decapsulation
     /// have the same purpose, but need different keys.
     pub fn takes(self, algorithm: Algorithm) -> bool {
-        let decapsulates = algorithm.mechanism() == Mechanism::Receive(ReceivingKind::MlKem768);
+        let decapsulates = matches!(
+            algorithm.mechanism(),
+            Mechanism::Receive(ReceivingKind::MlKem(_))
+        );
         decapsulates == (self == Self::Decapsulate) && self.purpose() == Some(algorithm.purpose())
     }
 

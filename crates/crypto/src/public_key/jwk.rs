@@ -31,6 +31,6 @@ pub(super) fn text(kind: PublicKind, raw: &[u8]) -> Result<String, CryptoError> 
             let (algorithm, public) = (kind.standard_name(), encode(raw));
             format!(r#"{{"alg":"{algorithm}","kty":"AKP","pub":"{public}"}}"#)
         }
-        Form::MlKem => return Err(CryptoError::NoJwk { kind: kind.name() }),
+        Form::MlKem(_) => return Err(CryptoError::NoJwk { kind: kind.name() }),
     })
 }

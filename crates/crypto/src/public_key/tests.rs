@@ -51,7 +51,11 @@ fn every_encoding_comes_back() {
         [
             SigningKind::EcdsaP256,
             SigningKind::EcdsaP384,
+            SigningKind::EcdsaP521,
+            SigningKind::EcdsaK256,
+            SigningKind::MlDsa44,
             SigningKind::MlDsa65,
+            SigningKind::MlDsa87,
         ]
         .map(|k| of_seed(k, 7)),
     );
@@ -77,7 +81,11 @@ fn every_changed_frame_and_every_other_length_is_refused() {
         [
             SigningKind::EcdsaP256,
             SigningKind::EcdsaP384,
+            SigningKind::EcdsaP521,
+            SigningKind::EcdsaK256,
+            SigningKind::MlDsa44,
             SigningKind::MlDsa65,
+            SigningKind::MlDsa87,
         ]
         .map(|k| of_seed(k, 7)),
     );

@@ -4,8 +4,9 @@ use super::PublicKind;
 use crate::error::CryptoError;
 use crate::public_kind::{Form, Layout};
 use aws_lc_rs::signature::{EcdsaVerificationAlgorithm, ParsedPublicKey};
+use conclave_core::algorithm::KemSet;
 use curve25519_dalek::edwards::CompressedEdwardsY;
-use ml_kem::{EncodedSizeUser, KemCore, MlKem768};
+use ml_kem::{EncapsulationKey768, EncapsulationKey1024, TryKeyInit as _};
 
 /// The first byte of an uncompressed point (SEC 1, section 2.3.3).
 const UNCOMPRESSED: u8 = 4;
@@ -17,9 +18,9 @@ pub(super) fn check(kind: PublicKind, raw: &[u8]) -> Result<(), CryptoError> {
             Form::EdwardsPoint => on_edwards_curve(raw),
             Form::NistPoint(curve) => on_nist_curve(curve, raw),
             Form::Modulus if !is_modulus(raw) => return Err(CryptoError::RsaParameters),
-            Form::MlKem => is_reduced(raw),
-            // Any 32 bytes are a valid X25519 key; agreement refuses keys of low order. Any 1952
-            // bytes are a valid ML-DSA-65 key.
+            Form::MlKem(set) => is_reduced(set, raw),
+            // Any 32 bytes are a valid X25519 key; agreement refuses keys of low order. Any bytes
+            // of the right length are a valid ML-DSA key.
             Form::Modulus | Form::MontgomeryPoint | Form::MlDsa => true,
         };
     if valid {
@@ -50,10 +51,10 @@ fn is_modulus(raw: &[u8]) -> bool {
     full && raw.last().is_some_and(|last| last & 1 == 1)
 }
 
-/// Checks that every coefficient of an encapsulation key is below q (FIPS 203, section 7.2). Decoding reduces the
-/// coefficients, so a wrong encoding differs when it is encoded again.
-fn is_reduced(raw: &[u8]) -> bool {
-    type Key = <MlKem768 as KemCore>::EncapsulationKey;
-    ml_kem::Encoded::<Key>::try_from(raw)
-        .is_ok_and(|encoded| Key::from_bytes(&encoded).as_bytes() == encoded)
+/// Checks that every coefficient of an encapsulation key is below q (FIPS 203, section 7.2).
+fn is_reduced(set: KemSet, raw: &[u8]) -> bool {
+    match set {
+        KemSet::Kem768 => EncapsulationKey768::new_from_slice(raw).is_ok(),
+        KemSet::Kem1024 => EncapsulationKey1024::new_from_slice(raw).is_ok(),
+    }
 }

@@ -43,7 +43,7 @@ pub fn generate(kind: SigningKind, seed: &[u8]) -> Result<PrivateMaterial, Crypt
 pub fn generate_rsa(kind: SigningKind) -> Result<PrivateMaterial, CryptoError> {
     match Family::from(kind) {
         Family::Rsa(size) => rsa::generate(size),
-        Family::Ed25519 | Family::Ecdsa(_) | Family::MlDsa65 => {
+        Family::Ed25519 | Family::Ecdsa(_) | Family::MlDsa(..) => {
             Err(CryptoError::Generation { kind: kind.name() })
         }
     }

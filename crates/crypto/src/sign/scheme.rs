@@ -16,8 +16,8 @@ pub enum Scheme {
     RsaPkcs1(Hash),
     /// RSASSA-PSS. Message and mask use the same hash, and the salt is as long as the hash.
     RsaPss(Hash),
-    /// Pure and hedged, with an empty context (FIPS 204).
-    MlDsa65,
+    /// Pure and hedged, with an empty context (FIPS 204). The kind is the parameter set.
+    MlDsa(SigningKind),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,7 +43,7 @@ impl Scheme {
             Family::Ed25519 => Self::Ed25519,
             Family::Ecdsa(_) => Self::Ecdsa(EcdsaForm::Der),
             Family::Rsa(_) => Self::RsaPss(Hash::Sha256),
-            Family::MlDsa65 => Self::MlDsa65,
+            Family::MlDsa(..) => Self::MlDsa(kind),
         }
     }
 
@@ -54,7 +54,7 @@ impl Scheme {
             Self::Ecdsa(_) => "ecdsa",
             Self::RsaPkcs1(_) => "rsa-pkcs1",
             Self::RsaPss(_) => "rsa-pss",
-            Self::MlDsa65 => "ml-dsa-65",
+            Self::MlDsa(kind) => kind.name(),
         }
     }
 

@@ -6,13 +6,12 @@ use super::{EcdsaForm, Hash, Input, Scheme, SigningKind};
 use crate::error::CryptoError;
 use crate::public_key::PublicKey;
 use crate::rsa;
-use crate::secret::PrivateMaterial;
-use aws_lc_rs::agreement::PrivateKey;
+use crate::secret::{PrivateMaterial, SecretBytes};
 use aws_lc_rs::digest;
 use aws_lc_rs::signature::{
-    EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, ML_DSA_65_SIGNING, PqdsaKeyPair, RSA_PKCS1_SHA256,
-    RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512,
-    RsaEncoding, RsaKeyPair,
+    EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, PqdsaKeyPair, PqdsaSigningAlgorithm,
+    RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384,
+    RSA_PSS_SHA512, RsaEncoding, RsaKeyPair,
 };
 use conclave_core::algorithm::RsaSize;
 
@@ -29,7 +28,7 @@ enum Pair {
     Ed25519(Ed25519KeyPair),
     Ecdsa(EcdsaKeyPair, Hash),
     Rsa(RsaKeyPair, RsaSize),
-    MlDsa65(PqdsaKeyPair),
+    MlDsa(PqdsaKeyPair),
 }
 
 impl SigningKey {
@@ -39,7 +38,7 @@ impl SigningKey {
             Family::Ed25519 => ed25519(kind, material)?,
             Family::Ecdsa(curve) => ecdsa_pair(kind, material, curve)?,
             Family::Rsa(size) => rsa_pair(kind, size, material)?,
-            Family::MlDsa65 => ml_dsa(kind, material)?,
+            Family::MlDsa(set, _) => ml_dsa(kind, set, material)?,
         };
         Ok(Self { kind, pair, public })
     }
@@ -72,13 +71,13 @@ impl SigningKey {
             (Pair::Rsa(pair, size), Scheme::RsaPss(hash)) => {
                 sign_rsa(pair, *size, pss(hash), &input.digest(hash)?)
             }
-            (Pair::MlDsa65(pair), Scheme::MlDsa65) => {
-                let mut signature = vec![0; ML_DSA_65_SIGNING.signature_len()];
+            (Pair::MlDsa(pair), Scheme::MlDsa(kind)) if kind == self.kind => {
+                let mut signature = vec![0; pair.algorithm().signature_len()];
                 pair.sign(input.message(self.kind)?, &mut signature)
                     .map_err(|_| FAILED)?;
                 Ok(signature)
             }
-            (Pair::Ed25519(_) | Pair::Ecdsa(..) | Pair::Rsa(..) | Pair::MlDsa65(_), _) => {
+            (Pair::Ed25519(_) | Pair::Ecdsa(..) | Pair::Rsa(..) | Pair::MlDsa(_), _) => {
                 Err(scheme.mismatch(self.kind))
             }
         }
@@ -91,21 +90,19 @@ fn ed25519(kind: SigningKind, seed: &PrivateMaterial) -> Result<(Pair, PublicKey
     Ok((Pair::Ed25519(pair), public))
 }
 
-/// The library needs the scalar and the point to load a key pair. Its agreement code computes the
-/// point.
+/// The library computes the point only for a key in DER.
 fn ecdsa_pair(
     kind: SigningKind,
     scalar: &PrivateMaterial,
     curve: &Curve,
 ) -> Result<(Pair, PublicKey), CryptoError> {
-    let scalar = scalar.expose();
-    let point = PrivateKey::from_private_key(curve.agreement, scalar)
-        .map_err(|_| damaged(kind))?
-        .compute_public_key()
-        .map_err(|_| damaged(kind))?;
-    let pair = EcdsaKeyPair::from_private_key_and_public_key(curve.signing, scalar, point.as_ref())
-        .map_err(|_| damaged(kind))?;
-    let public = PublicKey::from_raw(kind.into(), point.as_ref())?;
+    let [before, behind] = curve.frame;
+    let der = SecretBytes::from_vec([before, scalar.expose(), behind].concat());
+    let pair = EcdsaKeyPair::from_private_key_der(curve.signing, der.expose()).ok();
+    let pair = pair
+        .filter(|_| scalar.expose().len() == curve.order_bytes)
+        .ok_or(damaged(kind))?;
+    let public = PublicKey::from_raw(kind.into(), pair.public_key().as_ref())?;
     Ok((Pair::Ecdsa(pair, curve.hash), public))
 }
 
@@ -118,11 +115,15 @@ fn rsa_pair(
     Ok((Pair::Rsa(pair, size), public))
 }
 
-fn ml_dsa(kind: SigningKind, seed: &PrivateMaterial) -> Result<(Pair, PublicKey), CryptoError> {
-    let pair = PqdsaKeyPair::from_seed(&ML_DSA_65_SIGNING, seed.expose());
+fn ml_dsa(
+    kind: SigningKind,
+    set: &'static PqdsaSigningAlgorithm,
+    seed: &PrivateMaterial,
+) -> Result<(Pair, PublicKey), CryptoError> {
+    let pair = PqdsaKeyPair::from_seed(set, seed.expose());
     let pair = pair.map_err(|_| damaged(kind))?;
     let public = PublicKey::from_raw(kind.into(), pair.public_key().as_ref())?;
-    Ok((Pair::MlDsa65(pair), public))
+    Ok((Pair::MlDsa(pair), public))
 }
 
 fn sign_rsa(

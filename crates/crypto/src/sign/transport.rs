@@ -21,7 +21,7 @@ pub fn import(kind: SigningKind, key: &PrivateMaterial) -> Result<PrivateMateria
         }
         Family::Ecdsa(curve) => scalar(kind, curve.signing, key)?,
         Family::Rsa(_) => rsa::recode(kind.name(), key)?,
-        Family::MlDsa65 => PrivateMaterial::from_slice(key.expose())?,
+        Family::MlDsa(..) => PrivateMaterial::from_slice(key.expose())?,
     };
     SigningKey::new(kind, &stored)?;
     Ok(stored)
@@ -50,7 +50,7 @@ pub fn export(kind: SigningKind, stored: &PrivateMaterial) -> Result<PrivateMate
             pair.to_pkcs8v1()
         }
         Family::Ecdsa(curve) => pair(kind, curve.signing, stored)?.to_pkcs8v1(),
-        Family::Rsa(_) | Family::MlDsa65 => {
+        Family::Rsa(_) | Family::MlDsa(..) => {
             return PrivateMaterial::from_slice(stored.expose());
         }
     };

@@ -6,7 +6,7 @@ use super::{EcdsaForm, Hash, Input, Scheme, SigningKind};
 use crate::error::CryptoError;
 use crate::public_key::PublicKey;
 use aws_lc_rs::signature::{
-    ED25519, ML_DSA_65, ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
+    ED25519, ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
     RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384,
     RSA_PSS_2048_8192_SHA512, VerificationAlgorithm,
 };
@@ -26,7 +26,7 @@ enum Key {
     Ed25519(ParsedPublicKey),
     Ecdsa(ParsedPublicKey, Hash),
     Rsa(Box<RsaKeys>),
-    MlDsa65(ParsedPublicKey),
+    MlDsa(ParsedPublicKey),
 }
 
 struct RsaKeys {
@@ -53,7 +53,7 @@ impl VerifyingKey {
             Family::Ed25519 => Key::Ed25519(parse(public, &ED25519)?),
             Family::Ecdsa(curve) => Key::Ecdsa(parse(public, curve.verification)?, curve.hash),
             Family::Rsa(_) => Key::Rsa(Box::new(RsaKeys::new(public)?)),
-            Family::MlDsa65 => Key::MlDsa65(parse(public, &ML_DSA_65)?),
+            Family::MlDsa(_, set) => Key::MlDsa(parse(public, set)?),
         };
         Ok(Self { kind, key })
     }
@@ -70,7 +70,9 @@ impl VerifyingKey {
         signature: &[u8],
     ) -> Result<(), CryptoError> {
         let verified = match (&self.key, scheme) {
-            (Key::Ed25519(key), Scheme::Ed25519) | (Key::MlDsa65(key), Scheme::MlDsa65) => {
+            (Key::Ed25519(key), Scheme::Ed25519) | (Key::MlDsa(key), Scheme::MlDsa(_))
+                if scheme == Scheme::default_of(self.kind) =>
+            {
                 key.verify_sig(input.message(self.kind)?, signature)
             }
             (Key::Ecdsa(key, hash), Scheme::Ecdsa(form)) => {
@@ -86,7 +88,7 @@ impl VerifyingKey {
                 let digest = input.digest(hash)?;
                 keys.pss.of(hash).verify_digest_sig(&digest, signature)
             }
-            (Key::Ed25519(_) | Key::Ecdsa(..) | Key::Rsa(_) | Key::MlDsa65(_), _) => {
+            (Key::Ed25519(_) | Key::Ecdsa(..) | Key::Rsa(_) | Key::MlDsa(_), _) => {
                 return Err(scheme.mismatch(self.kind));
             }
         };

@@ -40,9 +40,9 @@ fn keys_and_secrets_are_those_of_the_standards() {
         assert_eq!(one.public_key().raw(), one_public);
         assert_eq!(other.public_key().raw(), other_public);
         let shared = one.agree(other.public_key()).ok().unwrap();
-        assert_eq!(shared.expose().as_slice(), secret);
+        assert_eq!(shared.expose(), secret);
         let shared = other.agree(one.public_key()).ok().unwrap();
-        assert_eq!(shared.expose().as_slice(), secret);
+        assert_eq!(shared.expose(), secret);
     }
 }
 
@@ -99,7 +99,7 @@ proptest! {
     fn both_sides_agree_and_a_third_does_not(one: [u8; 32], other: [u8; 32], third: [u8; 32]) {
         for kind in AgreementKind::ALL {
             let keys = [one, other, third].map(|seed| {
-                generate(kind, &seed).and_then(|material| AgreementKey::new(kind, &material))
+                generate(kind, &seed.repeat(3)[..kind.bytes()]).and_then(|material| AgreementKey::new(kind, &material))
             });
             let [Ok(one), Ok(other), Ok(third)] = keys else { continue };
             let ours = one.agree(other.public_key()).ok().unwrap();

@@ -30,10 +30,12 @@ fn digest_of(hash: Hash, message: &[u8]) -> Vec<u8> {
 fn hash_of(kind: SigningKind, scheme: Scheme) -> Option<Hash> {
     match scheme {
         Scheme::RsaPkcs1(hash) | Scheme::RsaPss(hash) => Some(hash),
-        Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP256 => Some(Hash::Sha256),
+        Scheme::Ecdsa(_) if matches!(kind, SigningKind::EcdsaP256 | SigningKind::EcdsaK256) => {
+            Some(Hash::Sha256)
+        }
         Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP521 => Some(Hash::Sha512),
         Scheme::Ecdsa(_) => Some(Hash::Sha384),
-        Scheme::Ed25519 | Scheme::MlDsa65 => None,
+        Scheme::Ed25519 | Scheme::MlDsa(_) => None,
     }
 }
 
@@ -143,7 +145,11 @@ fn every_changed_bit_of_a_signature_refuses() {
 /// Changes one bit of each byte, because a signature has 26,472 bits.
 #[test]
 fn changed_bits_of_an_ml_dsa_signature_refuse() {
-    check_changed(&signing_key(SigningKind::MlDsa65), Scheme::MlDsa65, 3..4);
+    check_changed(
+        &signing_key(SigningKind::MlDsa65),
+        Scheme::MlDsa(SigningKind::MlDsa65),
+        3..4,
+    );
 }
 
 fn check_changed(key: &SigningKey, scheme: Scheme, bits: std::ops::Range<u32>) {

@@ -9,8 +9,10 @@ pub(crate) fn decrypting(size: RsaSize) -> DecryptingKey {
     DecryptingKey::new(size, &rsa_material(size)).ok().unwrap()
 }
 
+const SET: kem::KemSet = kem::KemSet::Kem768;
+
 pub(crate) fn decapsulation(seed: &[u8]) -> kem::DecapsulationKey {
-    kem::DecapsulationKey::new(&kem::generate(seed).ok().unwrap())
+    kem::DecapsulationKey::new(SET, &kem::generate(SET, seed).ok().unwrap())
         .ok()
         .unwrap()
 }
@@ -111,7 +113,7 @@ fn encapsulated_secrets_come_back() {
     let public = PublicKey::from_spki(&key.public_key().spki()).unwrap();
     let encapsulation = kem::EncapsulationKey::new(&public).ok().unwrap();
     let (ciphertext, secret) = encapsulation.encapsulate().ok().unwrap();
-    assert_eq!(ciphertext.len(), kem::CIPHERTEXT_BYTES);
+    assert_eq!(ciphertext.len(), SET.ciphertext_bytes());
     assert_eq!(
         key.decapsulate(&ciphertext).ok().unwrap().expose(),
         secret.expose()
@@ -136,7 +138,7 @@ fn encapsulated_secrets_come_back() {
 fn other_lengths_and_kinds_are_refused() {
     let key = decapsulation(&[7; 64]);
     for actual in [0, 1087, 1089] {
-        let (kind, expected) = ("ml-kem-768", kem::CIPHERTEXT_BYTES);
+        let (kind, expected) = ("ml-kem-768", SET.ciphertext_bytes());
         let refused = CryptoError::CiphertextLength {
             kind,
             expected,
@@ -145,10 +147,10 @@ fn other_lengths_and_kinds_are_refused() {
         assert_eq!(key.decapsulate(&vec![1; actual]).err(), Some(refused));
     }
     for len in [1, 32, 63, 65, 2400] {
-        let refused = kem::generate(&vec![7; len]).err();
+        let refused = kem::generate(SET, &vec![7; len]).err();
         assert!(matches!(refused, Some(CryptoError::SeedLength { .. })));
         let stored = PrivateMaterial::from_slice(&vec![7; len]).ok().unwrap();
-        let refused = kem::DecapsulationKey::new(&stored).err();
+        let refused = kem::DecapsulationKey::new(SET, &stored).err();
         assert!(matches!(refused, Some(CryptoError::PrivateKey { .. })));
     }
     let rsa = decrypting(RsaSize::Bits2048);

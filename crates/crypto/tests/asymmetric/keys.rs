@@ -39,7 +39,10 @@ pub(crate) fn material(kind: SigningKind) -> PrivateMaterial {
         | SigningKind::EcdsaP256
         | SigningKind::EcdsaP384
         | SigningKind::EcdsaP521
-        | SigningKind::MlDsa65 => generate(kind, &vec![7; kind.seed_bytes().unwrap()])
+        | SigningKind::EcdsaK256
+        | SigningKind::MlDsa44
+        | SigningKind::MlDsa65
+        | SigningKind::MlDsa87 => generate(kind, &vec![7; kind.seed_bytes().unwrap()])
             .ok()
             .unwrap(),
     }
@@ -52,8 +55,13 @@ pub(crate) fn signing_key(kind: SigningKind) -> SigningKey {
 pub(crate) fn schemes(kind: SigningKind) -> Vec<Scheme> {
     match kind {
         SigningKind::Ed25519 => vec![Scheme::Ed25519],
-        SigningKind::MlDsa65 => vec![Scheme::MlDsa65],
-        SigningKind::EcdsaP256 | SigningKind::EcdsaP384 | SigningKind::EcdsaP521 => {
+        SigningKind::MlDsa44 | SigningKind::MlDsa65 | SigningKind::MlDsa87 => {
+            vec![Scheme::MlDsa(kind)]
+        }
+        SigningKind::EcdsaP256
+        | SigningKind::EcdsaP384
+        | SigningKind::EcdsaP521
+        | SigningKind::EcdsaK256 => {
             vec![Scheme::Ecdsa(EcdsaForm::Der), Scheme::Ecdsa(EcdsaForm::Raw)]
         }
         SigningKind::Rsa2048 | SigningKind::Rsa3072 | SigningKind::Rsa4096 => {

@@ -6,11 +6,12 @@ use conclave_crypto::sign::{EcdsaForm, Hash, Input, Scheme, SigningKind, Verifyi
 
 const MESSAGE: &[u8] = b"attack at dawn";
 const PSS: &str = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest";
-const KINDS: [SigningKind; 7] = [
+const KINDS: [SigningKind; 8] = [
     SigningKind::Ed25519,
     SigningKind::EcdsaP256,
     SigningKind::EcdsaP384,
     SigningKind::EcdsaP521,
+    SigningKind::EcdsaK256,
     SigningKind::Rsa2048,
     SigningKind::Rsa3072,
     SigningKind::Rsa4096,
@@ -28,10 +29,13 @@ fn private_der(kind: SigningKind) -> Vec<u8> {
         SigningKind::EcdsaP256 => frame("30310201010420", "a00a06082a8648ce3d030107"),
         SigningKind::EcdsaP384 => frame("303e0201010430", "a00706052b81040022"),
         SigningKind::EcdsaP521 => frame("30500201010442", "a00706052b81040023"),
+        SigningKind::EcdsaK256 => frame("302e0201010420", "a00706052b8104000a"),
         SigningKind::Rsa2048
         | SigningKind::Rsa3072
         | SigningKind::Rsa4096
-        | SigningKind::MlDsa65 => material.expose().to_vec(),
+        | SigningKind::MlDsa44
+        | SigningKind::MlDsa65
+        | SigningKind::MlDsa87 => material.expose().to_vec(),
     }
 }
 
@@ -63,8 +67,10 @@ fn verifies(desk: &Desk, kind: SigningKind, scheme: Scheme, signature: &[u8]) ->
 /// Options for `openssl dgst`. `None` for schemes that this command does not support.
 fn options(kind: SigningKind, scheme: Scheme) -> Option<String> {
     let (hash, padding) = match scheme {
-        Scheme::Ed25519 | Scheme::MlDsa65 => return None,
-        Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP256 => (Hash::Sha256, ""),
+        Scheme::Ed25519 | Scheme::MlDsa(_) => return None,
+        Scheme::Ecdsa(_) if matches!(kind, SigningKind::EcdsaP256 | SigningKind::EcdsaK256) => {
+            (Hash::Sha256, "")
+        }
         Scheme::Ecdsa(_) if kind == SigningKind::EcdsaP521 => (Hash::Sha512, ""),
         Scheme::Ecdsa(_) => (Hash::Sha384, ""),
         Scheme::RsaPkcs1(hash) => (hash, ""),

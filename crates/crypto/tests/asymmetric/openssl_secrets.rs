@@ -32,7 +32,7 @@ fn openssl_agrees_upon_the_same_secret() {
         desk.write("public.pem", own.public_key().pem());
         desk.run("pkeyutl -derive -inkey private.pem -peerkey public.pem -out secret");
         let shared = own.agree(peer.public_key()).ok().unwrap();
-        assert_eq!(shared.expose().as_slice(), desk.read("secret"));
+        assert_eq!(shared.expose(), desk.read("secret"));
     }
 }
 

@@ -42,7 +42,9 @@ pub(crate) fn ask(question: &Value) -> Option<Value> {
 fn ml_dsa_signatures_verify_both_ways() {
     let key = signing_key(SigningKind::MlDsa65);
     let input = Input::Message(MESSAGE);
-    let signature = key.sign(Scheme::MlDsa65, input).unwrap();
+    let signature = key
+        .sign(Scheme::MlDsa(SigningKind::MlDsa65), input)
+        .unwrap();
     let question = json!({
         "about": "ml-dsa-65",
         "seed": hex::encode(material(SigningKind::MlDsa65).expose()),
@@ -56,7 +58,10 @@ fn ml_dsa_signatures_verify_both_ways() {
     let verifying = VerifyingKey::new(SigningKind::MlDsa65, key.public_key())
         .ok()
         .unwrap();
-    assert_eq!(verifying.verify(Scheme::MlDsa65, input, &signature), Ok(()));
+    assert_eq!(
+        verifying.verify(Scheme::MlDsa(SigningKind::MlDsa65), input, &signature),
+        Ok(())
+    );
 }
 
 #[test]

@@ -12,10 +12,14 @@ fn options(kind: SigningKind) -> Option<&'static str> {
         SigningKind::EcdsaP256 => Some("EC -pkeyopt ec_paramgen_curve:P-256"),
         SigningKind::EcdsaP384 => Some("EC -pkeyopt ec_paramgen_curve:P-384"),
         SigningKind::EcdsaP521 => Some("EC -pkeyopt ec_paramgen_curve:P-521"),
+        SigningKind::EcdsaK256 => Some("EC -pkeyopt ec_paramgen_curve:secp256k1"),
         SigningKind::Rsa2048 => Some("RSA -pkeyopt rsa_keygen_bits:2048"),
         SigningKind::Rsa3072 => Some("RSA -pkeyopt rsa_keygen_bits:3072"),
         // Slow, and no other code path.
-        SigningKind::Rsa4096 | SigningKind::MlDsa65 => None,
+        SigningKind::Rsa4096
+        | SigningKind::MlDsa44
+        | SigningKind::MlDsa65
+        | SigningKind::MlDsa87 => None,
     }
 }
 
@@ -59,7 +63,7 @@ fn exported_keys_are_read_by_openssl_and_come_back() {
         let exported = export(kind, &stored).ok().unwrap();
         let again = import(kind, &exported).ok().unwrap();
         assert!(again.expose() == stored.expose(), "{}", kind.name());
-        if kind == SigningKind::MlDsa65 {
+        if !kind.is_pkcs8() {
             assert!(exported.expose() == stored.expose(), "the seed as it is");
             continue;
         }

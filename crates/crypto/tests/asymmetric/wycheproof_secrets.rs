@@ -1,31 +1,30 @@
 //! Project Wycheproof's tests of agreement, encapsulation and encryption.
 
 use crate::agreement::key;
-use crate::encryption::decapsulation;
 use conclave_crypto::agree::AgreementKind;
+use conclave_crypto::kem::KemSet;
 use conclave_crypto::oaep::DecryptingKey;
-use conclave_crypto::{CryptoError, PrivateMaterial, PublicKey, PublicKind, RsaSize, Secret, kem};
+use conclave_crypto::{
+    CryptoError, PrivateMaterial, PublicKey, PublicKind, RsaSize, SecretBytes, kem,
+};
 use wycheproof::{TestResult, ecdh, mlkem, rsa_oaep, xdh};
 
 /// Wycheproof writes a scalar as a number of any length.
-fn scalar(number: &[u8]) -> [u8; 32] {
-    let digits = number.iter().position(|byte| *byte != 0).unwrap();
-    let digits = &number[digits..];
-    let mut scalar = [0; 32];
-    scalar[32 - digits.len()..].copy_from_slice(digits);
-    scalar
+fn scalar(number: &[u8], length: usize) -> Vec<u8> {
+    let digits = &number[number.iter().position(|byte| *byte != 0).unwrap()..];
+    [&vec![0; length - digits.len()], digits].concat()
 }
 
 /// Checks that the outcome is as expected. Returns `true` if there is a shared secret.
 fn check(
     name: &str,
     expected: TestResult,
-    shared: Result<Secret<32>, CryptoError>,
+    shared: Result<SecretBytes, CryptoError>,
     secret: &[u8],
 ) -> bool {
     match (expected, shared) {
         (TestResult::Valid | TestResult::Acceptable, Ok(shared)) => {
-            assert_eq!(shared.expose().as_slice(), secret, "{name}");
+            assert_eq!(shared.expose(), secret, "{name}");
             true
         }
         (TestResult::Invalid | TestResult::Acceptable, Err(_)) => false,
@@ -60,20 +59,45 @@ fn x25519() {
 
 #[test]
 fn ecdh_of_points() {
-    let set = ecdh::TestSet::load(ecdh::TestName::EcdhSecp256r1Ecpoint).unwrap();
-    check_ecdh(set, |point| PublicKey::from_raw(PublicKind::P256, point));
+    for (kind, name, _) in CURVES {
+        check_ecdh(kind, name, |point| PublicKey::from_raw(kind.into(), point));
+    }
 }
 
 #[test]
 fn ecdh_of_subject_public_keys() {
-    let set = ecdh::TestSet::load(ecdh::TestName::EcdhSecp256r1).unwrap();
-    check_ecdh(set, PublicKey::from_spki);
+    for (kind, _, name) in CURVES {
+        check_ecdh(kind, name, PublicKey::from_spki);
+    }
 }
 
-fn check_ecdh(set: ecdh::TestSet, parse: impl Fn(&[u8]) -> Result<PublicKey, CryptoError>) {
+const CURVES: [(AgreementKind, ecdh::TestName, ecdh::TestName); 3] = [
+    (
+        AgreementKind::EcdhP256,
+        ecdh::TestName::EcdhSecp256r1Ecpoint,
+        ecdh::TestName::EcdhSecp256r1,
+    ),
+    (
+        AgreementKind::EcdhP384,
+        ecdh::TestName::EcdhSecp384r1Ecpoint,
+        ecdh::TestName::EcdhSecp384r1,
+    ),
+    (
+        AgreementKind::EcdhP521,
+        ecdh::TestName::EcdhSecp521r1Ecpoint,
+        ecdh::TestName::EcdhSecp521r1,
+    ),
+];
+
+fn check_ecdh(
+    kind: AgreementKind,
+    name: ecdh::TestName,
+    parse: impl Fn(&[u8]) -> Result<PublicKey, CryptoError>,
+) {
+    let set = ecdh::TestSet::load(name).unwrap();
     let (mut agreed, mut refused) = (0, 0);
     for test in set.test_groups.into_iter().flat_map(|group| group.tests) {
-        let own = key(AgreementKind::EcdhP256, &scalar(&test.private_key));
+        let own = key(kind, &scalar(&test.private_key, kind.bytes()));
         let shared = parse(&test.public_key).and_then(|peer| own.agree(&peer));
         let name = format!("ECDH {}", test.tc_id);
         if check(&name, test.result, shared, &test.shared_secret) {
@@ -82,34 +106,65 @@ fn check_ecdh(set: ecdh::TestSet, parse: impl Fn(&[u8]) -> Result<PublicKey, Cry
             refused += 1;
         }
     }
-    assert!(agreed > 300 && refused > 20, "{agreed} {refused}");
+    assert!(agreed > 300 && refused > 15, "{agreed} {refused}");
 }
 
 #[test]
-fn ml_kem_768_keys_of_seeds() {
-    let set = mlkem::TestSet::load(mlkem::TestName::MlKem768KeyGenSeed).unwrap();
+fn ml_kem() {
+    use mlkem::TestName as Name;
+    for (kind, [seeds, ciphertexts, public_keys]) in [
+        (
+            KemSet::Kem768,
+            [
+                Name::MlKem768KeyGenSeed,
+                Name::MlKem768,
+                Name::MlKem768Encaps,
+            ],
+        ),
+        (
+            KemSet::Kem1024,
+            [
+                Name::MlKem1024KeyGenSeed,
+                Name::MlKem1024,
+                Name::MlKem1024Encaps,
+            ],
+        ),
+    ] {
+        keys_of_seeds(kind, seeds);
+        decapsulation(kind, ciphertexts);
+        encapsulation_keys(kind, public_keys);
+    }
+}
+
+fn keys_of_seeds(kind: KemSet, name: mlkem::TestName) {
+    let set = mlkem::TestSet::load(name).unwrap();
     let tests = set.test_groups.into_iter().flat_map(|group| group.tests);
     let mut keys = 0;
     for test in tests {
-        let key = decapsulation(&test.seed.unwrap());
+        let key = kem::DecapsulationKey::new(
+            kind,
+            &kem::generate(kind, &test.seed.unwrap()).ok().unwrap(),
+        )
+        .ok()
+        .unwrap();
         assert_eq!(key.public_key().raw(), test.encaps_key.unwrap().as_slice());
         keys += 1;
     }
     assert_eq!(keys, 100);
 }
 
-#[test]
-fn ml_kem_768_decapsulation() {
-    let set = mlkem::TestSet::load(mlkem::TestName::MlKem768).unwrap();
+fn decapsulation(kind: KemSet, name: mlkem::TestName) {
+    let set = mlkem::TestSet::load(name).unwrap();
     let tests = set.test_groups.into_iter().flat_map(|group| group.tests);
     let (mut decapsulated, mut refused) = (0, 0);
     for test in tests {
         let (seed, ciphertext) = (test.seed.unwrap(), test.ct.unwrap());
-        let shared = kem::generate(&seed)
-            .and_then(|material| kem::DecapsulationKey::new(&material))
-            .and_then(|key| key.decapsulate(&ciphertext));
+        let shared = kem::generate(kind, &seed)
+            .and_then(|material| kem::DecapsulationKey::new(kind, &material))
+            .and_then(|key| key.decapsulate(&ciphertext))
+            .map(|it| SecretBytes::from_vec(it.expose().to_vec()));
         let secret = test.shared_secret.map(|secret| secret.to_vec());
-        let name = format!("ML-KEM-768 {}", test.tc_id);
+        let name = format!("{kind:?} {}", test.tc_id);
         if check(&name, test.result, shared, &secret.unwrap_or_default()) {
             decapsulated += 1;
         } else {
@@ -123,14 +178,13 @@ fn ml_kem_768_decapsulation() {
 }
 
 /// The library draws the message itself, so only the check of the key can be compared.
-#[test]
-fn ml_kem_768_encapsulation_keys() {
-    let set = mlkem::TestSet::load(mlkem::TestName::MlKem768Encaps).unwrap();
+fn encapsulation_keys(kind: KemSet, name: mlkem::TestName) {
+    let set = mlkem::TestSet::load(name).unwrap();
     let tests = set.test_groups.into_iter().flat_map(|group| group.tests);
     let (mut accepted, mut refused) = (0, 0);
     for test in tests {
-        let key = PublicKey::from_raw(PublicKind::MlKem768, &test.encaps_key.unwrap());
-        let kind = "ml-kem-768";
+        let key = PublicKey::from_raw(PublicKind::MlKem(kind), &test.encaps_key.unwrap());
+        let kind = kind.name();
         match (test.result, key) {
             (TestResult::Valid, Ok(key)) => {
                 let key = kem::EncapsulationKey::new(&key).ok().unwrap();

@@ -70,6 +70,26 @@ fn ecdsa() {
             EcdsaForm::Raw,
         ),
         (
+            TestName::EcdsaSecp521r1Sha512,
+            SigningKind::EcdsaP521,
+            EcdsaForm::Der,
+        ),
+        (
+            TestName::EcdsaSecp521r1Sha512P1363,
+            SigningKind::EcdsaP521,
+            EcdsaForm::Raw,
+        ),
+        (
+            TestName::EcdsaSecp256k1Sha256,
+            SigningKind::EcdsaK256,
+            EcdsaForm::Der,
+        ),
+        (
+            TestName::EcdsaSecp256k1Sha256P1363,
+            SigningKind::EcdsaK256,
+            EcdsaForm::Raw,
+        ),
+        (
             TestName::EcdsaSecp384r1Sha384,
             SigningKind::EcdsaP384,
             EcdsaForm::Der,
@@ -183,12 +203,36 @@ fn salts_of_another_length_than_the_hash_are_refused() {
 }
 
 #[test]
-fn ml_dsa_65() {
+fn ml_dsa() {
+    use {mldsa_sign::TestName as Sign, mldsa_verify::TestName as Verify};
+    for (kind, signatures, seeds) in [
+        (
+            SigningKind::MlDsa44,
+            Verify::MlDsa44Verify,
+            Sign::MlDsa44SignSeed,
+        ),
+        (
+            SigningKind::MlDsa65,
+            Verify::MlDsa65Verify,
+            Sign::MlDsa65SignSeed,
+        ),
+        (
+            SigningKind::MlDsa87,
+            Verify::MlDsa87Verify,
+            Sign::MlDsa87SignSeed,
+        ),
+    ] {
+        ml_dsa_signatures(kind, signatures);
+        ml_dsa_of_seeds(kind, seeds);
+    }
+}
+
+fn ml_dsa_signatures(kind: SigningKind, name: mldsa_verify::TestName) {
     let mut count = Count::default();
-    let set = mldsa_verify::TestSet::load(mldsa_verify::TestName::MlDsa65Verify).unwrap();
+    let set = mldsa_verify::TestSet::load(name).unwrap();
     for group in set.test_groups {
         // Some groups have public keys of other lengths.
-        let Ok(key) = key(SigningKind::MlDsa65, &group.der) else {
+        let Ok(key) = key(kind, &group.der) else {
             assert!(
                 group
                     .tests
@@ -202,24 +246,23 @@ fn ml_dsa_65() {
             if test.ctx.is_some_and(|context| !context.is_empty()) {
                 continue;
             }
-            let verified = key.verify(Scheme::MlDsa65, Input::Message(&test.msg), &test.sig);
-            count.add(&format!("ML-DSA-65 {}", test.tc_id), test.result, &verified);
+            let verified = key.verify(Scheme::MlDsa(kind), Input::Message(&test.msg), &test.sig);
+            count.add(&format!("{kind:?} {}", test.tc_id), test.result, &verified);
         }
     }
     count.check();
 }
 
 /// Checks the public key of each seed, and that the published signatures verify under it.
-#[test]
-fn ml_dsa_65_of_seeds() {
+fn ml_dsa_of_seeds(kind: SigningKind, name: mldsa_sign::TestName) {
     let mut keys = 0;
     let mut signatures = 0;
-    let set = mldsa_sign::TestSet::load(mldsa_sign::TestName::MlDsa65SignSeed).unwrap();
+    let set = mldsa_sign::TestSet::load(name).unwrap();
     for group in set.test_groups {
         let (Some(seed), Some(public)) = (group.privseed, group.pubkey) else {
             continue;
         };
-        let Ok(material) = generate(SigningKind::MlDsa65, &seed) else {
+        let Ok(material) = generate(kind, &seed) else {
             assert!(
                 group
                     .tests
@@ -228,14 +271,10 @@ fn ml_dsa_65_of_seeds() {
             );
             continue;
         };
-        let key = SigningKey::new(SigningKind::MlDsa65, &material)
-            .ok()
-            .unwrap();
+        let key = SigningKey::new(kind, &material).ok().unwrap();
         assert_eq!(key.public_key().raw(), public.as_slice());
         keys += 1;
-        let verifying = VerifyingKey::new(SigningKind::MlDsa65, key.public_key())
-            .ok()
-            .unwrap();
+        let verifying = VerifyingKey::new(kind, key.public_key()).ok().unwrap();
         for test in group.tests {
             let (Some(message), None | Some(_)) = (test.msg, &test.ctx) else {
                 continue;
@@ -243,7 +282,7 @@ fn ml_dsa_65_of_seeds() {
             let plain = test.ctx.is_none_or(|context| context.is_empty());
             if plain && test.result == TestResult::Valid {
                 let verified =
-                    verifying.verify(Scheme::MlDsa65, Input::Message(&message), &test.sig);
+                    verifying.verify(Scheme::MlDsa(kind), Input::Message(&message), &test.sig);
                 assert_eq!(verified, Ok(()), "{}", test.tc_id);
                 signatures += 1;
             }

@@ -81,7 +81,7 @@ impl Vector {
 /// Here `ring` plays the HSM.
 fn prk(material: &[u8], suite: Suite, salt: &[u8; 32]) -> MessagePrk {
     match suite {
-        Suite::Aes256GcmHkdf | Suite::ChaCha20Poly1305Hkdf => {
+        Suite::Aes256GcmHkdf | Suite::ChaCha20Poly1305Hkdf | Suite::Aes256GcmSivHkdf => {
             prk_software(&KeyMaterial::from_slice(material).unwrap(), salt)
         }
         Suite::Aes256GcmHsm => {

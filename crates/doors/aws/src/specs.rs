@@ -53,6 +53,13 @@ const SPECS: &[Spec] = &[
     row(Algorithm::RsaOaep3072Sha1,  "RSA_3072",              ENCRYPT,     &["RSAES_OAEP_SHA_1"]),
     row(Algorithm::RsaOaep4096Sha1,  "RSA_4096",              ENCRYPT,     &["RSAES_OAEP_SHA_1"]),
     row(Algorithm::MlKem768,         "ML_KEM_768",            ENCAPSULATE, &["ML_KEM"]),
+    row(Algorithm::MlKem1024,        "ML_KEM_1024",           ENCAPSULATE, &["ML_KEM"]),
+    row(Algorithm::MlDsa44,          "ML_DSA_44",             SIGN,        &["ML_DSA_SHAKE_256"]),
+    row(Algorithm::MlDsa87,          "ML_DSA_87",             SIGN,        &["ML_DSA_SHAKE_256"]),
+    row(Algorithm::EcdsaSecp256k1,   "ECC_SECG_P256K1",       SIGN,        &["ECDSA_SHA_256"]),
+    row(Algorithm::Aes256GcmSiv,     SYMMETRIC,               ENCRYPT,     &[SYMMETRIC]),
+    row(Algorithm::EcdhP384,         "ECC_NIST_P384",         AGREE,       &["ECDH"]),
+    row(Algorithm::EcdhP521,         "ECC_NIST_P521",         AGREE,       &["ECDH"]),
     row(Algorithm::EcdhP256,         "ECC_NIST_P256",         AGREE,       &["ECDH"]),
 ];
 
@@ -74,7 +81,7 @@ impl Spec {
             return Ok(spec);
         }
         let is_known = SPECS.iter().any(|it| it.name == name);
-        if is_known && !matches!((name, usage), ("ECC_NIST_P384" | "ECC_NIST_P521", AGREE)) {
+        if is_known {
             return Err(DoorError::Invalid("KeyUsage does not fit the KeySpec"));
         }
         Err(DoorError::Unsupported {

@@ -156,8 +156,9 @@ impl Object {
             (ck::CKA_EC_PARAMS, Kind::Ed25519) => ED25519.to_vec(),
             (ck::CKA_EC_POINT, Kind::Ecdsa { .. } | Kind::Ed25519) => {
                 let point = parsed()?.subject_public_key.data;
-                let length = i8::try_from(point.len()).map_err(|_| unreadable())?;
-                [&[OCTET_STRING, length.unsigned_abs()], &point[..]].concat()
+                let length = u8::try_from(point.len()).map_err(|_| unreadable())?;
+                let long_form: &[u8] = if length < 0x80 { &[] } else { &[0x81] };
+                [&[OCTET_STRING], long_form, &[length], &point[..]].concat()
             }
             (ck::CKA_MODULUS_BITS, Kind::Rsa { bytes } | Kind::Oaep { bytes, .. }) => {
                 number(8 * bytes as CK_ULONG)

@@ -2,7 +2,7 @@
 
 use crate::certificate::encode;
 use crate::error::{Error, Result};
-use crate::mechanism::{ED25519, Mechanism, P256, P384};
+use crate::mechanism::{ED25519, Mechanism, P256, P384, P521, SECP256K1};
 use crate::object::{Template, is_true, value_in};
 use crate::value::number;
 use conclave_client::v1::{self, Algorithm, Protection};
@@ -91,7 +91,11 @@ fn algorithm(mechanism: &Mechanism, template: &Template<'_>) -> Result<Algorithm
         ck::CKM_EC_KEY_PAIR_GEN => match given(ck::CKA_EC_PARAMS)? {
             P256 => Ok(Algorithm::EcdsaP256),
             P384 => Ok(Algorithm::EcdsaP384),
-            _ => Err(invalid("the curve must be P-256 or P-384")),
+            P521 => Ok(Algorithm::EcdsaP521),
+            SECP256K1 => Ok(Algorithm::EcdsaSecp256k1),
+            _ => Err(invalid(
+                "the curve must be P-256, P-384, P-521 or secp256k1",
+            )),
         },
         ck::CKM_EC_EDWARDS_KEY_PAIR_GEN => match given(ck::CKA_EC_PARAMS)? {
             ED25519 | EDWARDS25519 => Ok(Algorithm::Ed25519),

@@ -87,13 +87,13 @@ impl Mechanism {
         const CURVES: CK_ULONG = ck::CKF_EC_F_P | ck::CKF_EC_OID | ck::CKF_EC_UNCOMPRESS;
         let (smallest, largest, flags) = match self.method {
             Method::RsaPkcs1 | Method::RsaPss => (2048, 4096, SIGNS),
-            Method::Ecdsa => (256, 384, SIGNS | CURVES),
+            Method::Ecdsa => (256, 521, SIGNS | CURVES),
             Method::Eddsa => (255, 255, SIGNS),
             Method::Hmac(_) => (32, 64, SIGNS),
             Method::Oaep => (2048, 4096, ENCRYPTS),
             Method::Message => (32, 32, ENCRYPTS),
             Method::GenerateRsa => (2048, 4096, ck::CKF_GENERATE_KEY_PAIR),
-            Method::GenerateEcdsa => (256, 384, ck::CKF_GENERATE_KEY_PAIR | CURVES),
+            Method::GenerateEcdsa => (256, 521, ck::CKF_GENERATE_KEY_PAIR | CURVES),
             Method::GenerateEddsa => (255, 255, ck::CKF_GENERATE_KEY_PAIR),
         };
         ck::CK_MECHANISM_INFO {
@@ -146,6 +146,8 @@ pub(crate) enum Kind {
 /// Object identifiers in DER (RFC 5480, RFC 8410).
 pub(crate) const P256: &[u8] = &[6, 8, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 3, 1, 7];
 pub(crate) const P384: &[u8] = &[6, 5, 0x2B, 0x81, 4, 0, 0x22];
+pub(crate) const P521: &[u8] = &[6, 5, 0x2B, 0x81, 4, 0, 0x23];
+pub(crate) const SECP256K1: &[u8] = &[6, 5, 0x2B, 0x81, 4, 0, 0x0A];
 pub(crate) const ED25519: &[u8] = &[6, 3, 0x2B, 0x65, 0x70];
 
 impl Kind {
@@ -161,6 +163,8 @@ impl Kind {
             Algorithm::Ed25519          => Self::Ed25519,
             Algorithm::EcdsaP256        => Self::Ecdsa { bytes: 32, curve: P256 },
             Algorithm::EcdsaP384        => Self::Ecdsa { bytes: 48, curve: P384 },
+            Algorithm::EcdsaP521        => Self::Ecdsa { bytes: 66, curve: P521 },
+            Algorithm::EcdsaSecp256k1   => Self::Ecdsa { bytes: 32, curve: SECP256K1 },
             Algorithm::Rsa2048          => Self::Rsa { bytes: 256 },
             Algorithm::Rsa3072          => Self::Rsa { bytes: 384 },
             Algorithm::Rsa4096          => Self::Rsa { bytes: 512 },
@@ -171,7 +175,8 @@ impl Kind {
             Algorithm::RsaOaep3072Sha1  => Self::Oaep { bytes: 384, is_sha_1: true },
             Algorithm::RsaOaep4096Sha1  => Self::Oaep { bytes: 512, is_sha_1: true },
             Algorithm::MlDsa65 | Algorithm::MlKem768 | Algorithm::X25519 | Algorithm::EcdhP256 | Algorithm::Unspecified
-            | Algorithm::EcdsaP521 | Algorithm::Aes128Gcm | Algorithm::Xchacha20Poly1305 => return None,
+            | Algorithm::MlDsa44 | Algorithm::MlDsa87 | Algorithm::MlKem1024 | Algorithm::EcdhP384 | Algorithm::EcdhP521
+            | Algorithm::Aes256GcmSiv | Algorithm::Aes128Gcm | Algorithm::Xchacha20Poly1305 => return None,
         })
     }
 

@@ -180,7 +180,10 @@ impl Operation {
                     sign_request::Input::Message(input.to_vec()),
                 )));
             }
-            Kind::Ecdsa { bytes, .. } => (SignatureScheme::EcdsaRaw, fit_to_curve(input, bytes)?),
+            Kind::Ecdsa { bytes, .. } => (
+                SignatureScheme::EcdsaRaw,
+                fit_to_curve(input, bytes.min(SHA_512_BYTES))?,
+            ),
             Kind::Rsa { .. } => {
                 let (hash, digest) = self
                     .hash
@@ -345,7 +348,10 @@ fn oaep_bytes_max(modulus_bytes: usize, is_sha_1: bool) -> usize {
     modulus_bytes - 2 * if is_sha_1 { 20 } else { 32 } - 2
 }
 
-/// ECDSA takes the leftmost bits of a digest as a number (FIPS 186-5, section 6.4.1). The node wants exactly the curve's length.
+/// P-521 is longer than its hash.
+const SHA_512_BYTES: usize = 64;
+
+/// ECDSA takes the leftmost bits of a digest as a number (FIPS 186-5, section 6.4.1). The node wants exactly the length of the curve's hash.
 fn fit_to_curve(digest: &[u8], curve_bytes: usize) -> Result<Vec<u8>> {
     if digest.len() < ECDSA_DIGEST_BYTES_MIN {
         let problem = format!(

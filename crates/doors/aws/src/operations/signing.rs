@@ -26,7 +26,7 @@ const ALGORITHMS: &[(&str, Method)] = &[
     ("ECDSA_SHA_256",             Some((Scheme::EcdsaDer,       Some(Hash::Sha256)))),
     ("ECDSA_SHA_384",             Some((Scheme::EcdsaDer,       Some(Hash::Sha384)))),
     ("ED25519_SHA_512",           Some((Scheme::Ed25519,        None))),
-    ("ML_DSA_SHAKE_256",          Some((Scheme::MlDsa65,        None))),
+    ("ML_DSA_SHAKE_256",          Some((Scheme::MlDsa,          None))),
     ("ECDSA_SHA_512",             Some((Scheme::EcdsaDer,       Some(Hash::Sha512)))),
     ("ED25519_PH_SHA_512",        None),
     ("SM2DSA",                    None),
@@ -152,7 +152,7 @@ impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
                     "the digest must be as long as the hash of the SigningAlgorithm",
                 ));
             }
-            ("EXTERNAL_MU", _) if scheme == Scheme::MlDsa65 => {
+            ("EXTERNAL_MU", _) if scheme == Scheme::MlDsa => {
                 return Err(DoorError::Unsupported {
                     what: kind,
                     why: "nodes sign only whole messages with ML-DSA",

@@ -63,7 +63,7 @@ async fn these_requests_never_reach_the_node() {
         ("CreateKey",           json!({"Policy": "{}"}),                                           "MalformedPolicyDocumentException"),
         ("CreateKey",           json!({"MultiRegion": true}),                                      unsupported),
         ("CreateKey",           json!({"Origin": "AWS_CLOUDHSM"}),                                 unsupported),
-        ("CreateKey",           json!({"KeySpec": "ECC_SECG_P256K1", "KeyUsage": "SIGN_VERIFY"}),  unsupported),
+        ("CreateKey",           json!({"KeySpec": "SM2", "KeyUsage": "SIGN_VERIFY"}),              unsupported),
         ("Explode",             json!({}),                                                         "UnknownOperationException"),
         ("CreateKey",           json!({"KeySpec": "HMAC_256", "KeyUsage": "SIGN_VERIFY"}),         "ValidationException"),
         ("DisableKey",          json!({"KeyId": UUID, "DryRun": true}),                            "ValidationException"),

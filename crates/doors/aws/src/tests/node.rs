@@ -71,6 +71,7 @@ pub(super) fn visit(operation: &str, body: &str) -> Visit {
         now: UNIX_EPOCH,
         node: NodeState {
             is_initialized: true,
+            level: 3,
             is_sealed: false,
         },
     }
