@@ -70,7 +70,7 @@ write_config() {
         printf '\n[node]\nid = %s\ndata_dir = "data"\n' "$node"
         printf '# For development only: lets grpcurl list the services.\nreflection = true\n'
         printf '\n[log]\nformat = "text"\nlevel = "info"\n'
-        printf '\n[web]\nlisten = "%s"\ndoors = ["aws", "xks", "vault"]\n' "$(web_address "$node")"
+        printf '\n[web]\nlisten = "%s"\ndoors = ["aws", "xks", "jwks", "vault"]\n' "$(web_address "$node")"
         printf '\n[kmip]\nlisten = "%s"\nallow_tls_1_2 = true\n' "$(kmip_address "$node")"
         printf '\n[console]\nlisten = "%s"\ndomain = "conclave.localhost"\n' "$(console_address "$node")"
         printf 'cert = "../pki/console.pem"\nkey = "../pki/console.key"\n'

@@ -10,6 +10,9 @@
 )]
 #![allow(unused_qualifications, reason = "generated code")]
 
+pub mod csr;
+pub mod inventory;
+pub mod jose;
 mod presented;
 #[cfg(test)]
 mod tests;

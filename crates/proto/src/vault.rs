@@ -21,7 +21,7 @@ pub const VAULT_FORMAT: &str = "vault";
 
 /// Vault's names of key types. A name creates the algorithm of its first row.
 #[rustfmt::skip]
-pub const TYPES: [(&str, Algorithm); 15] = [
+pub const TYPES: [(&str, Algorithm); 17] = [
     ("aes256-gcm96",       Algorithm::Aes256Gcm),
     ("aes128-gcm96",       Algorithm::Aes128Gcm),
     ("chacha20-poly1305",  Algorithm::Chacha20Poly1305),
@@ -33,13 +33,28 @@ pub const TYPES: [(&str, Algorithm); 15] = [
     ("rsa-2048",           Algorithm::Rsa2048),
     ("rsa-3072",           Algorithm::Rsa3072),
     ("rsa-4096",           Algorithm::Rsa4096),
+    ("mldsa-44",           Algorithm::MlDsa44),
+    ("mldsa-87",           Algorithm::MlDsa87),
     ("mldsa-65",           Algorithm::MlDsa65),
     ("hmac",               Algorithm::HmacSha256),
     ("hmac",               Algorithm::HmacSha384),
     ("hmac",               Algorithm::HmacSha512),
 ];
 
+/// A mount ends before the first of these segments.
+#[rustfmt::skip]
+pub const OPERATIONS: &[&str] = &[
+    "backup", "byok-export", "cache-config", "config", "data", "datakey", "decrypt", "delete", "derive-key", "destroy", "encrypt", "export",
+    "hash", "hmac", "keys", "metadata", "random", "restore", "rewrap", "sign", "undelete", "verify", "wrapping_key",
+];
+
 const SEGMENT_BYTES_MAX: usize = 63;
+
+/// Whether Vault's clients can reach keys under this path.
+pub fn is_mount(path: &str) -> bool {
+    let mut segments = path.split('/');
+    !matches!(segments.next(), Some("sys" | "auth")) && !segments.any(|it| OPERATIONS.contains(&it))
+}
 const KEPT_CHARS: usize = 28;
 
 pub fn algorithm_of(key_type: &str) -> Option<Algorithm> {

@@ -340,3 +340,6 @@ pub const REQUESTS_EACH_INVITATION: usize = 2;
 pub const SEEN_CERTIFICATES_MAX: usize = 10_000;
 /// After a node has got its first certificate, the authority has this long to hear the answer.
 pub const FIRST_CERTIFICATE_FAREWELL: Duration = Duration::from_secs(1);
+
+/// Key versions in one JWKS.
+pub const JWKS_KEYS_MAX: usize = 256;

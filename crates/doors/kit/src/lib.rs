@@ -96,6 +96,8 @@ pub struct NodeState {
     /// Whether the cluster has a root key.
     pub is_initialized: bool,
     pub is_sealed: bool,
+    /// The cluster's feature level, as far as this node knows. Below 3, nodes of 0.1.0 may get the next request.
+    pub level: u32,
 }
 
 /// Whether the node refused a call for this reason.

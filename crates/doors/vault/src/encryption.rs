@@ -32,6 +32,7 @@ struct DataKey {
 impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
     pub(crate) async fn encrypt(&mut self, name: &str) -> Result<Answer> {
         let params = &mut self.params;
+        check_padding(params)?;
         let is_convergent = params.flag("convergent_encryption")? == Some(true);
         // The type counts only if the key is missing.
         let algorithm = key_view::read_type(params);
@@ -186,11 +187,12 @@ impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
     async fn convert(&mut self, key: &Key, group: &Group<Sealed>) -> Outcomes {
         let (name, opened) = (&key.name, self.open(&key.name, group).await?);
         // What has opened without a context must still do so.
-        let context: &[u8] = if group.is_foreign && !key_view::is_derived(key) {
-            &[]
-        } else {
-            &group.context
-        };
+        let context: &[u8] =
+            if group.is_foreign && !key_view::is_derived(key) && self.visit.node.level >= 3 {
+                &[]
+            } else {
+                &group.context
+            };
         let pairs = opened.iter().zip(group.inputs());
         let items = pairs.filter_map(|(plaintext, Sealed { aad, .. })| {
             let plaintext = plaintext.as_ref().ok()?.to_vec();
@@ -273,10 +275,26 @@ struct Binding {
 impl Binding {
     fn read(params: &mut Params) -> Result<Self> {
         params.refuse_text("nonce", "nonces of the caller: the node chooses them")?;
+        check_padding(params)?;
         let context = params.bytes("context")?.unwrap_or_default();
         let aad = params.bytes("associated_data")?.unwrap_or_default();
         Ok(Self { context, aad })
     }
+}
+
+fn check_padding(params: &mut Params) -> Result<()> {
+    for name in [
+        "padding_scheme",
+        "encrypt_padding_scheme",
+        "decrypt_padding_scheme",
+    ] {
+        if params.text(name)?.is_some_and(|it| *it != "oaep") {
+            return Err(DoorError::NotOffered(
+                "this padding_scheme: RSA keys encrypt and decrypt only with oaep",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The encryption context of a message that is bound to Vault's context.

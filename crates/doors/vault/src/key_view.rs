@@ -19,8 +19,13 @@ pub(crate) const HMAC_SIZES: [(u32, Algorithm); 3] = [
 ];
 /// In these states, a key or a version decrypts and verifies.
 const USABLE: [KeyState; 2] = [KeyState::Active, KeyState::Suspended];
-const ED25519_PUBLIC_KEY_BYTES: usize = 32;
-const ML_DSA_65_PUBLIC_KEY_BYTES: usize = 1_952;
+/// Vault shows these public keys without the `SubjectPublicKeyInfo` around them.
+const RAW_BYTES: [(Algorithm, usize); 4] = [
+    (Algorithm::Ed25519, 32),
+    (Algorithm::MlDsa44, 1_312),
+    (Algorithm::MlDsa65, 1_952),
+    (Algorithm::MlDsa87, 2_592),
+];
 
 pub(crate) fn read_type(params: &mut Params) -> Result<Algorithm> {
     let Some(name) = params.text("type")? else {
@@ -28,7 +33,7 @@ pub(crate) fn read_type(params: &mut Params) -> Result<Algorithm> {
     };
     vault::algorithm_of(&name).ok_or(DoorError::NotOffered(
         "this key type: choose aes128-gcm96, aes256-gcm96, chacha20-poly1305, xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, \
-         ecdsa-p521, rsa-2048, rsa-3072, rsa-4096, mldsa-65 or hmac",
+         ecdsa-p521, rsa-2048, rsa-3072, rsa-4096, mldsa-44, mldsa-65, mldsa-87 or hmac",
     ))
 }
 
@@ -51,7 +56,14 @@ pub(crate) fn lacks(algorithm: Algorithm, operation: &'static str) -> DoorError 
 
 pub(crate) fn is_cipher(algorithm: Algorithm) -> bool {
     use Algorithm::{Aes128Gcm, Aes256Gcm, Chacha20Poly1305, Xchacha20Poly1305};
-    [Aes128Gcm, Aes256Gcm, Chacha20Poly1305, Xchacha20Poly1305].contains(&algorithm)
+    [
+        Aes128Gcm,
+        Aes256Gcm,
+        Algorithm::Aes256GcmSiv,
+        Chacha20Poly1305,
+        Xchacha20Poly1305,
+    ]
+    .contains(&algorithm)
 }
 
 pub(crate) fn is_rsa(algorithm: Algorithm) -> bool {
@@ -59,8 +71,10 @@ pub(crate) fn is_rsa(algorithm: Algorithm) -> bool {
 }
 
 pub(crate) fn signs(algorithm: Algorithm) -> bool {
-    use Algorithm::{EcdsaP256, EcdsaP384, EcdsaP521, Ed25519, MlDsa65};
-    is_rsa(algorithm) || [Ed25519, EcdsaP256, EcdsaP384, EcdsaP521, MlDsa65].contains(&algorithm)
+    use Algorithm::{EcdsaP256, EcdsaP384, EcdsaP521, EcdsaSecp256k1};
+    is_rsa(algorithm)
+        || RAW_BYTES.iter().any(|row| row.0 == algorithm)
+        || [EcdsaP256, EcdsaP384, EcdsaP521, EcdsaSecp256k1].contains(&algorithm)
 }
 
 pub(crate) fn is_derived(key: &Key) -> bool {
@@ -118,15 +132,9 @@ pub(crate) fn shown_versions(key: &Key) -> impl DoubleEndedIterator<Item = &KeyV
 }
 
 pub(crate) fn public_text(public: &PublicKey) -> String {
-    let algorithm = public.algorithm();
-    // Vault shows these keys without the SubjectPublicKeyInfo around them.
-    let raw = |bytes| STANDARD.encode(public.der.rchunks(bytes).next().unwrap_or_default());
-    if algorithm == Algorithm::Ed25519 {
-        raw(ED25519_PUBLIC_KEY_BYTES)
-    } else if algorithm == Algorithm::MlDsa65 {
-        raw(ML_DSA_65_PUBLIC_KEY_BYTES)
-    } else {
-        public.pem.clone()
+    match RAW_BYTES.iter().find(|row| row.0 == public.algorithm()) {
+        Some((_, bytes)) => STANDARD.encode(public.der.rchunks(*bytes).next().unwrap_or_default()),
+        None => public.pem.clone(),
     }
 }
 

@@ -141,6 +141,9 @@ fn read_terms(params: &mut Params) -> Result<Terms> {
     params.refuse_flag("no_parent", NARROWER)?;
     params.refuse_text("id", NARROWER)?;
     params.refuse_text("entity_alias", NARROWER)?;
+    if params.text("type")?.is_some_and(|it| *it != "service") {
+        return Err(DoorError::NotOffered("batch tokens"));
+    }
     for harmless in ["policies", "display_name", "no_default_policy"] {
         params.take(harmless);
     }

@@ -6,19 +6,13 @@ use crate::limits::{
     SETTINGS_BODY_BYTES_MAX, SINGLE_BODY_BYTES_MAX,
 };
 use crate::params;
+use conclave_proto::vault::OPERATIONS;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 
 pub(crate) const PREFIX: &str = "/v1/";
-
-/// A mount ends before the first of these segments.
-#[rustfmt::skip]
-const OPERATIONS: &[&str] = &[
-    "backup", "byok-export", "cache-config", "config", "data", "datakey", "decrypt", "delete", "derive-key", "destroy", "encrypt", "export",
-    "hash", "hmac", "keys", "metadata", "random", "restore", "rewrap", "sign", "undelete", "verify", "wrapping_key",
-];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Route<'a> {
@@ -130,6 +124,9 @@ impl<'a> Route<'a> {
             ["auth", "token", "renew-self"] => token(TokenAction::Renew),
             ["auth", "token", "revoke-self"] => token(TokenAction::Revoke),
             ["auth", "token", "create"] => token(TokenAction::Create),
+            ["auth", "token", _, ..] => Err(DoorError::NotOffered(
+                "calls about another token: end it with `conclave access revoke ACCESSOR`",
+            )),
             ["auth", _, .., "login"] | ["auth", _, .., "login", _] => {
                 verb.only(Verb::Write, Self::LogIn)
             }

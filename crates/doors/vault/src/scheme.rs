@@ -29,7 +29,8 @@ pub(crate) enum Signed {
 impl Scheme {
     pub(crate) fn read(params: &mut Params, algorithm: Algorithm, hash: Hash) -> Result<Self> {
         use Algorithm::{
-            EcdsaP256, EcdsaP384, EcdsaP521, Ed25519, MlDsa65, Rsa2048, Rsa3072, Rsa4096,
+            EcdsaP256, EcdsaP384, EcdsaP521, EcdsaSecp256k1, Ed25519, MlDsa44, MlDsa65, MlDsa87,
+            Rsa2048, Rsa3072, Rsa4096,
         };
         let name = "marshaling_algorithm";
         let (ecdsa, base64) = match params.text(name)?.as_deref().map(String::as_str) {
@@ -46,14 +47,14 @@ impl Scheme {
         });
         #[expect(clippy::wildcard_enum_match_arm, reason = "the others do not sign")]
         let (of_node, digest_bytes) = match algorithm {
-            Ed25519 | MlDsa65 => (SignatureScheme::Unspecified, None),
-            EcdsaP256 => (ecdsa, Some(32)),
+            Ed25519 | MlDsa44 | MlDsa65 | MlDsa87 => (SignatureScheme::Unspecified, None),
+            EcdsaP256 | EcdsaSecp256k1 => (ecdsa, Some(32)),
             EcdsaP384 => (ecdsa, Some(48)),
             EcdsaP521 => (ecdsa, Some(64)),
             Rsa2048 | Rsa3072 | Rsa4096 => (rsa(params, hash)?, Some(hash.digest_bytes())),
             other => return Err(key_view::lacks(other, "signing")),
         };
-        if algorithm == MlDsa65 {
+        if [MlDsa44, MlDsa65, MlDsa87].contains(&algorithm) {
             params.refuse_flag("prehashed", "prehashed input for ML-DSA")?;
         }
         // As in OpenBao, Ed25519 takes the input as it is. The parameter stays unread, so the caller is warned.

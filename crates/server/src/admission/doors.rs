@@ -286,6 +286,9 @@ impl Passage<'_> {
             request_id: self.request_id,
             now,
             node: NodeState {
+                level: replica
+                    .as_ref()
+                    .map_or(0, |it| it.with_state(|state| state.level().number())),
                 is_initialized: replica
                     .is_some_and(|it| it.with_state(|state| state.custody().is_some())),
                 is_sealed: self.context.unsealed().is_err(),

@@ -12,6 +12,7 @@ pub use managed::{ManagedFiles, save_addresses};
 
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
+use conclave_env::network;
 use conclave_input::{Input, InputError, Kind, locate, toml_error};
 use conclave_tls::Proxies;
 use file::File;
@@ -202,6 +203,18 @@ pub struct Tls {
     pub managed: bool,
     /// See [`Config::takes_certificates_without_cluster`].
     pub certificates_without_cluster: Option<bool>,
+    #[serde(default, deserialize_with = "ports")]
+    pub require_post_quantum: Vec<network::Port>,
+}
+
+fn ports<'de, D: serde::Deserializer<'de>>(names: D) -> Result<Vec<network::Port>, D::Error> {
+    let find = |name: &String| {
+        network::Port::ALL
+            .into_iter()
+            .find(|it| it.as_str() == name)
+    };
+    let ports: Option<_> = Vec::deserialize(names)?.iter().map(find).collect();
+    ports.ok_or_else(|| serde::de::Error::custom("the ports are peer, api, web, kmip and console"))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

@@ -28,6 +28,7 @@ pub enum DoorName {
     Aws,
     Xks,
     Azure,
+    Jwks,
     Vault,
 }
 

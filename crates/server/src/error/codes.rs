@@ -175,7 +175,10 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::RulesChanged
         | Refusal::Approval(_)
         | Refusal::Login(
-            LoginRefusal::NoCertificate | LoginRefusal::NotRenewable | LoginRefusal::Generations,
+            LoginRefusal::NoCertificate
+            | LoginRefusal::NotRenewable
+            | LoginRefusal::Generations
+            | LoginRefusal::NoProposal,
         )
         | Refusal::Loan(_)
         | Refusal::Cloud(_)

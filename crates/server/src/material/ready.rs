@@ -24,6 +24,7 @@ impl Ready<'_> {
                 Ok(Suite::Aes256GcmHkdf)
             }
             (Mechanism::Aes256Gcm, Protection::Hsm) => Ok(Suite::Aes256GcmHsm),
+            (Mechanism::Aes256GcmSiv, Protection::Software) => Ok(Suite::Aes256GcmSivHkdf),
             (Mechanism::ChaCha20Poly1305 | Mechanism::XChaCha20Poly1305, Protection::Software) => {
                 Ok(Suite::ChaCha20Poly1305Hkdf)
             }

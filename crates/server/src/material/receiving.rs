@@ -5,7 +5,7 @@ use super::signing::failed;
 use super::{Ready, random};
 use crate::callers::parallel;
 use crate::error::ServiceError;
-use conclave_core::algorithm::{AgreementKind, Mechanism, OaepHash, ReceivingKind};
+use conclave_core::algorithm::{AgreementKind, Mechanism, OaepHash, ReceivingKind, SigningKind};
 use conclave_core::{Algorithm, Protection};
 use conclave_crypto::agree::{self, AgreementKey};
 use conclave_crypto::kem::{self, DecapsulationKey};
@@ -21,6 +21,7 @@ pub(super) fn receiving_kind(algorithm: Algorithm) -> Option<ReceivingKind> {
         | Mechanism::Aes256Gcm
         | Mechanism::ChaCha20Poly1305
         | Mechanism::XChaCha20Poly1305
+        | Mechanism::Aes256GcmSiv
         | Mechanism::Mac(_)
         | Mechanism::Sign(_) => None,
     }
@@ -53,15 +54,15 @@ pub(super) async fn generate(
         ReceivingKind::Oaep(size, _) => {
             parallel::block_in_place(|| oaep::generate(size)).map_err(failed)?
         }
-        ReceivingKind::MlKem768 => {
+        ReceivingKind::MlKem(set) => {
             let seed: Secret<{ kem::SEED_BYTES }> =
                 random(env, b"conclave/1/decapsulation-key").await?;
-            kem::generate(seed.expose()).map_err(failed)?
+            kem::generate(set, seed.expose()).map_err(failed)?
         }
         ReceivingKind::Agree(kind) => loop {
-            let seed: Secret<{ agree::SECRET_BYTES }> =
+            let seed: Secret<{ SigningKind::SEED_BYTES_MAX }> =
                 random(env, b"conclave/1/agreement-key").await?;
-            match agree::generate(kind, seed.expose()) {
+            match agree::generate(kind, &seed.expose()[..kind.bytes()]) {
                 // Not a valid scalar of the curve: this happens once in 2^32 draws.
                 Err(CryptoError::DrawAgain) => {}
                 made => break made.map_err(failed)?,
@@ -80,7 +81,7 @@ pub(super) fn prepare(
         ReceivingKind::Oaep(size, hash) => {
             Receiving::Oaep(DecryptingKey::new(size, private)?.with_hash(hash))
         }
-        ReceivingKind::MlKem768 => Receiving::Kem(DecapsulationKey::new(private)?),
+        ReceivingKind::MlKem(set) => Receiving::Kem(DecapsulationKey::new(set, private)?),
         ReceivingKind::Agree(kind) => Receiving::Agreement(AgreementKey::new(kind, private)?),
     })
 }
@@ -179,7 +180,7 @@ impl Ready<'_> {
 
     /// The secret shared with the owner of a public key. Refuses public keys that are on another curve or have a low
     /// order.
-    pub async fn agree(&self, spki: &[u8]) -> Result<Secret<32>, ServiceError> {
+    pub async fn agree(&self, spki: &[u8]) -> Result<SecretBytes, ServiceError> {
         let peer = PublicKey::from_spki(spki).map_err(ServiceError::PublicKeyInvalid)?;
         match &*self.loaded {
             Loaded::Receiving(receiving) => {
@@ -196,7 +197,9 @@ impl Ready<'_> {
                 }
                 let agreed = self.agree_inside(*key, peer.raw()).await?;
                 let refused = CryptoError::PublicValue { kind: actual };
-                agreed.ok_or(ServiceError::PublicKeyInvalid(refused))
+                agreed
+                    .map(|it| SecretBytes::from_vec(it.expose().to_vec()))
+                    .ok_or(ServiceError::PublicKeyInvalid(refused))
             }
             Loaded::Software(_) | Loaded::Signing(_) => Err(ServiceError::Outdated),
         }

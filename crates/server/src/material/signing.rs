@@ -18,6 +18,7 @@ pub(crate) fn signing_kind(algorithm: Algorithm) -> Option<SigningKind> {
         | Mechanism::Aes256Gcm
         | Mechanism::ChaCha20Poly1305
         | Mechanism::XChaCha20Poly1305
+        | Mechanism::Aes256GcmSiv
         | Mechanism::Mac(_)
         | Mechanism::Receive(_) => None,
     }

@@ -57,9 +57,8 @@ impl Ready<'_> {
             Mechanism::Aes128Gcm
             | Mechanism::Aes256Gcm
             | Mechanism::ChaCha20Poly1305
-            | Mechanism::XChaCha20Poly1305 => {
-                only(self.message_prks(vec![[7; 32]]).await).map(drop)
-            }
+            | Mechanism::XChaCha20Poly1305
+            | Mechanism::Aes256GcmSiv => only(self.message_prks(vec![[7; 32]]).await).map(drop),
             Mechanism::Mac(_) => {
                 let code = only(self.mac(&[MESSAGE]).await?)?;
                 only(self.verify_mac(&[(MESSAGE, &code)]).await?)
@@ -89,7 +88,9 @@ impl Ready<'_> {
                 }
             }
             // Every ciphertext of the right length gives a secret.
-            Mechanism::Receive(ReceivingKind::MlKem768) => self.decapsulate(&[7; 1088]).map(drop),
+            Mechanism::Receive(ReceivingKind::MlKem(set)) => {
+                self.decapsulate(&vec![7; set.ciphertext_bytes()]).map(drop)
+            }
             Mechanism::Receive(ReceivingKind::Agree(_)) => self
                 .agree(self.version.public.unwrap_or_default())
                 .await
@@ -101,13 +102,16 @@ impl Ready<'_> {
 fn schemes(kind: SigningKind) -> &'static [Scheme] {
     match kind {
         SigningKind::Ed25519 => &[Scheme::Ed25519],
-        SigningKind::EcdsaP256 | SigningKind::EcdsaP384 | SigningKind::EcdsaP521 => {
-            &[Scheme::Ecdsa(EcdsaForm::Der)]
-        }
+        SigningKind::EcdsaP256
+        | SigningKind::EcdsaP384
+        | SigningKind::EcdsaP521
+        | SigningKind::EcdsaK256 => &[Scheme::Ecdsa(EcdsaForm::Der)],
         SigningKind::Rsa2048 | SigningKind::Rsa3072 | SigningKind::Rsa4096 => {
             &[Scheme::RsaPkcs1(Hash::Sha256), Scheme::RsaPss(Hash::Sha256)]
         }
-        SigningKind::MlDsa65 => &[Scheme::MlDsa65],
+        SigningKind::MlDsa44 => &[Scheme::MlDsa(SigningKind::MlDsa44)],
+        SigningKind::MlDsa65 => &[Scheme::MlDsa(SigningKind::MlDsa65)],
+        SigningKind::MlDsa87 => &[Scheme::MlDsa(SigningKind::MlDsa87)],
     }
 }
 

@@ -73,7 +73,7 @@ impl Ready<'_> {
             Some(key) => PrivateMaterial::from_slice(key.expose()),
             // Another key would call Vault's codes wrong.
             None if has_left_vault => {
-                let rule = "this version came from Vault without its HMAC key: import that under another name, with `conclave key import-vault --hmac`";
+                let rule = "this version was imported without an HMAC key. If Vault has one for it, import that under another name, with `conclave key import-vault --hmac`";
                 return Err(ServiceError::invalid("key", rule));
             }
             None => PrivateMaterial::from_slice(stored.derive_hmac_key().expose()),

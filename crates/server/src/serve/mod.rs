@@ -2,6 +2,7 @@
 
 mod console;
 mod first_certificate;
+mod jwks;
 mod kmip;
 mod ports;
 

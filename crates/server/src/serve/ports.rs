@@ -269,10 +269,10 @@ impl Port {
 
     async fn listen(&self, env: &Env) -> Result<Incoming, ListenError> {
         let audience = match self.kind {
-            Kind::Api
-            | Kind::Kmip {
+            Kind::Api => Audience::Clients,
+            Kind::Kmip {
                 allow_tls_1_2: false,
-            } => Audience::Clients,
+            } => Audience::KmipClients,
             Kind::Kmip {
                 allow_tls_1_2: true,
             } => Audience::OldClients,

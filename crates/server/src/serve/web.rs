@@ -64,6 +64,7 @@ pub(crate) async fn web(
         DoorName::Aws,
         DoorName::Xks,
         DoorName::Azure,
+        DoorName::Jwks,
         DoorName::Vault,
     ];
     let doors = names.map(|it| (Some(it), door(it, &context))).into();
@@ -78,6 +79,7 @@ fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
         DoorName::Aws => ("aws", Box::new(aws::Door::new(crypto, keys))),
         DoorName::Xks => ("xks", Box::new(aws::XksDoor::new(crypto, keys))),
         DoorName::Azure => ("azure", Box::new(azure::Door::new(crypto, keys))),
+        DoorName::Jwks => ("jwks", Box::new(super::jwks::Jwks(node.clone()))),
         DoorName::Vault => (
             "vault",
             Box::new(vault::Door::new(

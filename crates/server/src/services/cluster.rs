@@ -82,6 +82,13 @@ impl NodeContext {
             uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             uses_total: self.pipeline.recorded(),
             refused_connections_total: self.env.network.refused_connections(),
+            classical_connections_total: self
+                .env
+                .network
+                .classical_connections()
+                .totals
+                .values()
+                .sum(),
             certificate_ends_at: certificate_end(&credentials).map(timestamp),
             certificate_warnings: warnings(&credentials, self.env.clock.now()),
             configuration_warnings: self.configuration_warnings(),
@@ -187,6 +194,24 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<wire::NodeStatus>, Status> {
         let caller = self.0.admit(&request)?;
         let mut status = self.0.status();
+        let may_see = |state: &State| caller.may(state, Act::ReadAudit, Target::CLUSTER).is_ok();
+        if self
+            .0
+            .replica
+            .any()
+            .is_some_and(|it| it.with_state(may_see))
+        {
+            let callers = self
+                .0
+                .env
+                .network
+                .classical_connections()
+                .callers
+                .into_iter();
+            status.classical_callers = callers
+                .map(|(port, who)| format!("{}: {who}", port.as_str()))
+                .collect();
+        }
         if request.get_ref().with_details {
             status.details = Some(self.details(&caller).await?);
         }

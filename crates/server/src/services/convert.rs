@@ -4,6 +4,7 @@ use crate::error::ServiceError;
 use crate::limits::{PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, WAITING_PERIOD_DEFAULT};
 use crate::time::timestamp;
 use conclave_core::algorithm::Mechanism;
+use conclave_core::algorithm::SigningKind;
 use conclave_core::keys::SpecFields;
 use conclave_core::members::Seat;
 use conclave_core::{
@@ -140,6 +141,7 @@ pub(super) fn scheme(value: i32, algorithm: Algorithm) -> Result<Scheme, Service
             | Mechanism::Aes256Gcm
             | Mechanism::ChaCha20Poly1305
             | Mechanism::XChaCha20Poly1305
+            | Mechanism::Aes256GcmSiv
             | Mechanism::Mac(_)
             | Mechanism::Receive(_) => Scheme::Ed25519,
         },
@@ -152,7 +154,9 @@ pub(super) fn scheme(value: i32, algorithm: Algorithm) -> Result<Scheme, Service
         It::RsaPssSha256 => Scheme::RsaPss(Hash::Sha256),
         It::RsaPssSha384 => Scheme::RsaPss(Hash::Sha384),
         It::RsaPssSha512 => Scheme::RsaPss(Hash::Sha512),
-        It::MlDsa65 => Scheme::MlDsa65,
+        It::MlDsa if algorithm == Algorithm::MlDsa44 => Scheme::MlDsa(SigningKind::MlDsa44),
+        It::MlDsa if algorithm == Algorithm::MlDsa87 => Scheme::MlDsa(SigningKind::MlDsa87),
+        It::MlDsa | It::MlDsa65 => Scheme::MlDsa(SigningKind::MlDsa65),
     })
 }
 
@@ -168,7 +172,8 @@ pub(super) fn wire_scheme(scheme: Scheme) -> wire::SignatureScheme {
         Scheme::RsaPss(Hash::Sha256) => It::RsaPssSha256,
         Scheme::RsaPss(Hash::Sha384) => It::RsaPssSha384,
         Scheme::RsaPss(Hash::Sha512) => It::RsaPssSha512,
-        Scheme::MlDsa65 => It::MlDsa65,
+        Scheme::MlDsa(SigningKind::MlDsa65) => It::MlDsa65,
+        Scheme::MlDsa(_) => It::MlDsa,
     }
 }
 
@@ -380,7 +385,13 @@ mod tests {
         };
         assert_eq!(
             refused(true),
-            ["chacha20-poly1305", "x25519", "xchacha20-poly1305"]
+            [
+                "chacha20-poly1305",
+                "x25519",
+                "xchacha20-poly1305",
+                "ecdsa-secp256k1",
+                "aes-256-gcm-siv"
+            ]
         );
         assert!(refused(false).is_empty());
         assert_eq!(conclave_crypto::is_fips(), cfg!(feature = "fips"));

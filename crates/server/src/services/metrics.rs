@@ -4,11 +4,13 @@ use crate::context::NodeContext;
 use crate::limits::RECORDS_WAITING_MAX;
 use conclave_core::limits::KEYS_MAX;
 use conclave_env::CredentialKind;
+use conclave_env::network::Port;
 use conclave_proto::v1::{NodeStatus, RaftRole, Recovery, SealState};
 use conclave_raft::{Agreement, Replica};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeCounterValue, EncodeGaugeValue};
 use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
@@ -88,6 +90,11 @@ impl Scrape {
         ];
         self.gauges("fault", "1 if `conclave status` warns of this", "kind", faults.map(|(kind, is_so)| (kind, is_so.into())));
         self.counter("connections_refused", "Connections that were refused or ended", status.refused_connections_total);
+        let (classical, by_port) = (context.env.network.classical_connections().totals, Family::<_, Counter>::default());
+        for port in Port::ALL {
+            by_port.get_or_create(&[("port", port.as_str())]).inc_by(classical.get(&port).copied().unwrap_or_default());
+        }
+        self.0.register("connections_classical", "Connections without a post-quantum key exchange", by_port);
         let (credentials, now) = (context.env.network.credentials(), context.env.clock.now());
         let kinds = [("node", CredentialKind::Certificate), ("authority", CredentialKind::Authority), ("console", CredentialKind::Console), ("crl", CredentialKind::RevocationList)];
         let left = kinds.into_iter().filter_map(|(name, kind)| {

@@ -72,7 +72,9 @@ pub(super) async fn encrypt_all(
     let encrypting = encrypting.map_err(refused)?;
     // Drawn together, because each draw is a call into the kernel.
     let mut salts = vec![0; 32 * items.len()];
-    entropy.fill(&mut salts);
+    if version.suite()?.is_salted() {
+        entropy.fill(&mut salts);
+    }
     let salted: Vec<_> = items.iter().zip(salts.as_chunks::<32>().0).collect();
     let encrypt = |prk: &MessagePrk, item: &Plaintext<'_>, salt: &[u8; 32]| {
         let blob = encrypting.encrypt(prk, salt, item.aad, item.bytes);

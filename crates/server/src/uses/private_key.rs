@@ -65,9 +65,7 @@ impl Use for UsePrivateKey {
             Received::Encapsulated(bytes) => {
                 SecretBytes::from_vec(version.decapsulate(bytes)?.expose().to_vec())
             }
-            Received::PublicKey(peer) => {
-                SecretBytes::from_vec(version.agree(peer).await?.expose().to_vec())
-            }
+            Received::PublicKey(peer) => version.agree(peer).await?,
         };
         Ok(vec![Ok(secret)])
     }

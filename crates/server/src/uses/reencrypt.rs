@@ -88,10 +88,33 @@ impl Use for ReEncrypt<'_> {
         &mut self,
         env: &Env,
         unsealed: &Unsealed,
-        (opens, encrypts): &Self::Permit,
+        permit: &Self::Permit,
+    ) -> Result<Results<Vec<u8>>, ServiceError> {
+        let mut results = self
+            .convert(env, unsealed, permit, [self.context, self.new_context])
+            .await?;
+        // What has opened without a context must still do so, unless the caller asks for another binding.
+        if permit.0.opens_unbound && self.to.is_none() && self.context == self.new_context {
+            let none = EncryptionContext::default();
+            let unbound = self.convert(env, unsealed, permit, [&none; 2]).await?;
+            for (result, unbound) in results.iter_mut().zip(unbound).filter(|it| it.1.is_ok()) {
+                *result = unbound;
+            }
+        }
+        Ok(results)
+    }
+}
+
+impl ReEncrypt<'_> {
+    async fn convert(
+        &self,
+        env: &Env,
+        unsealed: &Unsealed,
+        (opens, encrypts): &(Chosen, Chosen),
+        [context, new_context]: [&EncryptionContext; 2],
     ) -> Result<Results<Vec<u8>>, ServiceError> {
         let messages: Vec<_> = self.items.iter().map(|item| item.message).collect();
-        let opened = open_all(unsealed, opens, self.context, &messages).await;
+        let opened = open_all(unsealed, opens, context, &messages).await;
         let opened = opened.and_then(check_common)?;
         let plaintexts = opened.iter().zip(&self.items).filter_map(|(opened, item)| {
             Some(Plaintext {
@@ -100,13 +123,7 @@ impl Use for ReEncrypt<'_> {
             })
         });
         let plaintexts: Vec<_> = plaintexts.collect();
-        let encrypted = encrypt_all(
-            &*env.entropy,
-            unsealed,
-            encrypts,
-            self.new_context,
-            &plaintexts,
-        );
+        let encrypted = encrypt_all(&*env.entropy, unsealed, encrypts, new_context, &plaintexts);
         let mut encrypted = encrypted.await?.into_iter();
         let mut encrypt =
             |opened: Result<_, _>| opened.and_then(|_| encrypted.next().expect(ONE_EACH));

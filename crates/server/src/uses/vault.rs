@@ -265,6 +265,10 @@ impl Use for HmacAsVault<'_> {
             Direction::Protect
         };
         let chosen = self.key.decide_as_vault(state, caller, direction, record)?;
+        if direction == Direction::Protect {
+            // Nodes of earlier releases could not verify the code.
+            state.check_level(Level::THIRD)?;
+        }
         let version = state
             .keys()
             .by_id(chosen.id)

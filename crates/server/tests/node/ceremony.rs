@@ -1,7 +1,7 @@
 //! What the custodians do in many tests.
 
 use crate::world::World;
-use conclave_crypto::{ShareFile, decrypt_with, generate_identity};
+use conclave_crypto::{ShareFile, decrypt_with, generate_identity, generate_post_quantum_identity};
 use conclave_proto::v1 as wire;
 use tonic::Status;
 
@@ -27,7 +27,11 @@ impl World {
 
     /// Returns the identity file.
     pub(crate) async fn join(&self, name: &str) -> String {
-        let (identity, recipient) = generate_identity();
+        let (identity, recipient) = if name == CUSTODIANS[1] {
+            generate_post_quantum_identity()
+        } else {
+            generate_identity()
+        };
         let request = wire::JoinRequest {
             request_id: vec![],
             recipient,

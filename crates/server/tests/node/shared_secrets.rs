@@ -22,7 +22,9 @@ pub(crate) async fn derive(
 }
 
 pub(crate) fn peer(kind: AgreementKind, seed: u8) -> AgreementKey {
-    let material = agree::generate(kind, &[seed; 32]).ok().unwrap();
+    let material = agree::generate(kind, &vec![seed; kind.bytes()])
+        .ok()
+        .unwrap();
     AgreementKey::new(kind, &material).ok().unwrap()
 }
 
@@ -31,7 +33,9 @@ pub(crate) fn bad_peers(kind: AgreementKind) -> Vec<(&'static str, Vec<u8>)> {
     let own = peer(kind, 8).public_key().spki();
     let other = match kind {
         AgreementKind::X25519 => AgreementKind::EcdhP256,
-        AgreementKind::EcdhP256 => AgreementKind::X25519,
+        AgreementKind::EcdhP256 | AgreementKind::EcdhP384 | AgreementKind::EcdhP521 => {
+            AgreementKind::X25519
+        }
     };
     let mut bad = vec![
         ("none", Vec::new()),
@@ -49,7 +53,7 @@ pub(crate) fn bad_peers(kind: AgreementKind) -> Vec<(&'static str, Vec<u8>)> {
                 bad.push((what, low.spki()));
             }
         }
-        AgreementKind::EcdhP256 => {
+        AgreementKind::EcdhP256 | AgreementKind::EcdhP384 | AgreementKind::EcdhP521 => {
             let mut off_curve = own.clone();
             *off_curve.last_mut().unwrap() ^= 1;
             bad.push(("off the curve", off_curve));
@@ -88,7 +92,7 @@ async fn both_sides_agree_and_bad_points_are_refused() {
             .unwrap();
         assert_eq!(
             (agreed.shared_secret.as_slice(), agreed.version),
-            (&secret.expose()[..], 1)
+            (secret.expose(), 1)
         );
         let expected = ("DeriveSharedSecret".to_owned(), 1, String::new(), 1);
         assert_eq!(world.last_use().await, expected);

@@ -100,6 +100,7 @@ fn visit(line: &str, body: &str) -> Visit {
         now: UNIX_EPOCH,
         node: NodeState {
             is_initialized: true,
+            level: 3,
             is_sealed: false,
         },
     }

@@ -21,6 +21,7 @@ pub(crate) async fn open(hsm: &Arc<dyn Hsm>, config: &Config) -> Result<Arc<TlsN
                 .then_some(config.cluster),
         );
     check_identity(&network, config)?;
+    network.require_post_quantum(config.tls.require_post_quantum.clone());
     let network = network
         .with_connections_max(config.connections_max)
         .with_site(site(config)?);

@@ -91,6 +91,8 @@ impl Reloader {
         }
         self.certificates
             .set_managed(new.managed_files(), || self.network.commit(prepared));
+        self.network
+            .require_post_quantum(new.tls.require_post_quantum.clone());
         if let Some((filter, _)) = filter {
             log::replace(filter);
         }

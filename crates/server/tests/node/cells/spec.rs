@@ -153,7 +153,7 @@ impl Call {
 
     /// Whether a key of this algorithm can do the call. ML-KEM opens only secrets, and RSA-OAEP only messages.
     pub(super) fn takes(self, algorithm: Algorithm) -> bool {
-        let opens_secrets = algorithm == Algorithm::MlKem768;
+        let opens_secrets = matches!(algorithm, Algorithm::MlKem768 | Algorithm::MlKem1024);
         row_of(algorithm).0 == self.purpose && (self.name == "Decapsulate") == opens_secrets
     }
 }

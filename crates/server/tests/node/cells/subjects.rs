@@ -6,6 +6,7 @@ use super::spec::{Outcome, creation, row_of};
 use crate::keys::{DAY_MS, Step};
 use crate::shared_secrets::peer;
 use crate::world::{World, eventually, reason};
+use conclave_core::algorithm::{Mechanism, ReceivingKind};
 use conclave_core::{Algorithm, KeyState, Protection, Purpose};
 use conclave_crypto::agree::AgreementKind;
 use conclave_crypto::kem::EncapsulationKey;
@@ -161,7 +162,7 @@ impl Subject {
         };
         let public = world.keys("app").get_public_key(request).await.unwrap();
         let public = PublicKey::from_spki(&public.into_inner().der).unwrap();
-        if self.algorithm == Algorithm::MlKem768 {
+        if matches!(self.algorithm, Algorithm::MlKem768 | Algorithm::MlKem1024) {
             let key = EncapsulationKey::new(&public).ok().unwrap();
             return key.encapsulate().ok().unwrap().0;
         }
@@ -176,11 +177,12 @@ impl Subject {
     }
 
     fn peer(&self) -> Vec<u8> {
-        let kind = if self.algorithm == Algorithm::EcdhP256 {
-            AgreementKind::EcdhP256
-        } else {
-            AgreementKind::X25519
-        };
+        let kind =
+            if let Mechanism::Receive(ReceivingKind::Agree(kind)) = self.algorithm.mechanism() {
+                kind
+            } else {
+                AgreementKind::X25519
+            };
         peer(kind, 5).public_key().spki()
     }
 

@@ -215,7 +215,7 @@ impl Files {
                 "[cluster]\nid = '{cluster}'\nadmins = ['admin']\n{members}\n\
                  [node]\nid = {id}\ndata_dir = 'node{id}'\nreflection = true\n\n\
                  [tls]\nca = 'ca.pem'\ncert = 'node{id}.pem'\nkey = 'node{id}.key'\n\n\
-                 [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\ndoors = ['aws', 'xks', 'azure', 'vault']\n\
+                 [hsm]\nkind = 'software'\n\n[web]\nlisten = '{web}'\ndoors = ['aws', 'xks', 'azure', 'jwks', 'vault']\n\
                  certificates = [{{ principal = 'app', common_name = 'app', ca = 'ca.pem' }}]\n\n[metrics]\nlisten = '{metrics}'\n\n\
                  [kmip]\nlisten = '{kmip}'\nallow_tls_1_2 = true\n\n\
                  [console]\nlisten = '{console}'\ndomain = '{DOMAIN}'\ncert = 'console.pem'\nkey = 'console.key'\n"

@@ -1,0 +1,144 @@
+//! Shows anybody the public keys for signing that the principal `jwks` may read in a keyring, as a JSON Web Key Set (RFC 7517).
+
+use crate::context::NodeContext;
+use crate::limits::{JWKS_KEYS_MAX, KEYS_EXAMINED_PER_PAGE};
+use conclave_core::keys::{KeyFilter, KeyListing};
+use conclave_core::{Authentication, Key, KeyState, PrincipalName, Purpose, State};
+use conclave_crypto::PublicKey;
+use conclave_door_kit::{Answer, Proof, Visit, WebDoor};
+use conclave_proto::{jose, v1};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use http::request::Parts;
+use http::{Method, Response, StatusCode};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::SystemTime;
+use tonic::Status;
+
+const PREFIX: &str = "/jwks/";
+const PUBLISHER: &str = "jwks";
+
+pub(super) struct Jwks(pub(super) Arc<NodeContext>);
+
+#[tonic::async_trait]
+impl WebDoor for Jwks {
+    fn takes(&self, head: &Parts) -> bool {
+        head.method == Method::GET && head.uri.path().starts_with(PREFIX)
+    }
+
+    fn proof(&self, _: &Parts, _: SystemTime) -> Result<Proof, Box<Answer>> {
+        Ok(Proof::Stranger)
+    }
+
+    fn body_bytes_max(&self, _: &Parts) -> usize {
+        0
+    }
+
+    async fn answer(&self, visit: Visit) -> Answer {
+        // A node that is cut off would go on vouching for a key that is compromised.
+        let Some(replica) = self.0.replica.any().filter(conclave_raft::Replica::is_led) else {
+            return error(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this node has no leader: ask another node",
+            );
+        };
+        let keyring = &visit.head.uri.path()[PREFIX.len()..];
+        let Some(published) =
+            replica.with_state(|state| published(state, keyring, self.0.env.clock.now()))
+        else {
+            return error(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "the keyring has too many keys for a JWKS: give these keys a keyring of their own",
+            );
+        };
+        let keys: Vec<_> = published
+            .iter()
+            .filter_map(|(algorithm, spki)| jwk(*algorithm, spki))
+            .collect();
+        reply(StatusCode::OK, "max-age=60", &json!({ "keys": keys }))
+    }
+
+    fn refuse(&self, status: &Status, _: [u8; 16]) -> Answer {
+        error(StatusCode::SERVICE_UNAVAILABLE, status.message())
+    }
+}
+
+/// `None` if there are too many. A keyring that does not exist looks like one that publishes nothing.
+fn published(
+    state: &State,
+    keyring: &str,
+    now: conclave_core::TimeMs,
+) -> Option<Vec<(i32, Vec<u8>)>> {
+    let (publisher, proof) = (
+        PrincipalName::new(PUBLISHER).expect("it is valid"),
+        Authentication::Certificate([0; 32]),
+    );
+    // A rule for all principals does not mean the whole world.
+    if !state
+        .access()
+        .of(&publisher)
+        .any(|it| it.principal.is_some() && it.scope.keyring() == keyring)
+    {
+        return Some(Vec::new());
+    }
+    let mut call = state.call(&publisher, &proof, "");
+    call.time = now.max(call.time);
+    let wanted = KeyListing {
+        prefix: format!("{keyring}/"),
+        filter: KeyFilter {
+            purpose: Some(Purpose::Sign),
+            ..KeyFilter::default()
+        },
+    };
+    let page = state.keys().page(
+        state.access(),
+        &wanted,
+        &call,
+        None,
+        JWKS_KEYS_MAX + 1,
+        KEYS_EXAMINED_PER_PAGE,
+    );
+    let all: Vec<_> = page
+        .keys
+        .into_iter()
+        .flat_map(versions)
+        .take(JWKS_KEYS_MAX + 1)
+        .collect();
+    (page.next.is_none() && all.len() <= JWKS_KEYS_MAX).then_some(all)
+}
+
+/// Those that verify, or are about to sign.
+fn versions(key: &Key) -> impl Iterator<Item = (i32, Vec<u8>)> {
+    let is_shown =
+        |state| [KeyState::PreActive, KeyState::Active, KeyState::Suspended].contains(&state);
+    let shown = key
+        .versions
+        .iter()
+        .filter(move |(_, it)| is_shown(key.info.state) && is_shown(it.state));
+    shown.filter_map(|(_, it)| Some((key.info.algorithm.number(), it.public.as_deref()?.to_vec())))
+}
+
+fn jwk(algorithm: i32, spki: &[u8]) -> Option<Value> {
+    let text = PublicKey::from_spki(spki).ok()?.jwk().ok()?;
+    let mut key: Value = serde_json::from_str(&text).ok()?;
+    (key["kid"], key["use"]) = (jose::kid(&text).into(), "sig".into());
+    if let [(alg, _)] = jose::algs(v1::Algorithm::try_from(algorithm).ok()?).collect::<Vec<_>>()[..]
+    {
+        key["alg"] = alg.into();
+    }
+    Some(key)
+}
+
+fn error(status: StatusCode, text: &str) -> Answer {
+    reply(status, "no-store", &json!({ "error": text }))
+}
+
+fn reply(status: StatusCode, cache: &str, body: &Value) -> Answer {
+    let head = Response::builder()
+        .status(status)
+        .header(CACHE_CONTROL, cache)
+        .header(CONTENT_TYPE, "application/json")
+        .header(X_CONTENT_TYPE_OPTIONS, "nosniff");
+    head.body(body.to_string().into_bytes().into())
+        .expect("the headers are valid")
+}
