@@ -318,6 +318,9 @@ pub(crate) enum Scheme {
     /// ML-DSA-65
     #[value(name = "ml-dsa-65")]
     MlDsa65,
+    /// ML-DSA with the parameter set of the key
+    #[value(name = "ml-dsa")]
+    MlDsa,
 }
 
 impl From<Scheme> for v1::SignatureScheme {
@@ -333,6 +336,7 @@ impl From<Scheme> for v1::SignatureScheme {
             Scheme::RsaPssSha384 => Self::RsaPssSha384,
             Scheme::RsaPssSha512 => Self::RsaPssSha512,
             Scheme::MlDsa65 => Self::MlDsa65,
+            Scheme::MlDsa => Self::MlDsa,
         }
     }
 }

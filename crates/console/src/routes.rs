@@ -104,6 +104,7 @@ impl Call<'_> {
             (false, ["key"]) => self.key_page().await,
             (false, ["key", "destroy"]) => self.destroy_page().await,
             (true, ["key"] | ["key", "destroy"]) => self.change_key().await,
+            (false, ["inventory"]) => self.inventory_page().await,
             (false, ["clouds"]) => self.clouds_page().await,
             (false, ["audit"]) => self.audit_page().await,
             (false, ["audit", record]) => self.record_page(number(record)?).await,

@@ -204,6 +204,15 @@ test("the page on access says who may use a key, and why", async () => {
   await alice.reads(/^No\. bob lacks/);
 });
 
+test("the inventory shows the share of classical uses, and their callers", async () => {
+  await cluster.admin("key create payments/receipts --algorithm ed25519");
+  await cluster.json("app", "key csr payments/receipts --subject", "CN=receipts");
+  await alice.follow("Keys");
+  await alice.follow("Which keys does a quantum computer break?");
+  await alice.reads(/^[1-9]\d* % of all uses[^]*app\s+payments\/receipts\s+1\b/, "main");
+  await inspect(alice, "inventory");
+});
+
 test("the page on evidence computes the same lines as a pack", async () => {
   await alice.follow("Evidence");
   assert.doesNotMatch(await alice.page.locator("main").innerText(), /Proved/);

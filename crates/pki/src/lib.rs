@@ -13,6 +13,7 @@ mod ledger;
 pub mod limits;
 mod node_request;
 mod params;
+mod template;
 #[cfg(test)]
 mod tests;
 
@@ -23,3 +24,4 @@ pub use invitation::{Backup, Invitation, Invitee, Node, NodeHsm, NodeTerms, Term
 pub use key::{Signer, Token};
 pub use ledger::{Issued, Ledger, Plan, Stage};
 pub use node_request::certificate_request;
+pub use template::{ATTRIBUTES, request_template};

@@ -89,7 +89,7 @@ pub(crate) async fn list(
 }
 
 /// Reads all pages. A page can be empty although it is not the last one.
-async fn all(
+pub(super) async fn all(
     client: &Client,
     mut request: v1::ListKeysRequest,
 ) -> Result<Vec<v1::Key>, ClientError> {

@@ -2,6 +2,7 @@
 
 use super::audit::proof;
 use super::crypt::context;
+use super::csr;
 use super::{ending, finding, history, import, import_vault, rewrap};
 use crate::destination::Destination;
 use crate::error::CliError;
@@ -64,6 +65,8 @@ Examples:
   conclave key public releases/linux --out release.pem
   conclave key public releases/linux --version 2 --format jwk")]
     Public(PublicArgs),
+    /// Make a certificate signing request for a key
+    Csr(csr::CsrArgs),
     /// Make a new primary version; older versions still decrypt
     #[command(after_help = "Example:\n  conclave key rotate payments/card-pan")]
     Rotate {
@@ -339,6 +342,7 @@ impl From<RotationArgs> for v1::SetKeyRotationRequest {
 pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let key = match command {
+        KeyCommand::Csr(args) => return csr::run(&client, args, session).await,
         KeyCommand::Public(args) => return public(&client, args, session).await,
         KeyCommand::Certificate(args) => return proof::certificate(args, session).await,
         KeyCommand::History(args) => return history::run(&client, args, session).await,
@@ -396,9 +400,16 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
         KeyCommand::CancelDestroy(args) => client.cancel_key_destruction(args.into()).await,
         KeyCommand::SetRotation(args) => client.set_key_rotation(args.into()).await,
     }?;
+    show_key(&key, session)
+}
+
+fn show_key(key: &v1::Key, session: &Session) -> Result<(), CliError> {
+    if key.algorithm() == v1::Algorithm::Aes256GcmSiv {
+        session.output.warning("this key is deterministic: whoever sees its ciphertexts sees which plaintexts are equal, and how often each occurs");
+    }
     session
         .output
-        .print(|| show::key_text(&key), || show::key_json(&key))
+        .print(|| show::key_text(key), || show::key_json(key))
 }
 
 impl From<TransitionArgs> for v1::TransitionRequest {

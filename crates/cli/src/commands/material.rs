@@ -55,9 +55,10 @@ impl MaterialFile {
             | Mechanism::Aes256Gcm
             | Mechanism::ChaCha20Poly1305
             | Mechanism::XChaCha20Poly1305
+            | Mechanism::Aes256GcmSiv
             | Mechanism::Mac(_) => None,
         };
-        let takes = if signing.is_some_and(|it| it != SigningKind::MlDsa65) {
+        let takes = if signing.is_some_and(SigningKind::is_pkcs8) {
             "a private key of this algorithm"
         } else {
             takes(algorithm, protection)

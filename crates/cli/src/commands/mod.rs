@@ -12,6 +12,7 @@ pub(crate) mod cluster;
 pub(crate) mod completions;
 mod console;
 pub(crate) mod crypt;
+mod csr;
 pub(crate) mod custody;
 pub(crate) mod datakey;
 mod debug;
@@ -23,6 +24,8 @@ pub(crate) mod history;
 pub(crate) mod import;
 mod import_job;
 mod import_vault;
+mod inventory;
+mod jwt;
 pub(crate) mod key;
 pub(crate) mod line;
 mod login;
@@ -89,6 +92,8 @@ pub(crate) enum Command {
     Agree(receive::AgreeArgs),
     /// Random bytes from a node's HSM
     Random(random::RandomArgs),
+    /// List all keys with their strength and use, to plan the move to post-quantum algorithms
+    Inventory(inventory::InventoryArgs),
     /// Keys at AWS, Azure and Google: see them all, and push your own
     #[command(subcommand)]
     Cloud(cloud::CloudCommand),
@@ -158,6 +163,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Decapsulate(args) => receive::decapsulate(args, session).await,
         Command::Agree(args) => receive::agree(args, session).await,
         Command::Random(args) => random::run(&args, session).await,
+        Command::Inventory(args) => inventory::run(&args, session).await,
         Command::Audit(command) => audit::run(command, session).await,
         Command::Cloud(command) => cloud::run(command, session).await,
         Command::Cluster(command) => cluster::run(command, session).await,

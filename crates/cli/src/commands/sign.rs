@@ -17,6 +17,7 @@ const SIGN_HELP: &str = "\
 Examples:
   conclave sign releases/linux --in notes.txt --out notes.sig
   conclave sign documents/pdf --digest $(sha256sum big.iso | cut -c-64) --scheme rsa-pkcs1-sha-256
+  conclave sign tokens/api --jwt --in claims.json
 
 Whoever has the public key verifies it without the cluster:
   conclave key public documents/pdf --out pub.pem
@@ -37,7 +38,7 @@ struct Signed {
     /// The digest of the message, made with the scheme's hash; give it instead of the message
     #[arg(long, value_name = "HEX", value_parser = digest)]
     digest: Option<Bytes>,
-    /// How the signature is made [default: ed25519, ecdsa-der, rsa-pss-sha-256 or ml-dsa-65, depending on the key]
+    /// How the signature is made [default: ed25519, ecdsa-der, rsa-pss-sha-256 or ml-dsa, depending on the key]
     #[arg(long, value_enum)]
     scheme: Option<Scheme>,
     /// The key version [default: the primary one]
@@ -56,6 +57,9 @@ pub(crate) struct SignArgs {
     /// Write the signature's bytes to this file [default: print version and signature, in hexadecimal]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Read claims in JSON, and make a JSON Web Token; this also needs the permission `read`
+    #[arg(long, conflicts_with = "digest")]
+    jwt: bool,
 }
 
 #[derive(Debug, Args)]
@@ -81,7 +85,7 @@ async fn message(signed: &Signed, session: &Session) -> Result<Result<Vec<u8>, V
     }
     let message = read(
         signed.input.as_deref(),
-        "with an ECDSA or RSA key, give the message's digest with --digest; ed25519 and ml-dsa-65 cannot sign larger messages",
+        "with an ECDSA or RSA key, give the message's digest with --digest; Ed25519 and ML-DSA cannot sign larger messages",
         session,
     )
     .await?;
@@ -95,14 +99,27 @@ fn scheme(scheme: Option<Scheme>) -> i32 {
 
 pub(crate) async fn sign(args: SignArgs, session: &Session) -> Result<(), CliError> {
     use v1::sign_request::Input as It;
-    let given = message(&args.signed, session).await?;
-    let request = v1::SignRequest {
+    let mut request = v1::SignRequest {
         request_id: Vec::new(),
         key: args.key,
         version: args.signed.version.unwrap_or(0),
         scheme: scheme(args.signed.scheme),
-        input: Some(given.map_or_else(It::Digest, It::Message)),
+        input: None,
     };
+    if args.jwt {
+        return super::jwt::sign(
+            request,
+            crate::files::input_name(args.signed.input.as_deref()),
+            args.out.as_deref(),
+            session,
+        )
+        .await;
+    }
+    request.input = Some(
+        message(&args.signed, session)
+            .await?
+            .map_or_else(It::Digest, It::Message),
+    );
     let made = session.client()?.sign(request).await?;
     let (version, hex) = (made.version, hex::encode(&made.signature));
     let scheme = show::scheme(made.scheme);

@@ -12,6 +12,7 @@ use conclave_env::{Expect, Network as _};
 use conclave_tls::{Distrust, DistrustReason, TlsDialer};
 use futures::future::join_all;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use tokio::time::timeout;
 
 pub(crate) const HELP: &str = "\
@@ -39,6 +40,17 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
         .print(text, || json_with(&verdict, &answers))?;
     for finding in verdict.others() {
         session.output.note(&format!("warning: {finding}"));
+    }
+    let statuses = answers.iter().filter_map(|(_, it)| it.as_ref().ok());
+    let classical: BTreeSet<_> = statuses
+        .flat_map(|it| &it.classical_callers)
+        .map(String::as_str)
+        .collect();
+    if !classical.is_empty() {
+        session.output.note(&format!(
+            "connected without post-quantum TLS: {}",
+            Vec::from_iter(classical).join(", ")
+        ));
     }
     note_progress(session, &quick, &answers).await;
     verdict::check(&answers)
@@ -229,6 +241,8 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "uses_total": status.uses_total,
                 "log_syncs_total": status.log_syncs_total,
                 "refused_connections_total": status.refused_connections_total,
+                "classical_connections_total": status.classical_connections_total,
+                "classical_callers": status.classical_callers,
             })
         }
         Err(error) => json!({

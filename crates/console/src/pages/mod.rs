@@ -7,6 +7,7 @@ mod audit;
 mod clouds;
 mod custody;
 mod evidence;
+mod inventory;
 mod key;
 mod keys;
 mod now;

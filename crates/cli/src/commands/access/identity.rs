@@ -331,7 +331,7 @@ pub(super) fn revocations(
     // Not with colons: a hash in that form is nearly always the fingerprint of a certificate.
     if let Ok(rule) = format!("revoke certificate {}", certificate.to_ascii_lowercase()).parse() {
         session.output.note(
-            "note: this must be the SHA-256 of a public key, as audit records have it. The fingerprint of a certificate \
+            "note: this must be a `credential_id` of the audit log, or a token's accessor. The fingerprint of a certificate \
              revokes nothing. If you are not sure, give the certificate's file",
         );
         return Ok([rule].into());

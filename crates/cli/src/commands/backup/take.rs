@@ -97,18 +97,21 @@ struct Last {
     is_replaceable: bool,
 }
 
-pub(crate) async fn run(args: &TakeArgs, session: &Session) -> Result<(), CliError> {
-    if let Some(out) = &args.out {
-        if out.contains("://") {
-            return Err(CliError::Usage {
-                problem: "--out takes only a local file".to_owned(),
-                remedy: "use --to for S3",
-            });
-        }
-        if Path::new(out).exists() {
-            return Err(CliError::Exists { path: out.into() });
-        }
+fn check(args: &TakeArgs) -> Result<(), CliError> {
+    let usage = |problem, remedy| CliError::Usage { problem, remedy };
+    match &args.out {
+        Some(out) if out.contains("://") => Err(usage(
+            "--out takes only a local file".to_owned(),
+            "use --to for S3",
+        )),
+        Some(out) if Path::new(out).exists() => Err(CliError::Exists { path: out.into() }),
+        _ => conclave_crypto::check_recipients(&args.recipients)
+            .map_err(|why| usage(why.to_string(), "change the options --recipient")),
     }
+}
+
+pub(crate) async fn run(args: &TakeArgs, session: &Session) -> Result<(), CliError> {
+    check(args)?;
     let client = session.client()?;
     let trust = match &args.verifier_key {
         Some(key) => Trust::new(key)?,

@@ -4,7 +4,7 @@ use crate::error::CliError;
 use crate::files;
 use crate::session::Session;
 use clap::Args;
-use conclave_crypto::generate_identity;
+use conclave_crypto::{generate_identity, generate_post_quantum_identity};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -23,10 +23,17 @@ pub(crate) struct KeygenArgs {
     /// The new identity file
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
+    /// Use ML-KEM-768 with X25519. This needs nodes of 0.2.0, and age 1.3
+    #[arg(long)]
+    post_quantum: bool,
 }
 
 pub(crate) fn run(args: &KeygenArgs, session: &Session) -> Result<(), CliError> {
-    let (identity, recipient) = generate_identity();
+    let (identity, recipient) = if args.post_quantum {
+        generate_post_quantum_identity()
+    } else {
+        generate_identity()
+    };
     files::write_new(&args.out, identity.expose())?;
     session
         .output

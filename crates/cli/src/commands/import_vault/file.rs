@@ -17,7 +17,8 @@ use zeroize::Zeroize as _;
 
 const FORM: Expected =
     "Vault's answer to transit/backup or transit/export, as `vault read -format=json` prints it";
-const MATERIAL: Expected = "a key whose versions all have their private half, and its type";
+const MATERIAL: Expected =
+    "a whole key: some version lacks its private half, or does not fit the key's type";
 /// The types by their numbers in a backup. Vault and OpenBao agree up to 9.
 #[rustfmt::skip]
 const TYPES: [&str; 10] = [
@@ -171,7 +172,9 @@ impl VaultKey {
             _ if wants_hmac || policy.key_size > 0 => "hmac",
             // Vault has `hmac` and a CMAC at these numbers.
             11 => "xchacha20-poly1305",
-            13 if policy.keys.values().all(|it| !it.public_key.is_empty()) => "mldsa-65",
+            12..=14 if policy.keys.values().all(|it| !it.public_key.is_empty()) => {
+                ["mldsa-44", "mldsa-65", "mldsa-87"][policy.kind - 12]
+            }
             number => TYPES.get(number).ok_or(TYPE)?,
         };
         let archived = (policy.min_available_version..u32::MAX)

@@ -6,6 +6,7 @@ use crate::error::CliError;
 use conclave_client::Client;
 use conclave_client::v1::import_key_request::Target;
 use conclave_client::v1::{self, KeyState};
+use conclave_core::algorithm::Mechanism;
 use conclave_core::{Reason, sha256};
 use conclave_crypto::vault::Stored;
 use conclave_proto::vault::{self, CIPHERTEXT_FORMAT, VAULT_FORMAT};
@@ -16,10 +17,13 @@ use zeroize::Zeroizing;
 
 /// Shows to a second run that the key is the same.
 pub(super) const FINGERPRINT: &str = "vault.fingerprint";
+/// `VERSION:FINGERPRINT` of the latest version, for a key whose oldest version Vault has trimmed since.
+const LATEST: &str = "vault.latest-fingerprint";
 /// A job counts against the keyring's limit until its end.
 const JOB_SECONDS: i64 = 600;
-const REUSABLE_JOB_SECONDS: i64 = 3_600;
-const REPLACES: &str = "the unused or deleted key with this name is called KEYRING/released/ID now, and waits for its destruction";
+const MOUNT_JOB_SECONDS: i64 = 3_600;
+const REPLACES: &str = "the unused or deleted key with this name has moved to the keyring's `released/`, and waits for its destruction";
+const TAKEN: &str = "import the key under another name; or save what the key here has encrypted, run `conclave key destroy` and `conclave key release-name`, and import again";
 const INCOMPLETE: &str = "the import is not complete, so do not use the key yet. A second run goes on where this one has stopped";
 const NO_HMAC: &str = "its HMAC keys stay behind, because the cluster is below level 3";
 
@@ -27,16 +31,97 @@ pub(super) struct Importer<'a> {
     client: &'a Client,
     mount: &'a str,
     writes_vaults_format: bool,
+    job_seconds: i64,
     /// `None` below level 3, where each version needs its own job.
     job: OnceCell<Option<v1::ImportJob>>,
 }
 
 /// Whether nothing depends on a key, so that an import may take its name.
 pub(super) fn is_dispensable(key: &v1::Key) -> bool {
+    // Others may have encrypted with the public half.
+    let algorithm = conclave_core::Algorithm::from_number(key.algorithm);
+    let receives = algorithm.is_none_or(|it| {
+        matches!(it.mechanism(), Mechanism::Receive(_))
+            || (it.signing_rsa().is_some() && key.origin() == v1::Origin::Vault)
+    });
     let is_unused = key.versions.iter().all(|it| it.uses == 0 && !it.imported)
         && key.aliases.is_empty()
-        && !key.labels.contains_key(FINGERPRINT);
-    is_deleted(key) || (is_unused && key.state() == KeyState::Active)
+        && !receives;
+    // A second run must not bring back a key that somebody has ended here.
+    !key.labels.contains_key(FINGERPRINT)
+        && (is_deleted(key) || (is_unused && key.state() == KeyState::Active))
+}
+
+/// Refuses a key here that cannot take more of Vault's versions, whatever their material is.
+pub(super) fn check_open(key: &v1::Key, is_in_vault: impl Fn(u32) -> bool) -> Result<(), CliError> {
+    if is_deleted(key) {
+        return Err(CliError::NothingDone {
+            problem: format!("key {} was deleted here", key.name),
+            remedy: "to import it again, first run `conclave key release-name`",
+        });
+    }
+    match key
+        .versions
+        .iter()
+        .find(|it| !it.imported && is_in_vault(it.number))
+    {
+        Some(it) => Err(CliError::NothingDone {
+            problem: format!(
+                "Vault and Conclave have each made their own version {} of key {}",
+                it.number, key.name
+            ),
+            remedy: TAKEN,
+        }),
+        None => Ok(()),
+    }
+}
+
+/// What was changed here, or has been loosened in Vault since an earlier run. This stays as it is.
+fn differences(key: &v1::Key, source: &VaultKey) -> impl Iterator<Item = &'static str> + use<> {
+    let settings = &source.settings;
+    let is_stopped = |it: &v1::KeyVersion| {
+        let may_be_suspended =
+            it.state() == KeyState::Suspended && it.number < settings.min_encryption_version;
+        it.number >= settings.min_decryption_version
+            && it.state() != KeyState::Active
+            && !may_be_suspended
+    };
+    let all = [
+        (
+            key.state() != KeyState::Active,
+            "it is not ACTIVE here, and stays so",
+        ),
+        (
+            key.primary_version > source.latest(),
+            "it has a later version here, which Vault lacks",
+        ),
+        (
+            key.versions
+                .iter()
+                .any(|it| source.versions.contains_key(&it.number) && is_stopped(it)),
+            "versions that Vault uses are stopped here: if you want them, lower the minimum in the key's config",
+        ),
+        (
+            !source.is_export
+                && key.rotation_period.map_or(0, |it| it.seconds) != settings.auto_rotate_period,
+            "it keeps another rotation period than in Vault",
+        ),
+    ];
+    all.into_iter()
+        .filter_map(|(applies, text)| applies.then_some(text))
+}
+
+fn fingerprint(name: &str, (number, version): (&u32, &Stored)) -> String {
+    let hashed = Zeroizing::new(
+        [
+            FINGERPRINT.as_bytes(),
+            name.as_bytes(),
+            &number.to_be_bytes(),
+            version.material.expose(),
+        ]
+        .concat(),
+    );
+    hex::encode(&sha256(&hashed)[..16])
 }
 
 fn is_deleted(key: &v1::Key) -> bool {
@@ -52,7 +137,15 @@ impl<'a> Importer<'a> {
             client,
             mount,
             writes_vaults_format,
+            job_seconds: JOB_SECONDS,
             job: OnceCell::new(),
+        }
+    }
+
+    pub(super) fn for_many_keys(self) -> Self {
+        Self {
+            job_seconds: MOUNT_JOB_SECONDS,
+            ..self
         }
     }
 
@@ -90,6 +183,7 @@ impl<'a> Importer<'a> {
         check_same(&key, source, &new)?;
         let done = self.complete(source, &new, key).await;
         notes.extend(done.is_err().then_some(INCOMPLETE));
+        notes.extend(done.iter().flat_map(|it| differences(it, source)));
         let has_hmac_keys = source.versions.values().any(|it| it.hmac_key.is_some());
         notes.extend((has_hmac_keys && matches!(self.job.get(), Some(None))).then_some(NO_HMAC));
         done
@@ -106,13 +200,23 @@ impl<'a> Importer<'a> {
                 })
                 .await?;
         }
-        self.client
+        let released = self
+            .client
             .release_key_name(v1::ReleaseKeyNameRequest {
-                name,
+                name: name.clone(),
                 ..Default::default()
             })
-            .await?;
-        Ok(())
+            .await;
+        if released.is_err() && !is_deleted(key) {
+            let request = || v1::TransitionRequest {
+                name: name.clone(),
+                ..Default::default()
+            };
+            if self.client.cancel_key_destruction(request()).await?.state() == KeyState::Disabled {
+                self.client.enable_key(request()).await?;
+            }
+        }
+        Ok(released.map(drop)?)
     }
 
     async fn complete(
@@ -133,12 +237,17 @@ impl<'a> Importer<'a> {
         // An earlier run had other settings, or has left them behind.
         let (name, mut set) = (key.name.clone(), new.labels.clone());
         set.retain(|label, value| key.labels.get(label) != Some(value));
-        if !set.is_empty() {
+        let is_withdrawn = !source.is_export
+            && !source.settings.deletion_allowed
+            && key.labels.contains_key(vault::DELETION_ALLOWED);
+        let remove = Vec::from_iter(is_withdrawn.then(|| vault::DELETION_ALLOWED.to_owned()));
+        if !set.is_empty() || is_withdrawn {
             key = self
                 .client
                 .update_key_labels(v1::UpdateKeyLabelsRequest {
                     name: name.clone(),
                     set,
+                    remove,
                     ..Default::default()
                 })
                 .await?;
@@ -158,21 +267,17 @@ impl<'a> Importer<'a> {
 
     fn creation(&self, name_in_vault: &str, source: &VaultKey) -> v1::CreateKeyRequest {
         let name = vault::key_name(self.mount, name_in_vault);
-        let (number, oldest) = source
+        let (oldest, latest) = source
             .versions
             .first_key_value()
+            .zip(source.versions.last_key_value())
             .expect("a key has a version");
-        let hashed = Zeroizing::new(
-            [
-                FINGERPRINT.as_bytes(),
-                name.as_bytes(),
-                &number.to_be_bytes(),
-                oldest.material.expose(),
-            ]
-            .concat(),
-        );
         let mut labels: BTreeMap<_, _> = source.settings.labels().collect();
-        labels.insert(FINGERPRINT.to_owned(), hex::encode(&sha256(&hashed)[..16]));
+        labels.insert(FINGERPRINT.to_owned(), fingerprint(&name, oldest));
+        labels.insert(
+            LATEST.to_owned(),
+            format!("{}:{}", latest.0, fingerprint(&name, latest)),
+        );
         if name.rsplit('/').next() != Some(name_in_vault) {
             labels.insert(vault::NAME.to_owned(), name_in_vault.to_owned());
         }
@@ -253,7 +358,7 @@ impl<'a> Importer<'a> {
     async fn reusable_job(&self) -> Result<Option<&v1::ImportJob>, CliError> {
         let create = async || match self
             .client
-            .create_import_job(self.new_job(REUSABLE_JOB_SECONDS, true))
+            .create_import_job(self.new_job(self.job_seconds, true))
             .await
         {
             Err(error) if error.reason() == Reason::AboveLevel => Ok(None),
@@ -302,23 +407,26 @@ fn check_same(
     source: &VaultKey,
     new: &v1::CreateKeyRequest,
 ) -> Result<(), CliError> {
-    let problem = if (key.origin, key.algorithm) != (new.origin, new.algorithm)
-        || key.labels.get(FINGERPRINT) != new.labels.get(FINGERPRINT)
-    {
-        format!(
-            "key {} exists, and was not imported from this key with these options",
-            key.name
+    let shares_latest = key.labels.get(LATEST).and_then(|it| {
+        let (number, noted) = it.split_once(':')?;
+        Some(
+            fingerprint(
+                &new.name,
+                source.versions.get_key_value(&number.parse().ok()?)?,
+            ) == noted,
         )
-    } else if let Some(it) =
-        (key.versions.iter()).find(|it| !it.imported && source.versions.contains_key(&it.number))
+    });
+    let is_same =
+        shares_latest.unwrap_or_else(|| key.labels.get(FINGERPRINT) == new.labels.get(FINGERPRINT));
+    if !is_deleted(key) && (!is_same || (key.origin, key.algorithm) != (new.origin, new.algorithm))
     {
-        format!(
-            "Vault and Conclave have each made their own version {} of key {}",
-            it.number, key.name
-        )
-    } else {
-        return Ok(());
-    };
-    let remedy = "import the key under another name; or save what the key here has encrypted, destroy this key, and import again";
-    Err(CliError::NothingDone { problem, remedy })
+        return Err(CliError::NothingDone {
+            problem: format!(
+                "key {} exists, and was not imported from this key with these options",
+                key.name
+            ),
+            remedy: TAKEN,
+        });
+    }
+    check_open(key, |number| source.versions.contains_key(&number))
 }

@@ -19,7 +19,8 @@ use importer::Importer;
 use std::path::PathBuf;
 
 const EXPORT: &str = "an export has only the versions in service. It lacks the minimum versions, the rotation period, convergent \
-    encryption and the HMAC keys. To keep these, import the answer to transit/backup/NAME";
+    encryption and the HMAC keys. To keep these, import the answer to transit/backup/NAME. Nor does it say whether the key needs \
+    --derived or --hmac, so try an old ciphertext or code now";
 
 #[derive(Debug, Args)]
 pub(crate) struct VaultArgs {

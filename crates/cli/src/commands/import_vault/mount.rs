@@ -1,20 +1,21 @@
 //! `conclave key import-vault-mount`. A key that cannot move does not stop the others.
 
 use super::file::VaultKey;
-use super::importer::{FINGERPRINT, Importer, is_dispensable};
+use super::importer::{FINGERPRINT, Importer, check_open, is_dispensable};
 use super::settings::Settings;
 use super::source::Source;
 use crate::error::CliError;
 use crate::limits::VAULT_KEYS_AHEAD;
 use crate::session::Session;
 use clap::Args;
-use conclave_client::Client;
+use conclave_client::{Client, v1};
 use conclave_core::KeyName;
 use conclave_proto::vault;
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use std::collections::BTreeMap;
 
 const ALLOW_BACKUP: &str = r#"{"exportable":true,"allow_plaintext_backup":true}"#;
 
@@ -29,7 +30,7 @@ pub(crate) struct MountArgs {
     /// Change nothing, here or in Vault, and say for each key what would happen
     #[arg(long)]
     dry_run: bool,
-    /// Allow the export and the plaintext backup of each key that moves, in Vault. Nobody can undo this
+    /// Allow the export and the plaintext backup of each key that the dry run would move, in Vault. Nobody can undo this
     #[arg(long)]
     allow_backup: bool,
     /// Write Vault's own format of ciphertexts, so that Vault can decrypt them too
@@ -52,6 +53,8 @@ struct Move<'a> {
     to: &'a str,
     source: Source,
     importer: Importer<'a>,
+    /// For each name in lower case, the spelling that has it here, or will get it.
+    spellings: BTreeMap<String, String>,
 }
 
 fn is_plain(text: &str) -> bool {
@@ -76,21 +79,31 @@ fn read<T: DeserializeOwned>(answer: &[u8]) -> Result<T, String> {
         .map_err(|_| "the answer is not that of a transit engine".to_owned())
 }
 
+fn check_destination(to: &str) -> Result<(), CliError> {
+    let usage = |why: &dyn std::fmt::Display| CliError::Usage {
+        problem: format!("keys cannot be under {to}: {why}"),
+        remedy: "choose another path with --to",
+    };
+    KeyName::new(&format!("{to}/key")).map_err(|why| usage(&why))?;
+    if !vault::is_mount(to) {
+        return Err(usage(&"Vault's clients would take this path for a call"));
+    }
+    Ok(())
+}
+
 pub(crate) async fn run_mount(
     client: &Client,
     args: MountArgs,
     session: &Session,
 ) -> Result<(), CliError> {
     let to = args.to.as_deref().unwrap_or(&args.mount);
-    KeyName::new(&format!("{to}/key")).map_err(|why| CliError::Usage {
-        problem: format!("keys cannot be under {to}: {why}"),
-        remedy: "choose another path with --to",
-    })?;
-    let it = Move {
+    check_destination(to)?;
+    let mut it = Move {
         args: &args,
         to,
         source: Source::new(&args.mount)?,
-        importer: Importer::new(client, to, args.vault_format),
+        importer: Importer::new(client, to, args.vault_format).for_many_keys(),
+        spellings: BTreeMap::new(),
     };
     let names = it
         .source
@@ -101,6 +114,23 @@ pub(crate) async fn run_mount(
         problem,
         remedy: "check the address, the token, and that the mount has keys",
     })?;
+    let here = crate::commands::finding::all(
+        client,
+        v1::ListKeysRequest {
+            prefix: format!("{to}/"),
+            ..Default::default()
+        },
+    )
+    .await?;
+    for name in here
+        .into_iter()
+        .map(|it| it.name)
+        .chain(names.keys.iter().map(|it| vault::key_name(to, it)))
+    {
+        it.spellings
+            .entry(name.to_ascii_lowercase())
+            .or_insert(name);
+    }
     let it = &it;
     let outcomes = stream::iter(&names.keys).map(|name| async move {
         let mut notes = Vec::new();
@@ -119,7 +149,7 @@ pub(crate) async fn run_mount(
         )?;
     }
     session.output.note(&format!(
-        "{} of {} keys {done}. Here, no key can be exported in clear, and each version shows the time of its move",
+        "{} of {} keys {done}. Here, no key leaves in clear, each version shows the time of its move, and no plaintext has more than 64 KiB. In place of disable_upsert, withhold the permission `create`",
         names.keys.len() - refused,
         names.keys.len()
     ));
@@ -136,7 +166,17 @@ impl Move<'_> {
         if !is_plain(name) {
             return Err("this is not the name of a key".to_owned());
         }
-        KeyName::new(&vault::key_name(self.to, name)).map_err(|why| why.to_string())?;
+        let own = vault::key_name(self.to, name);
+        KeyName::new(&own).map_err(|why| why.to_string())?;
+        if let Some(other) = self
+            .spellings
+            .get(&own.to_ascii_lowercase())
+            .filter(|it| **it != own)
+        {
+            return Err(format!(
+                "names here cannot differ only in case, and there is {other}: import it under another name"
+            ));
+        }
         let settings: Settings = read(&self.source.ask(&format!("keys/{name}"), None).await?)?;
         let algorithm = settings
             .algorithm()
@@ -151,6 +191,10 @@ impl Move<'_> {
                     "key {} is in use here: save what it has encrypted, and destroy it",
                     key.name
                 ));
+            }
+            Some(key) if !is_dispensable(key) => {
+                check_open(key, |it| settings.keys.contains_key(&it.to_string()))
+                    .map_err(explain)?;
             }
             Some(_) | None => {}
         }

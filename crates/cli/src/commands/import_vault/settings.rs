@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub(super) type Expected = &'static str;
 
 pub(super) const TYPE: Expected = "a key of a type that Conclave has: aes128-gcm96, aes256-gcm96, chacha20-poly1305, xchacha20-poly1305, \
-    ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa, mldsa-65 or hmac";
+    ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa, mldsa or hmac";
 pub(super) const HKDF: &str = "hkdf_sha256";
 
 /// The members of the answer to `keys/NAME`.
@@ -123,11 +123,11 @@ impl Settings {
             ),
             (
                 self.auto_rotate_period > 0,
-                "its rotation period begins again, so stop the rotation in Vault",
+                "its rotation period begins again: let only one side rotate, because the other cannot decrypt under a new version",
             ),
             (
                 self.key_type.starts_with("rsa"),
-                "new PSS signatures have a salt as long as the hash",
+                "new PSS signatures have a salt as long as the hash, and ciphertexts with padding_scheme=pkcs1v15 do not decrypt",
             ),
             (
                 self.convergent_encryption,

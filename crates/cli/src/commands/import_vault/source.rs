@@ -62,7 +62,16 @@ impl Source {
                 "VAULT_ADDR must begin with https://, because keys travel in clear inside the connection",
             ));
         }
-        let token = variable("TOKEN").and_then(|it| HeaderValue::from_str(&it).ok());
+        let stored = || {
+            Input::read(&std::env::home_dir()?.join(".vault-token"), Kind::TOKEN)
+                .ok()?
+                .text()
+                .ok()
+                .map(|it| Zeroizing::new(it.trim().to_owned()))
+        };
+        let token = variable("TOKEN")
+            .or_else(stored)
+            .and_then(|it| HeaderValue::from_str(&it).ok());
         let mut token = token.ok_or_else(|| unset("VAULT_TOKEN has no token"))?;
         token.set_sensitive(true);
         share_tls_provider();

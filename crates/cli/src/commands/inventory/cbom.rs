@@ -1,0 +1,131 @@
+//! Writes a cryptography bill of materials (CycloneDX 1.6): a component for each key, and one for each algorithm.
+
+use super::item::Item;
+use crate::destination::PendingFile;
+use crate::error::CliError;
+use crate::show;
+use conclave_proto::inventory::Strength;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+
+const HEAD: &str = r#"{"bomFormat":"CycloneDX","specVersion":"1.6","version":1,"components":["#;
+
+pub(super) struct Cbom {
+    out: BufWriter<File>,
+    draft: PendingFile,
+    path: PathBuf,
+    algorithms: BTreeMap<String, Option<Strength>>,
+    components: u64,
+}
+
+impl Cbom {
+    pub(super) fn create(path: &Path) -> Result<Self, CliError> {
+        let (file, draft) = PendingFile::create(path)?;
+        let mut it = Self {
+            out: BufWriter::new(file),
+            draft,
+            path: path.to_owned(),
+            algorithms: BTreeMap::new(),
+            components: 0,
+        };
+        it.write(|out| out.write_all(HEAD.as_bytes()))?;
+        Ok(it)
+    }
+
+    pub(super) fn add(&mut self, item: &Item) -> Result<(), CliError> {
+        self.algorithms
+            .entry(item.algorithm.clone())
+            .or_insert(item.strength);
+        let is_secret = item
+            .strength
+            .map(|it| ["ae", "mac"].contains(&it.primitive));
+        let material = without_nulls(json!({
+            "type": is_secret.map_or("key", |it| if it { "secret-key" } else { "private-key" }),
+            "id": item.id,
+            "state": state(&item.state),
+            "algorithmRef": format!("algorithm:{}", item.algorithm),
+            "creationDate": item.created_at.map(|it| show::time(Some(&it))),
+            "securedBy": item.protection.as_ref().map(|it| json!({ "mechanism": it })),
+        }));
+        let facts = [
+            ("target", item.target.clone()),
+            ("uses", item.uses.map(|it| it.to_string())),
+            (
+                "last-used-at",
+                item.last_used_at.map(|it| show::time(Some(&it))),
+            ),
+        ];
+        let callers = item
+            .callers
+            .iter()
+            .map(|(name, uses)| ("caller", Some(format!("{name}={uses}"))));
+        let properties: Vec<_> = facts
+            .into_iter()
+            .chain(callers)
+            .filter_map(|(name, value)| {
+                Some(json!({ "name": format!("conclave:{name}"), "value": value? }))
+            })
+            .collect();
+        self.component(&json!({
+            "type": "cryptographic-asset", "name": item.name, "bom-ref": format!("key:{}", self.components), "properties": properties,
+            "cryptoProperties": { "assetType": "related-crypto-material", "relatedCryptoMaterialProperties": material },
+        }))
+    }
+
+    /// The file gets its name only now.
+    pub(super) fn finish(mut self) -> Result<(), CliError> {
+        for (name, strength) in std::mem::take(&mut self.algorithms) {
+            let properties = without_nulls(json!({
+                "primitive": strength.map_or("unknown", |it| it.primitive),
+                "classicalSecurityLevel": strength.map(|it| it.bits),
+                "nistQuantumSecurityLevel": strength.map(|it| it.quantum_category),
+            }));
+            self.component(&json!({
+                "type": "cryptographic-asset", "name": name, "bom-ref": format!("algorithm:{name}"),
+                "cryptoProperties": { "assetType": "algorithm", "algorithmProperties": properties },
+            }))?;
+        }
+        self.write(|out| {
+            out.write_all(b"\n]}\n")?;
+            out.flush()?;
+            out.get_ref().sync_all()
+        })?;
+        self.draft.publish()
+    }
+
+    fn component(&mut self, component: &Value) -> Result<(), CliError> {
+        let separator = if self.components == 0 { "" } else { "," };
+        self.components += 1;
+        self.write(|out| write!(out, "{separator}\n{component}"))
+    }
+
+    fn write(
+        &mut self,
+        step: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
+    ) -> Result<(), CliError> {
+        step(&mut self.out).map_err(CliError::file("write", &self.path))
+    }
+}
+
+/// The states of NIST SP 800-57.
+fn state(ours: &str) -> Option<&'static str> {
+    Some(match ours {
+        "PRE_ACTIVE" => "pre-activation",
+        "ACTIVE" | "ENABLED" => "active",
+        "SUSPENDED" | "DISABLED" => "suspended",
+        "DEACTIVATED" | "DESTROY_SCHEDULED" => "deactivated",
+        "COMPROMISED" => "compromised",
+        _ => return None,
+    })
+}
+
+fn without_nulls(object: Value) -> Map<String, Value> {
+    let Value::Object(mut members) = object else {
+        return Map::new();
+    };
+    members.retain(|_, it| !it.is_null());
+    members
+}
