@@ -13,11 +13,13 @@ from kmip.pie import objects
 from probes import answer, b64, member, output, refusal
 from programs import ROOT, Cluster, Failed, documents, prerequisite, sha256, share
 
-CIPHERS = ["aes-256-gcm", "chacha20-poly1305", "aes-128-gcm", "xchacha20-poly1305"]
+CIPHERS = ["aes-256-gcm", "chacha20-poly1305", "aes-128-gcm", "xchacha20-poly1305", "aes-256-gcm-siv"]
 MACS = ["hmac-sha-256", "hmac-sha-384", "hmac-sha-512"]
 SIGNERS = ["ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ml-dsa-65"]
+SIGNERS += ["ecdsa-secp256k1", "ml-dsa-44", "ml-dsa-87"]
+KEMS = {"ml-kem-768": 1088, "ml-kem-1024": 1568}
 RECEIVERS = [f"rsa-oaep-{bits}{digest}" for bits in (2048, 3072, 4096) for digest in ("", "-sha-1")]
-ALGORITHMS = [*CIPHERS, *MACS, *SIGNERS, *RECEIVERS, "ml-kem-768", "x25519", "ecdh-p256"]
+ALGORITHMS = [*CIPHERS, *MACS, *SIGNERS, *RECEIVERS, *KEMS, "x25519", "ecdh-p256", "ecdh-p384", "ecdh-p521"]
 # The HSM of `conclaved dev` offers no others, and imports none.
 IN_HSM = ["aes-256-gcm", *MACS]
 OPENSSL_KINDS = {"ec": "EC -pkeyopt ec_paramgen_curve:P-256", "rsa": "RSA -pkeyopt rsa_keygen_bits:2048"}
@@ -82,9 +84,11 @@ class Population:
             padding = f"-pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:{digest} -pkeyopt rsa_mgf1_md:{digest}"
             ciphertext = cli.run(f"openssl pkeyutl -encrypt -pubin -inkey {public} -in message {padding}")
             return self.opens(f"asymmetric-decrypt {which} --in " + cli.write(f"{stem}.oaep", ciphertext))
-        if algorithm == "ml-kem-768":
-            return self.keep(output, f"decapsulate {which} --in " + self.random(f"{stem}.kem", 1088))
-        theirs = self.private_key(f"{stem}.peer", "X25519" if algorithm == "x25519" else "ec")
+        if algorithm in KEMS:
+            return self.keep(output, f"decapsulate {which} --in " + self.random(f"{stem}.kem", KEMS[algorithm]))
+        theirs = self.private_key(
+            f"{stem}.peer", "X25519" if algorithm == "x25519" else f"EC -pkeyopt ec_paramgen_curve:P-{algorithm[-3:]}"
+        )
         peer = cli.write(f"{theirs}.pub", cli.run(f"openssl pkey -in {theirs} -pubout"))
         shared = cli.run(f"openssl pkeyutl -derive -inkey {theirs} -peerkey {public}")
         return self.keep(output, f"agree {which} --peer {peer}", known=sha256(shared))

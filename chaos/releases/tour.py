@@ -22,6 +22,9 @@ def keys(cli: Cluster) -> None:
     cli("encrypt tour/a --in message --out tour.a")
     cli("reencrypt --in tour.a --out tour.b --to all/current")
     cli("random 16")
+    cli("key csr all/software/ecdsa-p256 --subject CN=tour")
+    cli("sign all/software/ed25519 --jwt", b'{"sub": "tour"}')
+    cli("inventory --cbom cbom.json")
     cli("key public all/software/ecdsa-p256 --format jwk")
     job = cli("import-job create tour --out job.pem")["import_job_id"]
     cli("import-job list")

@@ -90,6 +90,8 @@ pub(crate) async fn run(shared: Shared) {
             let key = KEYS[visitors.rng.random_range(0..KEYS.len())];
             let calls = join_all(visitors.calls(key));
             drop(futures::join!(Box::pin(visitors.change()), calls));
+            let calls = join_all(visitors.calls(key));
+            futures::join!(Box::pin(visitors.handle_token()), calls);
         }
     }
 }
@@ -258,12 +260,8 @@ impl Visitors {
             "admit visitor on lobby".to_owned(),
         ];
         let line = toggled.choose(&mut self.rng).expect("there are some");
-        let request = match self.rng.random_range(0..29) {
-            20..28 => {
-                self.handle_token().await;
-                return Ok(());
-            }
-            28 => return self.reuse_name().await,
+        let request = match self.rng.random_range(0..23) {
+            20.. => return self.reuse_name().await,
             0..6 => return self.arrive().await,
             6..8 => return self.steal().await,
             8..10 => return self.refresh().await,

@@ -199,7 +199,7 @@ class Keys(AwsCase):
 
     def test_what_conclave_lacks_is_refused(self):
         for call, request in [
-            (self.kms.create_key, {"KeySpec": "ECC_SECG_P256K1", "KeyUsage": "SIGN_VERIFY"}),
+            (self.kms.create_key, {"KeySpec": "SM2", "KeyUsage": "SIGN_VERIFY"}),
             (self.kms.get_public_key, {"KeyId": self.key}),
         ]:
             with self.subTest(request), self.refused("UnsupportedOperationException"):

@@ -34,7 +34,7 @@ A row shows the first request of its kind.
 |---|---|---|
 """
 CIPHERS = ["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "xchacha20-poly1305"]
-SIGNERS = ["ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "mldsa-65"]
+SIGNERS = ["ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "mldsa-44", "mldsa-65", "mldsa-87"]
 HASHES = ["sha1", "sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-256", "none"]
 MOVED = {it: {"type": it} for it in [*CIPHERS, *SIGNERS]} | {"hmac": {"type": "hmac", "key_size": 100}}
 MOVED |= {f"{it}-derived": {"type": it, "derived": True} for it in CIPHERS}
@@ -97,7 +97,7 @@ class Differences(OpenBaoCase, VaultCase):
     def keys(self) -> None:
         self.both("keys", "LIST")
         self.both("keys/new", "GET")
-        for kind in [*CIPHERS, *SIGNERS, "mldsa-44", "aes512"]:
+        for kind in [*CIPHERS, *SIGNERS, "aes512"]:
             self.both(f"keys/new-{kind}", loose=RANDOM, type=kind)
         settings = [
             {"derived": True},

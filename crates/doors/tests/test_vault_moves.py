@@ -115,6 +115,30 @@ class FromOpenBao(OpenBaoCase, VaultCase):
         differences = {name for name in there if here.get(name) != there[name]} - {"keys", "backup_info"}
         self.assertEqual((differences, list(here["keys"])), ({"exportable", "allow_plaintext_backup", "imported_key"}, list(there["keys"])))
 
+    def test_a_second_run_follows_a_trim_names_differences_and_revives_nothing(self) -> None:
+        for name in ["trimmed", "ended", "loosened", "Twin", "twin", "guarded", "published"]:
+            self.old.create_key(name)
+            self.old.rotate_key(name)
+        self.old.update_key_configuration("loosened", min_decryption_version=2, deletion_allowed=True)
+        self.transit.create_key("guarded")
+        self.transit.create_key("published", key_type="rsa-2048")
+        conclave("access", "add", f"deny stranger decrypt on {self.keyring}/guarded")
+        self.assertIn("only in case", self.move_mount("--dry-run")["twin"]["problem"])
+        self.move_mount("--allow-backup")
+        self.assertFalse(self.old.read_key("twin")["exportable"])
+        self.assertEqual({self.conclave_json("key", "get", f"{self.keyring}/{it}")["state"] for it in ["guarded", "published"]}, {"ACTIVE"})
+
+        self.old_client.write_data("transit/keys/trimmed/config", data={"min_decryption_version": 2, "min_encryption_version": 2})
+        self.old.trim_key("trimmed", 2)
+        self.old.rotate_key("trimmed")
+        self.old.update_key_configuration("loosened", min_decryption_version=1, deletion_allowed=False)
+        conclave("key", "destroy", f"{self.keyring}/ended", "--force")
+        moved = self.move_mount("--allow-backup")
+        self.assertEqual(self.decrypt(self.old.encrypt_data("trimmed", TEXT)["ciphertext"], "trimmed"), MESSAGE)
+        self.assertIn("was deleted here", moved["ended"]["problem"])
+        self.assertIn("stopped here", moved["loosened"]["notes"][0])
+        self.assertFalse(self.transit.read_key("loosened")["deletion_allowed"])
+
     def test_a_rolling_switch_and_the_way_back(self) -> None:
         self.create("k")
         self.move("backup/k", "k", "--vault-format")
@@ -124,7 +148,8 @@ class FromOpenBao(OpenBaoCase, VaultCase):
         own = self.transit.rewrap_data("k", made[0], context=TEXT)["ciphertext"]
         self.assertRaises(InvalidRequest, self.old.decrypt_data, "k", own)
         # OpenBao ignores the context of such a key, so some programs send it, and some do not.
-        self.assertEqual([self.decrypt(own), self.decrypt(own, context=TEXT)], [MESSAGE] * 2)
+        again = self.transit.rewrap_data("k", own, context=TEXT)["ciphertext"]
+        self.assertEqual([self.decrypt(it, context=context) for it in [own, again] for context in [None, TEXT]], [MESSAGE] * 4)
         self.write("keys/k/config", ciphertext_format="vault")
         self.assertEqual(self.old.decrypt_data("k", self.transit.rewrap_data("k", own)["ciphertext"])["plaintext"], TEXT)
 

@@ -348,7 +348,8 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         }
         It::Login(LoginRefusal::NoPasskey(_)) => LoginRefusal::NotRenewable.into(),
         It::Login(LoginRefusal::NotRenewable) => LoginRefusal::Generations.into(),
-        It::Login(LoginRefusal::Generations) => {
+        It::Login(LoginRefusal::Generations) => LoginRefusal::NoProposal.into(),
+        It::Login(LoginRefusal::NoProposal) => {
             NameRefusal::NotDestroyed(name, KeyState::Active).into()
         }
         It::Name(NameRefusal::NotDestroyed(..)) => {
