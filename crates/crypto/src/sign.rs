@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Ed25519 | seed, 32 bytes | RFC 8032 |
 //! | ECDSA | scalar, as long as the curve's order, big-endian | SEC 1 |
-//! | ML-DSA-65 | seed ξ, 32 bytes | FIPS 204 |
+//! | ML-DSA | seed ξ, 32 bytes | FIPS 204 |
 //! | RSA | PKCS#8 version 1 in DER | RFC 5208, RFC 8017 |
 //!
 //! [`generate`] makes keys from given random bytes: the same bytes give the same key. Only RSA

@@ -64,9 +64,9 @@ class Tokens(Case):
 
     def test_only_a_rule_for_jwks_publishes(self):
         shown, hidden = self.create("ed25519"), self.create("ecdsa-p256")
-        conclave("access", "add", f"allow * read on {self.keyring}")
+        for rule in [f"allow * read on {self.keyring}", f"deny jwks sign on {hidden}"]:
+            conclave("access", "add", rule)
         self.assertRaises(jwt.PyJWTError, self.verify, self.sign(shown))
-        conclave("access", "remove", f"allow * read on {self.keyring}")
         conclave("access", "add", f"allow jwks read on {shown}")
         self.assertTrue(self.verify(self.sign(shown)))
         self.assertRaises(jwt.PyJWKClientError, self.verify, self.sign(hidden))
@@ -149,6 +149,12 @@ class OpenSsl(Case):
             self.assertRegex(text, r"(?s)C=CH,O=Zürich, AG,CN=shop.*DNS:\*.shop.example, IP Address:0:0:0:0:0:0:0:1")
             self.assertIn(conclave("key", "public", name), text)
 
+    def test_a_seed_of_another_algorithm_is_refused(self):
+        _, private, _ = self.pair("ml-dsa-44")
+        for other in ["ml-dsa-87", "x25519", "aes-256-gcm"]:
+            with self.assertRaisesRegex(AssertionError, "has a key of ml-dsa-44"):
+                conclave("key", "import", f"{self.keyring}/other", "--algorithm", other, "--material", private)
+
     def test_secrets(self):
         ours, theirs, sent = self.file("ours"), self.file("theirs"), self.file("sent")
         for algorithm in ["ml-kem-768", "ml-kem-1024"]:
@@ -200,5 +206,5 @@ class OpenSsl(Case):
         config.write_text(config.read_text().replace("[tls]", f"[tls]\nrequire_post_quantum = {[it for it in ports if it != 'web']}"))
         run(cluster.PROGRAMS / "conclave", "cluster", "reload", **variables)
         self.assertEqual(groups("-groups", "X25519"), dict.fromkeys(ports) | {"web": "X25519"})
-        self.assertEqual(groups("-groups", f"X25519:{HYBRID}"), dict.fromkeys(ports, HYBRID) | {"web": "X25519"})
+        self.assertEqual(groups("-groups", f"X25519:{HYBRID}"), dict.fromkeys(ports, HYBRID))
         self.assertIsNone(groups("-tls1_2")["kmip"])

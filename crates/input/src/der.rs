@@ -14,6 +14,7 @@ const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const P256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
 const P384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.34");
 const P521: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.35");
+const SECP256K1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.10");
 pub(crate) const X25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.110");
 pub(crate) const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 
@@ -75,6 +76,7 @@ pub(crate) fn describe(pkcs8: &[u8]) -> Option<String> {
         P256 => "a key on P-256",
         P384 => "a key on P-384",
         P521 => "a key on P-521",
+        SECP256K1 => "a key on secp256k1",
         ED25519 => "an Ed25519 key",
         _ => "a private key of an algorithm or a curve that Conclave does not have",
     };

@@ -24,6 +24,7 @@ impl Kind {
     pub const PASSPHRASE: Self       = Self::new("a PIN or a passphrase",        64 * KIB);
     pub const TOKEN: Self            = Self::new("a token or a credential",      64 * KIB);
     pub const SIGNATURE: Self        = Self::new("a signature or a wrapped key", 64 * KIB);
+    pub const CLAIMS: Self           = Self::new("the claims of a token",        32 * KIB);
     pub const PROOF: Self            = Self::new("proofs or a checkpoint",        8 * MIB);
     pub const RULES: Self            = Self::new("rules",                        16 * MIB);
     pub const SETTINGS: Self         = Self::new("settings",                          MIB);

@@ -10,13 +10,29 @@ use pkcs8::der::Decode as _;
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
 
 const BARE_KEY_BYTES_MAX: usize = 64;
-/// ML-DSA-44, ML-DSA-65, ML-DSA-87, ML-KEM-768 and ML-KEM-1024.
-const WITH_SEED: [ObjectIdentifier; 5] = [
-    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.17"),
-    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.18"),
-    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.19"),
-    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.2"),
-    ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.3"),
+/// The algorithms whose keys are imported bare, with our names for them.
+const BARE: [(ObjectIdentifier, &str); 6] = [
+    (der::X25519, "x25519"),
+    (
+        ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.17"),
+        "ml-dsa-44",
+    ),
+    (
+        ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.18"),
+        "ml-dsa-65",
+    ),
+    (
+        ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.3.19"),
+        "ml-dsa-87",
+    ),
+    (
+        ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.2"),
+        "ml-kem-768",
+    ),
+    (
+        ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.4.3"),
+        "ml-kem-1024",
+    ),
 ];
 
 /// How a file holds the bytes of a key. No program can tell: 32 hexadecimal digits are also 32 bytes.
@@ -31,6 +47,8 @@ pub struct Material {
     pub bytes: Bytes,
     /// If no encoding was given, and the bytes are text: what the text looks like.
     pub looks_like: Option<&'static str>,
+    /// For a bare key or seed from a file that names its algorithm: this algorithm. The bytes would fit others too.
+    pub algorithm: Option<&'static str>,
 }
 
 impl Input {
@@ -53,7 +71,7 @@ impl Input {
         }
         let all = file.pick(wanted, |object| match object {
             Object::PrivateKey(key) => for_import(key).map(Some),
-            Object::SymmetricKey(key) => Ok(Some(key.clone())),
+            Object::SymmetricKey(key) => Ok(Some((key.clone(), None))),
             Object::UnreadableKey(problem) => Err(problem.clone()),
             Object::Certificate(_)
             | Object::RevocationList(_)
@@ -63,9 +81,11 @@ impl Input {
             | Object::AgeFile(_)
             | Object::Other(_) => Ok(None),
         })?;
+        let (bytes, algorithm) = self.only("one key", all)?;
         Ok(Material {
-            bytes: self.only("one key", all)?,
+            bytes,
             looks_like: None,
+            algorithm,
         })
     }
 
@@ -93,6 +113,7 @@ impl Input {
         Ok(Material {
             bytes: bytes.ok_or_else(|| self.error(None, Problem::Other { wanted, found }))?,
             looks_like: looks_like.filter(|_| encoding.is_none()),
+            algorithm: None,
         })
     }
 }
@@ -100,6 +121,9 @@ impl Input {
 impl Material {
     /// What the material is, for errors.
     pub fn describe(&self) -> String {
+        if let Some(algorithm) = self.algorithm {
+            return format!("a key of {algorithm}");
+        }
         let bytes = self.bytes.len();
         match (self.looks_like, der::describe(&self.bytes)) {
             (Some(text), _) => format!("{bytes} bytes that look like {text}"),
@@ -118,12 +142,14 @@ impl Material {
 }
 
 /// X25519, ML-DSA and ML-KEM are imported as bare keys and seeds (RFC 8410, RFC 9881).
-fn for_import(pkcs8: &Bytes) -> Result<Bytes, Problem> {
+fn for_import(pkcs8: &Bytes) -> Result<(Bytes, Option<&'static str>), Problem> {
     let key = PrivateKeyInfoRef::from_der(pkcs8).ok();
-    let Some(key) =
-        key.filter(|it| it.algorithm.oid == der::X25519 || WITH_SEED.contains(&it.algorithm.oid))
-    else {
-        return Ok(pkcs8.clone());
+    let Some((key, name)) = key.and_then(|key| {
+        BARE.iter()
+            .find(|row| row.0 == key.algorithm.oid)
+            .map(|row| (key, row.1))
+    }) else {
+        return Ok((pkcs8.clone(), None));
     };
     let first = |der| der::values(der)?.first().copied();
     let inner = first(key.private_key.as_bytes()).ok_or(der::BAD_KEY)?;
@@ -133,7 +159,7 @@ fn for_import(pkcs8: &Bytes) -> Result<Bytes, Problem> {
         _ => Some(inner),
     };
     let seed = seed.filter(|it| it.content.len() <= BARE_KEY_BYTES_MAX);
-    seed.map(|it| it.content.to_vec().into())
+    seed.map(|it| (it.content.to_vec().into(), Some(name)))
         .ok_or(Problem::Unsupported {
             what: "an ML-DSA or ML-KEM key without its seed",
             remedy: "export the key with its seed",

@@ -53,7 +53,16 @@ impl Strength {
         let row = CLOUD_NAMES
             .iter()
             .find(|row| row.0.iter().all(|part| name.contains(part)))?;
-        Self::of(row.1)
+        let strength = Self::of(row.1)?;
+        // The name of an RSA key or a curve need not say what the key is for.
+        Some(if strength.is_classical() {
+            Self {
+                primitive: "unknown",
+                ..strength
+            }
+        } else {
+            strength
+        })
     }
 
     pub fn is_classical(self) -> bool {

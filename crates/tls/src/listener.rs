@@ -9,7 +9,7 @@ use crate::limits::{
     ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, SECOND_GREETINGS_MAX,
     STRANGER_CHAIN_BYTES_MAX, STRANGER_CHAIN_MAX,
 };
-use crate::provider::{is_post_quantum, post_quantum_provider, provider};
+use crate::provider::{is_post_quantum, offers_hybrid, post_quantum_provider, provider};
 use crate::proxy;
 use conclave_core::Authentication;
 use conclave_env::{Audience, Io, Remote, RemoteIdentity, Turns};
@@ -250,7 +250,7 @@ impl Listener {
         let turn = self.answers.take(network, 1).await;
         let mut kind = None;
         let site = self.credentials.site.lock().clone();
-        let provider = if self.requires_post_quantum() {
+        let provider = if self.requires_post_quantum() || offers_hybrid(&greeting.client_hello()) {
             post_quantum_provider()
         } else {
             provider()

@@ -1,7 +1,8 @@
 //! The cryptography of TLS.
 
 use rustls::crypto::CryptoProvider;
-use rustls::{CommonState, NamedGroup};
+use rustls::server::ClientHello;
+use rustls::{CipherSuite, CommonState, NamedGroup};
 use std::sync::Arc;
 
 const HYBRID: NamedGroup = NamedGroup::X25519MLKEM768;
@@ -32,6 +33,14 @@ pub(crate) fn post_quantum_provider() -> Arc<CryptoProvider> {
     let mut provider = default_provider();
     provider.kx_groups.truncate(1);
     Arc::new(provider)
+}
+
+/// rustls would follow the client's order of groups.
+pub(crate) fn offers_hybrid(hello: &ClientHello<'_>) -> bool {
+    hello.named_groups().is_some_and(|it| it.contains(&HYBRID))
+        && hello
+            .cipher_suites()
+            .contains(&CipherSuite::TLS13_AES_256_GCM_SHA384)
 }
 
 pub(crate) fn is_post_quantum(connection: &CommonState) -> bool {

@@ -47,17 +47,22 @@ fn attribute(text: &str) -> Result<(String, String), &'static str> {
             .find(|it| it.eq_ignore_ascii_case(name.trim()))
     };
     let (name, value) = text.split_once('=').unwrap_or_default();
-    let has_more = value.split([',', '/']).skip(1).any(|it| {
-        it.split_once('=')
-            .is_some_and(|(name, _)| known(name).is_some())
-    });
-    match known(name) {
-        Some(name) if !has_more && !value.trim().is_empty() => {
-            Ok((name.to_owned(), value.trim().to_owned()))
+    let has_more = value.split([',', '/']).skip(1).any(|it| it.contains('='));
+    let (value, parts) = (
+        value.trim(),
+        "give one part in each option, as in --subject O=Acme --subject CN=shop. The names are C, ST, L, O, OU and CN",
+    );
+    match known(name)
+        .filter(|_| !has_more && !value.is_empty())
+        .ok_or(parts)?
+    {
+        "C" if value.len() != 2 || !value.bytes().all(|it| it.is_ascii_uppercase()) => {
+            Err("a country has two capital letters, as in C=CH")
         }
-        _ => Err(
-            "give one part in each option, as in --subject O=Acme --subject CN=shop. The names are C, ST, L, O, OU and CN",
-        ),
+        _ if value.chars().count() > 64 => {
+            Err("a part has at most 64 characters: give a longer name with --san")
+        }
+        name => Ok((name.to_owned(), value.to_owned())),
     }
 }
 
@@ -65,16 +70,18 @@ fn alternative_name(text: &str) -> Result<String, &'static str> {
     let name = text.trim();
     let is_label = |it: &str| {
         !it.is_empty()
+            && it.trim_matches('-') == it
             && it
                 .bytes()
                 .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
     };
-    let is_valid = name.parse::<IpAddr>().is_ok()
-        || name
-            .strip_prefix("*.")
-            .unwrap_or(name)
-            .split('.')
-            .all(is_label);
+    let is_host = name
+        .strip_prefix("*.")
+        .unwrap_or(name)
+        .split('.')
+        .all(is_label)
+        && name.contains(|it: char| it.is_ascii_alphabetic());
+    let is_valid = is_host || name.parse::<IpAddr>().is_ok();
     is_valid
         .then(|| name.to_owned())
         .ok_or("give one DNS name in ASCII, or one IP address, without a prefix")

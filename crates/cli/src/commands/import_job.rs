@@ -79,8 +79,8 @@ Examples:
 The file must contain:
   symmetric keys   the 32 bytes of the key (for an HSM, 48 bytes for HMAC-SHA-384 and 64 bytes for
                    HMAC-SHA-512)
-  ML-DSA-65        the 32 bytes of the seed
-  ML-KEM-768       the 64 bytes of the seed
+  ML-DSA           the 32 bytes of the seed
+  ML-KEM           the 64 bytes of the seed
   X25519           the 32 bytes of the private key
   other keys       the private key: PEM, DER, PKCS#12, JWK or OpenSSH
 

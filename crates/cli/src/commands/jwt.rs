@@ -20,14 +20,24 @@ pub(super) async fn sign(
     session: &Session,
 ) -> Result<(), CliError> {
     let usage = |problem, remedy| CliError::Usage { problem, remedy };
-    let claims = Input::read(claims, Kind::SIGNATURE)?.text()?;
+    let claims = Input::read_or_stdin(claims, Kind::CLAIMS)?.text()?;
     // The parser's own text could quote a claim.
-    serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(&claims).map_err(|it| {
-        usage(
-            format!("the claims are not one JSON object (line {})", it.line()),
-            r#"give an object such as {"sub": "ann", "exp": 1900000000}"#,
-        )
-    })?;
+    let members = serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(&claims)
+        .map_err(|it| {
+            usage(
+                format!("the claims are not one JSON object (line {})", it.line()),
+                r#"give an object such as {"sub": "ann", "exp": 1900000000}"#,
+            )
+        })?;
+    if let Some(name) = ["exp", "nbf", "iat"]
+        .into_iter()
+        .find(|it| members.get(*it).is_some_and(|it| !it.is_number()))
+    {
+        return Err(usage(
+            format!("the claim {name} is not a number"),
+            "give the seconds since 1970, as `date +%s` prints them",
+        ));
+    }
     let (client, file) = (
         session.client()?,
         out.map(|it| Destination::open(Some(it), false))

@@ -146,8 +146,8 @@ Example:
 The material goes into the cluster wrapped: RSA-OAEP, then AES-KWP. The file must contain:
   symmetric keys   the 32 bytes of the key (with --protection hsm, 48 bytes for HMAC-SHA-384 and
                    64 bytes for HMAC-SHA-512)
-  ML-DSA-65        the 32 bytes of the seed
-  ML-KEM-768       the 64 bytes of the seed
+  ML-DSA           the 32 bytes of the seed
+  ML-KEM           the 64 bytes of the seed
   X25519           the 32 bytes of the private key
   other keys       the private key: PEM, DER, PKCS#12, JWK or OpenSSH
 With --protection hsm, the material is unwrapped inside the HSM.

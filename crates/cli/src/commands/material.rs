@@ -35,7 +35,11 @@ impl MaterialFile {
             && self.found.bytes.len() != 32
             && protection == Protection::Software;
         let is_doubtful = is_doubtful && matches!(algorithm.mechanism(), Mechanism::Mac(_));
-        if !is_doubtful && material.is_ok_and(|it| fits(algorithm, protection, &it)) {
+        let is_other = self
+            .found
+            .algorithm
+            .is_some_and(|it| it != algorithm.as_str());
+        if !is_doubtful && !is_other && material.is_ok_and(|it| fits(algorithm, protection, &it)) {
             return self.unchecked(output);
         }
         let (name, found) = (self.file.name(), self.found.describe());

@@ -109,7 +109,7 @@ pub(crate) async fn sign(args: SignArgs, session: &Session) -> Result<(), CliErr
     if args.jwt {
         return super::jwt::sign(
             request,
-            crate::files::input_name(args.signed.input.as_deref()),
+            args.signed.input.as_deref().unwrap_or("-".as_ref()),
             args.out.as_deref(),
             session,
         )

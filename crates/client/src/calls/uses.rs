@@ -192,7 +192,7 @@ impl Client {
         })
     }
 
-    /// Opens a secret that was encapsulated with a public key by ML-KEM-768. A ciphertext for another key gives no
+    /// Opens a secret that was encapsulated with a public key by ML-KEM. A ciphertext for another key gives no
     /// error, but a secret that nobody else has.
     ///
     /// # Errors

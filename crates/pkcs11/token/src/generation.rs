@@ -3,6 +3,7 @@
 use crate::certificate::encode;
 use crate::error::{Error, Result};
 use crate::mechanism::{ED25519, Mechanism, P256, P384, P521, SECP256K1};
+use crate::naming::{ID_LABEL, RANDOM_DIGITS, UNNAMED};
 use crate::object::{Template, is_true, value_in};
 use crate::value::number;
 use conclave_client::v1::{self, Algorithm, Protection};
@@ -10,12 +11,6 @@ use cryptoki_sys as ck;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Instant;
 
-/// A key cannot be renamed. So a key without a label gets this prefix and a random number, and its label later becomes an alias.
-pub(crate) const UNNAMED: &str = "pkcs11-";
-/// The key's label with the `CKA_ID` that the program has chosen for version 1, in base64.
-pub(crate) const ID_LABEL: &str = "pkcs11.id";
-
-const RANDOM_DIGITS: usize = 16;
 const EXPONENT: &[u8] = &[1, 0, 1];
 /// PKCS#11 3.0 also allows the curve's name, as a `PrintableString`.
 const EDWARDS25519: &[u8] = b"\x13\x0cedwards25519";
@@ -48,15 +43,6 @@ pub(crate) fn request(
 /// The node checks the name.
 pub(crate) fn name_for(keyring: &str, label: &[u8]) -> String {
     format!("{keyring}/{}", String::from_utf8_lossy(label))
-}
-
-/// `key` has its keyring.
-pub(crate) fn came_unnamed(key: &str) -> bool {
-    let random = key
-        .split_once('/')
-        .and_then(|(_, name)| name.strip_prefix(UNNAMED));
-    random
-        .is_some_and(|it| it.len() == RANDOM_DIGITS && it.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
 /// A key has one purpose. If a template asks for several, as many programs do by default, the key signs.

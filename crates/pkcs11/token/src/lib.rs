@@ -14,6 +14,7 @@ mod input;
 pub mod limits;
 mod mechanism;
 mod module;
+mod naming;
 mod object;
 mod objects;
 mod operation;

@@ -3,8 +3,8 @@
 use crate::certificate;
 use crate::cluster::Cluster;
 use crate::error::Result;
-use crate::generation::{ID_LABEL, came_unnamed};
 use crate::mechanism::Kind;
+use crate::naming::{ID_LABEL, came_unnamed};
 use crate::version::Version;
 use conclave_client::v1::{self, KeyState};
 use cryptoki_sys::{self as ck, CK_ATTRIBUTE_TYPE, CK_OBJECT_CLASS};

@@ -2,8 +2,8 @@
 
 use crate::cluster::Cluster;
 use crate::error::Result;
-use crate::generation::came_unnamed;
 use crate::mechanism::Kind;
+use crate::naming::came_unnamed;
 use conclave_client::Client;
 use conclave_client::v1;
 use std::sync::OnceLock;

@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::limits::{JWKS_KEYS_MAX, KEYS_EXAMINED_PER_PAGE};
 use conclave_core::keys::{KeyFilter, KeyListing};
-use conclave_core::{Authentication, Key, KeyState, PrincipalName, Purpose, State};
+use conclave_core::{Act, Authentication, Key, KeyState, PrincipalName, Purpose, State};
 use conclave_crypto::PublicKey;
 use conclave_door_kit::{Answer, Proof, Visit, WebDoor};
 use conclave_proto::{jose, v1};
@@ -74,13 +74,20 @@ fn published(
         Authentication::Certificate([0; 32]),
     );
     // A rule for all principals does not mean the whole world.
-    if !state
+    let scopes: Vec<_> = state
         .access()
-        .of(&publisher)
-        .any(|it| it.principal.is_some() && it.scope.keyring() == keyring)
-    {
+        .allowing(&publisher, Act::ReadKey)
+        .filter(|it| it.principal.is_some() && it.scope.keyring() == keyring)
+        .map(|it| it.scope.to_string())
+        .collect();
+    if scopes.is_empty() {
         return Some(Vec::new());
     }
+    let is_chosen = |key: &&Key| {
+        scopes
+            .iter()
+            .any(|it| it == keyring || it.eq_ignore_ascii_case(key.info.name.as_str()))
+    };
     let mut call = state.call(&publisher, &proof, "");
     call.time = now.max(call.time);
     let wanted = KeyListing {
@@ -101,6 +108,7 @@ fn published(
     let all: Vec<_> = page
         .keys
         .into_iter()
+        .filter(is_chosen)
         .flat_map(versions)
         .take(JWKS_KEYS_MAX + 1)
         .collect();

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The uses of each principal.
 pub(super) type Callers = BTreeMap<String, u64>;
 
-pub(super) const HEADING: &str = "ALGORITHM            BITS  QUANTUM  PROTECTION  CREATED           USES  LAST USE    KEY  CALLERS";
+pub(super) const HEADING: &str = "ALGORITHM            BITS  QUANTUM  PROTECTION  CREATED           USES  LAST USE    STATE              KEY  CALLERS";
 
 pub(super) struct Item {
     pub(super) name: String,
@@ -84,7 +84,7 @@ impl Item {
             .iter()
             .map(|(name, uses)| format!("{name}={uses}"));
         let row = format!(
-            "{:<19}  {:>4}  {:<7}  {:<10}  {:<10}  {:>10}  {:<10}  {}{}  {}",
+            "{:<19}  {:>4}  {:<7}  {:<10}  {:<10}  {:>10}  {:<10}  {:<17}  {}{}  {}",
             self.algorithm,
             or_unknown(self.strength.map(|it| it.bits.to_string())),
             self.strength
@@ -93,6 +93,7 @@ impl Item {
             day(self.created_at),
             or_unknown(self.uses.map(|it| it.to_string())),
             day(self.last_used_at),
+            self.state,
             self.target
                 .as_ref()
                 .map(|it| format!("{it}:"))

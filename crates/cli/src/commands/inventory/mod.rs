@@ -129,6 +129,11 @@ async fn list_clouds(
 }
 
 fn sum_up(totals: Totals, must_move: BTreeSet<String>, session: &Session) {
+    if totals.keys == 0 {
+        return session
+            .output
+            .warning("the cluster shows you no key: check --keyring, and your permission `read`");
+    }
     session.output.note(&format!(
         "a quantum computer breaks {} of the {} keys in the cluster, with {} % of the uses",
         totals.classical_keys,
