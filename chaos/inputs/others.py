@@ -2,7 +2,7 @@
 
 from places import EVIDENCE
 from uses import Use, at_stage, enrol, enrol_with_pin, fill, invitation, needs, old_list, runs, wrap
-from world import NEW_NODE, NEXT_YEAR, PLAN, UNLOCK, World
+from world import ISSUER, NEW_NODE, NEXT_YEAR, PLAN, UNLOCK, World
 
 
 def options(command: str, **lines: str) -> dict[str, Use]:
@@ -61,8 +61,10 @@ STATE = {
     "conclaved enrol --data-dir": needs(invitation("kms1"), runs("conclaved enrol invited/kms1.invitation --config {new} --data-dir {}")),
 }
 
-# The command passes the path on: to the system's loader, or to `hsm.pin_file` of node.toml, which places.py has.
+# The command passes the path on: to the system's loader, or to `hsm.pin_file` of node.toml, which places.py has. Only a real issuer can
+# judge its token.
 PASSED_ON = {
+    **options("conclave access issuer refresh", token_file=f"{ISSUER} --from message"),
     **options("conclave cluster plan", authority_module=f"{NEW_PLAN} --authority-token inputs --authority {{new}} --out {{new}}"),
     "conclaved enrol --pin-file": enrol_with_pin,
 }
@@ -73,6 +75,8 @@ OUTPUTS = {
     **options("conclave custody init", out="--custodian alice --custodian bob --threshold 2"),
     "conclave custody accept --out": at_stage("accept", runs("conclave custody accept --profile alice --identity next.identity --out {}")),
     **options("conclave key public", out="demo/ed25519"),
+    **options("conclave key csr", out="demo/ed25519 --subject CN=demo"),
+    **options("conclave inventory", cbom="--records 10"),
     **options("conclave key certificate", out="demo/first"),
     **options("conclave key export", out="demo/exportable --to-key demo/first"),
     **options("conclave import-job create", out="demo --profile app"),
