@@ -147,6 +147,9 @@ fn refusal_code(refusal: &Refusal) -> Code {
         Refusal::Conflict => Code::Aborted,
         Refusal::LimitReached { .. }
         | Refusal::Members(MemberRefusal::TooMany)
+        | Refusal::Login(
+            LoginRefusal::NotRenewable | LoginRefusal::Generations | LoginRefusal::NoProposal,
+        )
         | Refusal::KeyringFull { .. } => Code::ResourceExhausted,
         Refusal::Malformed(_)
         | Refusal::Members(MemberRefusal::Malformed)
@@ -174,12 +177,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::LastAdmin
         | Refusal::RulesChanged
         | Refusal::Approval(_)
-        | Refusal::Login(
-            LoginRefusal::NoCertificate
-            | LoginRefusal::NotRenewable
-            | LoginRefusal::Generations
-            | LoginRefusal::NoProposal,
-        )
+        | Refusal::Login(LoginRefusal::NoCertificate)
         | Refusal::Loan(_)
         | Refusal::Cloud(_)
         | Refusal::DataKey(_)
