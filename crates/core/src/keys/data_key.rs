@@ -119,7 +119,8 @@ pub(crate) fn extra_bytes(wrapped: &[u8]) -> usize {
 
 /// The first level that has data keys of this length.
 pub(crate) fn level_of_data_key(wrapped: &[u8]) -> Level {
-    if wrapped.len() > SHORT_DATA_KEY_WRAPPED_BYTES_MAX {
+    if (SHORT_DATA_KEY_WRAPPED_BYTES_MAX + 1..=DATA_KEY_WRAPPED_BYTES_MAX).contains(&wrapped.len())
+    {
         Level::THIRD
     } else {
         Level::FIRST

@@ -91,10 +91,10 @@ async fn bad_labels_change_nothing() {
     label(&world, "admin", "demo/first", &[("team", "a")], &[])
         .await
         .unwrap();
-    let many: Vec<String> = (0..40).map(|n| format!("l{n}")).collect();
-    let some: Vec<(&str, &str)> = many.iter().take(32).map(|it| (it.as_str(), "")).collect();
+    let many: Vec<String> = (0..70).map(|n| format!("l{n}")).collect();
+    let some: Vec<(&str, &str)> = many.iter().take(64).map(|it| (it.as_str(), "")).collect();
     let names: Vec<&str> = many.iter().map(String::as_str).collect();
-    let long = "x".repeat(8_190);
+    let long = "x".repeat(30_718);
     let name = "demo/first";
     let set = async |set: &[(&str, &str)]| label(&world, "admin", name, set, &[]).await;
     let remove = async |names: &[&str]| label(&world, "admin", name, &[], names).await;
@@ -110,8 +110,12 @@ async fn bad_labels_change_nothing() {
             "control character",
         ),
         (remove(&names).await, "INVALID_REQUEST", "32 names"),
-        (set(&some).await, "LIMIT_REACHED", "limit is 32"),
-        (set(&[("b", &long)]).await, "LIMIT_REACHED", "limit is 8192"),
+        (set(&some).await, "LIMIT_REACHED", "limit is 64"),
+        (
+            set(&[("b", &long)]).await,
+            "LIMIT_REACHED",
+            "limit is 30720",
+        ),
         (
             other("admin", "demo/none").await,
             "KEY_NOT_FOUND",

@@ -61,7 +61,7 @@ async fn own_material_is_registered_once_and_rewrapped() {
     assert_eq!(register(&world, 1, &material).await.unwrap(), id);
     let other = register(&world, 1, &[8; 4_096]).await;
     assert_refused(other, Code::InvalidArgument, "REQUEST_ID_REUSED");
-    for bad in [&[][..], &[7; 4_097]] {
+    for bad in [&[][..], &vec![7; 33 * 1024 + 1]] {
         let refused = register(&world, 2, bad).await;
         assert_refused(refused, Code::InvalidArgument, "INVALID_REQUEST");
     }
