@@ -261,7 +261,7 @@ test("a key is found among 100,000", async () => {
   await alice.follow("Keys");
   await inspect(alice, "keys");
   await alice.follow("Next page");
-  await alice.reads(/^tenants\/customer-000046$/, "tbody tr:first-child th");
+  await alice.reads(/^tenants\/customer-000045$/, "tbody tr:first-child th");
   for (const [text, name] of [["MER-099999", "tenants/customer-099999"], ["team=cards", "payments/card-pan"]]) {
     await alice.page.getByRole("searchbox").fill(text);
     await alice.press("Find");

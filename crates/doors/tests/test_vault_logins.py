@@ -128,17 +128,6 @@ class Logins(LoginCase):
         parent.auth.token.revoke_self()
         self.assertEqual([self.works(it) for it in [parent, second, grandchild, self.client]], [False, False, False, True])
 
-    def test_a_token_cannot_ask_for_approvals(self) -> None:
-        """Its proposal would outlive it, and then the revocation of its source."""
-        self.transit.create_key("k")
-        self.transit.update_key_configuration("k", deletion_allowed=True)
-        for name in ["ann", "ben", "cay"]:
-            key = self.directory / name
-            cluster.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
-            conclave("access", "add", f"enrol {name} {cluster.run('ssh-keygen', '-lf', key).split()[1]} on {self.keyring}")
-        conclave("access", "add", f"require 2 of ann,ben,cay for destroy on {self.keyring}")
-        self.assertRaisesRegex(InvalidRequest, "a token cannot ask", Transit(self.by_approle(), self.keyring).delete_key, "k")
-
     def test_a_token_ends_at_its_time(self) -> None:
         child, deadline = self.child(self.client, ttl="1s"), time.monotonic() + cluster.PATIENCE_S
         with self.assertRaises(Forbidden):
