@@ -1,9 +1,11 @@
 //! A token never has more than its source: no more rights, and no longer life.
 
+use crate::approvals::suspend;
 use crate::cluster::{Cluster, HOUR};
 use crate::logins::{CREDENTIAL, credential};
-use crate::rules::remove;
+use crate::rules::{add, remove};
 use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
+use conclave_core::refusal::LoginRefusal;
 use conclave_core::{Act, Authentication, Change, Refusal};
 
 const CERTIFICATE: Authentication = Authentication::Certificate([1; 32]);
@@ -86,4 +88,14 @@ fn a_revocation_ends_all_generations_and_there_are_few() {
     let accepted: Vec<_> = line.iter().map(|token| it.accepts(*token)).collect();
     assert_eq!(accepted, [true, true, false, false, false]);
     it.check_reload();
+}
+
+/// Its proposal would outlive it, and then the revocation of its source.
+#[test]
+fn a_token_cannot_ask_for_approvals() {
+    let mut it = Cluster::guarded();
+    it.pass(add("allow ann admin on a"));
+    let token = it.issue(CERTIFICATE, 2).unwrap();
+    let refusal = it.write_by(("ann", token), suspend());
+    assert_eq!(refusal, Err(LoginRefusal::NoProposal.into()));
 }
