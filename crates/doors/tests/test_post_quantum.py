@@ -11,7 +11,7 @@ import jwt
 import requests
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import load_der_public_key
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_der_public_key
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 from test_aws import SECRET, AwsCase, der
@@ -70,6 +70,15 @@ class Tokens(Case):
         conclave("access", "add", f"allow jwks read on {shown}")
         self.assertTrue(self.verify(self.sign(shown)))
         self.assertRaises(jwt.PyJWKClientError, self.verify, self.sign(hidden))
+
+
+class Imports(Case):
+    def test_an_hmac_key_of_an_unusual_length_needs_a_format(self):
+        private = ec.generate_private_key(ec.SECP256R1()).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        for number, content in enumerate([private, bytes(range(200, 232)) + b"\n"]):
+            command = ["key", "import", f"{self.keyring}/{number}", "--algorithm", "hmac-sha-256", "--material", self.file("key", content)]
+            self.assertRaisesRegex(AssertionError, "hmac-sha-256 takes", conclave, *command)
+        conclave(*command, "--format", "raw")
 
 
 class Inventory(Case):

@@ -6,12 +6,15 @@ use conclave_core::algorithm::{Mechanism, SigningKind};
 use conclave_core::{Algorithm, Protection};
 use conclave_crypto::PrivateMaterial;
 use conclave_crypto::import::{fits, takes};
+use conclave_crypto::limits::HMAC_KEY_BYTES;
 use conclave_input::{Encoding, Input, Kind, Material};
 use std::path::Path;
 
 pub(super) struct MaterialFile {
     file: Input,
     found: Material,
+    /// The user has said that the file is a bare key.
+    has_encoding: bool,
 }
 
 impl MaterialFile {
@@ -20,7 +23,11 @@ impl MaterialFile {
         let found = file
             .material(encoding)
             .map_err(CliError::input("WRAPPED_KEY_INVALID"))?;
-        Ok(Self { file, found })
+        Ok(Self {
+            file,
+            found,
+            has_encoding: encoding.is_some(),
+        })
     }
 
     /// Fails unless a node would take the material for such a key.
@@ -30,11 +37,14 @@ impl MaterialFile {
         output: Output,
     ) -> Result<PrivateMaterial, CliError> {
         let material = PrivateMaterial::from_slice(&self.found.bytes);
-        // The digits or the base64 of a key of 32 bytes would fit an HMAC too.
-        let is_doubtful = self.found.looks_like.is_some()
-            && self.found.bytes.len() != 32
-            && protection == Protection::Software;
-        let is_doubtful = is_doubtful && matches!(algorithm.mechanism(), Mechanism::Mac(_));
+        // Nearly any file would fit an HMAC: also a key with a line feed behind it, its digits, or a private key.
+        let (bytes, is_bare) = (
+            self.found.bytes.len(),
+            self.found.looks_like.is_none() && *self.found.bytes == *self.file.raw(),
+        );
+        let is_doubtful = !self.has_encoding
+            && protection == Protection::Software
+            && matches!(algorithm.mechanism(), Mechanism::Mac(hash) if bytes != 32 && !(is_bare && bytes == hash.bytes()));
         let is_other = self
             .found
             .algorithm
@@ -48,6 +58,8 @@ impl MaterialFile {
             && (decodes(Encoding::Hex) || decodes(Encoding::Base64))
         {
             "to decode the file, give --format hex or --format base64"
+        } else if is_doubtful && HMAC_KEY_BYTES.contains(&bytes) {
+            "check the file; if all its bytes are the key, give --format raw"
         } else {
             "check the file and --algorithm; `conclave key import --help` says what each algorithm takes"
         };
