@@ -16,6 +16,11 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
+const TOO_MANY_KEYS: DoorError = DoorError::TooMany {
+    what: "keys to list in one mount",
+    max: LIST_PAGES_MAX * LIST_PAGE_KEYS as usize,
+};
+
 impl<C, K: KeyService> Exchange<'_, C, K> {
     pub(crate) async fn create_key(&mut self, name: &str) -> Result<Answer> {
         let new = self.read_new_key(name)?;
@@ -265,13 +270,16 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
         // In Vault, a limit below 1 is no limit.
         let limit = usize::try_from(limit).ok().filter(|it| *it > 0);
         let prefix = format!("{mount}/");
-        let keys = self.all_keys(&prefix).await?;
+        let (keys, is_whole) = self.first_keys(&prefix).await?;
         let present = keys.iter().filter(|it| !key_view::is_deleted(it));
         let mut names: Vec<_> = present
             .filter_map(|it| name_in(mount, it))
             .filter(|it| *it > &*after)
             .collect();
         names.sort_unstable();
+        if !is_whole && limit.is_none_or(|it| names.len() < it) {
+            return Err(TOO_MANY_KEYS);
+        }
         names.truncate(limit.unwrap_or(usize::MAX));
         if names.is_empty() {
             return Err(DoorError::Nothing);
@@ -321,6 +329,12 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
     }
 
     pub(crate) async fn all_keys(&mut self, prefix: &str) -> Result<Vec<Key>> {
+        let (keys, is_whole) = self.first_keys(prefix).await?;
+        is_whole.then_some(keys).ok_or(TOO_MANY_KEYS)
+    }
+
+    /// Also returns whether these are all.
+    async fn first_keys(&mut self, prefix: &str) -> Result<(Vec<Key>, bool)> {
         let (mut keys, mut page_token) = (Vec::new(), String::new());
         for _ in 0..LIST_PAGES_MAX {
             let request = self.request(v1::ListKeysRequest {
@@ -343,13 +357,10 @@ impl<C, K: KeyService> Exchange<'_, C, K> {
             }));
             page_token = page.next_page_token;
             if page_token.is_empty() {
-                return Ok(keys);
+                return Ok((keys, true));
             }
         }
-        Err(DoorError::TooMany {
-            what: "keys to list in one mount",
-            max: LIST_PAGES_MAX * LIST_PAGE_KEYS as usize,
-        })
+        Ok((keys, false))
     }
 }
 

@@ -158,3 +158,22 @@ async fn a_wrong_config_changes_nothing() {
         assert_eq!(node.ask("POST t/keys/k/config", body).await.0, 400);
     }
 }
+
+#[tokio::test]
+async fn a_mount_that_is_too_large_to_list_still_gives_its_first_names() {
+    let page = |number| v1::ListKeysResponse {
+        keys: vec![v1::Key {
+            name: format!("t/k{number:02}"),
+            ..aes(&[])
+        }],
+        next_page_token: "on".to_owned(),
+    };
+    let node = || {
+        (0..crate::limits::LIST_PAGES_MAX).fold(Node::default(), |node, it| node.answers(page(it)))
+    };
+    assert_eq!(
+        node().ask("LIST t/keys?limit=2", "").await.1["data"]["keys"],
+        json!(["k00", "k01"])
+    );
+    assert_eq!(node().ask("LIST t/keys", "").await.0, 400);
+}
