@@ -22,24 +22,13 @@ impl State {
         version: Option<VersionNumber>,
     ) -> Result<UsePermit<'_>, Denial> {
         let is_destination = operation == Operation::ReEncrypt && direction == Direction::Protect;
-        let (key, alias) = self.find_for(
-            call,
-            if is_destination {
-                Act::Encrypt
-            } else {
-                operation.act()
-            },
-            name,
-        )?;
-        let name = &key.info.name;
-        let algorithm = key.info.algorithm;
-        if !operation.takes(algorithm) {
-            return Err(Denial::Purpose {
-                name: name.clone(),
-                algorithm,
-                operation,
-            });
-        }
+        let act = if is_destination {
+            Act::Encrypt
+        } else {
+            operation.act()
+        };
+        let (key, alias) = self.find_for(call, act, name)?;
+        check_purpose(key, operation, operation.takes(key.info.algorithm))?;
         self.permit(call, (key, alias), direction, version)
     }
 
@@ -53,14 +42,7 @@ impl State {
         version: Option<VersionNumber>,
     ) -> Result<UsePermit<'_>, Denial> {
         let (key, alias) = self.find_for(call, operation.act(), name)?;
-        if !operation.takes_in_vault(&key.info) {
-            let (name, algorithm) = (key.info.name.clone(), key.info.algorithm);
-            return Err(Denial::Purpose {
-                name,
-                algorithm,
-                operation,
-            });
-        }
+        check_purpose(key, operation, operation.takes_in_vault(&key.info))?;
         self.permit(call, (key, alias), direction, version)
     }
 
@@ -290,4 +272,12 @@ fn check_state(
     };
     check(key.info.state, &|| format!("key {name}"))?;
     check(version.state, &|| format!("version {number} of key {name}"))
+}
+
+fn check_purpose(key: &Key, operation: Operation, fits: bool) -> Result<(), Denial> {
+    fits.then_some(()).ok_or_else(|| Denial::Purpose {
+        name: key.info.name.clone(),
+        algorithm: key.info.algorithm,
+        operation,
+    })
 }
