@@ -73,6 +73,7 @@ class Differences(OpenBaoCase, VaultCase):
         shown = [f"{name}={value}" if len(str(value)) < 20 and value != TEXT else name for name, value in (body | each[0]).items()]
         request, data = f"`{' '.join([method, path, *shown])}`", [it.get("data") or {} for it in [theirs, ours]]
         if status < 300 and our_status < 300:
+            self.assertEqual(set(ours), set(theirs), request)
             left, right = (comparable(it, loose) for it in data)
             names = sorted(name for name in {*left, *right} if left.get(name) != right.get(name))
             self.silent += [(request, it, left.get(it), right.get(it)) for it in names if it not in DESCRIPTIVE and it in left]

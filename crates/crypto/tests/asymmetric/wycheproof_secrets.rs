@@ -106,7 +106,12 @@ fn check_ecdh(
             refused += 1;
         }
     }
-    assert!(agreed > 300 && refused > 15, "{agreed} {refused}");
+    let refused_min = if kind == AgreementKind::EcdhP256 {
+        20
+    } else {
+        15
+    };
+    assert!(agreed > 300 && refused > refused_min, "{agreed} {refused}");
 }
 
 #[test]
