@@ -82,7 +82,7 @@ const CLOUD_NAMES: [(&[&str], Algorithm); 19] = [
     (&["SYMMETRIC_DEFAULT"], Algorithm::Aes256Gcm), (&["GOOGLE_SYMMETRIC"], Algorithm::Aes256Gcm),
 ];
 
-/// Of all versions together.
+/// The uses of all versions of the key.
 pub fn uses(key: &Key) -> u64 {
     key.versions.iter().map(|it| it.uses).sum()
 }

@@ -405,7 +405,7 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
 
 fn show_key(key: &v1::Key, session: &Session) -> Result<(), CliError> {
     if key.algorithm() == v1::Algorithm::Aes256GcmSiv {
-        session.output.warning("this key is deterministic: whoever sees its ciphertexts sees which plaintexts are equal, and how often each occurs");
+        session.output.warning("this key is deterministic: equal plaintexts give equal ciphertexts, which allows frequency analysis");
     }
     session
         .output

@@ -53,7 +53,7 @@ impl Terms {
 #[derive(Clone, Copy, Debug)]
 pub struct Life {
     pub created_at: SystemTime,
-    /// As they were granted.
+    /// The terms that the cluster has granted, which can be shorter than those asked for.
     pub terms: Terms,
     pub has_parent: bool,
 }

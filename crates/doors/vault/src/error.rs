@@ -137,7 +137,7 @@ impl DoorError {
         }
     }
 
-    /// Whoever logs in may know what is wrong with their own evidence.
+    /// A refused login shows its cause, because it is about the caller's own token or certificate.
     pub(crate) fn of_login(status: &Status) -> Self {
         if status.code() != Code::Unauthenticated {
             return status.into();

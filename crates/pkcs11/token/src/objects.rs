@@ -143,7 +143,7 @@ impl Objects {
         let key_ids: BTreeSet<_> = keys.iter().map(|it| it.key_id.clone()).collect();
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         for mut key in keys {
-            // Whoever may set labels must not pass a key off as a version of another key.
+            // The permission `label` must not give a key the `CKA_ID` of another key's version.
             let chosen = key
                 .labels
                 .get(ID_LABEL)

@@ -76,7 +76,7 @@ pub(super) fn check_open(key: &v1::Key, is_in_vault: impl Fn(u32) -> bool) -> Re
     }
 }
 
-/// What was changed here, or has been loosened in Vault since an earlier run. This stays as it is.
+/// Where the key here differs from the key in Vault. An import loosens nothing, so it only names these differences.
 fn differences(key: &v1::Key, source: &VaultKey) -> impl Iterator<Item = &'static str> + use<> {
     let settings = &source.settings;
     let is_stopped = |it: &v1::KeyVersion| {
@@ -234,7 +234,7 @@ impl<'a> Importer<'a> {
                 .add_version(source, new, key.primary_version + 1)
                 .await?;
         }
-        // An earlier run had other settings, or has left them behind.
+        // A key that exists gets the settings that Vault has now.
         let (name, mut set) = (key.name.clone(), new.labels.clone());
         set.retain(|label, value| key.labels.get(label) != Some(value));
         let is_withdrawn = !source.is_export

@@ -100,8 +100,9 @@ fn move_dates(
     } else {
         now
     });
-    let anew = is_expired.then(|| asked.number(Tag::ActivationDate).unwrap_or(now).max(now));
-    let begins = offset.map(|it| now.saturating_add(it)).or(anew);
+    let start_if_expired =
+        is_expired.then(|| asked.number(Tag::ActivationDate).unwrap_or(now).max(now));
+    let begins = offset.map(|it| now.saturating_add(it)).or(start_if_expired);
     if let Some(begins) = begins {
         for tag in DATES {
             if let Some(date) = new.number(tag) {

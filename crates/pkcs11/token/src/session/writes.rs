@@ -257,7 +257,7 @@ impl Session {
     }
 }
 
-/// Of the newest version.
+/// The public or the private key of the newest version.
 fn half_of(key: &v1::Key, class: &Class) -> Result<Object> {
     let found = Object::all_of(key)
         .into_iter()
