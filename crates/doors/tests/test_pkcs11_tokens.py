@@ -82,6 +82,8 @@ class Pairs(TokenCase):
                 ("EC:edwards25519", "ed25519"),
                 ("rsa:2048", "rsa-2048"),
                 ("rsa:2048 --usage-decrypt", "rsa-oaep-2048"),
+                ("EC:secp521r1", "ecdsa-p521"),
+                ("EC:secp256k1", "ecdsa-secp256k1"),
             ]
         ):
             self.tool(f"--keypairgen --label k{place} --id 0{place} --key-type {options}")
@@ -93,7 +95,7 @@ class Pairs(TokenCase):
         for options, cause in [
             ("EC:prime256v1 --label k0", "exists"),
             ("EC:prime256v1 --id 01", "has this id"),
-            ("EC:secp521r1", "P-256 or P-384"),
+            ("EC:brainpoolP256r1", "P-256, P-384, P-521 or secp256k1"),
             ("EC:prime256v1 --usage-derive", "sign or decrypt"),
             ("rsa:1024", "2048, 3072 or 4096"),
         ]:

@@ -394,6 +394,6 @@ async fn a_request_id_is_one_request() -> Result<()> {
     let refused = refusal(admin.create_key(create("demo/twice")).await)?;
     refused.must_be(Code::InvalidArgument, "REQUEST_ID_REUSED", "a new request")?;
     let taken: Result<_, ClientError> = admin.create_key(requests::create_key("demo/once")).await;
-    refusal(taken)?.must_be(Code::AlreadyExists, "KEY_EXISTS", "never used for")?;
+    refusal(taken)?.must_be(Code::AlreadyExists, "KEY_EXISTS", "keeps its name")?;
     cluster.finish()
 }
