@@ -34,6 +34,9 @@ pub fn purpose_of(key: &str) -> Purpose {
     }
 }
 
+/// In the names of keys whose algorithm needs level 3.
+pub const NEW: &str = "new";
+
 /// Signing keys are Ed25519 in software, because their signatures of one message are always the same.
 pub fn material_of(key: &str) -> (v1::Algorithm, v1::Protection) {
     let protection = if key.ends_with(|c: char| "13579".contains(c)) {
@@ -41,7 +44,21 @@ pub fn material_of(key: &str) -> (v1::Algorithm, v1::Protection) {
     } else {
         v1::Protection::Software
     };
+    let new = |algorithms: &[v1::Algorithm]| {
+        (
+            algorithms[digit(key) as usize / 2 % algorithms.len()],
+            v1::Protection::Software,
+        )
+    };
+    let is_new = last(key).contains(NEW);
     match purpose_of(key) {
+        Purpose::Encrypt if is_new => new(&[
+            v1::Algorithm::Aes256GcmSiv,
+            v1::Algorithm::Aes128Gcm,
+            v1::Algorithm::Xchacha20Poly1305,
+        ]),
+        Purpose::Agree if is_new => new(&[v1::Algorithm::EcdhP384, v1::Algorithm::EcdhP521]),
+        Purpose::AsymmetricDecrypt if is_new => new(&[v1::Algorithm::MlKem1024]),
         Purpose::Encrypt if key.ends_with(|c: char| "048".contains(c)) => {
             (v1::Algorithm::Chacha20Poly1305, protection)
         }

@@ -73,6 +73,7 @@ fn worker(shared: &Shared, number: u64) -> Worker {
         plaintexts: shared.plaintexts.clone(),
         weights: shared.plan.weights.clone(),
         keys: shared.plan.keys,
+        is_newest: shared.plan.upgrades.is_empty(),
         memory: usize::MAX,
         destroys: !shared.plan.leaps.is_empty(),
         now: Now::default(),

@@ -5,7 +5,7 @@
 
 mod scheme;
 
-pub use conclave_core::algorithm::{Hash, HsmKeyKind, OaepHash, RsaSize};
+pub use conclave_core::algorithm::{EcCurve, Hash, HsmKeyKind, OaepHash, RsaSize};
 pub use scheme::SignatureScheme;
 
 use crate::limits::{KEK_BYTES, KEY_BYTES};
@@ -287,15 +287,10 @@ pub trait Hsm: Send + Sync + 'static {
         out: &mut [u8],
     ) -> Result<usize, HsmError>;
 
-    /// Computes the secret that an [`HsmKeyKind::EcdhP256`] key shares with the key of `peer`, a point of 65 bytes (04 ‖ x ‖ y).
-    /// The result is the x coordinate of the product: derive keys from it, and do not use it as a key. Refuses points of another
-    /// form, and points that are not on the curve.
-    async fn derive_ecdh(
-        &self,
-        key: HsmKey,
-        peer: &[u8],
-        out: &mut [u8; 32],
-    ) -> Result<(), HsmError>;
+    /// Computes the secret that an [`HsmKeyKind::Ecdh`] key shares with the key of `peer`, an uncompressed point (04 ‖ x ‖ y).
+    /// The result is the x coordinate of the product: derive keys from it, and do not use it as a key. `out` must be as long as
+    /// a coordinate. Refuses points of another form, and points that are not on the curve.
+    async fn derive_ecdh(&self, key: HsmKey, peer: &[u8], out: &mut [u8]) -> Result<(), HsmError>;
 
     /// Removes one key from the module. Does nothing if the key is already gone.
     async fn destroy(&self, key: HsmKey) -> Result<(), HsmError>;

@@ -180,8 +180,8 @@ fn lacking(kind: HsmKeyKind) -> Option<&'static str> {
         HsmKeyKind::Mac | HsmKeyKind::MacSha384 | HsmKeyKind::MacSha512 | HsmKeyKind::Ed25519 => {
             None
         }
-        HsmKeyKind::EcdsaP256 | HsmKeyKind::EcdsaP384 => Some("CKM_ECDSA"),
-        HsmKeyKind::EcdhP256 => Some("CKM_ECDH1_DERIVE"),
+        HsmKeyKind::Ecdsa(_) => Some("CKM_ECDSA"),
+        HsmKeyKind::Ecdh(_) => Some("CKM_ECDH1_DERIVE"),
         HsmKeyKind::RsaSign(_) => Some("CKM_RSA_PKCS"),
         HsmKeyKind::RsaDecrypt(..) | HsmKeyKind::RsaUnwrap(..) => Some("CKM_RSA_PKCS_OAEP"),
     }
@@ -379,8 +379,8 @@ impl Hsm for SoftwareHsm {
         check_offered(&HsmKeyKind::RSA_DECRYPT, lacking).map(|()| 0)
     }
 
-    async fn derive_ecdh(&self, _: HsmKey, _: &[u8], _: &mut [u8; 32]) -> Result<(), HsmError> {
-        check_offered(&[HsmKeyKind::EcdhP256], lacking)
+    async fn derive_ecdh(&self, _: HsmKey, _: &[u8], _: &mut [u8]) -> Result<(), HsmError> {
+        check_offered(&HsmKeyKind::ECDH, lacking)
     }
 
     async fn destroy(&self, key: HsmKey) -> Result<(), HsmError> {

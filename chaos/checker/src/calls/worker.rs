@@ -8,7 +8,7 @@ pub use kinds::{Kind, kinds};
 
 use super::Caller;
 use crate::history::{Asked, CallId, History, MessageId, Recorder};
-use crate::named::{keyring_of, purpose_of};
+use crate::named::{NEW, keyring_of, purpose_of};
 use conclave_core::{Purpose, Transition};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -42,6 +42,8 @@ pub struct Worker {
     pub weights: Vec<u32>,
     /// How many numbers the names of keys end with.
     pub keys: usize,
+    /// Whether the cluster begins at the newest level, and so has all algorithms.
+    pub is_newest: bool,
     /// Keys are looked for in this many of the newest calls.
     pub memory: usize,
     /// Whether destructions reach their dates. Then there are more of them.
@@ -210,7 +212,16 @@ impl Worker {
         let number = self.now.first_key + self.rng.random_range(0..self.keys);
         let kind =
             ["k", "k", "k", "k", "k", "mac-", "sign-", "agree-", "kem-"].choose(&mut self.rng);
-        format!("{}/{}{number}", KEYRINGS[number % 2], kind.unwrap_or(&"k"))
+        let new = if self.is_newest && number % 3 == 1 {
+            NEW
+        } else {
+            ""
+        };
+        format!(
+            "{}/{}{new}{number}",
+            KEYRINGS[number % 2],
+            kind.unwrap_or(&"k")
+        )
     }
 
     /// Mostly a key that exists, by the answers so far.

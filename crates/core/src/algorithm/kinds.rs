@@ -1,7 +1,7 @@
-//! What carries out an algorithm: the kinds of keys in software and in an HSM, with their sizes and hashes. The packages
+//! What carries out an algorithm: the kinds of keys, with their sizes and hashes. The packages
 //! for cryptography and for HSMs use these kinds too.
 
-use super::Algorithm;
+use super::{Algorithm, HsmKeyKind};
 
 /// What carries out an algorithm in software.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,27 @@ impl Mechanism {
     pub fn name(self) -> &'static str {
         let row = Algorithm::ALL.iter().find(|it| it.mechanism() == self);
         row.expect("each mechanism has its algorithm").as_str()
+    }
+
+    pub(super) fn hsm_kind(self) -> Option<HsmKeyKind> {
+        match self {
+            // The HSM derives the keys of messages by HMAC (docs/adr/0003).
+            Self::Aes256Gcm => Some(HsmKeyKind::Mac),
+            Self::Mac(hash) => Some(HsmKeyKind::of_mac(hash)),
+            Self::Sign(SigningKind::Ed25519) => Some(HsmKeyKind::Ed25519),
+            Self::Sign(SigningKind::Rsa2048) => Some(HsmKeyKind::RsaSign(RsaSize::Bits2048)),
+            Self::Sign(SigningKind::Rsa3072) => Some(HsmKeyKind::RsaSign(RsaSize::Bits3072)),
+            Self::Sign(SigningKind::Rsa4096) => Some(HsmKeyKind::RsaSign(RsaSize::Bits4096)),
+            Self::Sign(kind) => kind.curve().map(HsmKeyKind::Ecdsa),
+            Self::Receive(ReceivingKind::Oaep(size, hash)) => {
+                Some(HsmKeyKind::RsaDecrypt(size, hash))
+            }
+            Self::Receive(kind) => kind.as_signing()?.curve().map(HsmKeyKind::Ecdh),
+            Self::ChaCha20Poly1305
+            | Self::Aes128Gcm
+            | Self::XChaCha20Poly1305
+            | Self::Aes256GcmSiv => None,
+        }
     }
 }
 
@@ -109,6 +130,38 @@ impl RsaSize {
     }
 }
 
+/// The curves of ECDSA and ECDH (SEC 2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum EcCurve {
+    P256,
+    P384,
+    P521,
+    /// secp256k1.
+    K256,
+}
+
+impl EcCurve {
+    pub const ALL: [Self; 4] = [Self::P256, Self::P384, Self::P521, Self::K256];
+
+    /// The hash that ECDSA uses on this curve.
+    pub const fn hash(self) -> Hash {
+        match self {
+            Self::P256 | Self::K256 => Hash::Sha256,
+            Self::P384 => Hash::Sha384,
+            Self::P521 => Hash::Sha512,
+        }
+    }
+
+    /// Length of a scalar, and of a coordinate.
+    pub const fn bytes(self) -> usize {
+        match self {
+            Self::P256 | Self::K256 => 32,
+            Self::P384 => 48,
+            Self::P521 => 66,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SigningKind {
     /// RFC 8032.
@@ -151,26 +204,34 @@ impl SigningKind {
         Mechanism::Sign(self).name()
     }
 
+    /// `None` for all but ECDSA.
+    pub fn curve(self) -> Option<EcCurve> {
+        match self {
+            Self::EcdsaP256 => Some(EcCurve::P256),
+            Self::EcdsaP384 => Some(EcCurve::P384),
+            Self::EcdsaP521 => Some(EcCurve::P521),
+            Self::EcdsaK256 => Some(EcCurve::K256),
+            Self::Ed25519
+            | Self::Rsa2048
+            | Self::Rsa3072
+            | Self::Rsa4096
+            | Self::MlDsa44
+            | Self::MlDsa65
+            | Self::MlDsa87 => None,
+        }
+    }
+
     /// Whether verifying a signature takes about a millisecond or more.
     pub fn verifies_long(self) -> bool {
-        matches!(self, Self::EcdsaP384 | Self::EcdsaP521 | Self::EcdsaK256) || !self.is_pkcs8()
+        self.curve().is_some_and(|curve| curve != EcCurve::P256) || !self.is_pkcs8()
     }
 
     pub const SEED_BYTES_MAX: usize = 66;
 
     /// The length of the seed of a new key. `None` for RSA, whose primes the library draws.
     pub fn seed_bytes(self) -> Option<usize> {
-        match self {
-            Self::Ed25519
-            | Self::EcdsaP256
-            | Self::EcdsaK256
-            | Self::MlDsa44
-            | Self::MlDsa65
-            | Self::MlDsa87 => Some(32),
-            Self::EcdsaP384 => Some(48),
-            Self::EcdsaP521 => Some(66),
-            Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096 => None,
-        }
+        let is_rsa = matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096);
+        (!is_rsa).then(|| self.curve().map_or(32, EcCurve::bytes))
     }
 
     /// Whether other systems read the private key as PKCS#8. ML-DSA gives its seed instead.
@@ -245,118 +306,15 @@ impl AgreementKind {
 
     /// The length of a private key, of its seed, and of a shared secret.
     pub fn bytes(self) -> usize {
-        match self {
-            Self::X25519 | Self::EcdhP256 => 32,
-            Self::EcdhP384 => 48,
-            Self::EcdhP521 => 66,
-        }
+        let curve = ReceivingKind::Agree(self)
+            .as_signing()
+            .and_then(SigningKind::curve);
+        curve.map_or(32, EcCurve::bytes)
     }
 
     /// For error messages.
     pub fn name(self) -> &'static str {
         ReceivingKind::Agree(self).name()
-    }
-}
-
-/// The one use of a key that a KEK wraps. All keys are sensitive, and not extractable once they are in use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum HsmKeyKind {
-    /// 256-bit generic secret, HMAC-SHA-256 only.
-    Mac,
-    /// 384-bit generic secret, HMAC-SHA-384 only. Modules refuse keys that are shorter than the hash.
-    MacSha384,
-    /// 512-bit generic secret, HMAC-SHA-512 only.
-    MacSha512,
-    Ed25519,
-    EcdsaP256,
-    EcdsaP384,
-    EcdhP256,
-    /// Signs in any of the RSA schemes.
-    RsaSign(RsaSize),
-    RsaDecrypt(RsaSize, OaepHash),
-    /// Unwraps imported keys: RSA-OAEP gives an AES key, and the AES key unwraps the imported key.
-    RsaUnwrap(RsaSize, OaepHash),
-}
-
-impl HsmKeyKind {
-    pub const ALL: [Self; 20] = [
-        Self::Mac,
-        Self::MacSha384,
-        Self::MacSha512,
-        Self::Ed25519,
-        Self::EcdsaP256,
-        Self::EcdsaP384,
-        Self::EcdhP256,
-        Self::RsaSign(RsaSize::Bits2048),
-        Self::RsaSign(RsaSize::Bits3072),
-        Self::RsaSign(RsaSize::Bits4096),
-        Self::RsaDecrypt(RsaSize::Bits2048, OaepHash::Sha256),
-        Self::RsaDecrypt(RsaSize::Bits3072, OaepHash::Sha256),
-        Self::RsaDecrypt(RsaSize::Bits4096, OaepHash::Sha256),
-        Self::RsaDecrypt(RsaSize::Bits2048, OaepHash::Sha1),
-        Self::RsaDecrypt(RsaSize::Bits3072, OaepHash::Sha1),
-        Self::RsaDecrypt(RsaSize::Bits4096, OaepHash::Sha1),
-        Self::RsaUnwrap(RsaSize::Bits3072, OaepHash::Sha256),
-        Self::RsaUnwrap(RsaSize::Bits4096, OaepHash::Sha256),
-        Self::RsaUnwrap(RsaSize::Bits3072, OaepHash::Sha1),
-        Self::RsaUnwrap(RsaSize::Bits4096, OaepHash::Sha1),
-    ];
-
-    pub const RSA_SIGN: [Self; 3] = [
-        Self::RsaSign(RsaSize::Bits2048),
-        Self::RsaSign(RsaSize::Bits3072),
-        Self::RsaSign(RsaSize::Bits4096),
-    ];
-
-    pub const RSA_DECRYPT: [Self; 6] = [
-        Self::RsaDecrypt(RsaSize::Bits2048, OaepHash::Sha256),
-        Self::RsaDecrypt(RsaSize::Bits3072, OaepHash::Sha256),
-        Self::RsaDecrypt(RsaSize::Bits4096, OaepHash::Sha256),
-        Self::RsaDecrypt(RsaSize::Bits2048, OaepHash::Sha1),
-        Self::RsaDecrypt(RsaSize::Bits3072, OaepHash::Sha1),
-        Self::RsaDecrypt(RsaSize::Bits4096, OaepHash::Sha1),
-    ];
-
-    pub const RSA_UNWRAP: [Self; 4] = [
-        Self::RsaUnwrap(RsaSize::Bits3072, OaepHash::Sha256),
-        Self::RsaUnwrap(RsaSize::Bits4096, OaepHash::Sha256),
-        Self::RsaUnwrap(RsaSize::Bits3072, OaepHash::Sha1),
-        Self::RsaUnwrap(RsaSize::Bits4096, OaepHash::Sha1),
-    ];
-
-    /// False for keys that unwrap imported keys, because these are always made inside the module.
-    pub const fn may_be_imported(self) -> bool {
-        !matches!(self, Self::RsaUnwrap(..))
-    }
-
-    /// The kind of key for an HMAC with this hash.
-    pub const fn of_mac(hash: Hash) -> Self {
-        match hash {
-            Hash::Sha256 => Self::Mac,
-            Hash::Sha384 => Self::MacSha384,
-            Hash::Sha512 => Self::MacSha512,
-        }
-    }
-
-    /// Whether the key is the private half of a pair. If not, it is a secret key.
-    pub const fn is_pair(self) -> bool {
-        self.secret_bytes().is_none()
-    }
-
-    /// `None` for private keys.
-    pub const fn secret_bytes(self) -> Option<usize> {
-        match self {
-            Self::Mac => Some(Hash::Sha256.bytes()),
-            Self::MacSha384 => Some(Hash::Sha384.bytes()),
-            Self::MacSha512 => Some(Hash::Sha512.bytes()),
-            Self::Ed25519
-            | Self::EcdsaP256
-            | Self::EcdsaP384
-            | Self::EcdhP256
-            | Self::RsaSign(_)
-            | Self::RsaDecrypt(..)
-            | Self::RsaUnwrap(..) => None,
-        }
     }
 }
 

@@ -40,7 +40,7 @@ pub fn raw_to_der(kind: SigningKind, raw: &[u8]) -> Result<Vec<u8>, CryptoError>
 /// Bytes of the curve's order.
 fn width(kind: SigningKind) -> Result<usize, CryptoError> {
     match Family::from(kind) {
-        Family::Ecdsa(curve) => Ok(curve.order_bytes),
+        Family::Ecdsa(curve) => Ok(curve.of.bytes()),
         Family::Ed25519 | Family::Rsa(_) | Family::MlDsa(..) => {
             Err(Scheme::Ecdsa(EcdsaForm::Der).mismatch(kind))
         }

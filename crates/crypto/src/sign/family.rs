@@ -1,7 +1,7 @@
 //! How the kinds of signing keys work. The rest of [`crate::sign`] knows only families, so a new curve or size is added
 //! here.
 
-use super::{Hash, SigningKind};
+use super::SigningKind;
 use crate::public_key::PublicKind;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P256K1_SHA256_ASN1,
@@ -10,7 +10,7 @@ use aws_lc_rs::signature::{
     EcdsaVerificationAlgorithm, ML_DSA_44, ML_DSA_44_SIGNING, ML_DSA_65, ML_DSA_65_SIGNING,
     ML_DSA_87, ML_DSA_87_SIGNING, PqdsaSigningAlgorithm, PqdsaVerificationAlgorithm,
 };
-use conclave_core::algorithm::RsaSize;
+use conclave_core::algorithm::{EcCurve, RsaSize};
 
 #[derive(Clone, Copy)]
 pub(super) enum Family {
@@ -24,9 +24,7 @@ pub(super) enum Family {
 }
 
 pub(super) struct Curve {
-    pub(super) hash: Hash,
-    /// Length of a private key, and of each half of a signature.
-    pub(super) order_bytes: usize,
+    pub(super) of: EcCurve,
     pub(super) signing: &'static EcdsaSigningAlgorithm,
     pub(super) verification: &'static EcdsaVerificationAlgorithm,
     /// What stands before and behind the scalar in an `ECPrivateKey` without the point (RFC 5915).
@@ -34,8 +32,7 @@ pub(super) struct Curve {
 }
 
 static P256: Curve = Curve {
-    hash: Hash::Sha256,
-    order_bytes: 32,
+    of: EcCurve::P256,
     signing: &ECDSA_P256_SHA256_ASN1_SIGNING,
     verification: &ECDSA_P256_SHA256_ASN1,
     frame: [
@@ -44,8 +41,7 @@ static P256: Curve = Curve {
     ],
 };
 static P384: Curve = Curve {
-    hash: Hash::Sha384,
-    order_bytes: 48,
+    of: EcCurve::P384,
     signing: &ECDSA_P384_SHA384_ASN1_SIGNING,
     verification: &ECDSA_P384_SHA384_ASN1,
     frame: [
@@ -55,8 +51,7 @@ static P384: Curve = Curve {
 };
 
 static P521: Curve = Curve {
-    hash: Hash::Sha512,
-    order_bytes: 66,
+    of: EcCurve::P521,
     signing: &ECDSA_P521_SHA512_ASN1_SIGNING,
     verification: &ECDSA_P521_SHA512_ASN1,
     frame: [
@@ -65,8 +60,7 @@ static P521: Curve = Curve {
     ],
 };
 static K256: Curve = Curve {
-    hash: Hash::Sha256,
-    order_bytes: 32,
+    of: EcCurve::K256,
     signing: &ECDSA_P256K1_SHA256_ASN1_SIGNING,
     verification: &ECDSA_P256K1_SHA256_ASN1,
     frame: [

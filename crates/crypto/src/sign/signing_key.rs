@@ -100,10 +100,10 @@ fn ecdsa_pair(
     let der = SecretBytes::from_vec([before, scalar.expose(), behind].concat());
     let pair = EcdsaKeyPair::from_private_key_der(curve.signing, der.expose()).ok();
     let pair = pair
-        .filter(|_| scalar.expose().len() == curve.order_bytes)
+        .filter(|_| scalar.expose().len() == curve.of.bytes())
         .ok_or(damaged(kind))?;
     let public = PublicKey::from_raw(kind.into(), pair.public_key().as_ref())?;
-    Ok((Pair::Ecdsa(pair, curve.hash), public))
+    Ok((Pair::Ecdsa(pair, curve.of.hash()), public))
 }
 
 fn rsa_pair(

@@ -51,7 +51,7 @@ impl VerifyingKey {
         }
         let key = match Family::from(kind) {
             Family::Ed25519 => Key::Ed25519(parse(public, &ED25519)?),
-            Family::Ecdsa(curve) => Key::Ecdsa(parse(public, curve.verification)?, curve.hash),
+            Family::Ecdsa(curve) => Key::Ecdsa(parse(public, curve.verification)?, curve.of.hash()),
             Family::Rsa(_) => Key::Rsa(Box::new(RsaKeys::new(public)?)),
             Family::MlDsa(_, set) => Key::MlDsa(parse(public, set)?),
         };

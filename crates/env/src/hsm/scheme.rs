@@ -8,7 +8,7 @@ use conclave_core::algorithm::{Hash, HsmKeyKind};
 pub enum SignatureScheme {
     /// Signs a message (RFC 8032). The signature has 64 bytes: R ‖ S.
     Ed25519,
-    /// Signs a digest: SHA-256 on P-256, SHA-384 on P-384. The signature is r ‖ s, each as long as the digest.
+    /// Signs a digest by the hash of the curve. The signature is r ‖ s, each as long as a scalar.
     Ecdsa,
     /// Signs a digest by RSASSA-PKCS1-v1_5.
     RsaPkcs1(Hash),
@@ -20,7 +20,7 @@ impl SignatureScheme {
     pub const fn kinds(self) -> &'static [HsmKeyKind] {
         match self {
             Self::Ed25519 => &[HsmKeyKind::Ed25519],
-            Self::Ecdsa => &[HsmKeyKind::EcdsaP256, HsmKeyKind::EcdsaP384],
+            Self::Ecdsa => &HsmKeyKind::ECDSA,
             Self::RsaPkcs1(_) | Self::RsaPss(_) => &HsmKeyKind::RSA_SIGN,
         }
     }
@@ -35,8 +35,7 @@ impl SignatureScheme {
         let expected = match (kind, self) {
             // Any length is allowed here. The adapter has its own limit.
             (HsmKeyKind::Ed25519, Self::Ed25519) => input.len(),
-            (HsmKeyKind::EcdsaP256, Self::Ecdsa) => Hash::Sha256.bytes(),
-            (HsmKeyKind::EcdsaP384, Self::Ecdsa) => Hash::Sha384.bytes(),
+            (HsmKeyKind::Ecdsa(curve), Self::Ecdsa) => curve.hash().bytes(),
             (HsmKeyKind::RsaSign(_), Self::RsaPkcs1(hash) | Self::RsaPss(hash)) => hash.bytes(),
             _ => return Err(HsmError::wrong_kind(operation)),
         };

@@ -6,13 +6,13 @@ use super::error::{Fault, first_that_works, verdict, wrong};
 use super::objects::{self, Held, check_login};
 use super::private::{self, Form};
 use super::spki::Curve;
-use conclave_env::hsm::SignatureScheme;
+use conclave_env::hsm::{EcCurve, SignatureScheme};
 use conclave_env::{HsmError, HsmKeyKind};
 use cryptoki::object::{Attribute, ObjectClass, ObjectHandle};
 use ring::digest::{SHA256, digest};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 
-const KIND: HsmKeyKind = HsmKeyKind::EcdsaP256;
+const KIND: HsmKeyKind = HsmKeyKind::Ecdsa(EcCurve::P256);
 const FORM: Form = Form::Curve(Curve::P256);
 /// The `CKA_ID` that release 0.1.0 gave to every pair. Now it is the label: some devices want unique ids, or have only one name.
 const OLD_ID: &[u8] = b"conclave-certificate";

@@ -8,7 +8,7 @@ use super::objects;
 use super::private::{self, Form, ulong};
 use super::spki::Curve;
 use conclave_env::HsmKeyKind;
-use conclave_env::hsm::RsaSize;
+use conclave_env::hsm::{EcCurve, RsaSize};
 use conclave_env::limits::KEY_BYTES;
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
@@ -261,7 +261,8 @@ pub(super) fn try_all(session: &Session) -> Result<Attempts, Fault> {
         } else {
             objects::used_template(session)
         };
-        let private = private::used_template(HsmKeyKind::EcdsaP256, Form::Curve(Curve::P256));
+        let private =
+            private::used_template(HsmKeyKind::Ecdsa(EcCurve::P256), Form::Curve(Curve::P256));
         for (keys, kek, template) in [
             ("secret", kek.secret_keys, secret),
             ("private", kek.private_keys, private),
@@ -468,7 +469,7 @@ fn any<T>(ways: &[T], works: impl Fn(&T) -> Tried) -> Tried {
 /// Makes a private key of the first kind that the module supports.
 fn private_key(session: &Session, kek: Kek) -> Option<Private> {
     let kinds = [
-        (HsmKeyKind::EcdsaP256, KeyType::EC),
+        (HsmKeyKind::Ecdsa(EcCurve::P256), KeyType::EC),
         (HsmKeyKind::RsaSign(RsaSize::Bits2048), KeyType::RSA),
     ];
     kinds.into_iter().find_map(|(kind, key_type)| {

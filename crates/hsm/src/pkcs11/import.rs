@@ -8,19 +8,18 @@ use super::error::{Fault, is_refused};
 use super::objects::{
     self, Held, WRAP_BYTES, read_secret, reported_length, template, with_temporary,
 };
-use super::private::{self, Form, ulong};
+use super::private::{self, Form};
 use super::spki::{self, Curve};
 use super::{check_wrapped, point};
 use crate::limits::WRAPPED_BYTES_MAX;
-use conclave_env::hsm::{Hash, Imported};
+use conclave_env::hsm::{EcCurve, Hash, Imported};
 use conclave_env::limits::KEY_BYTES;
 use conclave_env::{HsmError, HsmKeyKind};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
-use cryptoki::mechanism::elliptic_curve::{EcKdf, Ecdh1DeriveParams};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use ring::digest;
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
 pub(super) const IMPORT: &str = "import a key";
 /// The message that an imported key signs in a test.
@@ -129,7 +128,7 @@ fn trial_template(kind: HsmKeyKind) -> Vec<Attribute> {
         Attribute::SignRecover(false),
         Attribute::Decrypt(false),
         Attribute::Unwrap(false),
-        Attribute::Derive(matches!(form, Form::Curve(Curve::P256 | Curve::P384))),
+        Attribute::Derive(matches!(form, Form::Curve(Curve::Ec(_)))),
     ]);
     template
 }
@@ -157,7 +156,7 @@ fn public_half(session: &Session, key: ObjectHandle, form: Form) -> Result<Vec<u
     match form {
         Form::Rsa(bits) => rsa_public(session, key, bits),
         Form::Curve(Curve::Ed25519) => ed25519_public(session, key),
-        Form::Curve(curve) => curve_public(session, key, curve),
+        Form::Curve(Curve::Ec(curve)) => curve_public(session, key, curve),
     }
 }
 
@@ -194,41 +193,21 @@ fn ed25519_public(session: &Session, key: ObjectHandle) -> Result<Vec<u8>, Fault
 
 /// An agreement with the base point gives the x coordinate of the public key. Two points have this x; a signature shows
 /// which one is right.
-fn curve_public(session: &Session, key: ObjectHandle, curve: Curve) -> Result<Vec<u8>, Fault> {
-    let base = point::base(curve).ok_or_else(refused)?;
-    let (hash, verification): (_, &dyn VerificationAlgorithm) = match curve {
-        Curve::P384 => (&digest::SHA384, &signature::ECDSA_P384_SHA384_FIXED),
-        Curve::P256 | Curve::Ed25519 => (&digest::SHA256, &signature::ECDSA_P256_SHA256_FIXED),
+fn curve_public(session: &Session, key: ObjectHandle, curve: EcCurve) -> Result<Vec<u8>, Fault> {
+    let secret = tried(private::derive_secret(
+        session,
+        key,
+        curve,
+        &point::base(curve),
+    ))?;
+    let x = with_temporary(session, secret, || read_secret(session, secret))?;
+    let hash = match curve.hash() {
+        Hash::Sha256 => &digest::SHA256,
+        Hash::Sha384 => &digest::SHA384,
+        Hash::Sha512 => &digest::SHA512,
     };
-    let x = agree(session, key, &base, curve.coordinate_bytes())?;
     let digest = digest::digest(hash, TRIAL);
     let made = tried(session.sign(&Mechanism::Ecdsa, key, digest.as_ref()))?;
-    let points = point::with_x(curve, &x).ok_or_else(refused)?;
-    let is_own = |point: &&Vec<u8>| {
-        let public = UnparsedPublicKey::new(verification, point);
-        public.verify(TRIAL, &made).is_ok()
-    };
-    let own = points.iter().find(is_own).ok_or_else(refused)?;
-    Ok(spki::of_point(curve, own))
-}
-
-fn agree(
-    session: &Session,
-    key: ObjectHandle,
-    with: &[u8],
-    bytes: usize,
-) -> Result<Vec<u8>, Fault> {
-    let class = ObjectClass::SECRET_KEY;
-    let mut template = template(class, KeyType::GENERIC_SECRET, false, true);
-    template.push(Attribute::ValueLen(ulong(bytes)));
-    let params = Ecdh1DeriveParams::new(EcKdf::null(), with);
-    let x = tried(session.derive_key(&Mechanism::Ecdh1Derive(params), key, &template))?;
-    with_temporary(session, x, || {
-        let x = read_secret(session, x)?.to_vec();
-        if x.len() == bytes {
-            Ok(x)
-        } else {
-            Err(refused())
-        }
-    })
+    let own = point::signer(curve, &x, TRIAL, &made).ok_or_else(refused)?;
+    Ok(spki::of_point(Curve::Ec(curve), &own))
 }

@@ -410,21 +410,17 @@ impl Hsm for Pkcs11Hsm {
         Ok(plaintext.len())
     }
 
-    async fn derive_ecdh(
-        &self,
-        key: HsmKey,
-        peer: &[u8],
-        out: &mut [u8; 32],
-    ) -> Result<(), HsmError> {
-        self.offered()?.check(&[HsmKeyKind::EcdhP256])?;
-        let peer = private::check_point(peer);
+    async fn derive_ecdh(&self, key: HsmKey, peer: &[u8], out: &mut [u8]) -> Result<(), HsmError> {
+        self.offered()?.check(&HsmKeyKind::ECDH)?;
+        let peer = peer.to_vec();
         let shared = self
             .long
             .call(private::DERIVE, [key], move |session, [key]| {
-                private::derive(session, key.key(private::DERIVE)?, &peer.clone()?)
+                private::derive(session, key.key(private::DERIVE)?, &peer)
             })
             .await?;
-        out.copy_from_slice(&*shared);
+        conclave_env::hsm::check_length(private::DERIVE, out.len(), shared.len())?;
+        out.copy_from_slice(&shared);
         Ok(())
     }
 

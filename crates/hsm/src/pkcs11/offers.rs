@@ -11,8 +11,10 @@ use super::kek::with_kek;
 use super::link::{Link, OWNER};
 use super::module::{self, Listed};
 use super::objects::Held;
-use super::{import, labels, objects, private};
-use conclave_env::hsm::{Hash, OaepHash, RsaSize, SignatureScheme, WrappedPair, check_offered};
+use super::{import, labels, objects, point, private};
+use conclave_env::hsm::{
+    EcCurve, Hash, OaepHash, RsaSize, SignatureScheme, WrappedPair, check_offered,
+};
 use conclave_env::limits::KEY_BYTES;
 use conclave_env::{HsmError, HsmKeyKind};
 use cryptoki::mechanism::MechanismType;
@@ -23,15 +25,8 @@ const KEEPS_KEYS: &str = "keys that nobody can take out";
 
 const PROVE: &str = "use a key";
 
-/// The base point of P-256 (SEC 2, section 2.4.2). An agreement with this point gives the x coordinate of one's own
-/// public key.
-const BASE_POINT: [u8; 65] = [
-    0x04, 0x6B, 0x17, 0xD1, 0xF2, 0xE1, 0x2C, 0x42, 0x47, 0xF8, 0xBC, 0xE6, 0xE5, 0x63, 0xA4, 0x40,
-    0xF2, 0x77, 0x03, 0x7D, 0x81, 0x2D, 0xEB, 0x33, 0xA0, 0xF4, 0xA1, 0x39, 0x45, 0xD8, 0x98, 0xC2,
-    0x96, 0x4F, 0xE3, 0x42, 0xE2, 0xFE, 0x1A, 0x7F, 0x9B, 0x8E, 0xE7, 0xEB, 0x4A, 0x7C, 0x0F, 0x9E,
-    0x16, 0x2B, 0xCE, 0x33, 0x57, 0x6B, 0x31, 0x5E, 0xCE, 0xCB, 0xB6, 0x40, 0x68, 0x37, 0xBF, 0x51,
-    0xF5,
-];
+/// Half of the secrets on P-521 begin with a zero byte. This many keys miss such a secret once in a million starts.
+const P521_KEYS_MAX: usize = 20;
 
 type Named = (MechanismType, &'static str);
 
@@ -226,7 +221,7 @@ fn generation(kind: HsmKeyKind) -> Named {
             MechanismType::ECC_EDWARDS_KEY_PAIR_GEN,
             "CKM_EC_EDWARDS_KEY_PAIR_GEN",
         ),
-        HsmKeyKind::EcdsaP256 | HsmKeyKind::EcdsaP384 | HsmKeyKind::EcdhP256 => {
+        HsmKeyKind::Ecdsa(_) | HsmKeyKind::Ecdh(_) => {
             (MechanismType::ECC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN")
         }
         HsmKeyKind::RsaSign(_) | HsmKeyKind::RsaDecrypt(..) | HsmKeyKind::RsaUnwrap(..) => (
@@ -243,8 +238,8 @@ fn main_mechanism(kind: HsmKeyKind) -> Named {
         HsmKeyKind::MacSha384 => (MechanismType::SHA384_HMAC, "CKM_SHA384_HMAC"),
         HsmKeyKind::MacSha512 => (MechanismType::SHA512_HMAC, "CKM_SHA512_HMAC"),
         HsmKeyKind::Ed25519 => (MechanismType::EDDSA, "CKM_EDDSA"),
-        HsmKeyKind::EcdsaP256 | HsmKeyKind::EcdsaP384 => (MechanismType::ECDSA, "CKM_ECDSA"),
-        HsmKeyKind::EcdhP256 => (MechanismType::ECDH1_DERIVE, "CKM_ECDH1_DERIVE"),
+        HsmKeyKind::Ecdsa(_) => (MechanismType::ECDSA, "CKM_ECDSA"),
+        HsmKeyKind::Ecdh(_) => (MechanismType::ECDH1_DERIVE, "CKM_ECDH1_DERIVE"),
         HsmKeyKind::RsaSign(_) => (MechanismType::RSA_PKCS, "CKM_RSA_PKCS"),
         HsmKeyKind::RsaDecrypt(..) | HsmKeyKind::RsaUnwrap(..) => {
             (MechanismType::RSA_PKCS_OAEP, "CKM_RSA_PKCS_OAEP")
@@ -281,9 +276,13 @@ fn prove(session: &Session, kind: HsmKeyKind) -> Result<(), Fault> {
         HsmKeyKind::MacSha384 => prove_mac(session, Hash::Sha384),
         HsmKeyKind::MacSha512 => prove_mac(session, Hash::Sha512),
         HsmKeyKind::Ed25519 => prove_signature(session, kind, SignatureScheme::Ed25519, &[7; 32]),
-        HsmKeyKind::EcdsaP256 => prove_signature(session, kind, SignatureScheme::Ecdsa, &[7; 32]),
-        HsmKeyKind::EcdsaP384 => prove_signature(session, kind, SignatureScheme::Ecdsa, &[7; 48]),
-        HsmKeyKind::EcdhP256 => prove_agreement(session),
+        HsmKeyKind::Ecdsa(curve) => prove_signature(
+            session,
+            kind,
+            SignatureScheme::Ecdsa,
+            &[7; 64][..curve.hash().bytes()],
+        ),
+        HsmKeyKind::Ecdh(curve) => prove_agreement(session, curve),
         HsmKeyKind::RsaDecrypt(_, hash) | HsmKeyKind::RsaUnwrap(_, hash) => {
             prove_oaep(session, hash)
         }
@@ -346,25 +345,33 @@ fn prove_signature(
 
 /// Tests that the module computes the right secret, and refuses a point that is not on the curve. Such points would
 /// reveal the key bit by bit.
-fn prove_agreement(session: &Session) -> Result<(), Fault> {
+fn prove_agreement(session: &Session, curve: EcCurve) -> Result<(), Fault> {
     let wrong = |what: &str| HsmError::Failed {
         operation: private::DERIVE,
         detail: what.to_owned(),
     };
-    with_pair(session, HsmKeyKind::EcdhP256, |key, pair| {
-        let shared = private::derive(session, key, &BASE_POINT)?;
-        let own = pair.public.last_chunk::<64>();
-        let (x, _) = own.expect("it ends with a point").split_at(32);
-        if shared[..] != *x {
-            return Err(wrong("the secret is wrong").into());
+    let base = point::base(curve);
+    let mut off_curve = base.clone();
+    off_curve[2 * curve.bytes()] ^= 1;
+    for _ in 0..P521_KEYS_MAX {
+        let mut begins_with_zero = false;
+        with_pair(session, HsmKeyKind::Ecdh(curve), |key, pair| {
+            let shared = private::derive(session, key, &base)?;
+            begins_with_zero = shared[0] == 0;
+            if !pair.public[pair.public.len() - 2 * curve.bytes()..].starts_with(&shared) {
+                return Err(wrong("the secret is wrong").into());
+            }
+            match private::derive(session, key, &off_curve) {
+                Ok(_) => Err(wrong("it takes a point that is not on the curve").into()),
+                Err(_) => Ok(()),
+            }
+        })?;
+        // A module that drops leading zeros must fail here, and not in every second use.
+        if curve != EcCurve::P521 || begins_with_zero {
+            break;
         }
-        let mut off_curve = BASE_POINT;
-        off_curve[64] ^= 1;
-        match private::derive(session, key, &off_curve) {
-            Ok(_) => Err(wrong("it takes a point that is not on the curve").into()),
-            Err(_) => Ok(()),
-        }
-    })
+    }
+    Ok(())
 }
 
 /// Tests that OAEP accepts the hash. It only encrypts, because decryption would need a new key.

@@ -4,7 +4,7 @@ use super::dialect::Session;
 use super::error::Fault;
 use super::objects::{Held, read_secret, template, with_temporary};
 use super::spki::{self, Curve};
-use conclave_env::hsm::{Hash, OaepHash, SignatureScheme, WrappedPair, check_length};
+use conclave_env::hsm::{EcCurve, Hash, OaepHash, SignatureScheme, WrappedPair, check_length};
 use conclave_env::{HsmError, HsmKeyKind};
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::mechanism::elliptic_curve::{EcKdf, Ecdh1DeriveParams};
@@ -18,10 +18,6 @@ pub(super) const GENERATE: &str = "generate a pair of keys";
 pub(super) const SIGN: &str = "sign";
 pub(super) const DECRYPT: &str = "decrypt";
 pub(super) const DERIVE: &str = "agree on a secret";
-
-/// Length of an uncompressed point on P-256, in bytes.
-const POINT_BYTES: usize = 65;
-const SHARED_BYTES: usize = 32;
 
 /// The attributes of a private key that never leaves. Some private keys must derive, because they agree on secrets.
 pub(super) static STAYS: [Attribute; 5] = [
@@ -45,8 +41,7 @@ pub(super) fn form(kind: HsmKeyKind) -> Option<Form> {
     match kind {
         HsmKeyKind::Mac | HsmKeyKind::MacSha384 | HsmKeyKind::MacSha512 => None,
         HsmKeyKind::Ed25519 => Some(Form::Curve(Curve::Ed25519)),
-        HsmKeyKind::EcdsaP256 | HsmKeyKind::EcdhP256 => Some(Form::Curve(Curve::P256)),
-        HsmKeyKind::EcdsaP384 => Some(Form::Curve(Curve::P384)),
+        HsmKeyKind::Ecdsa(curve) | HsmKeyKind::Ecdh(curve) => Some(Form::Curve(Curve::Ec(curve))),
         HsmKeyKind::RsaSign(size)
         | HsmKeyKind::RsaDecrypt(size, _)
         | HsmKeyKind::RsaUnwrap(size, _) => Some(Form::Rsa(size.bits())),
@@ -57,7 +52,7 @@ impl Form {
     pub(super) fn key_type(self) -> KeyType {
         match self {
             Self::Curve(Curve::Ed25519) => KeyType::EC_EDWARDS,
-            Self::Curve(Curve::P256 | Curve::P384) => KeyType::EC,
+            Self::Curve(Curve::Ec(_)) => KeyType::EC,
             Self::Rsa(_) => KeyType::RSA,
         }
     }
@@ -65,7 +60,7 @@ impl Form {
     fn generation(self) -> Mechanism<'static> {
         match self {
             Self::Curve(Curve::Ed25519) => Mechanism::EccEdwardsKeyPairGen,
-            Self::Curve(Curve::P256 | Curve::P384) => Mechanism::EccKeyPairGen,
+            Self::Curve(Curve::Ec(_)) => Mechanism::EccKeyPairGen,
             Self::Rsa(_) => Mechanism::RsaPkcsKeyPairGen,
         }
     }
@@ -84,7 +79,7 @@ impl Form {
     /// The longest wrapped key, in bytes. The PKCS#8 of an RSA key is nine times as long as half the modulus, and a little more.
     pub(super) const fn wrapped_bytes_max(self) -> usize {
         match self {
-            Self::Curve(_) => 256,
+            Self::Curve(_) => 320,
             Self::Rsa(bits) => bits as usize / 8 * 5,
         }
     }
@@ -104,13 +99,12 @@ fn usage(kind: HsmKeyKind) -> [Attribute; 5] {
     let (decrypts, unwraps, derives) = match kind {
         HsmKeyKind::RsaDecrypt(..) => (true, false, false),
         HsmKeyKind::RsaUnwrap(..) => (false, true, false),
-        HsmKeyKind::EcdhP256 => (false, false, true),
+        HsmKeyKind::Ecdh(_) => (false, false, true),
         HsmKeyKind::Mac
         | HsmKeyKind::MacSha384
         | HsmKeyKind::MacSha512
         | HsmKeyKind::Ed25519
-        | HsmKeyKind::EcdsaP256
-        | HsmKeyKind::EcdsaP384
+        | HsmKeyKind::Ecdsa(_)
         | HsmKeyKind::RsaSign(_) => (false, false, false),
     };
     [
@@ -330,31 +324,38 @@ pub(super) fn decrypt(
     Ok(Zeroizing::new(plaintext))
 }
 
-/// Checks the form of an uncompressed point. The module checks whether the point is on the curve.
-pub(super) fn check_point(peer: &[u8]) -> Result<[u8; POINT_BYTES], HsmError> {
-    let point = peer
-        .try_into()
-        .ok()
-        .filter(|point: &[u8; POINT_BYTES]| point[0] == 4);
-    point.ok_or(HsmError::Refused { operation: DERIVE })
-}
-
+/// Checks the form of the point. The module checks whether the point is on the curve.
 pub(super) fn derive(
     session: &Session,
     key: Held,
-    peer: &[u8; POINT_BYTES],
-) -> Result<Zeroizing<[u8; SHARED_BYTES]>, Fault> {
-    let key = key.of(HsmKeyKind::EcdhP256, DERIVE)?;
-    let class = ObjectClass::SECRET_KEY;
-    let mut template = template(class, KeyType::GENERIC_SECRET, false, true);
-    template.push(Attribute::ValueLen(ulong(SHARED_BYTES)));
+    peer: &[u8],
+) -> Result<Zeroizing<Vec<u8>>, Fault> {
+    let HsmKeyKind::Ecdh(curve) = key.kind else {
+        return Err(HsmError::wrong_kind(DERIVE).into());
+    };
+    if !Curve::Ec(curve).is_point(peer) {
+        return Err(HsmError::Refused { operation: DERIVE }.into());
+    }
+    let secret = derive_secret(session, key.object, curve, peer)?;
+    let shared = with_temporary(session, secret, || read_secret(session, secret))?;
+    check_length(DERIVE, shared.len(), curve.bytes())?;
+    Ok(shared)
+}
+
+/// Makes a readable secret of the x coordinate of the product.
+pub(super) fn derive_secret(
+    session: &Session,
+    key: ObjectHandle,
+    curve: EcCurve,
+    peer: &[u8],
+) -> Result<ObjectHandle, cryptoki::error::Error> {
+    let mut template = template(
+        ObjectClass::SECRET_KEY,
+        KeyType::GENERIC_SECRET,
+        false,
+        true,
+    );
+    template.push(Attribute::ValueLen(ulong(curve.bytes())));
     let params = Ecdh1DeriveParams::new(EcKdf::null(), peer);
-    let secret = session.derive_key(&Mechanism::Ecdh1Derive(params), key, &template)?;
-    with_temporary(session, secret, || {
-        let value = read_secret(session, secret)?;
-        check_length(DERIVE, value.len(), SHARED_BYTES)?;
-        let mut shared = Zeroizing::new([0; SHARED_BYTES]);
-        shared.copy_from_slice(&value);
-        Ok(shared)
-    })
+    session.derive_key(&Mechanism::Ecdh1Derive(params), key, &template)
 }

@@ -2,6 +2,7 @@
 //!
 //! Parses a module's answers strictly, and refuses everything that is not exactly the expected key.
 
+use conclave_env::hsm::EcCurve;
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, OctetStringRef, UintRef};
 use der::{Decode as _, Encode as _};
 use pkcs1::RsaPublicKey;
@@ -16,17 +17,17 @@ pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Curve {
-    P256,
-    P384,
+    Ec(EcCurve),
     Ed25519,
 }
 
 impl Curve {
+    pub(super) const P256: Self = Self::Ec(EcCurve::P256);
+
     /// The object identifier in DER, as in `CKA_EC_PARAMS`.
-    pub(super) const fn oid(self) -> &'static [u8] {
+    pub(super) fn oid(self) -> &'static [u8] {
         match self {
-            Self::P256 => &[6, 8, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 3, 1, 7],
-            Self::P384 => &[6, 5, 0x2B, 0x81, 4, 0, 0x22],
+            Self::Ec(curve) => super::point::oid(curve),
             Self::Ed25519 => &[6, 3, 0x2B, 0x65, 0x70],
         }
     }
@@ -40,17 +41,15 @@ impl Curve {
     /// Length of a coordinate, and of a scalar, in bytes.
     pub(super) const fn coordinate_bytes(self) -> usize {
         match self {
-            Self::P256 | Self::Ed25519 => 32,
-            Self::P384 => 48,
+            Self::Ed25519 => 32,
+            Self::Ec(curve) => curve.bytes(),
         }
     }
 
-    const fn is_point(self, bytes: &[u8]) -> bool {
+    pub(super) const fn is_point(self, bytes: &[u8]) -> bool {
         match self {
             Self::Ed25519 => bytes.len() == self.coordinate_bytes(),
-            Self::P256 | Self::P384 => {
-                bytes.len() == 1 + 2 * self.coordinate_bytes() && bytes[0] == 4
-            }
+            Self::Ec(_) => bytes.len() == 1 + 2 * self.coordinate_bytes() && bytes[0] == 4,
         }
     }
 }
@@ -69,7 +68,7 @@ pub(super) fn of_point(curve: Curve, point: &[u8]) -> Vec<u8> {
     let name = ObjectIdentifier::from_der(curve.oid()).expect("each curve has an identifier");
     let (oid, parameters) = match curve {
         Curve::Ed25519 => (name, None),
-        Curve::P256 | Curve::P384 => (EC, Some(AnyRef::from(&name))),
+        Curve::Ec(_) => (EC, Some(AnyRef::from(&name))),
     };
     info(AlgorithmIdentifierRef { oid, parameters }, point)
 }
@@ -158,7 +157,7 @@ mod tests {
         for (curve, point) in [
             (Curve::Ed25519, vec![9; 32]),
             (Curve::P256, [&[4], &[9; 64][..]].concat()),
-            (Curve::P384, [&[4], &[9; 96][..]].concat()),
+            (Curve::Ec(EcCurve::P384), [&[4], &[9; 96][..]].concat()),
         ] {
             let length = u8::try_from(point.len()).unwrap();
             let wrapped = [&[OCTET_STRING, length], &point[..]].concat();
@@ -191,10 +190,10 @@ mod tests {
     #[test]
     fn curves_are_known_by_either_name() {
         assert!(Curve::Ed25519.is(b"\x13\x0Cedwards25519"));
-        for curve in [Curve::P256, Curve::P384, Curve::Ed25519] {
+        for curve in [Curve::P256, Curve::Ec(EcCurve::P384), Curve::Ed25519] {
             assert!(curve.is(curve.oid()));
         }
-        assert!(!Curve::P256.is(Curve::P384.oid()));
+        assert!(!Curve::P256.is(Curve::Ec(EcCurve::P384).oid()));
         assert!(!Curve::P256.is(b"\x13\x0Cedwards25519"));
         assert!(!Curve::P256.is(b""));
     }

@@ -2,6 +2,7 @@
 
 use crate::objects::{expected_uses, look, uses};
 use crate::{config, in_own_process};
+use conclave_env::hsm::EcCurve;
 use conclave_env::{Audience, Expect, Hsm, HsmError, HsmKeyKind, Network as _};
 use conclave_hsm::Pkcs11Hsm;
 use conclave_tls::{CertificateKey, PrivateKey, TlsError, TlsFiles, TlsNetwork};
@@ -115,7 +116,7 @@ async fn a_certificate_key_signs_and_never_leaves() {
     let template = [Attribute::Class(ObjectClass::PRIVATE_KEY)];
     let found = session.find_objects(&template).unwrap();
     assert_eq!(found.len(), 1);
-    let mut expected = expected_uses(HsmKeyKind::EcdsaP256);
+    let mut expected = expected_uses(HsmKeyKind::Ecdsa(EcCurve::P256));
     expected[0] = Attribute::Token(true);
     assert_eq!(uses(&session, found[0]), expected);
 }

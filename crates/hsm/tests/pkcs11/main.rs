@@ -8,7 +8,7 @@ mod seals;
 
 use crate::objects::look;
 use conclave_contract::hsm_contract;
-use conclave_env::hsm::{Hash, OaepHash, RsaSize, SignatureScheme};
+use conclave_env::hsm::{EcCurve, Hash, OaepHash, RsaSize, SignatureScheme};
 use conclave_env::limits::{KEK_BYTES, KEY_BYTES};
 use conclave_env::{Hsm, HsmError, HsmKeyKind};
 use conclave_hsm::{Import, Owner, Pin, Pkcs11Config, Pkcs11Hsm, Residency};
@@ -292,9 +292,13 @@ async fn what_softhsm_lists_without_doing_it_is_not_offered() {
         HsmKeyKind::Mac,
         HsmKeyKind::MacSha384,
         HsmKeyKind::MacSha512,
-        HsmKeyKind::EcdsaP256,
-        HsmKeyKind::EcdsaP384,
-        HsmKeyKind::EcdhP256,
+        HsmKeyKind::Ecdsa(EcCurve::P256),
+        HsmKeyKind::Ecdsa(EcCurve::P384),
+        HsmKeyKind::Ecdsa(EcCurve::P521),
+        HsmKeyKind::Ecdsa(EcCurve::K256),
+        HsmKeyKind::Ecdh(EcCurve::P256),
+        HsmKeyKind::Ecdh(EcCurve::P384),
+        HsmKeyKind::Ecdh(EcCurve::P521),
         HsmKeyKind::RsaSign(RsaSize::Bits2048),
         HsmKeyKind::RsaSign(RsaSize::Bits3072),
         HsmKeyKind::RsaSign(RsaSize::Bits4096),
@@ -331,7 +335,7 @@ async fn a_private_key_is_lost_with_the_session_and_comes_back_by_its_wrap() {
     };
     let hsm = Pkcs11Hsm::open(config(&module, "one")).unwrap();
     let kek = hsm.import_kek("kek", &[1; KEK_BYTES]).await.unwrap();
-    let kind = HsmKeyKind::EcdsaP256;
+    let kind = HsmKeyKind::Ecdsa(EcCurve::P256);
     let pair = hsm.generate_pair_wrapped(kek, kind).await.unwrap();
     let key = hsm.unwrap(kek, &pair.private, kind).await.unwrap();
     let sign = |key| hsm.sign(key, SignatureScheme::Ecdsa, &[7; 32]);
@@ -360,7 +364,7 @@ async fn a_full_queue_answers_busy_to_whoever_signs() {
     (narrow.threads, narrow.queue_max) = (1, 1);
     let hsm = Pkcs11Hsm::open(narrow).unwrap();
     let kek = hsm.import_kek("kek", &[1; KEK_BYTES]).await.unwrap();
-    let kind = HsmKeyKind::EcdsaP384;
+    let kind = HsmKeyKind::Ecdsa(EcCurve::P384);
     let pair = hsm.generate_pair_wrapped(kek, kind).await.unwrap();
     let key = hsm.unwrap(kek, &pair.private, kind).await.unwrap();
     let calls = (0..200).map(|_| hsm.sign(key, SignatureScheme::Ecdsa, &[7; 48]));

@@ -131,7 +131,7 @@ pub(crate) fn uses(session: &Session, key: ObjectHandle) -> Vec<Attribute> {
 }
 
 pub(crate) fn expected_uses(kind: HsmKeyKind) -> Vec<Attribute> {
-    let derives = kind == HsmKeyKind::EcdhP256;
+    let derives = matches!(kind, HsmKeyKind::Ecdh(_));
     let decrypts = matches!(kind, HsmKeyKind::RsaDecrypt(..));
     let unwraps = matches!(kind, HsmKeyKind::RsaUnwrap(..));
     vec![

@@ -153,6 +153,7 @@ pub(crate) const ED25519: &[u8] = &[6, 3, 0x2B, 0x65, 0x70];
 impl Kind {
     /// `None` if no mechanism fits the algorithm.
     #[rustfmt::skip]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the module has no mechanism for the others")]
     pub(crate) fn of(algorithm: Algorithm) -> Option<Self> {
         Some(match algorithm {
             Algorithm::Aes256Gcm        => Self::Cipher { key_type: ck::CKK_AES },
@@ -174,9 +175,7 @@ impl Kind {
             Algorithm::RsaOaep2048Sha1  => Self::Oaep { bytes: 256, is_sha_1: true },
             Algorithm::RsaOaep3072Sha1  => Self::Oaep { bytes: 384, is_sha_1: true },
             Algorithm::RsaOaep4096Sha1  => Self::Oaep { bytes: 512, is_sha_1: true },
-            Algorithm::MlDsa65 | Algorithm::MlKem768 | Algorithm::X25519 | Algorithm::EcdhP256 | Algorithm::Unspecified
-            | Algorithm::MlDsa44 | Algorithm::MlDsa87 | Algorithm::MlKem1024 | Algorithm::EcdhP384 | Algorithm::EcdhP521
-            | Algorithm::Aes256GcmSiv | Algorithm::Aes128Gcm | Algorithm::Xchacha20Poly1305 => return None,
+            _ => return None,
         })
     }
 

@@ -6,7 +6,7 @@ use crate::callers::Turn;
 use crate::error::ServiceError;
 use crate::limits::{HSM_PLACES_LONG, HSM_RELOADS_MAX};
 use conclave_crypto::sign::{self, EcdsaForm, Hash, Input, Scheme, SigningKind};
-use conclave_crypto::{CryptoError, Secret, SecretBytes};
+use conclave_crypto::{CryptoError, SecretBytes};
 use conclave_env::hsm::SignatureScheme;
 use conclave_env::{HsmError, HsmKey};
 use zeroize::Zeroizing;
@@ -26,11 +26,9 @@ fn to_sign(
             Input::Message(message) => Ok((SignatureScheme::Ed25519, message.to_vec())),
             Input::Digest(_) => Err(CryptoError::NoDigest { kind: kind.name() }),
         },
-        (SigningKind::EcdsaP256, Scheme::Ecdsa(_)) => {
-            Ok((SignatureScheme::Ecdsa, input.digest_bytes(Hash::Sha256)?))
-        }
-        (SigningKind::EcdsaP384, Scheme::Ecdsa(_)) => {
-            Ok((SignatureScheme::Ecdsa, input.digest_bytes(Hash::Sha384)?))
+        (_, Scheme::Ecdsa(_)) => {
+            let hash = kind.curve().ok_or_else(other)?.hash();
+            Ok((SignatureScheme::Ecdsa, input.digest_bytes(hash)?))
         }
         (
             SigningKind::Rsa2048 | SigningKind::Rsa3072 | SigningKind::Rsa4096,
@@ -159,11 +157,11 @@ impl Ready<'_> {
         &self,
         key: HsmKey,
         point: &[u8],
-    ) -> Result<Option<Secret<32>>, ServiceError> {
+    ) -> Result<Option<SecretBytes>, ServiceError> {
         let _turn = self.turn(HSM_PLACES_LONG).await?;
         let hsm = &*self.unsealed.hsm;
-        let mut shared = Secret::zeroed();
-        let out = shared.expose_mut();
+        let mut shared = Zeroizing::new(vec![0; point.len() / 2]);
+        let out = shared.as_mut_slice();
         let (mut key, mut reloads) = (key, 0);
         let agreed = loop {
             match hsm.derive_ecdh(key, point, out).await {
@@ -172,7 +170,7 @@ impl Ready<'_> {
             }
         };
         match agreed {
-            Ok(()) => Ok(Some(shared)),
+            Ok(()) => Ok(Some(SecretBytes::from_vec(std::mem::take(&mut *shared)))),
             Err(HsmError::Refused { .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }

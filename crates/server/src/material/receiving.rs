@@ -5,7 +5,7 @@ use super::signing::failed;
 use super::{Ready, random};
 use crate::callers::parallel;
 use crate::error::ServiceError;
-use conclave_core::algorithm::{AgreementKind, Mechanism, OaepHash, ReceivingKind, SigningKind};
+use conclave_core::algorithm::{Mechanism, OaepHash, ReceivingKind, SigningKind};
 use conclave_core::{Algorithm, Protection};
 use conclave_crypto::agree::{self, AgreementKey};
 use conclave_crypto::kem::{self, DecapsulationKey};
@@ -190,16 +190,18 @@ impl Ready<'_> {
                 key.agree(&peer).map_err(ServiceError::PublicKeyInvalid)
             }
             Loaded::Hsm(key, _) => {
-                let (expected, actual) = (AgreementKind::EcdhP256.name(), peer.kind().name());
-                if peer.kind() != PublicKind::P256 {
+                let Some(ReceivingKind::Agree(kind)) = receiving_kind(self.version.algorithm)
+                else {
+                    return Err(ServiceError::Outdated);
+                };
+                let (expected, actual) = (kind.name(), peer.kind().name());
+                if peer.kind() != PublicKind::from(kind) {
                     let error = CryptoError::OtherKind { expected, actual };
                     return Err(ServiceError::PublicKeyInvalid(error));
                 }
                 let agreed = self.agree_inside(*key, peer.raw()).await?;
                 let refused = CryptoError::PublicValue { kind: actual };
-                agreed
-                    .map(|it| SecretBytes::from_vec(it.expose().to_vec()))
-                    .ok_or(ServiceError::PublicKeyInvalid(refused))
+                agreed.ok_or(ServiceError::PublicKeyInvalid(refused))
             }
             Loaded::Software(_) | Loaded::Signing(_) => Err(ServiceError::Outdated),
         }

@@ -5,7 +5,7 @@ use crate::callers::Asker;
 use crate::error::ServiceError;
 use conclave_core::algorithm::{Hash, Mechanism, ReceivingKind, SigningKind};
 use conclave_core::{Algorithm, KeyId, KeyName, Protection, VersionNumber};
-use conclave_crypto::sign::{EcdsaForm, Input, Scheme};
+use conclave_crypto::sign::{Input, Scheme};
 use conclave_env::{Env, HsmError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -64,7 +64,7 @@ impl Ready<'_> {
                 only(self.verify_mac(&[(MESSAGE, &code)]).await?)
             }
             Mechanism::Sign(kind) => {
-                for &scheme in schemes(kind) {
+                for scheme in schemes(kind) {
                     let signature = only(self.sign(scheme, &[Input::Message(MESSAGE)]).await?)?;
                     only(
                         self.verify(scheme, false, &[(Input::Message(MESSAGE), &signature)])
@@ -99,20 +99,11 @@ impl Ready<'_> {
     }
 }
 
-fn schemes(kind: SigningKind) -> &'static [Scheme] {
-    match kind {
-        SigningKind::Ed25519 => &[Scheme::Ed25519],
-        SigningKind::EcdsaP256
-        | SigningKind::EcdsaP384
-        | SigningKind::EcdsaP521
-        | SigningKind::EcdsaK256 => &[Scheme::Ecdsa(EcdsaForm::Der)],
-        SigningKind::Rsa2048 | SigningKind::Rsa3072 | SigningKind::Rsa4096 => {
-            &[Scheme::RsaPkcs1(Hash::Sha256), Scheme::RsaPss(Hash::Sha256)]
-        }
-        SigningKind::MlDsa44 => &[Scheme::MlDsa(SigningKind::MlDsa44)],
-        SigningKind::MlDsa65 => &[Scheme::MlDsa(SigningKind::MlDsa65)],
-        SigningKind::MlDsa87 => &[Scheme::MlDsa(SigningKind::MlDsa87)],
-    }
+/// The default scheme, and for RSA also the other padding.
+fn schemes(kind: SigningKind) -> impl Iterator<Item = Scheme> {
+    let default = Scheme::default_of(kind);
+    let other = matches!(default, Scheme::RsaPss(_)).then_some(Scheme::RsaPkcs1(Hash::Sha256));
+    other.into_iter().chain([default])
 }
 
 /// The result for the one item of a batch.

@@ -154,8 +154,12 @@ pub(super) fn scheme(value: i32, algorithm: Algorithm) -> Result<Scheme, Service
         It::RsaPssSha256 => Scheme::RsaPss(Hash::Sha256),
         It::RsaPssSha384 => Scheme::RsaPss(Hash::Sha384),
         It::RsaPssSha512 => Scheme::RsaPss(Hash::Sha512),
-        It::MlDsa if algorithm == Algorithm::MlDsa44 => Scheme::MlDsa(SigningKind::MlDsa44),
-        It::MlDsa if algorithm == Algorithm::MlDsa87 => Scheme::MlDsa(SigningKind::MlDsa87),
+        It::MlDsa
+            if let Mechanism::Sign(kind) = algorithm.mechanism()
+                && let own @ Scheme::MlDsa(_) = Scheme::default_of(kind) =>
+        {
+            own
+        }
         It::MlDsa | It::MlDsa65 => Scheme::MlDsa(SigningKind::MlDsa65),
     })
 }

@@ -6,7 +6,7 @@ use conclave_crypto::agree::{self, AgreementKey, AgreementKind};
 use conclave_crypto::oaep::{self, DecryptingKey};
 use conclave_crypto::sign::{self, SigningKind};
 use conclave_crypto::{KeyMaterial, PrivateMaterial, PublicKey, PublicKind, kwp, rsa_aes};
-use conclave_env::hsm::{Hash, Imported, OaepHash, RsaSize, SignatureScheme, WrappedPair};
+use conclave_env::hsm::{EcCurve, Hash, Imported, OaepHash, RsaSize, SignatureScheme, WrappedPair};
 use conclave_env::limits::{KEK_BYTES, KEY_BYTES};
 use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use conclave_hsm::SoftwareHsm;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 const OAEP: HsmKeyKind = HsmKeyKind::RsaDecrypt(RsaSize::Bits2048, OaepHash::Sha256);
-const ECDH: HsmKeyKind = HsmKeyKind::EcdhP256;
+const ECDH: HsmKeyKind = HsmKeyKind::Ecdh(EcCurve::P256);
 const TRANSPORT: HsmKeyKind = HsmKeyKind::RsaUnwrap(RsaSize::Bits3072, OaepHash::Sha256);
 const PAIRS: [HsmKeyKind; 3] = [OAEP, ECDH, TRANSPORT];
 /// The handles of pairs are above those of the HSM behind.
@@ -293,12 +293,7 @@ impl Hsm for PairHsm {
         Ok(plaintext.len())
     }
 
-    async fn derive_ecdh(
-        &self,
-        key: HsmKey,
-        peer: &[u8],
-        out: &mut [u8; 32],
-    ) -> Result<(), HsmError> {
+    async fn derive_ecdh(&self, key: HsmKey, peer: &[u8], out: &mut [u8]) -> Result<(), HsmError> {
         let private = self.find(key, ECDH)?;
         let key = AgreementKey::new(AgreementKind::EcdhP256, &private)
             .ok()

@@ -149,7 +149,7 @@ impl Hsm for SlowHsm {
         Err(NOT_ASKED)
     }
 
-    async fn derive_ecdh(&self, _: HsmKey, _: &[u8], _: &mut [u8; 32]) -> Result<(), HsmError> {
+    async fn derive_ecdh(&self, _: HsmKey, _: &[u8], _: &mut [u8]) -> Result<(), HsmError> {
         Err(NOT_ASKED)
     }
 

@@ -3,7 +3,7 @@
 use super::import;
 use super::outside::{key_bits, wrap_for};
 use super::pairs::{RSA_2048, assert_not_for_this, assert_refused, is_like, serves};
-use conclave_env::hsm::{Hash, OaepHash, RsaSize};
+use conclave_env::hsm::{EcCurve, Hash, OaepHash, RsaSize};
 use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use ring::hmac;
 use ring::signature::RsaKeyPair;
@@ -16,6 +16,14 @@ const P256_PKCS8: [u8; 35] = [
 const P384_PKCS8: [u8; 32] = [
     0x30, 0x4E, 2, 1, 0, 0x30, 0x10, 6, 7, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 2, 1, 6, 5, 0x2B, 0x81, 4,
     0, 0x22, 4, 0x37, 0x30, 0x35, 2, 1, 1, 4, 0x30,
+];
+const P521_PKCS8: [u8; 32] = [
+    0x30, 0x60, 2, 1, 0, 0x30, 0x10, 6, 7, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 2, 1, 6, 5, 0x2B, 0x81, 4,
+    0, 0x23, 4, 0x49, 0x30, 0x47, 2, 1, 1, 4, 0x42,
+];
+const K256_PKCS8: [u8; 32] = [
+    0x30, 0x3E, 2, 1, 0, 0x30, 0x10, 6, 7, 0x2A, 0x86, 0x48, 0xCE, 0x3D, 2, 1, 6, 5, 0x2B, 0x81, 4,
+    0, 0x0A, 4, 0x27, 0x30, 0x25, 2, 1, 1, 4, 0x20,
 ];
 /// The bytes before the seed (RFC 8410).
 const ED25519_PKCS8: [u8; 16] = [
@@ -119,11 +127,16 @@ async fn a_secret_is_the_same_here(way: Way<'_>, (two, kek_two): (&dyn Hsm, HsmK
 fn private_keys() -> Vec<(HsmKeyKind, Vec<u8>)> {
     let of = |prefix: &[u8], bytes: usize| [prefix, &vec![0x1C; bytes]].concat();
     let (p256, p384) = (of(&P256_PKCS8, 32), of(&P384_PKCS8, 48));
+    let p521 = of(&[&P521_PKCS8[..], &[1]].concat(), 65);
     let rsa = RsaSize::Bits2048;
     vec![
-        (HsmKeyKind::EcdsaP256, p256.clone()),
-        (HsmKeyKind::EcdhP256, p256),
-        (HsmKeyKind::EcdsaP384, p384),
+        (HsmKeyKind::Ecdsa(EcCurve::P256), p256.clone()),
+        (HsmKeyKind::Ecdh(EcCurve::P256), p256),
+        (HsmKeyKind::Ecdsa(EcCurve::P384), p384.clone()),
+        (HsmKeyKind::Ecdh(EcCurve::P384), p384),
+        (HsmKeyKind::Ecdsa(EcCurve::P521), p521.clone()),
+        (HsmKeyKind::Ecdh(EcCurve::P521), p521),
+        (HsmKeyKind::Ecdsa(EcCurve::K256), of(&K256_PKCS8, 32)),
         (HsmKeyKind::Ed25519, of(&ED25519_PKCS8, 32)),
         (HsmKeyKind::RsaSign(rsa), RSA_2048.to_vec()),
         (
@@ -179,8 +192,8 @@ async fn what_is_no_such_key_is_refused(way: Way<'_>) {
     }
     // Zero is no valid scalar. A scalar above the order is not tested, because a module may accept the remainder.
     let wrapped = way.wrap(&[&P256_PKCS8[..], &[0; 32]].concat());
-    if way.hsm.imports(HsmKeyKind::EcdsaP256) {
-        let refused = way.bring(&wrapped, HsmKeyKind::EcdsaP256).await;
+    if way.hsm.imports(HsmKeyKind::Ecdsa(EcCurve::P256)) {
+        let refused = way.bring(&wrapped, HsmKeyKind::Ecdsa(EcCurve::P256)).await;
         assert_refused(&refused, &"zero");
     }
 }

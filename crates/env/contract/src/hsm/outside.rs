@@ -2,10 +2,10 @@
 //! use this.
 
 use aes_kw::{KeyInit, KwpAes256};
+use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use conclave_env::HsmKeyKind;
-use conclave_env::hsm::{Hash, OaepHash, SignatureScheme};
+use conclave_env::hsm::{EcCurve, Hash, OaepHash, SignatureScheme};
 use ring::digest;
-use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
@@ -15,15 +15,15 @@ pub(super) type Of = (HsmKeyKind, SignatureScheme);
 
 /// The input for the signature of a message: the message itself, or its digest.
 pub(super) fn input((kind, scheme): Of, message: &[u8]) -> Vec<u8> {
-    let algorithm = match (kind, scheme) {
-        (_, SignatureScheme::Ed25519) => return message.to_vec(),
-        (HsmKeyKind::EcdsaP384, SignatureScheme::Ecdsa) => &digest::SHA384,
-        (_, SignatureScheme::Ecdsa) => &digest::SHA256,
-        (_, SignatureScheme::RsaPkcs1(hash) | SignatureScheme::RsaPss(hash)) => match hash {
-            Hash::Sha256 => &digest::SHA256,
-            Hash::Sha384 => &digest::SHA384,
-            Hash::Sha512 => &digest::SHA512,
-        },
+    let hash = match (kind, scheme) {
+        (HsmKeyKind::Ecdsa(curve), SignatureScheme::Ecdsa) => curve.hash(),
+        (_, SignatureScheme::RsaPkcs1(hash) | SignatureScheme::RsaPss(hash)) => hash,
+        _ => return message.to_vec(),
+    };
+    let algorithm = match hash {
+        Hash::Sha256 => &digest::SHA256,
+        Hash::Sha384 => &digest::SHA384,
+        Hash::Sha512 => &digest::SHA512,
     };
     digest::digest(algorithm, message).as_ref().to_vec()
 }
@@ -34,10 +34,16 @@ pub(super) fn verifies(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let algorithm: &dyn VerificationAlgorithm = match scheme {
+    let algorithm: &'static dyn VerificationAlgorithm = match scheme {
         SignatureScheme::Ed25519 => &signature::ED25519,
-        SignatureScheme::Ecdsa if kind == HsmKeyKind::EcdsaP384 => {
+        SignatureScheme::Ecdsa if kind == HsmKeyKind::Ecdsa(EcCurve::P384) => {
             &signature::ECDSA_P384_SHA384_FIXED
+        }
+        SignatureScheme::Ecdsa if kind == HsmKeyKind::Ecdsa(EcCurve::P521) => {
+            &signature::ECDSA_P521_SHA512_FIXED
+        }
+        SignatureScheme::Ecdsa if kind == HsmKeyKind::Ecdsa(EcCurve::K256) => {
+            &signature::ECDSA_P256K1_SHA256_FIXED
         }
         SignatureScheme::Ecdsa => &signature::ECDSA_P256_SHA256_FIXED,
         SignatureScheme::RsaPkcs1(hash) => match hash {
@@ -67,8 +73,15 @@ pub(super) fn key_bits(public: &[u8], kind: HsmKeyKind) -> Vec<u8> {
     let curve = curve.map(|any| any.as_oid().unwrap().to_id_string());
     let expected = match kind {
         HsmKeyKind::Ed25519 => ("1.3.101.112", None),
-        HsmKeyKind::EcdsaP384 => (EC, Some("1.3.132.0.34")),
-        HsmKeyKind::EcdsaP256 | HsmKeyKind::EcdhP256 => (EC, Some("1.2.840.10045.3.1.7")),
+        HsmKeyKind::Ecdsa(curve) | HsmKeyKind::Ecdh(curve) => {
+            let name = match curve {
+                EcCurve::P256 => "1.2.840.10045.3.1.7",
+                EcCurve::P384 => "1.3.132.0.34",
+                EcCurve::P521 => "1.3.132.0.35",
+                EcCurve::K256 => "1.3.132.0.10",
+            };
+            (EC, Some(name))
+        }
         HsmKeyKind::RsaSign(_) | HsmKeyKind::RsaDecrypt(..) | HsmKeyKind::RsaUnwrap(..) => {
             ("1.2.840.113549.1.1.1", None)
         }

@@ -1,11 +1,12 @@
 //! The tests of an [`Hsm`] for kinds of keys that a module may offer or not: longer HMACs, and private keys.
 //!
-//! Signatures are verified outside the module, by `ring`. No RSA key of 4096 bits is made here, because a module needs many seconds
+//! Signatures are verified outside the module, by aws-lc-rs. No RSA key of 4096 bits is made here, because a module needs many seconds
 //! for it.
 
 use super::outside::{Of, input, key_bits, verifies};
 use super::{import, wrap_key};
-use conclave_env::hsm::{Hash, RsaSize, SignatureScheme};
+use aws_lc_rs::agreement;
+use conclave_env::hsm::{EcCurve, Hash, RsaSize, SignatureScheme};
 use conclave_env::limits::KEK_BYTES;
 use conclave_env::{Hsm, HsmError, HsmKey, HsmKeyKind};
 use std::collections::BTreeSet;
@@ -91,7 +92,7 @@ pub(super) fn is_like(one: HsmKeyKind, two: HsmKeyKind) -> bool {
         return true;
     }
     let form = |kind| match kind {
-        HsmKeyKind::EcdhP256 => HsmKeyKind::EcdsaP256,
+        HsmKeyKind::Ecdh(curve) => HsmKeyKind::Ecdsa(curve),
         HsmKeyKind::RsaDecrypt(size, _) | HsmKeyKind::RsaUnwrap(size, _) => {
             HsmKeyKind::RsaSign(size)
         }
@@ -99,8 +100,7 @@ pub(super) fn is_like(one: HsmKeyKind, two: HsmKeyKind) -> bool {
         | HsmKeyKind::MacSha384
         | HsmKeyKind::MacSha512
         | HsmKeyKind::Ed25519
-        | HsmKeyKind::EcdsaP256
-        | HsmKeyKind::EcdsaP384
+        | HsmKeyKind::Ecdsa(_)
         | HsmKeyKind::RsaSign(_) => kind,
     };
     form(one) == form(two)
@@ -157,7 +157,7 @@ async fn what_is_not_offered_is_unsupported(hsm: &dyn Hsm, kek: HsmKey, kind: Hs
             assert_unsupported(&hsm.hmac(kek, hash, MESSAGE, &mut out).await, kind);
         }
     }
-    if kind == HsmKeyKind::EcdhP256 {
+    if HsmKeyKind::ECDH.contains(&kind) && is_last_of(&HsmKeyKind::ECDH) {
         let point = hex::decode(BASE_POINT).unwrap();
         let shared = hsm.derive_ecdh(kek, &point, &mut [0; 32]).await;
         assert_unsupported(&shared, kind);
@@ -212,7 +212,7 @@ pub(super) async fn useless_for_all_others(hsm: &dyn Hsm, key: HsmKey, kind: Hsm
             assert!(out.iter().all(|byte| *byte == 0), "nothing is given out");
         }
     }
-    if kind != HsmKeyKind::EcdhP256 {
+    if !HsmKeyKind::ECDH.contains(&kind) {
         let (point, mut out) = (hex::decode(BASE_POINT).unwrap(), [0; 32]);
         assert_not_for_this(&hsm.derive_ecdh(key, &point, &mut out).await, kind);
         assert_eq!(out, [0; 32]);
@@ -314,8 +314,8 @@ pub(super) async fn serves(
             signs(hsm, key, public, (kind, scheme)).await;
         }
     }
-    if kind == HsmKeyKind::EcdhP256 {
-        agrees((hsm, kek), key, public).await;
+    if let HsmKeyKind::Ecdh(curve) = kind {
+        agrees((hsm, kek), key, public, curve).await;
     }
     if HsmKeyKind::RSA_DECRYPT.contains(&kind) {
         let read = hsm.decrypt_oaep(key, &[], &[7; 256], &mut [0; 256]).await;
@@ -336,51 +336,58 @@ async fn signs(hsm: &dyn Hsm, key: HsmKey, public: &[u8], of: Of) {
     }
 }
 
-async fn agrees((hsm, kek): (&dyn Hsm, HsmKey), key: HsmKey, public: &[u8]) {
-    let (kind, mut shared) = (HsmKeyKind::EcdhP256, [0; 32]);
+async fn agrees((hsm, kek): (&dyn Hsm, HsmKey), key: HsmKey, public: &[u8], curve: EcCurve) {
+    let (kind, bytes) = (HsmKeyKind::Ecdh(curve), curve.bytes());
+    let algorithm = match curve {
+        EcCurve::P256 => &agreement::ECDH_P256,
+        EcCurve::P384 => &agreement::ECDH_P384,
+        EcCurve::P521 => &agreement::ECDH_P521,
+        EcCurve::K256 => unreachable!("no algorithm agrees on this curve"),
+    };
     let own = key_bits(public, kind);
-    let base = hex::decode(BASE_POINT).unwrap();
-    hsm.derive_ecdh(key, &base, &mut shared).await.unwrap();
-    assert_eq!(shared, own[1..33], "the product with the base point");
-    let peer = hsm.generate_pair_wrapped(kek, kind).await.unwrap();
-    let peer_key = hsm.unwrap(kek, &peer.private, kind).await.unwrap();
-    let peer_public = key_bits(&peer.public, kind);
-    assert_ne!(own, peer_public);
-    let mut other = [0; 32];
-    hsm.derive_ecdh(key, &peer_public, &mut shared)
-        .await
-        .unwrap();
-    hsm.derive_ecdh(peer_key, &own, &mut other).await.unwrap();
-    assert_eq!(shared, other, "both have the same secret");
-    hsm.destroy(peer_key).await.unwrap();
+    let mut shared = vec![0; bytes];
+    // Several peers, because half of the secrets on P-521 begin with a zero byte. The first peer is the base point.
+    let peers = (1..=8).map(|last| [vec![0; bytes - 1], vec![last]].concat());
+    let mut good = Vec::new();
+    for scalar in peers {
+        let peer = agreement::PrivateKey::from_private_key(algorithm, &scalar).unwrap();
+        good = peer.compute_public_key().unwrap().as_ref().to_vec();
+        hsm.derive_ecdh(key, &good, &mut shared).await.unwrap();
+        let own = agreement::UnparsedPublicKey::new(algorithm, &own);
+        let outside = agreement::agree(&peer, own, (), |secret| Ok(secret.to_vec()));
+        assert_eq!(outside.as_ref(), Ok(&shared), "{curve:?}");
+    }
+    let other = hsm.generate_pair_wrapped(kek, kind).await.unwrap();
+    assert_ne!(own, key_bits(&other.public, kind));
+    let length = u8::try_from(good.len()).unwrap();
     let mut wrong = vec![
         Vec::new(),
         vec![0],
-        vec![0; 65],
-        [&[4], &[0; 64][..]].concat(),
-        [&[4], &[0xFF; 64][..]].concat(),
-        base[..64].to_vec(),
-        [&base[..], &[0]].concat(),
-        [&[4, 65], &base[..]].concat(),
+        vec![0; good.len()],
+        [vec![4], vec![0; 2 * bytes]].concat(),
+        [vec![4], vec![0xFF; 2 * bytes]].concat(),
+        good[..2 * bytes].to_vec(),
+        [&good[..], &[0]].concat(),
+        [&[4, length], &good[..]].concat(),
         // Compressed, and in the hybrid form.
-        [&[3], &base[1..33]].concat(),
-        [&[7], &base[1..]].concat(),
+        [&[3], &good[1..=bytes]].concat(),
+        [&[7], &good[1..]].concat(),
     ];
-    for at in [1, 32, 33, 64] {
-        let mut off_curve = base.clone();
+    for at in [1, bytes, bytes + 1, 2 * bytes] {
+        let mut off_curve = good.clone();
         off_curve[at] ^= 1;
         wrong.push(off_curve);
     }
-    let mut nothing = [0; 32];
+    let mut nothing = vec![0; bytes];
     for point in wrong {
         let derived = hsm.derive_ecdh(key, &point, &mut nothing).await;
         assert_refused(&derived, &point);
-        assert_eq!(nothing, [0; 32]);
+        assert_eq!(nothing, vec![0; bytes]);
     }
 }
 
 async fn many_sign_at_once(hsm: &Arc<dyn Hsm>, kek: HsmKey) {
-    let kinds = [HsmKeyKind::Ed25519, HsmKeyKind::EcdsaP256];
+    let kinds = [HsmKeyKind::Ed25519, HsmKeyKind::Ecdsa(EcCurve::P256)];
     let Some(kind) = kinds.into_iter().find(|kind| hsm.offers(*kind)) else {
         return;
     };
