@@ -53,15 +53,12 @@ impl Purger {
 
     /// Whether the log is so long that it needs a new snapshot before it can be purged. openraft takes snapshots by the number of
     /// entries, however long the entries are.
-    ///
-    /// After a crash, the state can be ahead of the log. openraft then purges the log beyond the snapshot, and no follower could
-    /// catch up from that snapshot.
     fn needs_snapshot(&self, metrics: &RaftMetrics<Types>) -> bool {
         let bytes = self.keep_bytes.max(SNAPSHOT_EVERY_BYTES_MIN);
         let far = metrics
             .last_applied
             .and_then(|last| self.log.before(last.index, bytes));
-        far.unwrap_or(0).max(index(metrics.purged)) > index(metrics.snapshot)
+        far.unwrap_or(0) > index(metrics.snapshot)
     }
 
     /// The entry up to which the log should be purged now, if any.

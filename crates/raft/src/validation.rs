@@ -116,14 +116,14 @@ impl Validator {
         follower: NodeId,
         term: u64,
         lacked: Option<LogId>,
-    ) -> Result<(), Status> {
+    ) -> Result<LogId, Status> {
         let confirmed = self.confirmed.lock().get(&follower).copied();
         let why = match (lacked, confirmed) {
             (None, _) => "it reports a conflict before the first entry".to_owned(),
             (Some(lacked), Some((then, last))) if then == term && lacked.index <= last => {
                 format!("it denies entry {lacked}, which it has confirmed: replace that node")
             }
-            (Some(_), _) => return Ok(()),
+            (Some(lacked), _) => return Ok(lacked),
         };
         Err(self.refuse(follower, Status::invalid_argument(why)))
     }

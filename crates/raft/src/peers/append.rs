@@ -5,6 +5,7 @@
 
 use super::append_stream::AppendStream;
 use super::out::{Peer, Rpc, garbled, late, unreachable};
+use super::wire::Appended;
 use crate::codec::{decode_payload, encode_payload};
 use crate::limits::{
     APPEND_PATIENCE, APPENDS_IN_FLIGHT_MAX, COMMIT_NEWS_HELD_MAX, LINK_BYTES_PER_MS_MIN,
@@ -15,14 +16,13 @@ use conclave_proto::peer::v1::{Frame, Kind};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 
-type AppendReply = Rpc<StreamAppendResult<Types>>;
+type AppendReply = Rpc<AppendResult<Types>>;
 
 /// Returns the answers to `requests` in order, up to the first error. The first request opens the stream to the follower.
 ///
@@ -59,13 +59,6 @@ struct UnderWay {
     /// When this request was sent, or when the one before it was answered, whichever is later.
     since: Instant,
     patience: Duration,
-    /// How many reads had begun when this request was sent.
-    reads: u64,
-    /// Whether this request was sent, then a read began, and then openraft gave us news of a commit with the same `last`.
-    ///
-    /// openraft counts one answer for all requests that end with the same entry. So the answer to this request would
-    /// confirm that read, although the follower may have given it before the read, and has elected another leader since.
-    hides_a_read: bool,
 }
 
 impl UnderWay {
@@ -118,9 +111,7 @@ where
             let end = deadline.unwrap_or_else(|| Instant::now() + STREAM_IDLE_MAX);
             tokio::select! {
                 biased;
-                reply = outgoing.reply() => if let Some(answer) = self.take(reply).transpose() {
-                    return Some(answer);
-                },
+                reply = outgoing.reply() => return Some(self.take(reply)),
                 request = self.requests.next(), if has_room && !self.requests.is_done() => {
                     self.send_or_hold(request);
                 }
@@ -139,7 +130,7 @@ where
     /// carry it too. One answer then counts for both requests.
     fn send_or_hold(&mut self, request: Option<AppendEntriesRequest<Types>>) {
         match request {
-            Some(request) if request.entries.is_empty() && !self.mark_hidden_read(&request) => {
+            Some(request) if request.entries.is_empty() => {
                 let until = self.held.take().map(|(_, until)| until);
                 let until = until.unwrap_or_else(|| Instant::now() + COMMIT_NEWS_HELD_MAX);
                 self.held = Some((request, until));
@@ -150,18 +141,6 @@ where
             }
             None => self.send_held(),
         }
-    }
-
-    /// Marks the requests that [hide a read](UnderWay::hides_a_read) because of this news. Returns whether there are any.
-    fn mark_hidden_read(&mut self, news: &AppendEntriesRequest<Types>) -> bool {
-        let reads = self.peer.reads.load(Ordering::SeqCst);
-        let alike = self.under_way.iter_mut().rev();
-        let alike = alike.take_while(|it| it.last == news.prev_log_id);
-        let mut is_hidden = false;
-        for earlier in alike.filter(|it| it.reads != reads) {
-            (earlier.hides_a_read, is_hidden) = (true, true);
-        }
-        is_hidden
     }
 
     fn send_held(&mut self) {
@@ -205,15 +184,12 @@ where
             last,
             since: Instant::now(),
             patience: patience + Duration::from_millis(bytes / LINK_BYTES_PER_MS_MIN),
-            reads: self.peer.reads.load(Ordering::SeqCst),
-            hides_a_read: false,
         });
         let Peer { dialer, to, .. } = &self.peer;
         to.frame(dialer, Kind::AppendEntries, payload)
     }
 
-    /// `None` if the answer tells openraft nothing yet. The answer to a later request then counts for both.
-    fn take(&mut self, reply: Result<Frame, Status>) -> Rpc<Option<StreamAppendResult<Types>>> {
+    fn take(&mut self, reply: Result<Frame, Status>) -> AppendReply {
         let refuse = |status: Status| RPCError::from(unreachable(&status));
         let frame = reply.map_err(refuse)?;
         let Some(asked) = self.under_way.pop_front() else {
@@ -225,36 +201,31 @@ where
         let (term, prev, last) = (asked.vote.leader_id.term, asked.prev, asked.last);
         let (validator, follower) = (&self.peer.validator, self.peer.to.node);
         let answer = decode_payload(frame.format, &frame.payload).map_err(|it| garbled(&it))?;
-        let answer: AppendEntriesResponse<Types> = match answer {
+        match answer {
             // Only requests with entries fail here. News of a commit and heartbeats go on.
-            AppendEntriesResponse::Success
-                if last > prev && self.peer.machine.is_left_behind(last) =>
-            {
-                let why = "it is too far behind, and needs a snapshot";
-                return Err(refuse(Status::out_of_range(why)));
+            Appended::Success if last > prev && self.peer.machine.is_left_behind(last) => {
+                Err(refuse(Status::out_of_range(
+                    "it is too far behind, and needs a snapshot",
+                )))
             }
-            AppendEntriesResponse::Success => {
+            Appended::Success => {
                 validator.note_confirmed(follower, term, last);
-                if asked.hides_a_read {
-                    return Ok((last > prev).then_some(Ok(prev)));
-                }
-                answer
+                Ok(Ok(last))
             }
-            AppendEntriesResponse::Conflict => {
-                validator
+            Appended::Conflict => {
+                let log_id = validator
                     .check_conflict(follower, term, prev)
                     .map_err(refuse)?;
-                answer
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            AppendEntriesResponse::HigherVote(vote) if vote > asked.vote => {
-                AppendEntriesResponse::HigherVote(self.peer.believe(vote, term)?)
+            Appended::HigherVote(vote) if vote > asked.vote => {
+                Ok(Err(AppendError::HigherVote(self.peer.believe(vote, term)?)))
             }
             // After such a vote, openraft would send this follower nothing more.
-            AppendEntriesResponse::HigherVote(_) | AppendEntriesResponse::PartialSuccess(_) => {
+            Appended::HigherVote(_) | Appended::PartialSuccess(_) => {
                 let why = "it reports a partial success, or a higher vote that is not higher";
-                return Err(refuse(Status::internal(why)));
+                Err(refuse(Status::internal(why)))
             }
-        };
-        Ok(Some(answer.into_stream_result(prev, last)))
+        }
     }
 }

@@ -5,6 +5,7 @@ mod append_stream;
 mod out;
 pub(crate) mod stream;
 mod transfer;
+pub(crate) mod wire;
 
 pub(crate) use out::Peers;
 pub(crate) use stream::{Answered, Links};

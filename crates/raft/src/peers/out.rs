@@ -1,5 +1,6 @@
 //! Sends openraft's messages to other nodes.
 
+use super::wire::AskForVote;
 use super::{append, quote, transfer};
 use crate::codec::{DecodeError, FORMAT, decode_payload, encode_payload};
 use crate::dialer::Dialer;
@@ -17,8 +18,8 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{AnyError, RaftNetworkFactory, RaftNetworkV2};
@@ -26,7 +27,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Request, Status};
@@ -40,8 +40,6 @@ pub(crate) struct Peers {
     pub(crate) machine: StateMachine,
     /// Checks the answers.
     pub(crate) validator: Arc<Validator>,
-    /// Counts the reads for which this node has asked a quorum.
-    pub(crate) reads: Arc<AtomicU64>,
 }
 
 impl RaftNetworkFactory<Types> for Peers {
@@ -52,7 +50,7 @@ impl RaftNetworkFactory<Types> for Peers {
             dialer: Arc::clone(&self.dialer),
             machine: self.machine.clone(),
             validator: Arc::clone(&self.validator),
-            reads: Arc::clone(&self.reads),
+
             to: Destination {
                 node: NodeId(target),
                 roster: Arc::clone(&self.roster),
@@ -67,7 +65,7 @@ pub(crate) struct Peer {
     pub(super) dialer: Arc<Dialer>,
     pub(super) machine: StateMachine,
     pub(super) validator: Arc<Validator>,
-    pub(super) reads: Arc<AtomicU64>,
+
     pub(super) to: Destination,
 }
 
@@ -150,7 +148,8 @@ impl Peer {
     ) -> Rpc<VoteResponse<Types>> {
         // A pre-vote is for the next term.
         let term = request.vote.leader_id.term - u64::from(kind == Kind::PreVote);
-        let mut answer: VoteResponse<Types> = self.call(kind, request, within).await?;
+        let mut answer: VoteResponse<Types> =
+            self.call(kind, AskForVote::from(request), within).await?;
         answer.vote = self.believe(answer.vote, term)?;
         Ok(answer)
     }
@@ -177,11 +176,11 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
+    ) -> Rpc<AppendResult<Types>> {
         let request = stream::once(future::ready(request));
         let mut answers = self.stream_append(request, option).await?;
         match answers.next().await {
-            Some(answer) => Ok(answer?.into()),
+            Some(answer) => answer,
             None => Err(unreachable(&Status::unavailable("it did not answer")).into()),
         }
     }
@@ -190,7 +189,7 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {

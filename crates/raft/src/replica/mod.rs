@@ -42,7 +42,7 @@ use port::tiles::scrub;
 use reconciler::{Reconciler, closest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
@@ -63,8 +63,7 @@ pub(crate) struct Core {
     pub(crate) fault: Fault,
     pub(crate) time: Arc<AgreedTime>,
     pub(crate) validator: Arc<Validator>,
-    /// See [`Peers::reads`].
-    pub(crate) reads: Arc<AtomicU64>,
+
     pub(crate) roster: Arc<Roster>,
     /// Whether the cluster has accepted this data directory. Until then, the node neither stores nor votes.
     pub(crate) is_seated: AtomicBool,
@@ -99,6 +98,10 @@ impl Core {
             .borrow_watched()
             .current_leader
             .map(NodeId)
+    }
+
+    pub(crate) fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
     }
 
     /// The last entry that this node knows to be committed.
@@ -212,9 +215,8 @@ impl Replica {
             dialer: Arc::clone(&dialer),
             machine: machine.clone(),
             validator: Arc::clone(&validator),
-            reads: Arc::default(),
         };
-        let reads = Arc::clone(&peers.reads);
+
         let raft = start_openraft(&config, peers, log_store.clone(), &fault).await?;
         let now = ReplicaStatus::of(&raft.metrics().borrow_watched(), None);
         let status = Arc::new(watch::Sender::new(now));
@@ -237,7 +239,6 @@ impl Replica {
             fault,
             time,
             validator,
-            reads,
             roster,
             status,
         });
@@ -427,10 +428,10 @@ impl Replica {
         self.step_down(start + within / 3).await;
         core.fault.end();
         core.links.close().await;
-        // In a task that outlives the timeout: if the first call that waits for openraft's end is dropped, all later calls panic.
-        let raft = core.raft.clone();
-        let stopped = tokio::spawn(async move { raft.shutdown().await });
-        if timeout_at(start + within * 2 / 3, stopped).await.is_err() {
+        if timeout_at(start + within * 2 / 3, core.raft.shutdown())
+            .await
+            .is_err()
+        {
             tracing::warn!("replication did not stop in time; closing its databases under it");
         }
         let syncs = async { tokio::join!(core.machine.slot().sync(), core.log.sync()) };

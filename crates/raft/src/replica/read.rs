@@ -10,7 +10,6 @@ use conclave_proto::peer::v1::ReadIndexRequest;
 use conclave_proto::peer::v1::read_index_reply::Result as Reply;
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
-use std::sync::atomic::Ordering;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The answer of the node that we think leads.
@@ -23,7 +22,6 @@ pub(crate) enum LeaderRead {
 
 impl Core {
     pub(crate) async fn read_index_here(&self, deadline: Instant) -> LeaderRead {
-        self.reads.fetch_add(1, Ordering::SeqCst);
         let linearizer = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match timeout_at(deadline, linearizer).await {
             Ok(Ok(linearizer)) => {

@@ -8,7 +8,6 @@ use super::Core;
 use crate::limits::{SILENT_HEARTBEATS, VACANCY_PAUSE};
 use crate::types::{Types, Vote};
 use conclave_core::NodeId;
-use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteResponse};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -33,7 +32,7 @@ async fn look(core: &Weak<Core>) -> Option<Instant> {
     if led_at.elapsed() < silence {
         return Some(led_at + silence);
     }
-    let vote = core.raft.server_metrics().borrow_watched().vote;
+    let vote = core.vote();
     let leader = NodeId(vote.leader_id.node_id);
     // After the lease, openraft calls elections by itself.
     let has_lease = vote.committed && leader != core.config.node && led_at.elapsed() < lease;
@@ -57,9 +56,7 @@ impl Core {
         let (vote, silent_since) = (*self.abandoned.lock())?;
         let lease = Duration::from_millis(self.config.election_timeout_max_ms);
         let led_at = *self.led_at.lock();
-        let is_back = led_at != silent_since
-            && led_at.elapsed() < lease
-            && self.raft.server_metrics().borrow_watched().vote == vote;
+        let is_back = led_at != silent_since && led_at.elapsed() < lease && self.vote() == vote;
         is_back.then(|| VoteResponse::new(vote, None, false))
     }
 
@@ -69,7 +66,7 @@ impl Core {
         let handover = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
         // These fail only if the replica has stopped.
         drop(self.raft.handle_transfer_leader(handover).await);
-        if self.raft.server_metrics().borrow_watched().vote == vote {
+        if self.vote() == vote {
             drop(self.raft.trigger().elect(true).await);
         }
     }

@@ -12,6 +12,7 @@ use crate::limits::{
 };
 use crate::peers::quote;
 use crate::peers::stream::{Answered, committed_to_reply, not_leader};
+use crate::peers::wire::{Appended, AskForVote};
 use crate::replica::read::LeaderRead;
 use crate::replica::{Core, claim};
 use crate::types::Types;
@@ -27,7 +28,7 @@ use conclave_proto::peer::v1::{
 use futures::future;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -105,13 +106,14 @@ impl PeerApi {
 
     async fn dispatch(&self, caller: NodeId, frame: Frame) -> Result<Response<Frame>, Status> {
         let raft = &self.0.raft;
+        let vote_request = || {
+            self.parse_own(caller, &frame)
+                .map(|it: AskForVote| it.received(self.0.vote()))
+        };
         match frame.kind() {
-            Kind::Vote => {
-                let request = self.parse_own(caller, &frame)?;
-                self.answer(&frame, raft.vote(request).await)
-            }
+            Kind::Vote => self.answer(&frame, raft.vote(vote_request()?).await),
             Kind::PreVote => {
-                let request = self.parse_own(caller, &frame)?;
+                let request = vote_request()?;
                 let answer = match self.0.refuse_pre_vote() {
                     Some(refusal) => Ok(refusal),
                     None => raft.pre_vote(request).await,
@@ -173,9 +175,14 @@ impl PeerApi {
         } else {
             None
         };
-        let answer = self.0.raft.append_entries(request).await;
+        let answer = self
+            .0
+            .raft
+            .append_entries(request)
+            .await
+            .map(Appended::from);
         drop(gate);
-        if !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_))) {
+        if !matches!(answer, Ok(Appended::HigherVote(_))) {
             *self.0.led_at.lock() = Instant::now();
         }
         self.answer(&frame, answer).map(Response::into_inner)

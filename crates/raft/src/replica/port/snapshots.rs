@@ -1,6 +1,6 @@
 //! Receives and installs a snapshot.
 //!
-//! openraft 0.10.0-alpha.37 must not be given every snapshot that a leader sends:
+//! openraft must not be given every snapshot that a leader sends:
 //!
 //! - The snapshot's last entry is already in our log, but not yet known to be committed. openraft would move its record
 //!   of submitted entries backwards, and panic. We do not need this snapshot: two logs that share an entry share all
@@ -34,7 +34,7 @@ use conclave_proto::peer::v1::{
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse};
 use openraft::storage::Snapshot;
 use std::future::Future;
 use std::pin::pin;
@@ -215,9 +215,9 @@ impl PeerApi {
         let answer = self.0.raft.append_entries(heartbeat).await;
         self.is_running()?;
         match answer.map_err(|error| Status::unavailable(error.to_string()))? {
-            AppendEntriesResponse::Success => Ok(Some(SnapshotResponse::new(offer.vote))),
-            AppendEntriesResponse::HigherVote(vote) => Ok(Some(SnapshotResponse::new(vote))),
-            AppendEntriesResponse::PartialSuccess(_) | AppendEntriesResponse::Conflict => Ok(None),
+            Ok(_) => Ok(Some(SnapshotResponse::new(offer.vote))),
+            Err(AppendError::HigherVote(vote)) => Ok(Some(SnapshotResponse::new(vote))),
+            Err(AppendError::Conflict { .. }) => Ok(None),
         }
     }
 

@@ -2,9 +2,10 @@
 //! of another node are refused.
 
 use super::service::PeerApi;
+use crate::peers::wire::AskForVote;
 use crate::types::{Types, Vote};
 use conclave_core::NodeId;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tonic::Status;
 
 /// A message of a candidate or a leader.
@@ -12,7 +13,7 @@ pub(super) trait Spoken {
     fn vote(&self) -> &Vote;
 }
 
-impl Spoken for VoteRequest<Types> {
+impl Spoken for AskForVote {
     fn vote(&self) -> &Vote {
         &self.vote
     }

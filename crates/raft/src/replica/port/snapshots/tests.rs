@@ -118,7 +118,7 @@ async fn append(api: &PeerApi, from: u64, to: u64, committed: Option<u64>) {
         leader_commit: committed.map(log_id),
     };
     let answer = api.0.raft.append_entries(request).await.unwrap();
-    assert!(matches!(answer, AppendEntriesResponse::Success), "{answer}");
+    assert!(answer.is_ok(), "{answer:?}");
 }
 
 /// The leader's snapshot at `index`, and the messages that carry it.
