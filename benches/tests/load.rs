@@ -42,7 +42,8 @@ async fn a_load_is_put_on_and_reported() {
         admin.change_rules(grant).await.unwrap();
     }
     for (line, items) in [
-        ("--requests 300 --callers 16 --connections 2", 300),
+        ("--requests 300 --callers 16 --connections 2 --keys 20", 300),
+        ("--requests 50 --operation encrypt", 50),
         ("--requests 50 --operation decrypt --unary", 50),
         ("--requests 20 --operation batch-encrypt --batch 10", 200),
         ("--requests 20 --operation create-key --callers 4", 20),
@@ -65,7 +66,11 @@ async fn a_load_is_put_on_and_reported() {
                 .contains("requests a second")
         );
     }
-    let refused = load(&mut cluster, "--requests 5 --callers 1 --key other/key").await;
+    let refused = load(
+        &mut cluster,
+        "--requests 5 --callers 1 --keys 1 --key other/key",
+    )
+    .await;
     let refused = format!("{:#}", refused.unwrap_err());
     assert!(refused.contains("other"), "{refused}");
     cluster.finish().unwrap();

@@ -12,9 +12,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import aws
+import mixed
+import over_http
 import wrk
 from load import Outcome, Shape
-from machine import Meter
 from processes import Children, Unmeasured, read_line, tail
 
 START_SECONDS_MAX = 120
@@ -67,6 +68,8 @@ class Conclave:
         self._binaries = binaries
         self._children = children
         self._buffer = bytearray()
+        self._mixed: Path | None = None
+        self._keys = 0
         self._log = children.scratch / "cluster.log"
         with self._log.open("w") as log:
             self._cluster = children.start(
@@ -140,8 +143,10 @@ class Conclave:
 
     def put_load(self, shape: Shape, seconds: float, warmup_seconds: float) -> Outcome:
         """Measures for so long."""
-        if shape.door == "aws":
-            return self._load_aws(shape, int(seconds), int(warmup_seconds))
+        if shape.operation == "mixed":
+            self._create_mixed_keys(shape.keys)
+        if shape.door:
+            return self._load_door(shape, int(seconds), int(warmup_seconds))
         return self.try_load(shape, seconds, warmup_seconds).checked("Conclave")
 
     def try_load(self, shape: Shape, seconds: float, warmup_seconds: float) -> Outcome:
@@ -174,9 +179,12 @@ class Conclave:
         operation = OPERATIONS.get((shape.operation, shape.batch > 1), shape.operation)
         command = [self._binaries / "load", "--json", *window]
         command += ["--endpoint", ",".join(node.endpoint for node in nodes)]
-        command += ["--ca", self._state["ca"], "--cert", self._state["cert"]]
-        command += ["--cert-key", self._state["cert_key"]]
-        command += ["--key", f"{KEYRING}/versus-{shape.protection}", "--protection", shape.protection]
+        command += ["--ca", self._state["ca"], "--protection", shape.protection, "--keys", shape.keys]
+        # Only the principal of the keyring's name creates keys.
+        is_mixed = shape.operation == "mixed"
+        for principal in self._state["apps"] if is_mixed and "--requests" not in window else [self._state]:
+            command += ["--cert", principal["cert"], "--cert-key", principal["cert_key"]]
+        command += ["--key", f"{KEYRING}/mixed" if is_mixed else f"{KEYRING}/versus-{shape.protection}"]
         command += ["--operation", operation, "--payload-bytes", shape.payload_bytes]
         command += ["--batch", shape.batch, "--callers", shape.callers]
         command += ["--connections", min(shape.connections, shape.callers)]
@@ -192,33 +200,41 @@ class Conclave:
             command += ["--pid", node.pid]
         return _outcome(json.loads(self._children.run(command, timeout_seconds=seconds + SPARE_SECONDS)))
 
-    def _load_aws(self, shape: Shape, seconds: int, warmup_seconds: int) -> Outcome:
-        """Through the leader, with the principal and the key of `load`."""
-        self.answer(Shape(protection=shape.protection), 1, SPARE_SECONDS)  # `load` creates the key
-        credentials = self.new_credential(PRINCIPAL, KEYRING, "--aws").read_text()
-        nodes = self.nodes()
-        host = self.web_address(nodes[0])
-        key = f"alias/versus-{shape.protection}"
-        request = aws.encrypt(host, credentials, key, bytes(shape.payload_bytes), datetime.now(UTC))
-        if warmup_seconds:
-            wrk.run(self._children, f"https://{host}", request, shape.callers, warmup_seconds)
-        meter = Meter(node.pid for node in nodes)
-        seen = wrk.run(self._children, f"https://{host}", request, shape.callers, seconds)
-        usage = meter.end()
+    def _create_mixed_keys(self, count: int) -> None:
+        if count > self._keys:
+            self.answer(Shape(operation="mixed", keys=count), 1, FILL_SECONDS_MAX)
+            self._keys = count
+
+    def server(self) -> tuple[str, Path]:
+        """The leader's web port, and the authority of its certificate."""
+        return self.web_address(self.nodes()[0]), self.ca_file()
+
+    def mixed_requests(self) -> Path:
+        """The file with the work of real callers, for the door for Vault."""
+        if self._mixed is None:
+            self._create_mixed_keys(mixed.KEYS)
+            tokens = [self.new_credential(app["name"], KEYRING).read_text().strip() for app in self._state["apps"]]
+            self._mixed = mixed.write(Path(self._state["dir"]) / "requests", *self.server(), KEYRING, tokens)
+        return self._mixed
+
+    def _load_door(self, shape: Shape, seconds: int, warmup_seconds: int) -> Outcome:
+        """Through the leader. The door for AWS KMS gets the principal and the key of `load`."""
+        host, _ = self.server()
+        if shape.door == "aws":
+            self.answer(Shape(protection=shape.protection), 1, SPARE_SECONDS)  # `load` creates the key
+            credentials = self.new_credential(PRINCIPAL, KEYRING, "--aws").read_text()
+            key = f"alias/versus-{shape.protection}"
+            request = aws.encrypt(host, credentials, key, bytes(shape.payload_bytes), datetime.now(UTC))
+        else:
+            request = wrk.Request("/", "", {}, replay=self.mixed_requests())
+        times = (warmup_seconds, seconds)
+        seen = over_http.closed_loop(self._children, host, self.pids(), lambda: request, shape.callers, times)
         if seen.failed or not seen.requests:
             raise Unmeasured(
-                f"the door for AWS KMS answered {seen.requests} requests, and {seen.failed} got no status 200: "
-                "check `web.doors`, and that the load ends within the 5 minutes of its signature"
+                f"the door {shape.door} answered {seen.requests} requests, and {seen.failed} got no status 200: "
+                "check `web.doors`, and that a load for AWS ends within the 5 minutes of its signature"
             )
-        return Outcome(
-            items_per_second=seen.requests / seen.seconds,
-            p50_ms=seen.p50_ms,
-            p99_ms=seen.p99_ms,
-            server_cpu_us=1e6 * usage.servers_seconds / seen.requests,
-            others_percent=usage.others_percent,
-            requests=seen.requests,
-            failed=0,
-        )
+        return seen
 
     def stop(self) -> None:
         """Ends the nodes; `cluster` deletes their files."""

@@ -14,14 +14,15 @@ FAILED_SHARE_MAX = 0.01
 class Shape:
     """What is asked for. OpenBao has a connection for each caller, always; what else is Conclave's says so."""
 
-    operation: str = "encrypt"  # encrypt, decrypt, data-key, create-key
+    operation: str = "encrypt"  # mixed, encrypt, decrypt, data-key, create-key
     callers: int = 64
+    keys: int = 1000  # Conclave's, for mixed
     payload_bytes: int = 32
     batch: int = 1
     connections: int = 8  # Conclave's; callers are spread over them
     rate: float | None = None  # Conclave's: so many fall due each second, whether the ones before are answered or not
     unary: bool = False  # Conclave's: one gRPC call for each request
-    door: str = ""  # Conclave's: "aws" encrypts through the door for AWS KMS, with a connection for each caller
+    door: str = ""  # Conclave's: "aws" encrypts, and "vault" does the mix, through that door, with a connection for each caller
     through: str = "leader"  # Conclave's: leader or follower
     protection: str = "software"  # Conclave's: software or hsm
 

@@ -20,6 +20,8 @@ HMAC = "PKCS#11 HMAC-SHA-256, 2 sessions"
 ENCRYPT = Shape()
 ONE_CALLER = Shape(callers=1)
 UNARY = Shape(connections=64, unary=True)
+MIXED = Shape(operation="mixed", connections=16)
+MIXED_VAULT = replace(MIXED, door="vault")
 
 
 @dataclass(frozen=True)
@@ -40,6 +42,12 @@ class Round(Protocol):
 
     def openbao(self, shape: Shape) -> Outcome:
         """OpenBao under this load."""
+
+    def p99_at(self, name: str, rate: float) -> float:
+        """Of the mix in Vault's API, in an open loop."""
+
+    def bare(self, shape: Shape) -> Outcome:
+        """A server that does nothing, under the requests of the mix."""
 
     def limit(self, kind: str, name: str) -> Limit:
         """One of the machine's limits."""
@@ -81,9 +89,25 @@ def _versus(shape: Shape, figure: Callable[[Outcome], float], openbao: Shape | N
 
 
 def _unary_limit(this: Round) -> Sample:
-    ours, limit = this.conclave(UNARY), this.limit("echo", ECHO_WIDE)
+    ours, limit = this.conclave(replace(UNARY, operation="mixed")), this.limit("echo", ECHO_WIDE)
     others = max(ours.others_percent, limit.others_percent)
     return Sample(_rate(ours), limit.calls_per_second, others)
+
+
+def _http_limit(this: Round) -> Sample:
+    ours, limit = this.conclave(MIXED_VAULT), this.bare(MIXED_VAULT)
+    return Sample(_rate(ours), _rate(limit), max(ours.others_percent, limit.others_percent))
+
+
+def _p99_at_half(this: Round) -> Sample:
+    theirs, ours = _rate(this.openbao(MIXED)) / 2, _rate(this.conclave(MIXED_VAULT)) / 2
+    note = f"at {ours:.0f}/s, and OpenBao at {theirs:.0f}/s"
+    return Sample(this.p99_at("conclave", ours), this.p99_at("openbao", theirs), None, note)
+
+
+def _many_keys(this: Round) -> Sample:
+    few, many = this.conclave(MIXED), this.conclave(replace(MIXED, keys=100_000))
+    return Sample(_rate(many), _rate(few), max(few.others_percent, many.others_percent), "the limit: 1,000 keys")
 
 
 def _aws_door(this: Round) -> Sample:
@@ -94,7 +118,7 @@ def _aws_door(this: Round) -> Sample:
 
 
 def _p50_limit(this: Round) -> Sample:
-    ours = this.conclave(ONE_CALLER)
+    ours = this.conclave(replace(MIXED, callers=1))
     sync, echo = this.limit("disk", SYNC), this.limit("echo", ECHO_ALONE)
     # Not those of the disk's: the kernel's own work for a sync counts as others' there.
     others = max(ours.others_percent, echo.others_percent)
@@ -126,6 +150,60 @@ RSS_IDLE, RSS_LOADED, RSS_KEYS = "rss-idle", "rss-after-load", "rss-15000-keys"
 KEYS_KEPT = 15_000
 
 MEASURES = (
+    Measure(
+        "mixed-same-client",
+        "1/s",
+        at_least(5),
+        "the work of real callers, 64 of them, by the same `wrk` in Vault's API",
+        take=_versus(MIXED_VAULT, _rate, openbao=MIXED),
+    ),
+    Measure(
+        "mixed-same-client-limit",
+        "1/s",
+        at_least(0.4),
+        "the same, beside bare hyper and rustls",
+        against="limit",
+        take=_http_limit,
+    ),
+    Measure(
+        "mixed-library",
+        "1/s",
+        at_least(9),
+        "the same work through Conclave's client library",
+        take=_versus(MIXED, _rate),
+    ),
+    Measure(
+        "mixed-unary-limit",
+        "1/s",
+        at_least(0.65),
+        "the same with one plain gRPC call each, beside bare tonic",
+        against="limit",
+        take=_unary_limit,
+    ),
+    Measure(
+        "mixed-1caller-p50-limit",
+        "ms",
+        at_most(2),
+        "p50 with one caller, beside one fdatasync and one echo",
+        against="limit",
+        take=_p50_limit,
+    ),
+    Measure(
+        "mixed-open-loop-p99",
+        "ms",
+        at_most(1 / 10, "1/10"),
+        "p99 in Vault's API, each system at half of its own highest rate",
+        take=_p99_at_half,
+    ),
+    Measure(
+        "mixed-100000-keys",
+        "1/s",
+        at_least(0.8),
+        "mixed-library with 100,000 keys",
+        against="limit",
+        take=_many_keys,
+        in_quick=False,
+    ),
     Measure(
         "encrypt-32B-64callers",
         "1/s",
@@ -177,33 +255,10 @@ MEASURES = (
         take=_versus(ONE_CALLER, lambda outcome: outcome.p50_ms),
     ),
     Measure(
-        "encrypt-32B-1caller-p50-limit",
-        "ms",
-        at_most(2),
-        "the same, beside one fdatasync and one echo",
-        against="limit",
-        take=_p50_limit,
-    ),
-    Measure(
-        "encrypt-32B-unary",
-        "1/s",
-        at_least(3.5),
-        "64 connections of one plain gRPC call each",
-        take=_versus(UNARY, _rate, openbao=ENCRYPT),
-    ),
-    Measure(
-        "encrypt-32B-unary-limit",
-        "1/s",
-        at_least(0.6),
-        "the same, beside bare tonic",
-        against="limit",
-        take=_unary_limit,
-    ),
-    Measure(
         "aws-encrypt-32B",
         "1/s",
         at_least(0.7),
-        "64 connections through the door for AWS KMS, beside encrypt-32B-unary",
+        "64 connections through the door for AWS KMS, beside one plain gRPC call each",
         against="limit",
         take=_aws_door,
     ),
@@ -269,7 +324,7 @@ MEASURES = (
     ),
     Measure(f"{COLD_START}-write", "ms", at_most(3000), "the same until the first write", against=""),
     Measure(RSS_IDLE, "MiB", at_most(0.5, "1/2"), "largest node, new and idle"),
-    Measure(RSS_LOADED, "MiB", at_most(0.5, "1/2"), "largest node after minutes of encrypt-32B-64callers"),
+    Measure(RSS_LOADED, "MiB", at_most(0.5, "1/2"), "largest node after minutes of mixed-library"),
     Measure(
         RSS_KEYS,
         "MiB",

@@ -5,9 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from load import Shape
 from machine import Meter, rss_mib
-from measures import KEYS_KEPT, RSS_IDLE, RSS_KEYS, RSS_LOADED, Measure, Sample
+from measures import KEYS_KEPT, MIXED, RSS_IDLE, RSS_KEYS, RSS_LOADED, Measure, Sample
 from report import Results
 from settings import Settings
 from systems import Systems, tell
@@ -37,7 +36,7 @@ def _look(start, wanted: set[str], settings: Settings) -> dict[str, tuple[float,
             others = _idle(system, settings.idle_seconds)
             seen[RSS_IDLE] = _largest(system, RSS_IDLE), others
             if RSS_LOADED in wanted:
-                outcome = system.put_load(Shape(), settings.load_seconds, warmup_seconds=0)
+                outcome = system.put_load(MIXED, settings.load_seconds, warmup_seconds=0)
                 seen[RSS_LOADED] = _largest(system, RSS_LOADED), outcome.others_percent
         finally:
             system.stop()

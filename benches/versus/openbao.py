@@ -17,9 +17,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import mixed
+import over_http
 import wrk
 from load import Outcome, Shape
-from machine import Meter
 from processes import Children, Unmeasured, need, tail
 
 NODES = (1, 2, 3)
@@ -107,6 +108,7 @@ class OpenBao:
         self._token: str | None = None
         self._ciphertext: str | None = None
         self._tag = 0
+        self._mixed: Path | None = None
         ports = _free_ports(2 * len(NODES))
         pairs = zip(ports[::2], ports[1::2], strict=True)
         self._nodes = [Node(id, api, peer, directory / f"n{id}") for id, (api, peer) in zip(NODES, pairs, strict=True)]
@@ -251,8 +253,25 @@ class OpenBao:
         """The servers' processes."""
         return [node.process.pid for node in self._nodes]
 
+    def server(self) -> tuple[str, Path]:
+        """The leader's address, and the authority of its certificate."""
+        return f"127.0.0.1:{self._leader().api}", self.ca_file()
+
+    def mixed_requests(self) -> Path:
+        """The file with the work of real callers. Their tokens are root tokens too."""
+        if self._mixed is None:
+            leader = self._leader()
+            for number in range(1, mixed.KEYS + 1):
+                self._must(leader, "POST", f"transit/keys/mixed-{number}", {"type": "aes256-gcm96"})
+            made = (self._must(leader, "POST", "auth/token/create") for _ in range(mixed.PRINCIPALS))
+            tokens = [answer["auth"]["client_token"] for answer in made]
+            self._mixed = mixed.write(self._tls.with_name("requests"), *self.server(), "transit", tokens)
+        return self._mixed
+
     def _request(self, shape: Shape, leader: Node) -> wrk.Request:
         """What wrk is to send. The answer to the first such request is looked at."""
+        if shape.operation == "mixed":
+            return wrk.Request("/", "", {}, replay=self.mixed_requests())
         plaintext = base64.b64encode(bytes(at % 251 for at in range(shape.payload_bytes))).decode()
         if shape.operation == "encrypt" and shape.batch > 1:
             path, body, told = "encrypt", {"batch_input": [{"plaintext": plaintext}] * shape.batch}, "batch_results"
@@ -275,21 +294,14 @@ class OpenBao:
     def put_load(self, shape: Shape, seconds: int, warmup_seconds: int) -> Outcome:
         """Measures for so long, through the leader, with a connection for each caller."""
         leader = self._leader()
-        address = f"https://127.0.0.1:{leader.api}"
-        if warmup_seconds:
-            wrk.run(self._children, address, self._request(shape, leader), shape.callers, warmup_seconds)
-        request = self._request(shape, leader)
-        meter = Meter(self.pids())
-        seen = wrk.run(self._children, address, request, shape.callers, seconds)
-        usage = meter.end()
-        return Outcome(
-            items_per_second=(seen.requests - seen.failed) * shape.batch / seen.seconds,
-            p50_ms=seen.p50_ms,
-            p99_ms=seen.p99_ms,
-            server_cpu_us=1e6 * usage.servers_seconds / max(seen.requests, 1),
-            others_percent=usage.others_percent,
-            requests=seen.requests,
-            failed=seen.failed,
+        return over_http.closed_loop(
+            self._children,
+            self.server()[0],
+            self.pids(),
+            lambda: self._request(shape, leader),
+            shape.callers,
+            (warmup_seconds, seconds),
+            shape.batch,
         ).checked("OpenBao")
 
     def create_keys(self, count: int) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 
 import conclave
+import over_http
 from conclave import Limit
 from load import Outcome, Shape
 from measures import Measure, Sample
@@ -48,6 +49,19 @@ class Round:
     def openbao(self, shape: Shape) -> Outcome:
         """OpenBao under this load."""
         return self._once(("openbao", shape), lambda: self._put_load(self._systems.openbao(), shape))
+
+    def p99_at(self, name: str, rate: float) -> float:
+        """Of the mix in Vault's API, in an open loop."""
+        systems = self._systems
+        system = systems.conclave() if name == "conclave" else systems.openbao()
+        server, requests = system.server(), system.mixed_requests()
+        return over_http.open_loop(systems.children, systems.binaries(), server, requests, rate, self._settings.seconds)
+
+    def bare(self, shape: Shape) -> Outcome:
+        """A server that does nothing, under the requests of the mix."""
+        systems, seconds = self._systems, self._settings.limit_seconds
+        requests = systems.conclave().mixed_requests()
+        return over_http.bare(systems.children, systems.binaries(), requests, shape.callers, seconds)
 
     def limit(self, kind: str, name: str) -> Limit:
         """One of the machine's limits; those of a kind are measured together."""

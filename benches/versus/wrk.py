@@ -7,6 +7,7 @@ import re
 import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from processes import Children, Unmeasured, need, tail
 
@@ -29,6 +30,15 @@ local n = 0
 request = function()
   n = n + 1
   return wrk.format(nil, %s .. n)
+end
+"""
+
+REPLAYED = """
+local all, n = {}, 0
+for one in io.open(%s, "rb"):read("*a"):gmatch("%%Z+") do all[#all + 1] = one end
+request = function()
+  n = n %% #all + 1
+  return all[n]
 end
 """
 
@@ -61,6 +71,7 @@ class Request:
     headers: Mapping[str, str]
     numbered: bool = False
     only_200: bool = False  # every other status is a failure; not with `answers_max`
+    replay: Path | None = None  # instead: the requests of this file in turn, with a zero byte between them
 
 
 @dataclass(frozen=True)
@@ -87,6 +98,8 @@ def script(request: Request, answers_max: int | None = None) -> str:
     lines += [f"wrk.headers[{_quoted(name)}] = {_quoted(value)}" for name, value in headers.items()]
     if request.numbered:
         lines.append(NUMBERED % _quoted(request.path))
+    if request.replay:
+        lines.append(REPLAYED % _quoted(str(request.replay)))
     if request.only_200:
         lines.append(ONLY_200)
     if answers_max is not None:

@@ -25,12 +25,12 @@ pub struct Access {
     /// The cluster's certificate authority, a PEM file
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
     pub ca: PathBuf,
-    /// Your certificate, a PEM file
-    #[arg(long, env = "CONCLAVE_CERT", value_name = "FILE")]
-    pub cert: PathBuf,
+    /// Your certificate, a PEM file; repeat it for several principals, connections are spread over them
+    #[arg(long, env = "CONCLAVE_CERT", value_name = "FILE", required = true)]
+    pub cert: Vec<PathBuf>,
     /// Its private key, a PEM file
-    #[arg(long, env = "CONCLAVE_CERT_KEY", value_name = "FILE")]
-    pub cert_key: PathBuf,
+    #[arg(long, env = "CONCLAVE_CERT_KEY", value_name = "FILE", required = true)]
+    pub cert_key: Vec<PathBuf>,
     /// Put load on this node only; repeat it for several, connections are spread over them
     #[arg(long = "node", value_name = "HOST:PORT")]
     pub nodes: Vec<String>,
@@ -58,17 +58,30 @@ pub(super) fn connect(access: &Access) -> Result<Connected> {
     let Access {
         ca, cert, cert_key, ..
     } = access;
-    let network = TlsNetwork::from_files(ca, cert, cert_key)
+    ensure!(
+        cert.len() == cert_key.len(),
+        "give a --cert-key for each --cert"
+    );
+    let networks = cert
+        .iter()
+        .zip(cert_key)
+        .map(|(cert, key)| TlsNetwork::from_files(ca, cert, key).map(Arc::new));
+    let networks: Vec<_> = networks
+        .collect::<Result<_, _>>()
         .context("read --ca, --cert and --cert-key, or the variables of the same names")?;
-    let (network, entropy) = (Arc::new(network), Arc::new(OsEntropy::new()));
+    let entropy = Arc::new(OsEntropy::new());
     ensure!(!access.endpoints.is_empty(), "give at least one --endpoint");
     let clients = (0..access.connections as usize).map(|place| {
         let endpoints = match access.nodes.as_slice() {
             [] => access.endpoints.clone(),
             nodes => vec![nodes[place % nodes.len()].clone()],
         };
-        let mut config = ClientConfig::new(endpoints, network.clone(), entropy.clone())
-            .with_deadline(Duration::from_secs(access.deadline_seconds));
+        let mut config = ClientConfig::new(
+            endpoints,
+            networks[place % networks.len()].clone(),
+            entropy.clone(),
+        )
+        .with_deadline(Duration::from_secs(access.deadline_seconds));
         if access.unary {
             config = config.with_single_calls();
         }

@@ -7,9 +7,11 @@
 
 mod access;
 mod machine;
+mod mixed;
 mod nodes;
 mod pacer;
 mod plan;
+mod replay;
 mod report;
 mod run;
 mod table;
@@ -20,6 +22,7 @@ mod work;
 pub use access::Access;
 pub use machine::{Machine, Meter, NodeUsage, Usage, process_ticks};
 pub use plan::{Operation, Plan, Protection};
+pub use replay::Replay;
 pub use report::{ErrorReport, Latency, Raft, Report};
 pub use run::{Progress, run};
 pub use table::write_table;

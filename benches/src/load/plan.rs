@@ -10,6 +10,8 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Operation {
+    /// Encrypt, decrypt and draw data keys under --keys keys, with a context of its own in each request
+    Mixed,
     /// Encrypt one message
     Encrypt,
     /// Decrypt one message
@@ -56,11 +58,14 @@ pub struct Plan {
     #[command(flatten)]
     pub access: Access,
     /// What each request asks for
-    #[arg(long, value_enum, default_value = "encrypt")]
+    #[arg(long, value_enum, default_value = "mixed")]
     pub operation: Operation,
     /// The key; created if it is missing. New keys get into the same keyring
     #[arg(long, default_value = "bench/load")]
     pub key: String,
+    /// For mixed: how many keys, KEY-1 and so on; drawn by Zipf's law
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub keys: u32,
     /// Of the key, and of new keys
     #[arg(long, value_enum, default_value = "software")]
     pub protection: Protection,
@@ -133,7 +138,8 @@ impl Plan {
     pub(super) fn items(&self) -> u32 {
         match self.operation {
             Operation::BatchEncrypt | Operation::BatchDecrypt => self.batch,
-            Operation::Encrypt
+            Operation::Mixed
+            | Operation::Encrypt
             | Operation::Decrypt
             | Operation::DataKey
             | Operation::RegisterDataKey

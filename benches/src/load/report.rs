@@ -22,7 +22,7 @@ pub struct Latency {
 }
 
 impl Latency {
-    fn of(histogram: &Histogram<u64>) -> Option<Self> {
+    pub(super) fn of(histogram: &Histogram<u64>) -> Option<Self> {
         let ms = |ns: u64| real(ns) / 1e6;
         (!histogram.is_empty()).then(|| Self {
             p50: ms(histogram.value_at_quantile(0.5)),

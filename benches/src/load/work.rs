@@ -1,5 +1,6 @@
 //! Makes one request of each operation. Every answer is checked, and a wrong answer counts as a failure.
 
+use super::mixed::Mixed;
 use super::plan::{Operation, Plan};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::batch_decrypt_response::result::Result as Opened;
@@ -39,7 +40,7 @@ impl From<ClientError> for Failure {
     }
 }
 
-fn wrong(text: &str) -> Failure {
+pub(super) fn wrong(text: &str) -> Failure {
     Failure {
         reason: "WRONG_ANSWER".to_owned(),
         text: text.to_owned(),
@@ -63,6 +64,7 @@ pub struct Work {
     ciphertexts: Vec<Vec<u8>>,
     data_keys: Vec<Vec<u8>>,
     new_keys: String,
+    mixed: Option<Mixed>,
     turns: AtomicU64,
 }
 
@@ -80,10 +82,12 @@ impl Work {
             ciphertexts: Vec::new(),
             data_keys: Vec::new(),
             new_keys: format!("{keyring}/load-{}", hex::encode(&run[..6])),
+            mixed: None,
             turns: AtomicU64::new(0),
         };
-        let needs_key = !matches!(plan.operation, Operation::Random | Operation::CreateKey);
-        if needs_key {
+        if plan.operation == Operation::Mixed {
+            work.mixed = Some(Mixed::prepare(client, &plan.key, plan.keys, work.protection).await?);
+        } else if !matches!(plan.operation, Operation::Random | Operation::CreateKey) {
             work.create_missing_key(client).await?;
         }
         if matches!(plan.operation, Operation::Decrypt | Operation::BatchDecrypt) {
@@ -129,6 +133,10 @@ impl Work {
     pub async fn once(&self, client: &Client) -> Result<u64, Failure> {
         let turn = self.turns.fetch_add(1, Ordering::Relaxed);
         match self.operation {
+            Operation::Mixed => {
+                let mixed = self.mixed.as_ref().expect("it was prepared");
+                mixed.once(client, turn, &self.plaintext).await
+            }
             Operation::Encrypt => self.encrypt(client).await,
             Operation::Decrypt => self.decrypt(client, turn).await,
             Operation::DataKey => self.data_key(client, false).await,

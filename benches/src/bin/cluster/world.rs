@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 
 /// The principal that puts on load. It may use and create keys, but only in the keyring of the same name.
 pub(crate) const PRINCIPAL: &str = "bench";
+/// These principals, `app-1` and so on, may use the keys of the same keyring.
+const APPS: u32 = 16;
 pub(crate) const KEY: &str = "bench/trial";
 
 pub(crate) struct World {
@@ -25,6 +27,11 @@ impl World {
         let cluster = Cluster::start(options).await?;
         for role in ["user", "admin"] {
             cluster.grant(PRINCIPAL, PRINCIPAL, role).await?;
+        }
+        for app in 1..=APPS {
+            cluster
+                .grant(&format!("app-{app}"), PRINCIPAL, "user")
+                .await?;
         }
         cluster.create_key(KEY).await?;
         Ok(Self { cluster, trials: 0 })
@@ -45,7 +52,13 @@ impl World {
         }
         let layout = self.cluster.layout();
         let credentials = layout.principal(PRINCIPAL)?;
+        let mut apps = Vec::new();
+        for name in (1..=APPS).map(|app| format!("app-{app}")) {
+            let own = layout.principal(&name)?;
+            apps.push(json!({ "name": name, "cert": own.cert, "cert_key": own.key }));
+        }
         Ok(json!({
+            "apps": apps,
             "dir": layout.dir(),
             "leader": leader,
             "nodes": nodes,

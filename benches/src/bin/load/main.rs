@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str = "\
 Examples, after `. cluster/dev/run/env`:
-  load                                                 encrypt 32 bytes, 64 callers on 8 connections, 10 s
+  load                                                 the mix on 1,000 keys, 64 callers on 8 connections, 10 s
   load --operation decrypt --callers 1 --connections 1
   load --node 127.0.0.1:7102                           through one node only
   load --rate 5000 --seconds 60                        open loop
