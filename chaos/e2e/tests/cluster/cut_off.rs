@@ -5,6 +5,7 @@ use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::{Client, v1};
 use conclave_harness::{
     Bearer, Cluster, Door, NODES, Options, Refusal, WebConnection, audit_log, records_of, requests,
+    until,
 };
 use futures::future::try_join_all;
 use std::time::Duration;
@@ -16,6 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const TIMES: usize = 1_000;
 /// How many of them run at once.
 const AT_ONCE: usize = 10;
+const JWKS: &str = "GET /jwks/demo HTTP/1.1\r\nhost: node\r\n\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_quorum_refuses_to_decrypt() -> Result<()> {
@@ -98,6 +100,14 @@ async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
     for answer in try_join_all(Door::ALL.map(ask)).await? {
         ensure!(answer.status == 200, "{answer:?}");
     }
+    ensure!(
+        WebConnection::open(&ca, &web)
+            .await?
+            .ask(JWKS)
+            .await?
+            .status
+            == 200
+    );
     for id in Cluster::others(alone) {
         cluster.node(id).freeze()?;
     }
@@ -105,6 +115,13 @@ async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
     for answer in try_join_all(Door::ALL.map(ask)).await? {
         ensure!(answer.status >= 500, "{answer:?}");
     }
+    // They could also have marked a published key as compromised.
+    until("the node publishes no keys", async || {
+        let mut connection = WebConnection::open(&ca, &web).await.ok()?;
+        let answer = connection.ask(JWKS).await.ok()?;
+        (answer.status == 503).then_some(())
+    })
+    .await?;
     for id in Cluster::others(alone) {
         cluster.node(id).thaw()?;
     }

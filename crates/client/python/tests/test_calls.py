@@ -22,6 +22,23 @@ class Calls(ClusterCase):
         with self.assertRaisesRegex(ValueError, "'rot13' is not one of aes-256-gcm, chacha20-poly1305"):
             self.admin.create_key("calls/other", "rot13")
 
+    def test_the_algorithms_of_level_3(self) -> None:
+        for name in "ml-dsa-44", "ml-dsa-87", "ecdsa-p521", "ecdsa-secp256k1":
+            key = self.admin.create_key(f"calls/{name}", name).name
+            signature = self.admin.sign(key, b"text").signature
+            self.admin.verify(key, b"text", signature=signature)
+            with self.refused(errors.InvalidArgument, "SIGNATURE_INVALID"):
+                self.admin.verify(key, b"other", signature=signature)
+        for name, length in ("ecdh-p384", 48), ("ecdh-p521", 66):
+            key = self.admin.create_key(f"calls/{name}", name).name
+            request = v1.DeriveSharedSecretRequest(key=key, peer_public_key=self.admin.get_public_key(key).der)
+            self.assertEqual(len(self.admin.crypto_service.derive_shared_secret(request).secret), length)
+        key = self.admin.create_key("calls/kem", "ml-kem-1024").name
+        opened = self.admin.crypto_service.decapsulate(v1.DecapsulateRequest(key=key, ciphertext=bytes(1568)))
+        self.assertEqual(len(opened.secret), 32)
+        key = self.admin.create_key("calls/column", "aes-256-gcm-siv").name
+        self.assertEqual(self.admin.encrypt(key, b"text"), self.admin.encrypt(key, b"text"))
+
     def test_lists_have_all_pages(self) -> None:
         names = [f"pages/{number:03}" for number in range(101)]
         with ThreadPoolExecutor(8) as threads:
