@@ -49,6 +49,7 @@ impl Replay {
         let requests: Arc<[Vec<u8>]> = file.split(|byte| *byte == 0).map(Vec::from).collect();
         let (connector, mut streams) = (self.connector()?, Vec::new());
         for _ in 0..self.connections {
+            #[expect(clippy::disallowed_methods, reason = "the server need not be ours")]
             let socket = TcpStream::connect(self.address).await?;
             socket.set_nodelay(true)?;
             streams.push(

@@ -32,10 +32,10 @@ class Calls(ClusterCase):
         for name, length in ("ecdh-p384", 48), ("ecdh-p521", 66):
             key = self.admin.create_key(f"calls/{name}", name).name
             request = v1.DeriveSharedSecretRequest(key=key, peer_public_key=self.admin.get_public_key(key).der)
-            self.assertEqual(len(self.admin.crypto_service.derive_shared_secret(request).secret), length)
+            self.assertEqual(len(self.admin.crypto_service.derive_shared_secret(request).shared_secret), length)
         key = self.admin.create_key("calls/kem", "ml-kem-1024").name
         opened = self.admin.crypto_service.decapsulate(v1.DecapsulateRequest(key=key, ciphertext=bytes(1568)))
-        self.assertEqual(len(opened.secret), 32)
+        self.assertEqual(len(opened.shared_secret), 32)
         key = self.admin.create_key("calls/column", "aes-256-gcm-siv").name
         self.assertEqual(self.admin.encrypt(key, b"text"), self.admin.encrypt(key, b"text"))
 

@@ -266,7 +266,7 @@ async fn an_older_leaders_snapshot_is_refused_by_its_vote() {
         entries: Vec::new(),
         leader_commit: None,
     };
-    api.0.raft.append_entries(heartbeat).await.unwrap();
+    api.0.raft.append_entries(heartbeat).await.unwrap().unwrap();
     offer.vote = Vote::new_committed(1, 3);
     assert_eq!(api.install(&offer).await.unwrap().vote, newer);
     assert_eq!(*api.0.machine.applied().borrow(), LogIndex(3));
@@ -395,7 +395,7 @@ async fn a_snapshot_that_names_other_members_is_refused() {
         entries: with_members(&[1, 2, 3], 5),
         leader_commit: Some(log_id(5)),
     };
-    api.0.raft.append_entries(request).await.unwrap();
+    api.0.raft.append_entries(request).await.unwrap().unwrap();
     applied(&api, 5).await;
     let (forged, chunks) = sent_of(with_members(&[3], 16)).await;
     let mut chunks = stream::iter(chunks.into_iter().map(Ok));
