@@ -134,7 +134,7 @@ class Results:
         words = f"conclave {text(sample.conclave)} {measure.unit}"
         if sample.other is not None:
             words += f", {measure.against} {text(sample.other)}, ratio {text(_ratio(sample))}"
-        return words + f", others {sample.others_percent:.0f} %"
+        return words if sample.others_percent is None else words + f", others {sample.others_percent:.0f} %"
 
     def _line(self, measure: Measure) -> Line | None:
         samples = self._samples.get(measure.name)

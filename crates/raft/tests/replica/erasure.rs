@@ -177,6 +177,10 @@ impl Cluster {
             cluster.must(1 + number % 3, grant(number)).await;
         }
         cluster.converge().await;
+        // A slow node may have taken its first snapshot so late that its second one is not due yet.
+        for id in 1..=3 {
+            cluster.replica(id).trigger_snapshot().await;
+        }
         cluster
             .eventually("snapshots", |cluster| {
                 let taken = |id: &u64| cluster.replica(*id).status().snapshot > 60;

@@ -1,9 +1,8 @@
 //! Receives and installs a snapshot.
 //!
-//! openraft must not be given every snapshot that a leader sends:
+//! Two cases come before a snapshot is installed:
 //!
-//! - The snapshot's last entry is already in our log, but not yet known to be committed. openraft would move its record
-//!   of submitted entries backwards, and panic. We do not need this snapshot: two logs that share an entry share all
+//! - The snapshot's last entry is already in our log. We do not need its transfer: two logs that share an entry share all
 //!   entries before it. So we first give openraft a heartbeat of the leader that names this entry. If openraft finds the
 //!   entry, its answer goes to the leader, which then sends the entries after it.
 //! - Some committed entries are not applied yet. openraft would drop them from its memory, and panic when their turn

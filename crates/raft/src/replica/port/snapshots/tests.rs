@@ -206,36 +206,6 @@ async fn a_snapshot_of_entries_that_are_here_is_not_installed() {
     );
 }
 
-/// Shows why the test above is needed. When this test fails, openraft is fixed and the workaround can go.
-#[tokio::test]
-async fn openraft_fails_if_given_such_a_snapshot() {
-    let api = follower().await;
-    append(&api, 0, 18, Some(8)).await;
-    applied(&api, 8).await;
-    let Offer {
-        vote,
-        meta,
-        checkpoint,
-        ..
-    } = offer(&api, 16).await;
-    let source = Arc::clone(api.0.machine.slot());
-    let snapshot = Snapshot {
-        meta,
-        snapshot: SnapshotData {
-            checkpoint,
-            source,
-            loaded: None,
-        },
-    };
-    assert!(
-        api.0
-            .raft
-            .install_full_snapshot(vote, snapshot)
-            .await
-            .is_err()
-    );
-}
-
 #[tokio::test]
 async fn a_snapshot_ahead_of_the_log_is_installed() {
     for (last, committed) in [(3, 3), (10, 5), (10, 10)] {
