@@ -219,7 +219,7 @@ impl Layout {
         write!(
             text,
             "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[web]\nlisten = \"{web}\"\n\
-             doors = [\"aws\", \"xks\", \"vault\"]\n[tls]\n\
+             doors = [\"aws\", \"xks\", \"vault\", \"jwks\"]\n[tls]\n\
              ca = \"{pki}/ca.pem\"\ncert = \"{pki}/node{id}.pem\"\nkey = \"{pki}/node{id}.key\"\n\
              [raft]\nsnapshot_every_entries = {every}\nkeep_log_bytes = {keep}\n",
             pki = pki.display(),

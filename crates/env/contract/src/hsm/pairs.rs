@@ -88,9 +88,12 @@ fn is_slow(kind: HsmKeyKind) -> bool {
 /// Whether a module can mistake a wrapped key of kind `one` for a key of kind `two`.
 pub(super) fn is_like(one: HsmKeyKind, two: HsmKeyKind) -> bool {
     // The PKCS#8 of these keys can be as long as such a secret, and a wrapped import does not show its kind.
-    let as_long = [(HsmKeyKind::Ed25519, HsmKeyKind::MacSha384), (HsmKeyKind::Ecdsa(EcCurve::K256), HsmKeyKind::MacSha512)];
+    let as_long = [
+        (HsmKeyKind::Ed25519, HsmKeyKind::MacSha384),
+        (HsmKeyKind::Ecdsa(EcCurve::K256), HsmKeyKind::MacSha512),
+    ];
     if as_long.contains(&(one, two)) {
-return true;
+        return true;
     }
     let form = |kind| match kind {
         HsmKeyKind::Ecdh(curve) => HsmKeyKind::Ecdsa(curve),
