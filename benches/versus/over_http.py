@@ -48,7 +48,8 @@ def open_loop(
 ) -> float:
     """The p99 in milliseconds. `server` is an address, and the authority of its certificate."""
     address, ca = server
-    command = [binaries / "replay", address, requests, "--ca", ca, "--rate", round(rate), "--seconds", seconds]
+    command: list[str | Path] = [binaries / "replay", address, requests, "--ca", ca]
+    command += ["--rate", str(round(rate)), "--seconds", str(seconds)]
     return float(json.loads(children.run(command, timeout_seconds=seconds + SPARE_SECONDS))["p99"])
 
 
