@@ -35,7 +35,7 @@ const AGREE_HELP: &str = "\
 Example:
   conclave agree partners/line --peer theirs.pem --out secret.bin
 
-The other side computes the same 32 bytes from its private key and our public one:
+The other side computes the same secret from its private key and our public one:
   conclave key public partners/line --out ours.pem
   openssl pkeyutl -derive -inkey theirs.key -peerkey ours.pem -out secret.bin
 
