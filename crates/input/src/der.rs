@@ -14,7 +14,7 @@ const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const P256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.3.1.7");
 const P384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.34");
 const P521: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.35");
-const SECP256K1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.10");
+pub(crate) const SECP256K1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.132.0.10");
 pub(crate) const X25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.110");
 pub(crate) const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 
@@ -93,9 +93,9 @@ pub(crate) fn from_sec1(der: &[u8], parts: &[Value<'_>]) -> Result<Bytes, Proble
     private_key(EC, Some(curve), der)
 }
 
-/// The curve with this many bytes in a coordinate.
-fn curve(bytes: usize) -> Result<ObjectIdentifier, Problem> {
-    match bytes {
+/// The curve of NIST whose uncompressed points are as long as this one.
+pub(crate) fn nist_curve(point: &[u8]) -> Result<ObjectIdentifier, Problem> {
+    match point.len() / 2 {
         32 => Ok(P256),
         48 => Ok(P384),
         66 => Ok(P521),
@@ -103,13 +103,16 @@ fn curve(bytes: usize) -> Result<ObjectIdentifier, Problem> {
     }
 }
 
-/// `point` is uncompressed, and on a curve of NIST.
-pub(crate) fn ec_public_key(point: &[u8]) -> Result<Vec<u8>, Problem> {
-    public_key(EC, Some(curve(point.len() / 2)?), point)
+pub(crate) fn ec_public_key(curve: ObjectIdentifier, point: &[u8]) -> Result<Vec<u8>, Problem> {
+    public_key(EC, Some(curve), point)
 }
 
 /// `ECPrivateKey` (RFC 5915), in PKCS#8.
-pub(crate) fn ec_private_key(scalar: &[u8], point: &[u8]) -> Result<Bytes, Problem> {
+pub(crate) fn ec_private_key(
+    curve: ObjectIdentifier,
+    scalar: &[u8],
+    point: &[u8],
+) -> Result<Bytes, Problem> {
     let bits = encode(BitStringRef::from_bytes(point))?;
     let fields = [
         value(INTEGER, &[1])?,
@@ -117,7 +120,7 @@ pub(crate) fn ec_private_key(scalar: &[u8], point: &[u8]) -> Result<Bytes, Probl
         value(FIELD_1, &bits)?,
     ];
     let key = encode(Ok(fields))?;
-    private_key(EC, Some(curve(point.len() / 2)?), &key)
+    private_key(EC, Some(curve), &key)
 }
 
 /// A key of Ed25519 or X25519 (RFC 8410), in PKCS#8.

@@ -37,7 +37,6 @@ pub(crate) fn keys(text: &str) -> Option<Result<Vec<Object>, Problem>> {
 impl Jwk<'_> {
     fn key(&self) -> Result<Object, Problem> {
         let is_private = !self.d.is_empty();
-        let point = || Ok::<_, Problem>([&[4][..], &bytes(self.x)?, &bytes(self.y)?].concat());
         let okp = if self.crv == "X25519" {
             der::X25519
         } else {
@@ -50,11 +49,17 @@ impl Jwk<'_> {
                 let key = der::numbers(&[&bytes(self.n)?, &bytes(self.e)?])?;
                 Object::PublicKey(der::public_key(der::RSA, None, &key)?)
             }
-            ("EC", "P-256" | "P-384" | "P-521") if is_private => {
-                Object::PrivateKey(der::ec_private_key(&bytes(self.d)?, &point()?)?)
-            }
-            ("EC", "P-256" | "P-384" | "P-521") => {
-                Object::PublicKey(der::ec_public_key(&point()?)?)
+            ("EC", "P-256" | "P-384" | "P-521" | "secp256k1") => {
+                let point = [&[4][..], &bytes(self.x)?, &bytes(self.y)?].concat();
+                let curve = match self.crv {
+                    "secp256k1" => der::SECP256K1,
+                    _ => der::nist_curve(&point)?,
+                };
+                if is_private {
+                    Object::PrivateKey(der::ec_private_key(curve, &bytes(self.d)?, &point)?)
+                } else {
+                    Object::PublicKey(der::ec_public_key(curve, &point)?)
+                }
             }
             ("OKP", "Ed25519" | "X25519") if is_private => {
                 Object::PrivateKey(der::curve_private_key(okp, &bytes(self.d)?)?)
@@ -64,7 +69,7 @@ impl Jwk<'_> {
             }
             _ => {
                 return Err(Problem::Unsupported {
-                    what: "a JSON Web Key of another type than oct, RSA, P-256, P-384, P-521, Ed25519 or X25519",
+                    what: "a JSON Web Key of another type than oct, RSA, P-256, P-384, P-521, secp256k1, Ed25519 or X25519",
                     remedy: "give the key in PEM",
                 });
             }

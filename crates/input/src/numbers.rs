@@ -33,6 +33,7 @@ impl Material {
                 [&vec![0; width.checked_sub(bytes.len())?][..], &bytes].concat(),
             ))
         });
-        der::ec_private_key(&scalar?, &[&[4][..], &x?, &y?].concat()).ok()
+        let point = [&[4][..], &x?, &y?].concat();
+        der::ec_private_key(der::nist_curve(&point).ok()?, &scalar?, &point).ok()
     }
 }

@@ -24,7 +24,8 @@ pub(crate) fn private_key(bytes: &[u8]) -> Result<Bytes, Problem> {
     {
         KeypairData::Rsa(key) => rsa(key),
         KeypairData::Ecdsa(key) => {
-            der::ec_private_key(key.private_key_bytes(), key.public_key_bytes())
+            let point = key.public_key_bytes();
+            der::ec_private_key(der::nist_curve(point)?, key.private_key_bytes(), point)
         }
         KeypairData::Ed25519(key) => der::curve_private_key(der::ED25519, key.private.as_ref()),
         KeypairData::Encrypted(_) => Err(Problem::Unsupported {
@@ -57,7 +58,10 @@ fn public_key(line: &str) -> Result<Vec<u8>, Problem> {
             let numbers = der::numbers(&[key.n().as_bytes(), key.e().as_bytes()])?;
             der::public_key(der::RSA, None, &numbers)
         }
-        KeyData::Ecdsa(key) => der::ec_public_key(key.as_sec1_bytes()),
+        KeyData::Ecdsa(key) => {
+            let point = key.as_sec1_bytes();
+            der::ec_public_key(der::nist_curve(point)?, point)
+        }
         KeyData::Ed25519(key) => der::public_key(der::ED25519, None, &key.0),
         _ => Err(OTHER_TYPE),
     }

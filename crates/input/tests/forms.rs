@@ -374,3 +374,22 @@ fn a_public_key_is_pem_or_der() {
         assert!(input(bad).public_key().is_err(), "{bad}");
     }
 }
+
+/// Its points are as long as those of P-256.
+#[test]
+fn a_jwk_on_secp256k1_keeps_its_curve() {
+    let (oid, number) = (
+        [6, 5, 0x2B, 0x81, 4, 0, 0x0A],
+        URL_SAFE_NO_PAD.encode([7; 32]),
+    );
+    let jwk = |more| {
+        input(format!(
+            r#"{{"kty":"EC","crv":"secp256k1","x":"{number}","y":"{number}"{more}}}"#
+        ))
+    };
+    let public = jwk(String::new()).public_key().unwrap();
+    let private = jwk(format!(r#","d":"{number}""#)).private_key().unwrap();
+    for key in [&public, &*private] {
+        assert!(key.windows(oid.len()).any(|it| it == oid));
+    }
+}
