@@ -57,8 +57,12 @@ pub(super) fn signer(
     message: &[u8],
     signature: &[u8],
 ) -> Option<Vec<u8>> {
-    let with_sign =
-        |sign| ParsedPublicKey::new(row(curve).verification, [&[sign], x].concat()).ok();
+    // Some modules drop leading zeros, and half of all x on P-521 begin with one.
+    let zeros = vec![0; curve.bytes().checked_sub(x.len())?];
+    let with_sign = |sign| {
+        let compressed = [&[sign][..], &zeros, x].concat();
+        ParsedPublicKey::new(row(curve).verification, compressed).ok()
+    };
     let mut keys = [2, 3].into_iter().filter_map(with_sign);
     let key = keys.find(|key| key.verify_sig(message, signature).is_ok())?;
     Some(uncompressed(curve, &key))
@@ -88,6 +92,18 @@ mod tests {
             assert_eq!(base(curve), key.compute_public_key().unwrap().as_ref());
         }
         assert!(hex::encode(base(EcCurve::K256)).ends_with("9c47d08ffb10d4b8"));
+    }
+
+    #[test]
+    fn an_x_may_lack_its_leading_zero() {
+        let (curve, algorithm) = (EcCurve::P521, &signature::ECDSA_P521_SHA512_FIXED_SIGNING);
+        let pairs = std::iter::repeat_with(|| EcdsaKeyPair::generate(algorithm).unwrap());
+        let has_zero = |it: &EcdsaKeyPair| it.public_key().as_ref()[1] == 0;
+        let pair = pairs.take(200).find(has_zero).unwrap();
+        let made = pair.sign(&SystemRandom::new(), b"text").unwrap();
+        let point = pair.public_key().as_ref();
+        let found = signer(curve, &point[2..=curve.bytes()], b"text", made.as_ref());
+        assert_eq!(found.as_deref(), Some(point));
     }
 
     #[test]
