@@ -54,9 +54,7 @@ impl ReplicaConfig {
             election_timeout_min: self.election_timeout_min_ms,
             election_timeout_max: self.election_timeout_max_ms,
             enable_pre_vote: Some(true),
-            // An entry can be committed on the followers' disks before it is on the leader's own disk. If the leader
-            // loses power then, it loses this entry. If it led the same term again, it would write another entry in
-            // that place (docs/adr/0007).
+            // Otherwise a former leader would raise the term at its start, without a pre-vote (docs/adr/0007).
             enable_leader_restore: Some(false),
             max_payload_entries: APPEND_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.entries_between_snapshots()),
