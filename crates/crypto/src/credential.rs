@@ -8,13 +8,16 @@
 //! external key store only a *short access key*: NAME in base32. A node then finds the principal in the rule of the credential.
 
 use crate::encoding::fields;
+use crate::limits::PROVED_CREDENTIALS_MAX;
 use crate::root::derive;
 use crate::secret::{IntegrityKey, PrivateMaterial, Secret};
 use crate::sign::{SigningKey, SigningKind};
 use conclave_core::{CredentialId, PrincipalName, sha256};
 use data_encoding::BASE32_NOPAD;
 use ring::hmac;
-use subtle::ConstantTimeEq as _;
+use std::collections::BTreeMap;
+use std::sync::RwLock;
+use subtle::{Choice, ConstantTimeEq as _};
 use zeroize::Zeroizing;
 
 const PREFIX: &str = "cvc1";
@@ -22,19 +25,22 @@ const SERVICE_KEY_LABEL: &[u8] = b"conclave/1/service-key";
 const SECRET_LABEL: &[u8] = b"conclave/1/credential";
 const AUTHORITY_LABEL: &[u8] = b"conclave/1/login-authority";
 
-pub struct ServiceKey(Secret<32>);
+pub struct ServiceKey {
+    key: Secret<32>,
+    /// The secrets of credentials that were proved, so that further requests derive nothing. Strangers cannot add any.
+    proved: RwLock<BTreeMap<CredentialId, (PrincipalName, Secret<32>)>>,
+}
 
 impl ServiceKey {
     pub fn new(integrity: &IntegrityKey) -> Self {
-        Self(derive(
-            SERVICE_KEY_LABEL,
-            integrity.expose(),
-            SERVICE_KEY_LABEL,
-        ))
+        Self {
+            key: derive(SERVICE_KEY_LABEL, integrity.expose(), SERVICE_KEY_LABEL),
+            proved: RwLock::default(),
+        }
     }
 
     pub fn expose(&self) -> &[u8; 32] {
-        self.0.expose()
+        self.key.expose()
     }
 
     /// An Ed25519 key.
@@ -60,11 +66,7 @@ impl ServiceKey {
     /// `None` unless this cluster has made the credential. It may be revoked.
     pub fn verify(&self, credential: &str) -> Option<(PrincipalName, CredentialId)> {
         let (name, secret, principal) = parse(credential)?;
-        let is_right = self
-            .secret(&principal, &name)
-            .expose()
-            .ct_eq(secret.expose());
-        bool::from(is_right).then(|| (principal, id_of(&name)))
+        self.prove(principal, &name, |it| it.expose().ct_eq(secret.expose()))
     }
 
     /// Verifies a chain of HMAC-SHA-256, as AWS Signature Version 4 has it. The first key is the prefix and the secret access key.
@@ -76,16 +78,45 @@ impl ServiceKey {
         claimed: &[u8],
     ) -> Option<(PrincipalName, CredentialId)> {
         let (name, principal) = parse_access_key(access_key)?;
-        let secret = Zeroizing::new(hex::encode(self.secret(&principal, &name).expose()));
-        let first_key = Zeroizing::new([prefix, &secret].concat());
         let step = |key: &[u8], message: &String| {
             let code = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message.as_bytes());
             Secret::<32>::from_fn(|out| out.copy_from_slice(code.as_ref()))
         };
         let (first, others) = messages.split_first()?;
-        let first = step(first_key.as_bytes(), first);
-        let last = others.iter().fold(first, |key, it| step(key.expose(), it));
-        bool::from(last.expose().as_slice().ct_eq(claimed)).then(|| (principal, id_of(&name)))
+        self.prove(principal, &name, |secret| {
+            let secret = Zeroizing::new(hex::encode(secret.expose()));
+            let first_key = Zeroizing::new([prefix, &secret].concat());
+            let first = step(first_key.as_bytes(), first);
+            let last = others.iter().fold(first, |key, it| step(key.expose(), it));
+            last.expose().as_slice().ct_eq(claimed)
+        })
+    }
+
+    /// `fits` says whether the caller's proof fits the secret.
+    fn prove(
+        &self,
+        principal: PrincipalName,
+        name: &Secret<16>,
+        fits: impl FnOnce(&Secret<32>) -> Choice,
+    ) -> Option<(PrincipalName, CredentialId)> {
+        let id = id_of(name);
+        if let Ok(proved) = self.proved.read()
+            && let Some((holder, secret)) = proved.get(&id)
+            && *holder == principal
+        {
+            return bool::from(fits(secret)).then_some((principal, id));
+        }
+        let secret = self.secret(&principal, name);
+        if !bool::from(fits(&secret)) {
+            return None;
+        }
+        if let Ok(mut proved) = self.proved.write() {
+            if proved.len() >= PROVED_CREDENTIALS_MAX {
+                proved.pop_first();
+            }
+            proved.insert(id, (principal.clone(), secret));
+        }
+        Some((principal, id))
     }
 
     fn secret(&self, principal: &PrincipalName, name: &Secret<16>) -> Secret<32> {
@@ -200,8 +231,9 @@ mod tests {
         let signature = "97d29d7cc227b8790c0bba8af34e89c0ef6ea28b8ec093b813a261dd029961c6";
         let signature = hex::decode(signature).unwrap();
         let messages = ["20270115", "request"].map(str::to_owned);
+        let keys = BTreeMap::from([7, 8].map(|it| (it, key(it))));
         let verify = |cluster, access_key: &str, messages: &[String], claimed: &[u8]| {
-            let proved = key(cluster).verify_signature(access_key, ("AWS4", messages), claimed);
+            let proved = keys[&cluster].verify_signature(access_key, ("AWS4", messages), claimed);
             proved.map(|(_, id)| id)
         };
         assert_eq!(verify(7, &access_key, &messages, &signature), Some(id));
@@ -240,17 +272,31 @@ mod tests {
     #[test]
     fn no_other_text_and_no_other_cluster_verifies() {
         let (id, text) = credential();
-        assert_eq!(key(7).verify(&text).map(|(_, it)| it), Some(id));
+        let (fresh, knowing) = (key(7), key(7));
+        for _ in 0..2 {
+            assert_eq!(knowing.verify(&text).map(|(_, it)| it), Some(id));
+        }
         assert!(key(8).verify(&text).is_none());
-        for place in 0..text.len() {
-            assert!(key(7).verify(&text[..place]).is_none());
+        for (place, key) in (0..text.len()).flat_map(|it| [(it, &fresh), (it, &knowing)]) {
+            assert!(key.verify(&text[..place]).is_none());
             let other = if &text[place..=place] == "0" {
                 "1"
             } else {
                 "0"
             };
             let changed = [&text[..place], other, &text[place + 1..]].concat();
-            assert!(key(7).verify(&changed).is_none(), "{place}");
+            assert!(key.verify(&changed).is_none(), "{place}");
         }
+        assert!(fresh.proved.read().unwrap().is_empty());
+    }
+
+    #[test]
+    fn few_secrets_are_kept() {
+        let (key, principal) = (key(7), PrincipalName::new("pay.api").unwrap());
+        for number in 0..PROVED_CREDENTIALS_MAX + 9 {
+            let name = Secret::from_slice(&(number as u128).to_be_bytes()).unwrap();
+            assert!(key.verify(&key.credential(&principal, &name).1).is_some());
+        }
+        assert_eq!(key.proved.read().unwrap().len(), PROVED_CREDENTIALS_MAX);
     }
 }

@@ -20,3 +20,6 @@ pub const IDENTITY_FILE_BYTES_MAX: usize = 64 * 1024;
 pub const NOTE_BYTES_MAX: usize = 64 * 1024;
 /// An origin is the name of an audit log.
 pub const ORIGIN_BYTES_MAX: usize = 255;
+
+/// A node keeps the secrets of this many credentials. It derives the others for each request.
+pub const PROVED_CREDENTIALS_MAX: usize = 1_024;
