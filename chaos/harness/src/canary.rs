@@ -1,14 +1,11 @@
 //! Searches for known secrets in everything that a node leaves behind.
 
+use aho_corasick::AhoCorasick;
 use anyhow::Result;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
-use std::collections::HashMap;
 use std::fs;
 use std::path::Path;
-
-/// The length of the prefix by which encoded secrets are looked up. Shorter secrets would be found by chance.
-const PREFIX_BYTES: usize = 8;
 
 /// One encoding of one secret.
 struct Form {
@@ -20,7 +17,6 @@ struct Form {
 #[derive(Default)]
 pub struct Canary {
     forms: Vec<Form>,
-    by_prefix: HashMap<[u8; PREFIX_BYTES], Vec<usize>>,
 }
 
 impl Canary {
@@ -50,32 +46,18 @@ impl Canary {
     }
 
     fn add_form(&mut self, what: String, bytes: Vec<u8>) {
-        let prefix = bytes
-            .first_chunk()
-            .copied()
-            .expect("a form is longer than its prefix");
-        self.by_prefix
-            .entry(prefix)
-            .or_default()
-            .push(self.forms.len());
         self.forms.push(Form { what, bytes });
     }
 
     /// Lists the secrets that are in `bytes`. `place` says in the result where the bytes are from.
     pub fn search(&self, place: &str, bytes: &[u8]) -> Vec<String> {
-        let mut found = Vec::new();
-        for at in 0..bytes.len().saturating_sub(PREFIX_BYTES - 1) {
-            let Some(prefix) = bytes[at..].first_chunk() else {
-                break;
-            };
-            for form in self.by_prefix.get(prefix).into_iter().flatten() {
-                let form = &self.forms[*form];
-                if bytes[at..].starts_with(&form.bytes) {
-                    found.push(format!("{} in {place} at {at}", form.what));
-                }
-            }
-        }
-        found
+        let forms = AhoCorasick::new(self.forms.iter().map(|it| &it.bytes));
+        let forms = forms.expect("the secrets are few and short");
+        let found = forms.find_overlapping_iter(bytes).map(|it| {
+            let what = &self.forms[it.pattern()].what;
+            format!("{what} in {place} at {}", it.start())
+        });
+        found.collect()
     }
 
     /// Lists the secrets that are in the files below `dir`. Skips files that cannot be read, because a running node
