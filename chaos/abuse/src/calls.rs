@@ -29,7 +29,7 @@ const SESSIONS: usize = 8;
 /// RSA keys that a stranger asks for at once. If a node drew primes for them, it would take longer than a call may
 /// take.
 const RSA_CALLS: usize = 128;
-const CALL_MAX: Duration = Duration::from_secs(20);
+pub(super) const CALL_MAX: Duration = Duration::from_secs(20);
 /// How long the attacker waits for answers before it checks whether its time is over.
 const LOOK_PACE: Duration = Duration::from_millis(100);
 

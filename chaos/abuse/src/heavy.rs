@@ -1,7 +1,7 @@
 //! Attacks by a tenant who uses his own keys as heavily as he can.
 
 use super::attacker::{Attacker, NO_ANSWER, outcome};
-use super::calls::{channels, converse};
+use super::calls::{CALL_MAX, channels, converse};
 use anyhow::Result;
 use conclave_client::v1;
 use conclave_client::v1::batch_sign_request::{Item, item::Input};
@@ -29,6 +29,8 @@ const BATCHES: usize = 256;
 const BATCH_ITEMS: usize = 32;
 /// How long the tenant waits for a batch. The values are used in turn.
 const PATIENCE_MS: [u64; 4] = [50, 200, 500, 2_000];
+/// The tenant waits long for one of this many batches, so that some succeed on a slow machine, too.
+const PATIENT_EVERY: u64 = 256;
 /// Concurrent changes, as many as the connections to three nodes allow.
 const WRITES: usize = 768;
 /// Together, these sessions have 1,792 uses under way.
@@ -80,7 +82,10 @@ pub(super) async fn batches(attacker: &mut Attacker<'_>, key: &'static str) -> R
             ..v1::BatchSignRequest::default()
         };
         let place = usize::try_from(number).unwrap_or(0) % PATIENCE_MS.len();
-        let patience = Duration::from_millis(PATIENCE_MS[place]);
+        let patience = match number % PATIENT_EVERY {
+            0 => CALL_MAX,
+            _ => Duration::from_millis(PATIENCE_MS[place]),
+        };
         let mut request = Request::new(batch);
         if number % 8 < 4 {
             request.set_timeout(patience);
