@@ -21,27 +21,30 @@ PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults harn
 FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
-# Tests are compiled without optimisation, by clippy. They share the dependencies with the programs, but must not replace the programs.
-UNOPTIMISED := env RUSTC_WORKSPACE_WRAPPER="$(CURDIR)"/.cargo/unoptimised CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" \
-	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)"/unoptimised
+# Tests share the build folder with the programs, but must not replace them.
+APART := env CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)"/unoptimised
+# For `make check`, none of our own code is optimised. For `make test`, the libraries are.
+CHECKED := $(APART) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)"/.cargo/unoptimised
+WRAPPER := RUSTC_WRAPPER="$(CURDIR)"/.cargo/tests
+TESTED := $(APART) $(WRAPPER)
+TEST_PROFILE := $(foreach it,benches contract,--config profile.release.package.conclave-$(it).opt-level=0)
+NO_WARNING := --keep-going --color never 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"
 NEXTEST := CONCLAVE_BIN_DIR=$(PROGRAMS) CONCLAVE_PYTHON="$$($(NEED) python)" \
 	"$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --run-ignored all --color never
-# The test programs that are optimised nevertheless: models, nodes in one process, and real nodes.
-LONG := beneath memory model node pkcs11 replica access cluster dev guides reference
+# The test programs of models, of nodes in one process, and of real nodes.
+LONG := beneath memory model node pkcs11 replica access cluster dev guides reference load
 IS_LONG := kind(test) and binary(/^($(subst $() ,|,$(LONG)))$$/)
-# It needs the programs, but no optimisation.
-IS_LOAD := binary_id(conclave-benches::load)
 FILTER := all()
-SUITES := doors hsm releases setup inputs recovery python-client console debian monitoring kubernetes versus load doctests
+SUITES := doors hsm releases setup inputs recovery python-client console debian monitoring kubernetes versus doctests
 
 .PHONY: help dev up down status clean prerequisites node build programs packages pkcs11 bridge release rolling-upgrade freeze demo-revoke \
-	check test test-all test-clients test-bridge test-s3 lint clippy quick-tests long-tests $(addprefix test-,$(SUITES))
+	check test test-all test-clients test-bridge test-s3 lint clippy quick-tests long-tests test-simulation $(addprefix test-,$(SUITES))
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
 	@sed -nE 's/^([a-z-]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 24
 	@echo "  HSM=software          with make up: no PKCS#11 module, keys in process memory"
-	@echo "  FIPS=yes              with make up or make build: on the FIPS module (docs/operate/fips.md)"
+	@echo "  FIPS=yes              with make up, build or check: on the FIPS module (docs/operate/fips.md)"
 
 # --- Running
 
@@ -109,12 +112,16 @@ freeze: prerequisites ## Records the interfaces and the stored data of this vers
 check: ## Format, clippy, and the short Rust tests of all packages but chaos and benches.
 	@$(NEED) check
 	@$(STEP) format cargo fmt --all --check
-	@$(MAKE) clippy TARGETS='$(PRODUCT) --bins --tests'
-	@$(STEP) tests $(UNOPTIMISED) PROPTEST_CASES=32 $(NEXTEST) $(PRODUCT) --bins --tests --profile check --filterset '$(FILTER)'
+	@$(STEP) clippy bash -o pipefail -c '$(CHECKED) cargo build $(ALL) $(FEATURES) $(PRODUCT) --bins --tests $(NO_WARNING)'
+	@$(STEP) tests $(CHECKED) PROPTEST_CASES=32 $(NEXTEST) $(FEATURES) $(PRODUCT) --bins --tests --profile check --filterset '$(FILTER)'
 
 test: prerequisites ## All Rust tests, the quick ones first, and then the clients, the console, the packages and compatibility.
 	@$(MAKE) quick-tests tested-programs
-	@$(MAKE) --keep-going --jobs 2 --output-sync $(addprefix test-,$(SUITES)) && suites=true; $(MAKE) long-tests && $${suites:-false}
+	@# The other tests often wait for nodes. The simulator takes the time that they leave, which cannot change its runs.
+	@nice -n 19 $(MAKE) test-simulation & failed=0; \
+	$(MAKE) --keep-going --jobs 2 --output-sync $(addprefix test-,$(SUITES)) || failed=1; \
+	$(MAKE) long-tests || failed=1; \
+	wait $$! && exit $$failed
 
 test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients.
 	@$(MAKE) --keep-going lint test test-bridge test-s3 test-clients
@@ -147,19 +154,22 @@ rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the 
 
 # A warning fails only this step, so that tests also run on code that is not finished.
 clippy:
-	@$(STEP) clippy bash -o pipefail -c '$(UNOPTIMISED) cargo build $(ALL) $(or $(TARGETS),--all-targets) --keep-going --color never 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"'
+	@$(STEP) clippy bash -o pipefail -c '$(TESTED) cargo build $(ALL) $(TEST_PROFILE) --all-targets $(NO_WARNING)'
 
 quick-tests:
-	@$(STEP) quick-tests $(UNOPTIMISED) $(NEXTEST) --filterset 'not ($(IS_LONG) or $(IS_LOAD)) and ($(FILTER))'
+	@$(STEP) quick-tests $(TESTED) $(NEXTEST) $(TEST_PROFILE) --filterset 'not ($(IS_LONG)) and ($(FILTER))'
 
 tested-programs:
-	@$(STEP) programs cargo build $(ALL) --exclude conclave-benches --exclude conclave-contract --lib --bins --examples
-
-test-load:
-	@$(STEP) load $(UNOPTIMISED) $(NEXTEST) --filterset '$(IS_LOAD)'
+	@$(STEP) programs env $(WRAPPER) cargo build $(ALL) --exclude conclave-benches --exclude conclave-contract --lib --bins --examples
 
 long-tests:
-	@$(STEP) long-tests env $(NEXTEST) $(addprefix --test ,$(LONG)) --filterset '$(FILTER)'
+	@$(STEP) long-tests $(TESTED) $(NEXTEST) $(TEST_PROFILE) --filterset '$(IS_LONG) and ($(FILTER))'
+
+# The seeds are the same each time, so that a failure comes from the change and not from chance.
+test-simulation:
+	@$(STEP) sixty-seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
+	@$(STEP) replays $(PROGRAMS)/simulate --seeds 20 --from 1000 --minutes 1 --twice
+	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt
 
 # With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
 tested-bridge:
@@ -167,9 +177,10 @@ tested-bridge:
 	@$(STEP) bridge-licences "$$($(NEED) tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
 	@$(STEP) bridge-clippy env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo build $(BRIDGE)
 
-# Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles.
+# Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles. Clippy sees the libraries
+# here as they are without their tests.
 api-docs:
-	@$(STEP) api-docs env RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps --features next-level
+	@$(STEP) api-docs env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps --features next-level
 
 test-releases: api-docs
 	@$(STEP) releases chaos/releases/run
@@ -210,4 +221,4 @@ test-versus:
 	@$(STEP) versus python3 -m unittest discover --verbose benches/versus
 
 test-doctests:
-	@$(STEP) doctests cargo test $(ALL) --doc
+	@$(STEP) doctests $(TESTED) cargo test $(ALL) $(TEST_PROFILE) --doc

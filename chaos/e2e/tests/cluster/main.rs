@@ -1,4 +1,4 @@
-//! Tests of whole clusters, real and simulated. They share one program, because each program takes almost a minute to build.
+//! Tests of whole clusters. They share one program, because each program takes long to link.
 
 mod agreement;
 mod audit;
@@ -26,4 +26,3 @@ mod secrets;
 mod shutdown;
 mod siege;
 mod signatures;
-mod simulation;
