@@ -35,7 +35,7 @@ NEXTEST := CONCLAVE_BIN_DIR=$(PROGRAMS) CONCLAVE_PYTHON="$$($(NEED) python)" \
 LONG := beneath memory model node pkcs11 replica access cluster dev guides reference load
 IS_LONG := kind(test) and binary(/^($(subst $() ,|,$(LONG)))$$/)
 FILTER := all()
-SUITES := doors hsm releases setup inputs recovery python-client console debian monitoring kubernetes versus doctests
+SUITES := doctests releases hsm doors inputs debian console setup recovery python-client monitoring kubernetes versus
 
 .PHONY: help dev up down status clean prerequisites node build programs packages pkcs11 bridge release rolling-upgrade freeze demo-revoke \
 	check test test-all test-clients test-bridge test-s3 lint clippy quick-tests long-tests test-simulation $(addprefix test-,$(SUITES))
@@ -115,25 +115,27 @@ check: ## Format, clippy, and the short Rust tests of all packages but chaos and
 	@$(STEP) clippy bash -o pipefail -c '$(CHECKED) cargo build $(ALL) $(FEATURES) $(PRODUCT) --bins --tests $(NO_WARNING)'
 	@$(STEP) tests $(CHECKED) PROPTEST_CASES=32 $(NEXTEST) $(FEATURES) $(PRODUCT) --bins --tests --profile check --filterset '$(FILTER)'
 
-test: prerequisites ## All Rust tests, the quick ones first, and then the clients, the console, the packages and compatibility.
+test: prerequisites ## All Rust tests, the quick ones first, and then the clients, the console, the packages, the API docs and compatibility.
 	@$(MAKE) quick-tests tested-programs
-	@# The other tests often wait for nodes. The simulator takes the time that they leave, which cannot change its runs.
-	@nice -n 19 $(MAKE) test-simulation & failed=0; \
-	$(MAKE) --keep-going --jobs 2 --output-sync $(addprefix test-,$(SUITES)) || failed=1; \
+	@# The other tests often wait for nodes. The simulator takes the time that they leave, so its steps have no time limit.
+	@CI=false nice -n 19 $(MAKE) test-simulation & failed=0; \
+	$(MAKE) --keep-going --jobs 3 --output-sync $(addprefix test-,$(SUITES)) || failed=1; \
 	$(MAKE) long-tests || failed=1; \
 	wait $$! && exit $$failed
 
 test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients.
 	@$(MAKE) --keep-going lint test test-bridge test-s3 test-clients
 
-lint: prerequisites ## Format, clippy, the linters of the scripts, licences, layers, and the API docs.
+lint: prerequisites ## Format, clippy, the linters of the scripts, licences and layers.
 	@$(STEP) format cargo fmt --all --check
 	@$(STEP) scripts .ci/lint
 	@$(STEP) licences "$$($(NEED) tool cargo-deny)" --locked check --allow unused-wrapper bans licenses sources
 	@$(STEP) layers .ci/layers
-	@$(MAKE) clippy api-docs
+	@$(MAKE) clippy
 
 test-bridge: prerequisites node ## Lints the bridge, and tests it against an emulator of AWS and fakes of Azure and Google.
+	@$(STEP) bridge-format cargo fmt --manifest-path crates/bridge/Cargo.toml --check
+	@$(STEP) bridge-licences "$$($(NEED) tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
 	@$(MAKE) tested-bridge
 	@$(STEP) bridge crates/bridge/tests/run
 
@@ -173,8 +175,6 @@ test-simulation:
 
 # With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
 tested-bridge:
-	@$(STEP) bridge-format cargo fmt --manifest-path crates/bridge/Cargo.toml --check
-	@$(STEP) bridge-licences "$$($(NEED) tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
 	@$(STEP) bridge-clippy env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo build $(BRIDGE)
 
 # Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles. Clippy sees the libraries
