@@ -28,6 +28,9 @@ CHECKED := $(APART) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)"/.cargo/unoptimised
 WRAPPER := RUSTC_WRAPPER="$(CURDIR)"/.cargo/tests
 TESTED := $(APART) $(WRAPPER)
 TEST_PROFILE := $(foreach it,benches contract,--config profile.release.package.conclave-$(it).opt-level=0)
+LINTED := env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
+# Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles.
+NEXT_LEVEL := --features next-level
 NO_WARNING := --keep-going --color never 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"
 NEXTEST := CONCLAVE_BIN_DIR=$(PROGRAMS) CONCLAVE_PYTHON="$$($(NEED) python)" \
 	"$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --run-ignored all --color never
@@ -117,8 +120,8 @@ check: ## Format, clippy, and the short Rust tests of all packages but chaos and
 
 test: prerequisites ## All Rust tests, the quick ones first, and then the clients, the console, the packages, the API docs and compatibility.
 	@$(MAKE) quick-tests tested-programs
-	@# The other tests often wait for nodes. The simulator takes the time that they leave, so its steps have no time limit.
-	@CI=false nice -n 19 $(MAKE) test-simulation & failed=0; \
+	@# The other tests often wait for nodes. The simulator takes the time that they leave, so its steps have a longer time limit.
+	@env --default-signal=INT STEP_MINUTES=70 nice -n 19 $(MAKE) test-simulation & failed=0; \
 	$(MAKE) --keep-going --jobs 3 --output-sync $(addprefix test-,$(SUITES)) || failed=1; \
 	$(MAKE) long-tests || failed=1; \
 	wait $$! && exit $$failed
@@ -131,7 +134,7 @@ lint: prerequisites ## Format, clippy, the linters of the scripts, licences and 
 	@$(STEP) scripts .ci/lint
 	@$(STEP) licences "$$($(NEED) tool cargo-deny)" --locked check --allow unused-wrapper bans licenses sources
 	@$(STEP) layers .ci/layers
-	@$(MAKE) clippy
+	@$(MAKE) clippy-programs clippy
 
 test-bridge: prerequisites node ## Lints the bridge, and tests it against an emulator of AWS and fakes of Azure and Google.
 	@$(STEP) bridge-format cargo fmt --manifest-path crates/bridge/Cargo.toml --check
@@ -152,7 +155,7 @@ rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the 
 
 # The parts of the targets above. Each also runs alone.
 
-.PHONY: tested-programs tested-bridge api-docs
+.PHONY: clippy-programs tested-programs tested-bridge api-docs
 
 # A warning fails only this step, so that tests also run on code that is not finished.
 clippy:
@@ -175,12 +178,14 @@ test-simulation:
 
 # With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
 tested-bridge:
-	@$(STEP) bridge-clippy env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo build $(BRIDGE)
+	@$(STEP) bridge-clippy $(LINTED) cargo build $(BRIDGE)
 
-# Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles. Clippy sees the libraries
-# here as they are without their tests.
+# Clippy for all that is no test: `clippy` does not see it. The docs reuse what this step compiles.
+clippy-programs:
+	@$(STEP) clippy-programs $(LINTED) cargo check $(ALL) $(NEXT_LEVEL) --lib --bins --bench '*' --keep-going
+
 api-docs:
-	@$(STEP) api-docs env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) --no-deps --features next-level
+	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps
 
 test-releases: api-docs
 	@$(STEP) releases chaos/releases/run
