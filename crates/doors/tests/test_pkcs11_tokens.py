@@ -162,7 +162,7 @@ class Keytool(TokenCase):
         self.assertEqual(self.chain("api"), chain)
         before, other = self.key("api")["labels"], self.authority("other")
         # The first certificate is too large. The second one leaves no room for its authority.
-        for length in [7_000, 5_000]:
+        for length in [24_000, 21_900]:
             with self.assertRaisesRegex(AssertionError, "has its former certificates again"):
                 self.reply("api", self.issue("api", other, "x" * length), other)
             self.assertEqual(self.key("api")["labels"], before)
