@@ -3,9 +3,9 @@
 use crate::Entropy;
 use ring::rand::SecureRandom;
 
-#[expect(
+#[allow(
     clippy::disallowed_types,
-    reason = "the one place where randomness enters"
+    reason = "the one place where randomness enters; in a FIPS build, the type has another name"
 )]
 type Source = ring::rand::SystemRandom;
 
