@@ -74,7 +74,7 @@ async fn a_pair_is_drawn_for_who_may_have_it_and_leaves_with_its_record() {
     for algorithm in [
         wire::Algorithm::Unspecified,
         wire::Algorithm::MlDsa65,
-        wire::Algorithm::X25519,
+        wire::Algorithm::MlKem768,
     ] {
         let request = wire::GenerateDataKeyPairRequest {
             key: "demo/first".to_owned(),
@@ -88,7 +88,7 @@ async fn a_pair_is_drawn_for_who_may_have_it_and_leaves_with_its_record() {
 
     let request = wire::GenerateDataKeyPairRequest {
         key: "demo/first".to_owned(),
-        algorithm: wire::Algorithm::X25519.into(),
+        algorithm: wire::Algorithm::MlKem768.into(),
         ..wire::GenerateDataKeyPairRequest::default()
     };
     let mut stranger = world.crypto("stranger");

@@ -209,7 +209,7 @@ async fn each_key_serves_its_own_operation() {
     let rsa = ("demo/rsa", Algorithm::RsaOaep2048);
     let (kem, agreement) = (
         ("demo/kem", Algorithm::MlKem768),
-        ("demo/x", Algorithm::X25519),
+        ("demo/x", Algorithm::EcdhP256),
     );
     let signing = ("demo/signs", Algorithm::Rsa2048);
     for (name, algorithm) in [rsa, kem, agreement, signing] {
@@ -228,7 +228,7 @@ async fn each_key_serves_its_own_operation() {
         let answer = decapsulate(&world, name, &[1; 1_088]).await;
         assert_refused(answer, precondition, "KEY_PURPOSE");
     }
-    let theirs = peer(AgreementKind::X25519, 7).public_key().spki();
+    let theirs = peer(AgreementKind::EcdhP256, 7).public_key().spki();
     for name in ["demo/first", rsa.0, kem.0, signing.0] {
         assert_refused(
             derive(&world, name, &theirs).await,
@@ -254,9 +254,9 @@ async fn states_allow_what_is_processing() {
     let world = World::unsealed().await;
     let (rsa, x) = ("demo/rsa", "demo/x");
     world.add_key(rsa, Algorithm::RsaOaep2048).await;
-    world.add_key(x, Algorithm::X25519).await;
+    world.add_key(x, Algorithm::EcdhP256).await;
     let blob = encrypt(&world, rsa, b"", b"canary").await;
-    let theirs = peer(AgreementKind::X25519, 7).public_key().spki();
+    let theirs = peer(AgreementKind::EcdhP256, 7).public_key().spki();
     let secret = derive(&world, x, &theirs).await.unwrap().shared_secret;
     for name in [rsa, x] {
         world.step(name, Step::Suspend).await.unwrap();
@@ -341,7 +341,7 @@ async fn what_the_hsm_lacks_is_not_created() {
         Algorithm::RsaOaep3072,
         Algorithm::RsaOaep4096,
         Algorithm::EcdhP256,
-        Algorithm::X25519,
+        Algorithm::EcdhP384,
         Algorithm::MlKem768,
     ] {
         let answer = world
@@ -350,5 +350,5 @@ async fn what_the_hsm_lacks_is_not_created() {
         let text = assert_refused(answer, Code::FailedPrecondition, "HSM_NOT_OFFERED");
         assert!(text.contains("protection SOFTWARE"), "{text}");
     }
-    world.add_key("demo/hsm", Algorithm::X25519).await;
+    world.add_key("demo/hsm", Algorithm::EcdhP256).await;
 }

@@ -77,6 +77,15 @@ async fn both_sides_agree_and_bad_points_are_refused() {
             "P-256",
         ),
     ] {
+        if algorithm == Algorithm::X25519 && conclave_crypto::is_fips() {
+            let made = world.make_key(name, algorithm, wire::Protection::Software);
+            assert_refused(
+                made.await,
+                Code::FailedPrecondition,
+                "ALGORITHM_NOT_APPROVED",
+            );
+            continue;
+        }
         world.add_key(name, algorithm).await;
         let public = world.public_key(name).await;
         assert!(
@@ -128,8 +137,8 @@ async fn both_sides_agree_and_bad_points_are_refused() {
 #[tokio::test]
 async fn no_secret_leaves_without_its_record() {
     let world = World::unsealed().await;
-    world.add_key("demo/x", Algorithm::X25519).await;
-    let theirs = peer(AgreementKind::X25519, 7).public_key().spki();
+    world.add_key("demo/x", Algorithm::EcdhP256).await;
+    let theirs = peer(AgreementKind::EcdhP256, 7).public_key().spki();
     derive(&world, "demo/x", &theirs).await.unwrap();
     world.fill_disk(true);
     let refused = derive(&world, "demo/x", &theirs).await.unwrap_err();
@@ -140,8 +149,8 @@ async fn no_secret_leaves_without_its_record() {
 #[tokio::test]
 async fn a_swapped_public_key_is_tampering() {
     let mut world = World::unsealed().await;
-    world.add_key("demo/x", Algorithm::X25519).await;
-    world.add_key("demo/y", Algorithm::X25519).await;
+    world.add_key("demo/x", Algorithm::EcdhP256).await;
+    world.add_key("demo/y", Algorithm::EcdhP256).await;
     let (x, y) = (
         world.public_key("demo/x").await,
         world.public_key("demo/y").await,
@@ -149,7 +158,7 @@ async fn a_swapped_public_key_is_tampering() {
     world.stop().await;
     world.overwrite(&x.der, &y.der);
     world.run_unsealed().await;
-    let theirs = peer(AgreementKind::X25519, 7).public_key().spki();
+    let theirs = peer(AgreementKind::EcdhP256, 7).public_key().spki();
     let answer = derive(&world, "demo/x", &theirs).await;
     assert_refused(answer, Code::DataLoss, "MATERIAL_TAMPERED");
     derive(&world, "demo/y", &theirs).await.unwrap();

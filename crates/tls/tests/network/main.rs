@@ -46,7 +46,15 @@ async fn the_network_keeps_the_contract() {
 
 /// A client with only rustls, without any of our checks.
 fn stranger(ca: &Authority, with: Option<&Issued>) -> Arc<ClientConfig> {
-    stranger_by(rustls::crypto::ring::default_provider(), ca, with)
+    stranger_by(classical(), ca, with)
+}
+
+/// Offers only P-256. Every build accepts it, so no node asks for a second greeting.
+pub(crate) fn classical() -> CryptoProvider {
+    CryptoProvider {
+        kx_groups: vec![rustls::crypto::ring::kx_group::SECP256R1],
+        ..rustls::crypto::ring::default_provider()
+    }
 }
 
 pub(crate) fn stranger_by(

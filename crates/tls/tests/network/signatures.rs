@@ -2,7 +2,7 @@
 
 use crate::authority::{Authority, uri};
 use crate::credentials::eventually;
-use crate::{free_address, shake_hands_from, stranger_by};
+use crate::{classical, free_address, shake_hands_from, stranger_by};
 use async_trait::async_trait;
 use conclave_env::hsm::{Hash, HsmKeyKind, Imported, SignatureScheme, WrappedPair};
 use conclave_env::limits::{KEK_BYTES, KEY_BYTES};
@@ -243,12 +243,11 @@ async fn crowd(networks: u8, each: usize, provider: CryptoProvider, expected: us
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_do_not_take_all_signatures_of_the_hsm() {
-    let ring = rustls::crypto::ring::default_provider;
-    assert_eq!(crowd(1, 40, ring(), 1).await, 1);
+    assert_eq!(crowd(1, 40, classical(), 1).await, 1);
     let of_all = GREETINGS_ANSWERED_MAX;
-    assert_eq!(crowd(20, 2, ring(), of_all).await, of_all);
+    assert_eq!(crowd(20, 2, classical(), of_all).await, of_all);
 
-    let mut greets_twice = ring();
+    let mut greets_twice = classical();
     greets_twice.kx_groups.insert(0, &UnknownGroup);
     let of_these = SECOND_GREETINGS_MAX;
     assert_eq!(crowd(20, 2, greets_twice, of_these).await, of_these);
