@@ -113,10 +113,14 @@ async fn an_entry_that_cannot_be_read_does_not_enter_a_log() {
 #[tokio::test]
 async fn a_burst_of_appends_is_taken_in_order() {
     const BLANK: u8 = 0;
-    let cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start(3).await;
     cluster.converge().await;
     let leader = cluster.leader().await;
     let status = cluster.replica(leader).status();
+    // The others would elect a leader of a still later term meanwhile.
+    for node in [1, 3] {
+        cluster.kill(node).await;
+    }
     let mut last: LogId = ((status.term, leader), status.last_log);
     let appends = (0..2_000).map(move |_| {
         let next: LogId = ((LATER, 3), last.1 + 1);
