@@ -30,20 +30,20 @@ impl Rehearsal {
         Ok(Self { custody, unsealed })
     }
 
-    /// Makes and uses a key of each algorithm. Leaves out RSA keys of protection SOFTWARE: they take long, and need no HSM.
+    /// Makes and uses a key of each algorithm. RSA keys take long: they are made only if asked for, and only in the HSM.
     pub async fn use_keys(
         &self,
         env: &Env,
+        with_rsa: bool,
     ) -> Vec<(Algorithm, Protection, Result<(), ServiceError>)> {
         let mut tried = Vec::new();
         for protection in [Protection::Software, Protection::Hsm] {
-            let needs_hsm =
-                |it: &Algorithm| protection == Protection::Hsm || !is_made_of_primes(*it);
+            let with_rsa = with_rsa && protection == Protection::Hsm;
             let offered = Algorithm::ALL
                 .iter()
                 .copied()
                 .filter(|it| it.is_offered(protection));
-            for algorithm in offered.filter(needs_hsm) {
+            for algorithm in offered.filter(|it| with_rsa || !is_made_of_primes(*it)) {
                 tried.push((
                     algorithm,
                     protection,

@@ -52,6 +52,8 @@ struct Findings {
     algorithms: Vec<Trial>,
     #[serde(flatten)]
     device: Option<Report>,
+    #[serde(skip)]
+    with_rsa: bool,
 }
 
 #[derive(Serialize)]
@@ -69,6 +71,7 @@ pub(crate) async fn check(args: &CheckArgs, config: &Config) -> anyhow::Result<(
     }
     let mut findings = Findings {
         version: conclave_crypto::version().to_string(),
+        with_rsa: true,
         ..Findings::default()
     };
     let is_waiting = config.managed_files().is_some_and(|it| it.is_waiting());
@@ -95,7 +98,7 @@ pub(crate) async fn check(args: &CheckArgs, config: &Config) -> anyhow::Result<(
     Ok(())
 }
 
-/// For a node that has no certificate yet. Prints only what is wrong.
+/// For a node that has no certificate yet. Prints only what is wrong, and so makes no RSA keys.
 pub(crate) async fn check_without_certificate(config: &Config) -> anyhow::Result<()> {
     let mut findings = Findings::default();
     rehearse((config, false), scratch_dir(config)?.path(), &mut findings).await?;
@@ -210,7 +213,7 @@ async fn rehearse(
 
 impl Findings {
     async fn note_keys(&mut self, rehearsal: &Rehearsal, env: &Env) {
-        for (algorithm, protection, tried) in rehearsal.use_keys(env).await {
+        for (algorithm, protection, tried) in rehearsal.use_keys(env, self.with_rsa).await {
             let works = tried.is_ok();
             match protection {
                 Protection::Software => {
