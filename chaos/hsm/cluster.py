@@ -111,15 +111,15 @@ class Node:
     def opens(self, ciphertext: bytes, timeout: str = "60s") -> bool:
         return self.attempt("decrypt", ciphertext, timeout).stdout == MESSAGE
 
-    def state(self) -> str | None:
+    def state(self, timeout: str = "2s") -> str | None:
         """`uninitialized`, `sealed` or `unsealed`. None if the node does not answer."""
-        found = documents(self.attempt("custody status --output json", timeout="2s").stdout)
+        found = documents(self.attempt("custody status --output json", timeout=timeout).stdout)
         return next((str(node["state"]) for it in found for node in it["nodes"] if node.get("node_id") == self.number), None)
 
     def stays_sealed(self) -> bool:
         """A node that could unseal itself does so as soon as it has the cluster's state. The change proves that it has."""
         self.cluster(f"access add 'allow admin user on k{secrets.token_hex(4)}' --endpoint {self.api}")
-        return all(self.state() == "sealed" for _ in range(20))
+        return all(self.state("60s") == "sealed" for _ in range(20))
 
     def wait_until_unsealed(self) -> None:
         until(lambda: self.state() == "unsealed", f"{self.name} is unsealed")

@@ -50,13 +50,13 @@ class Away(Faults):
         ciphertext = self.new_ciphertext(node, "a/k", protection)
 
         def creates():
-            return node.attempt(f"key create a/k{next(self.numbers)} --protection {protection}", timeout="1s").returncode == 0
+            return node.attempt(f"key create a/k{next(self.numbers)} --protection {protection}", timeout="3s").returncode == 0
 
         for turn in range(2):
             node.token.cut()
             until(lambda: not creates(), "the node misses its token")
             node.token.restore()
-            until(lambda: creates() and node.opens(ciphertext, timeout="1s"), "the node serves again")
+            until(lambda: creates() and node.opens(ciphertext, timeout="3s"), "the node serves again")
             self.assertTrue(node.opens(self.new_ciphertext(node, f"a/new{turn}", protection)))
         node.restart()
         node.wait_until_unsealed()

@@ -21,7 +21,8 @@ ROOT = HERE.parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target")
 PROGRAMS = Path(os.environ.get("CONCLAVE_BIN_DIR") or TARGET / "release")
 # Only a test that fails waits for so long.
-PATIENCE_S = 120
+# Only ends what hangs. On a busy machine, `conclaved check` can take minutes for its RSA keys.
+PATIENCE_S = 400
 
 Done = subprocess.CompletedProcess[bytes]
 

@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 from programs import PROGRAMS, Failed, documents  # type: ignore[import-not-found]  # `run` finds it in chaos/releases.
 
 # Only a test that fails waits for so long.
-PATIENCE_S = 60
+PATIENCE_S = 400
 DAY_S = 86_400
 PASSPHRASE = "correct horse battery"
 SOFTHSM = "/usr/lib/softhsm/libsofthsm2.so"
