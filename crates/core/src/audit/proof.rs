@@ -289,7 +289,7 @@ mod tests {
         /// Logs with more than 2^16 leaves have stored roots on two levels.
         #[test]
         fn each_leaf_of_each_size_is_proved_and_nothing_else(
-            now in prop_oneof![1_u64..300, 65_000_u64..70_000],
+            now in prop_oneof![7 => 1_u64..300, 1 => 65_000_u64..70_000],
             (then, at, other) in (any::<u64>(), any::<u64>(), any::<u64>()),
         ) {
             let log = Log::of(now);
@@ -318,7 +318,7 @@ mod tests {
 
         #[test]
         fn a_log_is_extended_by_its_own_later_self_only(
-            now in prop_oneof![1_u64..300, 65_000_u64..70_000],
+            now in prop_oneof![7 => 1_u64..300, 1 => 65_000_u64..70_000],
             (then, changed) in (any::<u64>(), any::<u64>()),
         ) {
             let later = Log::of(now);

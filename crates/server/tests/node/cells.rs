@@ -13,7 +13,7 @@ use conclave_core::{KeyState, Purpose};
 use futures::StreamExt as _;
 use spec::{CALLS, Call, Holder, Outcome, Version, algorithms, expected};
 use std::collections::{BTreeMap, BTreeSet};
-use subjects::{Subject, VERSION_STATES};
+use subjects::{Subject, VERSION_STATES, is_large};
 
 /// Calls under way at once: equal refusals wait for each other for up to a second.
 const CALLS_AT_ONCE: usize = 2_048;
@@ -157,9 +157,7 @@ async fn every_cell_is_as_documented() {
     let world = World::unsealed().await;
     grant(&world).await;
     let (created, subjects) = subjects::create(&world, "cell", algorithms()).await;
-    // A second set of large RSA keys would take too long.
-    let is_large = |name: &str| name.contains("3072") || name.contains("4096");
-    let quick = algorithms().into_iter().filter(|it| !is_large(it.as_str()));
+    let quick = algorithms().into_iter().filter(|it| !is_large(*it));
     let (_, ended) = subjects::create(&world, "ended", quick).await;
     let clients = Clients::of(&world);
     let mut table = Table::default();

@@ -274,6 +274,12 @@ pub(super) async fn target(world: &World) -> Subject {
     subject
 }
 
+/// Such keys take long to make. They are ACTIVE only, and the RSA keys of 2,048 bits have the other states.
+pub(super) fn is_large(algorithm: Algorithm) -> bool {
+    let name = algorithm.as_str();
+    name.contains("3072") || name.contains("4096")
+}
+
 /// Creates keys of these algorithms. Returns the outcome for each algorithm and protection, and the keys that exist now.
 pub(super) async fn create(
     world: &World,
@@ -288,7 +294,10 @@ pub(super) async fn create(
     let all = wanted.flat_map(|(algorithm, protection)| {
         let one = KEY_STATES.map(|state| (algorithm, protection, state, false));
         let rotated = (algorithm, protection, KeyState::Active, true);
-        one.into_iter().chain([rotated])
+        let all = one.into_iter().chain([rotated]);
+        all.filter(|(algorithm, _, state, rotated)| {
+            !is_large(*algorithm) || (*state == KeyState::Active && !rotated)
+        })
     });
     let all = all.enumerate().map(|(number, it)| async move {
         let (algorithm, protection, state, rotated) = it;
