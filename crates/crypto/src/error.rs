@@ -154,7 +154,7 @@ pub enum CryptoError {
     #[error("the share file has an invalid name for its custodian: {0}")]
     Custodian(#[from] NameError),
     #[error(
-        "this is not an age recipient: give the public key of an identity, which begins \
+        "this is not an age recipient: give the whole public key of an identity, which begins \
          with 'age1' and which age-keygen prints; plugin and SSH recipients are not supported"
     )]
     AgeRecipient,

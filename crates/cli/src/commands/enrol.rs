@@ -40,6 +40,9 @@ pub(crate) struct EnrolArgs {
     /// Your invitation, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// As a custodian, make the identity with ML-KEM-768 and X25519
+    #[arg(long)]
+    post_quantum: bool,
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
@@ -85,7 +88,8 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         Enrolled::make_default(&file, label)?;
     }
     let recipient = if *is_custodian {
-        Some(join(&profile, &session.with_profile(Some(label)), &mut waiting).await?)
+        let recipient = own_identity(&profile.identity(), args.post_quantum)?;
+        Some(join(recipient, &session.with_profile(Some(label)), &mut waiting).await?)
     } else {
         None
     };
@@ -305,11 +309,11 @@ async fn check_not_foreign(network: &dyn Network, endpoints: &[String]) -> Resul
 
 /// Returns the recipient. After the ceremony, only a handover takes new custodians.
 async fn join(
-    profile: &Enrolled,
+    recipient: String,
     session: &Session,
     waiting: &mut Waiting,
 ) -> Result<String, CliError> {
-    let (recipient, client) = (own_identity(&profile.identity())?, session.client()?);
+    let client = session.client()?;
     loop {
         let request = v1::JoinRequest {
             recipient: recipient.clone(),

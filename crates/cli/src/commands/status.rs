@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
         .collect();
     if !classical.is_empty() {
         session.output.note(&format!(
-            "connected without post-quantum TLS: {}",
+            "callers without post-quantum TLS, since the nodes started: {}",
             Vec::from_iter(classical).join(", ")
         ));
     }

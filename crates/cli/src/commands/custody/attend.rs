@@ -85,9 +85,10 @@ pub(crate) async fn run(args: AttendArgs, session: &Session) -> Result<(), CliEr
     let text = || {
         format!(
             "The ceremony {print} is over, and all nodes are unsealed.\nKeep copies of {} and {} in a safe place: nobody else has them.\n\
-             After a restart of a node, run: conclave custody unseal",
+             After a restart of a node, run: conclave custody unseal{}",
             me.paths.share.display(),
-            me.paths.identity.display()
+            me.paths.identity.display(),
+            args.share.options()
         )
     };
     let mut shown = status_json(&status);
@@ -160,7 +161,7 @@ impl Custodian<'_> {
                         self.name,
                         fingerprint(it.recipient.as_bytes())
                     ),
-                    remedy: "if this was not you, stop the ceremony, and call the security officer. Otherwise run `conclave custody join` again",
+                    remedy: "if this was not you, stop the ceremony, and call the security officer. Otherwise name that identity with --identity, or run `conclave custody join` again",
                 });
             }
             Some(_) => {}

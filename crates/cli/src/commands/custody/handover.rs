@@ -72,7 +72,7 @@ pub(crate) enum HandoverCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CustodiansArgs {
     /// A custodian after the handover; repeat it for each [default: the present custodians]
-    #[arg(long = "custodian", value_name = "NAME", value_parser = principal)]
+    #[arg(long = "custodian", value_name = "NAME", value_delimiter = ',', value_parser = principal)]
     custodians: Vec<String>,
     /// How many of them are needed to unseal a node [default: as many as now]
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(2..=255))]

@@ -1,6 +1,6 @@
 //! `conclave custody join`.
 
-use super::share::{read_identity, wrong};
+use super::share::{read_identity, shown, wrong};
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Args;
@@ -45,8 +45,9 @@ pub(crate) async fn run(args: JoinArgs, session: &Session) -> Result<(), CliErro
     session.custody_client()?.custody_join(request).await?;
     let text = || {
         format!(
-            "You can be a custodian now, with the recipient {recipient}.\n\
-             What to do next: tell the administrator. `conclave custody status` shows the next step."
+            "You can be a custodian now, with the recipient {}.\n\
+             What to do next: tell the administrator. `conclave custody status` shows the next step.",
+            shown(&recipient)
         )
     };
     session

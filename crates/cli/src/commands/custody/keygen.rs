@@ -1,10 +1,10 @@
 //! `conclave custody keygen`.
 
+use super::share::new_identity;
 use crate::error::CliError;
 use crate::files;
 use crate::session::Session;
 use clap::Args;
-use conclave_crypto::{generate_identity, generate_post_quantum_identity};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -29,11 +29,7 @@ pub(crate) struct KeygenArgs {
 }
 
 pub(crate) fn run(args: &KeygenArgs, session: &Session) -> Result<(), CliError> {
-    let (identity, recipient) = if args.post_quantum {
-        generate_post_quantum_identity()
-    } else {
-        generate_identity()
-    };
+    let (identity, recipient) = new_identity(args.post_quantum);
     files::write_new(&args.out, identity.expose())?;
     session
         .output

@@ -1,6 +1,7 @@
 //! Shows how far a handover is, and who must do what next.
 
 use super::nodes::names;
+use super::share::shown;
 use crate::show;
 use conclave_client::v1;
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ fn handover_text(it: &v1::Handover, needed: u32) -> String {
             it.threshold
         ));
         lines.extend(it.custodians.iter().map(|it| {
-            format!("  {} {}", it.name, it.recipient)
+            format!("  {} {}", it.name, shown(&it.recipient))
                 .trim_end()
                 .to_owned()
         }));

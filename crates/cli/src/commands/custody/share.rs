@@ -7,8 +7,12 @@ use crate::profiles::Enrolled;
 use crate::session::Session;
 use clap::Args;
 use conclave_client::v1;
-use conclave_crypto::{CryptoError, ShareFile, decrypt_with, generate_identity, recipient_of};
+use conclave_crypto::{
+    CryptoError, SecretBytes, ShareFile, decrypt_with, generate_identity,
+    generate_post_quantum_identity, recipient_of,
+};
 use conclave_input::{Input, Kind};
+use conclave_pki::fingerprint;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -39,6 +43,15 @@ impl ShareArgs {
         })
     }
 
+    /// As they were given, for a command that we suggest.
+    pub(super) fn options(&self) -> String {
+        let all = [("share", &self.share), ("identity", &self.identity)];
+        let given = all
+            .into_iter()
+            .filter_map(|(name, path)| Some(format!(" --{name} {}", path.as_ref()?.display())));
+        given.collect()
+    }
+
     pub(super) fn open(&self, session: &Session) -> Result<ShareFile, CliError> {
         self.paths(session)?.open()
     }
@@ -62,11 +75,43 @@ fn or_of_profile(
 }
 
 /// Makes the identity if there is none. Returns its recipient.
-pub(crate) fn own_identity(path: &Path) -> Result<String, CliError> {
+pub(crate) fn own_identity(path: &Path, post_quantum: bool) -> Result<String, CliError> {
     if !path.exists() {
-        files::replace(path, generate_identity().0.expose())?;
+        files::replace(path, new_identity(post_quantum).0.expose())?;
     }
-    recipient_of(&read_identity(path)?).map_err(wrong(path))
+    let recipient = recipient_of(&read_identity(path)?).map_err(wrong(path))?;
+    if post_quantum && !is_post_quantum(&recipient) {
+        return Err(CliError::NothingDone {
+            problem: format!("your identity in {} is classical", path.display()),
+            remedy: "before the ceremony, delete this file, and repeat the command. Later, the file opens your share: get a new share by a handover (manual: Rekey)",
+        });
+    }
+    Ok(recipient)
+}
+
+/// Also returns its recipient.
+pub(super) fn new_identity(post_quantum: bool) -> (SecretBytes, String) {
+    if post_quantum {
+        generate_post_quantum_identity()
+    } else {
+        generate_identity()
+    }
+}
+
+fn is_post_quantum(recipient: &str) -> bool {
+    recipient.starts_with("age1pq1")
+}
+
+/// Nobody can compare the 1,959 characters of a post-quantum recipient by voice.
+pub(super) fn shown(recipient: &str) -> String {
+    if is_post_quantum(recipient) {
+        format!(
+            "age1pq1… (fingerprint {})",
+            fingerprint(recipient.as_bytes())
+        )
+    } else {
+        recipient.to_owned()
+    }
 }
 
 impl SharePaths {
