@@ -97,6 +97,27 @@ class Interruptions(Case):
         world.unseal()
         world.ops.round_trip(f"--endpoint {maker.api}")
 
+    def test_a_custodian_gets_a_post_quantum_share_and_unseals_with_the_profile(self):
+        world = join(self.world(1).plan().start())
+        enrol = f"conclave enrol {world.invitation('alice')} --post-quantum"
+        self.assertIn("is classical", world.alice.refused(enrol))
+        (world.alice.profile / "identity.txt").unlink()
+        world.alice.run(enrol)
+        finish(world)
+        self.assertEqual(world.alice("custody status")["nodes"][0]["custodians"][0]["recipient"][:7], "age1pq1")
+        world.nodes[0].restart()
+        world.unseal()
+        world.ops.round_trip()
+
+    def test_a_node_requires_hybrid_tls_while_it_waits_for_its_certificate(self):
+        (node,) = self.world(1).plan().nodes
+        node.run(node.enrolment())
+        config = node.home / "node.toml"
+        config.write_text(config.read_text().replace("[tls]", '[tls]\nrequire_post_quantum = ["api"]'))
+        node.start()
+        said = subprocess.run(["openssl", "s_client", "-groups", "P-256", "-connect", node.api], input=b"", capture_output=True, check=False)
+        self.assertIn(b"alert number 40", said.stderr)
+
     def test_a_custodian_notices_somebody_who_has_joined_under_their_name(self):
         world = join(self.world(1).plan().start())
         other = world.issued("alice")

@@ -120,6 +120,7 @@ pub(crate) async fn wait_for_authority(hsm: &Arc<dyn Hsm>, config: &Config) -> R
             }
             network => Arc::new(network?),
         };
+        network.require_post_quantum(config.tls.require_post_quantum.clone());
         let address = config.bound(&config.this_member().api);
         let incoming = network.listen(&address, Audience::Clients).await?;
         let (files, request) = (
