@@ -62,6 +62,15 @@ class Tokens(Case):
         self.assertTrue(self.verify(self.sign(key)))
         self.assertRaises(jwt.PyJWKClientError, self.verify, old)
 
+    def test_claims_that_verifiers_would_misread_are_refused(self):
+        key = self.create("ed25519")
+        for claims, why in [(b'{"exp": 1900000000000}', "not milliseconds"), (b'{"sub": 1, "sub": 2}', "twice"), (b"{} {}", "one JSON")]:
+            self.assertRaisesRegex(AssertionError, why, conclave, "sign", key, "--jwt", "--in", self.file("claims", claims))
+
+    def test_a_path_that_names_no_keyring_is_not_an_empty_set(self):
+        for path, status in [(self.keyring, 200), (f"{self.keyring}/", 404), ("", 404)]:
+            self.assertEqual(requests.get(f"{self.urls[1]}/jwks/{path}", verify=self.ca).status_code, status)
+
     def test_only_a_rule_for_jwks_publishes(self):
         shown, hidden = self.create("ed25519"), self.create("ecdsa-p256")
         for rule in [f"allow * read on {self.keyring}", f"deny jwks sign on {hidden}"]:
@@ -91,6 +100,12 @@ class Inventory(Case):
         self.assertEqual(found[:2], [[keys[0], 256, True, 0, {}], [keys[1], 192, False, 3, {"admin": 3}]])
         self.assertIsNone(JsonStrictValidator(SchemaVersion.V1_6).validate_str(self.file("cbom").read_text()))
         self.assertEqual(len(json.loads(self.file("cbom").read_text())["components"]), 8)
+
+    def test_an_empty_list_fails_and_leaves_the_earlier_cbom(self):
+        key, cbom = self.create("ed25519"), self.file("cbom")
+        conclave("inventory", "--keyring", "*", "--records", "0", "--cbom", cbom)
+        self.assertRaisesRegex(AssertionError, "shows you no key", conclave, "inventory", "--keyring", "mistyped", "--cbom", cbom)
+        self.assertIn(key, cbom.read_text())
 
     def test_a_caller_sees_only_what_the_rules_allow(self):
         shown, _ = self.create("ed25519"), self.create("x25519")

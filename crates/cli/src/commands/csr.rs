@@ -25,7 +25,7 @@ pub(crate) struct CsrArgs {
     /// The key's name; the key must be for signing
     #[arg(value_parser = key_name)]
     name: String,
-    /// One part of the subject: C, ST, L, O, OU or CN; repeat the option for others
+    /// One part of the subject: C, ST, L, O, OU or CN, each at most once; repeat the option for others
     #[arg(long, value_name = "NAME=VALUE", value_parser = attribute, required_unless_present = "san")]
     subject: Vec<(String, String)>,
     /// A DNS name or an IP address for the certificate; repeat the option for several
@@ -60,7 +60,7 @@ fn attribute(text: &str) -> Result<(String, String), &'static str> {
             Err("a country has two capital letters, as in C=CH")
         }
         _ if value.chars().count() > 64 => {
-            Err("a part has at most 64 characters: give a longer name with --san")
+            Err("a part has at most 64 characters: shorten it. Only --san takes a longer DNS name")
         }
         name => Ok((name.to_owned(), value.to_owned())),
     }

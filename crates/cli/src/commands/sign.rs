@@ -57,7 +57,7 @@ pub(crate) struct SignArgs {
     /// Write the signature's bytes to this file [default: print version and signature, in hexadecimal]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Read claims in JSON, and make a JSON Web Token; this also needs the permission `read`
+    /// Read claims in JSON, and make a JSON Web Token (with RSA: RS256, or as --scheme says); this also needs the permission `read`
     #[arg(long, conflicts_with = "digest")]
     jwt: bool,
 }

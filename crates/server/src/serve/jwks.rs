@@ -3,7 +3,9 @@
 use crate::context::NodeContext;
 use crate::limits::{JWKS_KEYS_MAX, KEYS_EXAMINED_PER_PAGE};
 use conclave_core::keys::{KeyFilter, KeyListing};
-use conclave_core::{Act, Authentication, Key, KeyState, PrincipalName, Purpose, State};
+use conclave_core::{
+    Act, Authentication, Key, KeyState, KeyringName, PrincipalName, Purpose, State,
+};
 use conclave_crypto::PublicKey;
 use conclave_door_kit::{Answer, Proof, Visit, WebDoor};
 use conclave_proto::{jose, v1};
@@ -43,6 +45,9 @@ impl WebDoor for Jwks {
             );
         };
         let keyring = &visit.head.uri.path()[PREFIX.len()..];
+        if KeyringName::new(keyring).is_err() {
+            return error(StatusCode::NOT_FOUND, "ask for /jwks/KEYRING");
+        }
         let Some(published) =
             replica.with_state(|state| published(state, keyring, self.0.env.clock.now()))
         else {

@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
-const HEAD: &str = r#"{"bomFormat":"CycloneDX","specVersion":"1.6","version":1,"components":["#;
+const HEAD: &str = r#"{"bomFormat":"CycloneDX","specVersion":"1.6","version":1"#;
 
 pub(super) struct Cbom {
     out: BufWriter<File>,
@@ -22,7 +22,13 @@ pub(super) struct Cbom {
 }
 
 impl Cbom {
-    pub(super) fn create(path: &Path) -> Result<Self, CliError> {
+    pub(super) fn create(path: &Path, keyring: Option<&str>) -> Result<Self, CliError> {
+        if path == Path::new("-") {
+            return Err(CliError::Usage {
+                problem: "--cbom needs a file, because standard output has the list".to_owned(),
+                remedy: "give a name such as keys.cdx.json",
+            });
+        }
         let (file, draft) = PendingFile::create(path)?;
         let mut it = Self {
             out: BufWriter::new(file),
@@ -31,7 +37,9 @@ impl Cbom {
             algorithms: BTreeMap::new(),
             components: 0,
         };
-        it.write(|out| out.write_all(HEAD.as_bytes()))?;
+        let scope = json!({ "name": "conclave:keyring", "value": keyring.unwrap_or("*") });
+        let metadata = json!({ "properties": [scope] });
+        it.write(|out| write!(out, r#"{HEAD},"metadata":{metadata},"components":["#))?;
         Ok(it)
     }
 

@@ -41,9 +41,11 @@ pub(crate) struct InventoryArgs {
 }
 
 pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), CliError> {
-    let (client, keyring) = (session.client()?, args.keyring.clone().unwrap_or_default());
-    let mut cbom = args.cbom.as_deref().map(Cbom::create).transpose()?;
-    let mut callers = match callers(&client, &keyring, args.records).await {
+    let chosen = args.keyring.as_deref().filter(|it| *it != "*");
+    let (client, keyring) = (session.client()?, chosen.unwrap_or_default());
+    let cbom = args.cbom.as_deref().map(|it| Cbom::create(it, chosen));
+    let mut cbom = cbom.transpose()?;
+    let mut callers = match callers(&client, keyring, args.records).await {
         Err(error)
             if [Reason::PermissionDenied, Reason::ArchiveFailed]
                 .iter()
@@ -61,18 +63,15 @@ pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), C
             .output
             .print(|| HEADING.to_owned(), serde_json::Value::default)?;
     }
+    let mut is_empty = true;
     let mut list = |item: &Item| {
+        is_empty = false;
         cbom.as_mut().map_or(Ok(()), |it| it.add(item))?;
         session.output.print(|| item.text(), || item.json())
     };
     let (mut totals, mut must_move) = (Totals::default(), BTreeSet::new());
-    let prefix = args
-        .keyring
-        .as_ref()
-        .map(|it| format!("{it}/"))
-        .unwrap_or_default();
     let mut request = v1::ListKeysRequest {
-        prefix,
+        prefix: chosen.map(|it| format!("{it}/")).unwrap_or_default(),
         page_size: PAGE_SIZE,
         ..Default::default()
     };
@@ -94,11 +93,18 @@ pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), C
             break;
         }
     }
-    match list_clouds(&client, &keyring, list).await {
+    match list_clouds(&client, keyring, list).await {
         Err(error) if error.reason() == Reason::PermissionDenied => session
             .output
             .warning(&format!("keys in clouds are not shown: {error}")),
         listed => listed?,
+    }
+    // An empty list would pass for a cluster without cryptography.
+    if is_empty {
+        return Err(CliError::NothingDone {
+            problem: "the cluster shows you no key".to_owned(),
+            remedy: "check --keyring, and your permission `read`",
+        });
     }
     cbom.map_or(Ok(()), Cbom::finish)?;
     sum_up(totals, must_move, session);
@@ -129,13 +135,8 @@ async fn list_clouds(
 }
 
 fn sum_up(totals: Totals, must_move: BTreeSet<String>, session: &Session) {
-    if totals.keys == 0 {
-        return session
-            .output
-            .warning("the cluster shows you no key: check --keyring, and your permission `read`");
-    }
     session.output.note(&format!(
-        "a quantum computer breaks {} of the {} keys in the cluster, with {} % of the uses",
+        "a quantum computer breaks {} of these {} keys of the cluster, with {} % of their uses",
         totals.classical_keys,
         totals.keys,
         totals.classical_percent()
