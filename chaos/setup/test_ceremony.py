@@ -115,8 +115,8 @@ class Interruptions(Case):
         config = node.home / "node.toml"
         config.write_text(config.read_text().replace("[tls]", '[tls]\nrequire_post_quantum = ["api"]'))
         node.start()
-        said = subprocess.run(["openssl", "s_client", "-groups", "P-256", "-connect", node.api], input=b"", capture_output=True, check=False)
-        self.assertIn(b"alert number 40", said.stderr)
+        command = ["openssl", "s_client", "-groups", "P-256", "-connect", node.api]
+        self.assertIn(b"alert number 40", subprocess.run(command, input=b"", capture_output=True, check=False).stderr)
 
     def test_a_custodian_notices_somebody_who_has_joined_under_their_name(self):
         world = join(self.world(1).plan().start())
