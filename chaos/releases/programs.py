@@ -20,7 +20,6 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target")
 PROGRAMS = Path(os.environ.get("CONCLAVE_BIN_DIR") or TARGET / "release")
-# Only a test that fails waits for so long.
 # Only ends what hangs. On a busy machine, `conclaved check` can take minutes for its RSA keys.
 PATIENCE_S = 400
 

@@ -67,6 +67,12 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
             remedy: "on that node, run `conclaved-setup enrol` with it",
         });
     };
+    if args.post_quantum && !is_custodian {
+        return Err(CliError::Usage {
+            problem: format!("--post-quantum is for custodians, and {name} is not invited as one"),
+            remedy: "leave it out: certificates stay classical",
+        });
+    }
     let (file, label) = (
         connection::profiles_file()?,
         session.profile().unwrap_or(name.as_str()),

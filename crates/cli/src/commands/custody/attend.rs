@@ -88,7 +88,7 @@ pub(crate) async fn run(args: AttendArgs, session: &Session) -> Result<(), CliEr
              After a restart of a node, run: conclave custody unseal{}",
             me.paths.share.display(),
             me.paths.identity.display(),
-            args.share.options()
+            args.share.options(session)
         )
     };
     let mut shown = status_json(&status);

@@ -205,7 +205,7 @@ fn joined_text(status: &v1::CustodyStatus) -> String {
     let joined = status
         .joined
         .iter()
-        .map(|one| format!("\n  {}: {}", one.name, one.recipient));
+        .map(|one| format!("\n  {}: {}", one.name, super::share::shown(&one.recipient)));
     format!(
         "joined, so that a ceremony can name them:{}",
         joined.collect::<String>()

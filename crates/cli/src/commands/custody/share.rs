@@ -44,11 +44,15 @@ impl ShareArgs {
     }
 
     /// As they were given, for a command that we suggest.
-    pub(super) fn options(&self) -> String {
-        let all = [("share", &self.share), ("identity", &self.identity)];
-        let given = all
-            .into_iter()
-            .filter_map(|(name, path)| Some(format!(" --{name} {}", path.as_ref()?.display())));
+    pub(super) fn options(&self, session: &Session) -> String {
+        let all = [
+            ("profile", session.profile()),
+            ("share", self.share.as_deref().and_then(Path::to_str)),
+            ("identity", self.identity.as_deref().and_then(Path::to_str)),
+        ];
+        let given = all.into_iter().filter_map(|(name, value)| {
+            Some(format!(" --{name} '{}'", value?.replace('\'', r"'\''")))
+        });
         given.collect()
     }
 

@@ -24,7 +24,7 @@ Examples:
 It lists the keys that you may read, here and in the clouds, except destroyed ones. BITS is the
 strength against today's computers. QUANTUM says whether a quantum computer breaks the key. USES
 counts since the key was made. CALLERS has the uses in the latest audit records. Callers and clouds
-need the permission `audit`. With --output json, each key is one line.";
+need the permission `audit`. With --output json, each key is one line. It fails if it finds no key.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -135,6 +135,10 @@ async fn list_clouds(
 }
 
 fn sum_up(totals: Totals, must_move: BTreeSet<String>, session: &Session) {
+    if totals.keys == 0 {
+        let text = "all these keys are in clouds: check your permission `read`";
+        return session.output.warning(text);
+    }
     session.output.note(&format!(
         "a quantum computer breaks {} of these {} keys of the cluster, with {} % of their uses",
         totals.classical_keys,

@@ -14,7 +14,7 @@ const HEAD: &str = "\
 This page shows a node's answer to each operation on each key in each state. A test (`crates/server/tests/node/cells.rs`) tries
 all combinations of operation, algorithm, protection, state of the key, state of the version and role. It compares the answers
 with [key-lifecycle.md](../start/key-lifecycle.md) and [algorithms.md](../start/algorithms.md). With `CONCLAVE_REWRITE_GOLDEN=1`, the test rewrites this page.
-To save time, the test leaves out DEACTIVATED versions of RSA keys with 3072 or 4096 bits.
+To save time, RSA keys with 3072 or 4096 bits are only ACTIVE, with one version that is never DEACTIVATED.
 
 A cell is `yes`, or the reason of the refusal. In a cell `A / B`, A is the answer to a caller with the role user. B is the answer
 to a caller who also has use-compromised. A caller with neither role is refused in every cell: PERMISSION_DENIED, reason
