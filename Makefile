@@ -27,7 +27,7 @@ APART := env CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" CARGO_TARGET_DIR="$(CAR
 CHECKED := $(APART) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)"/.cargo/unoptimised
 WRAPPER := RUSTC_WRAPPER="$(CURDIR)"/.cargo/tests
 TESTED := $(APART) $(WRAPPER)
-TEST_PROFILE := $(foreach it,benches contract,--config profile.release.package.conclave-$(it).opt-level=0)
+TEST_PROFILE := $(foreach it,conclave-benches conclave-contract criterion,--config profile.release.package.$(it).opt-level=0)
 LINTED := env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
 # Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles.
 NEXT_LEVEL := --features next-level
