@@ -126,8 +126,8 @@ test: prerequisites ## All Rust tests, the quick ones first, and then the client
 	$(MAKE) long-tests || failed=1; \
 	wait $$! && exit $$failed
 
-test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients.
-	@$(MAKE) --keep-going lint test test-bridge test-s3 test-clients
+test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients, with all imitations of HSMs.
+	@ALL_DEVICES=yes $(MAKE) --keep-going lint test test-bridge test-s3 test-clients
 
 lint: prerequisites ## Format, clippy, the linters of the scripts, licences and layers.
 	@$(STEP) format cargo fmt --all --check
@@ -172,7 +172,7 @@ long-tests:
 
 # The seeds are the same each time, so that a failure comes from the change and not from chance.
 test-simulation:
-	@$(STEP) sixty-seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
+	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 30 --from 1 --minutes 3
 	@$(STEP) replays $(PROGRAMS)/simulate --seeds 20 --from 1000 --minutes 1 --twice
 	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt
 

@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import unittest
 
 from . import table
 from .case import Case
@@ -12,6 +13,8 @@ from .tokens import DEVICES, Imitation, Nss, OpenCryptoki, Remote, SoftHsm, Tpm
 # Besides encryption, one algorithm with another kind of secret key, and one with a pair.
 USES = {"aes-256-gcm": "encrypt", "hmac-sha-512": "mac", "ecdsa-p256": "sign"}
 MUST_HAVE_HSM_KEYS = {"SoftHSM", "Thales Luna 7, Key Export partition", "Entrust nShield"}
+# Each takes up to a minute. test_faults.py runs nShield anyway.
+ONLY_WITH_ALL = {"kwp", "luna-cloud", "nshield", "securosys", "utimaco"}
 
 
 class Life(Case):
@@ -102,7 +105,9 @@ class AsRoot(Life):
 
 def imitate(file):
     name = file.read_text().splitlines()[0].removeprefix("# ")
-    return lambda self: self.live(name, self.token(Imitation, file.stem))
+    is_left_out = file.stem in ONLY_WITH_ALL and os.environ.get("ALL_DEVICES") != "yes"
+    skip = unittest.skipIf(is_left_out, "`make test-all` runs this device")
+    return skip(lambda self: self.live(name, self.token(Imitation, file.stem)))
 
 
 for file in DEVICES.glob("*.txt"):

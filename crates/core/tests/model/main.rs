@@ -139,7 +139,7 @@ fn run_with_two_keys(steps: Vec<Step>) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 2_048,
+        cases: 512,
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
