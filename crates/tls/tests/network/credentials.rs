@@ -87,6 +87,26 @@ async fn a_revoked_certificate_loses_its_connections() {
     assert!(try_to_enter(&bob, &address).await.is_ok());
 }
 
+/// A client of HTTP/2 writes before it reads, and gives up at the first write that fails.
+#[tokio::test]
+async fn a_refused_client_that_writes_first_learns_why() {
+    let ca = Authority::new();
+    let alice = ca.issue(&[&uri("principal/alice")]);
+    let mut files = ca.files(&ca.issue(&[&uri("node/1")]));
+    files.crl = vec![ca.revoke(&[alice.serial])];
+    let (node, address) = (TlsNetwork::open(files).unwrap(), free_address());
+    let _incoming = node.listen(&address, Audience::Clients).await.unwrap();
+    let alice = TlsNetwork::open(ca.files(&alice)).unwrap();
+    let mut near = alice.connect(&address, Expect::AnyNode).await.unwrap();
+    for _ in 0..16 {
+        near.write_all(b"x").await.unwrap();
+        near.flush().await.unwrap();
+        tokio::task::yield_now().await;
+    }
+    let error = near.read_u8().await.unwrap_err();
+    assert!(error.to_string().contains("CertificateRevoked"), "{error}");
+}
+
 /// When an authority is replaced, the old one stays in the file until all certificates are new.
 #[tokio::test]
 async fn an_authority_that_ends_takes_only_its_own_with_it() {
