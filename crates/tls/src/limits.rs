@@ -4,6 +4,11 @@ use std::time::Duration;
 
 /// How long a TLS handshake may take, from the first byte to the last.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After a failed handshake, a node waits this long for the client to close the connection.
+pub const LINGER: Duration = Duration::from_secs(1);
+/// Meanwhile it discards this much: twice what HTTP/2 lets a client send unasked.
+pub const LINGER_BYTES_MAX: u64 = 128 * 1024;
 /// How long it may take to open an outgoing connection, TLS included.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Handshakes in progress on one listener. When one more begins, the address with the most handshakes loses its oldest one.

@@ -6,8 +6,8 @@ use super::places::{Places, Slot};
 use super::refusals::Refusals;
 use super::tls::{Side, Tls};
 use crate::limits::{
-    ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, SECOND_GREETINGS_MAX,
-    STRANGER_CHAIN_BYTES_MAX, STRANGER_CHAIN_MAX,
+    ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, LINGER,
+    LINGER_BYTES_MAX, SECOND_GREETINGS_MAX, STRANGER_CHAIN_BYTES_MAX, STRANGER_CHAIN_MAX,
 };
 use crate::provider::{is_post_quantum, offers_hybrid, post_quantum_provider, provider};
 use crate::proxy;
@@ -19,11 +19,11 @@ use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -269,12 +269,20 @@ impl Listener {
         drop(turn);
         // The client must greet again, with a key of another group. We sign only after that.
         let is_unsigned = kind == Some(HandshakeKind::FullWithHelloRetryRequest);
-        let _turn = if is_unsigned {
+        let turn = if is_unsigned {
             Some(self.second_answers.take(network, 1).await)
         } else {
             None
         };
-        accepting.await
+        let accepted = accepting.into_fallible().await;
+        drop(turn);
+        match accepted {
+            Ok(stream) => Ok(stream),
+            Err((error, tcp)) => {
+                drop(timeout(LINGER, linger(tcp)).await);
+                Err(error)
+            }
+        }
     }
 
     fn check_audience(&self, peer: Peer) -> Result<Peer, String> {
@@ -289,6 +297,13 @@ impl Listener {
         };
         Err(format!("{identity} on the port for {port}"))
     }
+}
+
+/// In TLS 1.3 a client writes its request before it learns of a refusal. A closed socket would answer that with a reset, and the
+/// client would never read the alert.
+async fn linger(mut tcp: TcpStream) -> io::Result<u64> {
+    tcp.shutdown().await?;
+    tokio::io::copy(&mut tcp.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
 }
 
 /// Runs a step of a handshake until it loses its place or its time.
