@@ -39,12 +39,15 @@ roots_are_equal() {
     as admin status --output json | jq --exit-status '[.nodes[].audit_root | strings] | length == 3 and (unique | length == 1)'
 }
 
+release=$(cat "$(printf '%s\n' "$repository"/chaos/releases/*.*/commit | sort --version-sort | tail -n 1)")
 make_packages "$old" 1.0-1
 make_packages "$new" 2.0-1
 make_network
 for node in "${nodes[@]}"; do
     boot "$node"
     expect 0 '' install_packages "$node" 1.0-1
+    # Today's example has settings that the release does not know.
+    git -C "$repository" show "$release:cluster/deploy/node.toml" | on "$node" tee /etc/conclave/node.toml >/dev/null
     set_up "$node"
 done
 form_cluster
