@@ -71,11 +71,13 @@ async fn a_pair_is_drawn_for_who_may_have_it_and_leaves_with_its_record() {
     let world = World::unsealed().await;
     let mut crypto = world.crypto("app");
     let before = world.log().await;
-    for algorithm in [
+    let kinds = [
         wire::Algorithm::Unspecified,
         wire::Algorithm::MlDsa65,
         wire::Algorithm::MlKem768,
-    ] {
+    ];
+    let outside_fips = (!conclave_crypto::is_fips()).then_some(wire::Algorithm::X25519);
+    for algorithm in kinds.into_iter().chain(outside_fips) {
         let request = wire::GenerateDataKeyPairRequest {
             key: "demo/first".to_owned(),
             algorithm: algorithm.into(),

@@ -336,14 +336,16 @@ async fn a_session_carries_them() {
 #[tokio::test]
 async fn what_the_hsm_lacks_is_not_created() {
     let world = World::unsealed().await;
-    for algorithm in [
+    let lacking = [
         Algorithm::RsaOaep2048,
         Algorithm::RsaOaep3072,
         Algorithm::RsaOaep4096,
         Algorithm::EcdhP256,
         Algorithm::EcdhP384,
         Algorithm::MlKem768,
-    ] {
+    ];
+    let outside_fips = (!conclave_crypto::is_fips()).then_some(Algorithm::X25519);
+    for algorithm in lacking.into_iter().chain(outside_fips) {
         let answer = world
             .make_key("demo/hsm", algorithm, wire::Protection::Hsm)
             .await;
