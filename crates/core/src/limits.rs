@@ -77,7 +77,7 @@ pub const BATCHES_PER_NODE_MAX: usize = 64;
 pub const RETIRED_INCARNATIONS_MAX: usize = 64;
 pub const RECORDS_PER_BATCH_MAX: usize = 1_024;
 /// A record shares its common fields only with this many of the newest different records in its batch.
-pub const PATTERNS_COMPARED_MAX: usize = 32;
+pub const PATTERNS_COMPARED_MAX: usize = 16;
 pub const WRAPPED_BYTES_MAX: usize = 4 * 1024;
 /// A public key of ML-DSA-65 has 1,974 bytes.
 pub const PUBLIC_KEY_BYTES_MAX: usize = 4 * 1024;

@@ -33,8 +33,8 @@ pub enum NameError {
     Segments { max: usize, actual: usize },
 }
 
-fn check_segment(kind: &'static str, segment: &str) -> Result<(), NameError> {
-    let first = segment.as_bytes().first();
+fn check_segment(kind: &'static str, segment: &[u8]) -> Result<(), NameError> {
+    let first = segment.first();
     let begins_well = first.is_some_and(u8::is_ascii_alphanumeric);
     if begins_well && segment.len() <= SEGMENT_BYTES_MAX {
         Ok(())
@@ -49,7 +49,7 @@ fn check_segment(kind: &'static str, segment: &str) -> Result<(), NameError> {
 fn check_characters(kind: &'static str, text: &str, is_key: bool) -> Result<(), NameError> {
     let allowed = |b: u8| {
         let of_keys = b.is_ascii_uppercase() || b == b'/';
-        b.is_ascii_lowercase() || b.is_ascii_digit() || b"-_.".contains(&b) || (is_key && of_keys)
+        matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.') || (is_key && of_keys)
     };
     let Some(at) = text.bytes().position(|b| !allowed(b)) else {
         return Ok(());
@@ -83,23 +83,28 @@ fn check_key_name(text: &str) -> Result<(), NameError> {
     let kind = "key name";
     check_length(kind, text, KEY_NAME_BYTES_MAX)?;
     check_characters(kind, text, true)?;
-    let count = text.split('/').count();
+    let mut segments = text.as_bytes().split(|it| *it == b'/');
+    let count = segments.clone().count();
     if !(2..=KEY_NAME_SEGMENTS_MAX).contains(&count) {
         return Err(NameError::Segments {
             max: KEY_NAME_SEGMENTS_MAX,
             actual: count,
         });
     }
-    text.split('/')
-        .try_for_each(|segment| check_segment(kind, segment))?;
-    let keyring = text.split('/').next().unwrap_or_default();
-    check_characters("keyring name", keyring, false)
+    segments.try_for_each(|segment| check_segment(kind, segment))?;
+    check_characters("keyring name", first_segment(text), false)
+}
+
+/// Each use needs this several times. For so short a text, a plain loop is faster than `str::split`.
+fn first_segment(text: &str) -> &str {
+    let end = text.bytes().position(|it| it == b'/');
+    end.and_then(|end| text.get(..end)).unwrap_or(text)
 }
 
 fn check_single(kind: &'static str, text: &str) -> Result<(), NameError> {
     check_length(kind, text, SEGMENT_BYTES_MAX)?;
     check_characters(kind, text, false)?;
-    check_segment(kind, text)
+    check_segment(kind, text.as_bytes())
 }
 
 /// Reads a name without copying its text first.
@@ -211,6 +216,6 @@ impl KeyName {
 
     /// For searching maps by text, without making a [`KeyringName`].
     pub fn keyring_str(&self) -> &str {
-        self.0.split('/').next().unwrap_or_default()
+        first_segment(&self.0)
     }
 }

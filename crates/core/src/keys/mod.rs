@@ -150,22 +150,18 @@ impl Keys {
         }
     }
 
-    /// Counts items that a version has protected or processed. False if there is no such version. The caller saves the row.
+    /// Counts items that a version has protected or processed. `None` if there is no such version. The caller saves the row.
     pub(crate) fn count_use(
         &mut self,
         name: &str,
         number: VersionNumber,
         count: u32,
         time: TimeMs,
-    ) -> bool {
-        let version = self
-            .by_name
-            .get_mut(name)
-            .and_then(|key| key.versions.get_mut(number));
-        version.is_some_and(|KeyVersion { usage, .. }| {
-            (usage.count, usage.last) = (usage.count.saturating_add(count.into()), time);
-            true
-        })
+    ) -> Option<(KeyId, Usage)> {
+        let key = self.by_name.get_mut(name)?;
+        let usage = &mut key.versions.get_mut(number)?.usage;
+        (usage.count, usage.last) = (usage.count.saturating_add(count.into()), time);
+        Some((key.info.id, *usage))
     }
 
     /// Adds a key to the maps and to the capacity, without saving its rows.

@@ -86,6 +86,7 @@ impl Keys {
         ];
         let [_, has_destination] = used.map(|(name, number)| {
             self.count_use(name, VersionNumber(number), record.count, entry.time)
+                .is_some()
         });
         if operation == Op::ReEncrypt && !has_destination && record.destination_key != record.key {
             restoration

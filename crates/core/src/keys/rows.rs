@@ -24,7 +24,7 @@ impl Rows {
         self.save(Table::Versions, version_row(id, number), it);
     }
 
-    pub(super) fn save_usage(&mut self, id: KeyId, number: VersionNumber, it: Usage) {
+    pub(crate) fn save_usage(&mut self, id: KeyId, number: VersionNumber, it: Usage) {
         self.save(Table::Usage, version_row(id, number), &it);
     }
 
@@ -42,12 +42,6 @@ impl Rows {
 }
 
 impl Keys {
-    pub(crate) fn save_usage_of(&self, shared: &mut Shared, id: KeyId, number: VersionNumber) {
-        if let Some(version) = self.by_id(id).and_then(|key| key.versions.get(number)) {
-            shared.rows.save_usage(id, number, version.usage);
-        }
-    }
-
     /// Adds a key of another state format.
     pub(crate) fn adopt(shared: &mut Shared, key: &Key) {
         shared.rows.save_key(&key.info);

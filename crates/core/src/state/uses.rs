@@ -5,16 +5,16 @@ use super::State;
 use crate::access::Charged;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, KeyId, Revision, VersionNumber};
-use crate::keys::{DataKey, DataKeyUse, NewDataKey, is_wrapped_data_key};
+use crate::keys::{DataKey, DataKeyUse, NewDataKey, Usage, is_wrapped_data_key};
 use crate::limits::TEXT_BYTES_MAX;
 use crate::outcome::Outcome;
 use crate::refusal::UseRefusal;
 use crate::shared::Shared;
 use crate::uses::{Recall, UseBatch, UseRecord, UsedKey, Verdict, use_leaf};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// The versions that a batch used. The usage of each version is saved once for the whole batch.
-type Used = BTreeSet<(KeyId, VersionNumber)>;
+type Used = BTreeMap<(KeyId, VersionNumber), Usage>;
 
 impl State {
     pub(super) fn record_uses(&mut self, entry: Entry, batch: UseBatch) -> Outcome {
@@ -35,8 +35,8 @@ impl State {
         }
         let (mut used, mut charged) = (Used::new(), Charged::new());
         let verdicts = batch.map(|record| self.judge(entry, record, &mut used, &mut charged));
-        for (key, number) in used {
-            self.keys.save_usage_of(&mut self.shared, key, number);
+        for ((key, number), usage) in used {
+            self.shared.rows.save_usage(key, number, usage);
         }
         self.meters.save(&mut self.shared.rows, &charged);
         self.batches
@@ -83,13 +83,10 @@ impl State {
         {
             if record.refusal.is_none() {
                 let keys = record.key.iter().chain(&record.destination);
-                for (key, id, number) in keys.filter_map(|key| Some((key, key.id?, key.version?))) {
-                    if self
-                        .keys
-                        .count_use(key.name.as_str(), number, record.count, entry.time)
-                    {
-                        used.insert((id, number));
-                    }
+                for key in keys.filter(|key| key.id.is_some()) {
+                    let (name, number) = (key.name.as_str(), key.version.unwrap_or_default());
+                    let counted = self.keys.count_use(name, number, record.count, entry.time);
+                    used.extend(counted.map(|(id, usage)| ((id, number), usage)));
                 }
                 if let (Some(target), Some(key)) = (&record.later.target, &record.key) {
                     self.clouds.note_export(

@@ -1,5 +1,5 @@
-//! [`UseBatch`]: the use records that a node commits with one log entry. Most uses of a batch have the same caller, key and
-//! operation as another one, and share these fields with it.
+//! [`UseBatch`]: the use records that a node commits with one log entry. Uses with the same caller, key and
+//! operation share these fields.
 
 use super::UseRecord;
 use crate::codec;
