@@ -16,7 +16,7 @@ pub const JOURNAL_FILE_BYTES: u64 = 4 << 20;
 /// Such a file is filled with zeros, and read at a start, in pieces of this size.
 pub const JOURNAL_PIECE_BYTES: u64 = 256 << 10;
 /// How long batches wait for others before RocksDB gets them.
-pub const BATCHES_WAIT: Duration = Duration::from_millis(10);
+pub const BATCHES_WAIT: Duration = Duration::from_millis(200);
 /// When the waiting batches have this many bytes, the next writer hands them to RocksDB itself.
 pub const BATCHES_WAITING_BYTES_MAX: usize = 2 << 20;
 /// The write buffer of one table.

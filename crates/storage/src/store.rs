@@ -187,6 +187,8 @@ impl Inner {
 impl Drop for RocksStore {
     fn drop(&mut self) {
         self.inner.is_closing.store(true, Ordering::Relaxed);
+        // This ends the thread's wait. Nobody was promised that these batches are durable.
+        drop(self.inner.write_waiting());
     }
 }
 

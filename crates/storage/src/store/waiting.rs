@@ -1,10 +1,10 @@
-//! Batches wait a moment, and a thread hands them to RocksDB together. So the caller does not wait for RocksDB, and RocksDB does
-//! less. Nobody can tell: reads, syncs and checkpoints first hand over what waits.
+//! Batches wait a moment, and a thread hands them to RocksDB together. So the caller does not wait for RocksDB, and RocksDB gets a row
+//! only once, however often it has changed (docs/adr/0060). Nobody can tell: reads, syncs and checkpoints first hand over what waits.
 
 use super::{Inner, Live};
 use crate::limits::{BATCHES_WAIT, BATCHES_WAITING_BYTES_MAX};
 use conclave_env::store::{Batch, StoreError, Write};
-use parking_lot::{Mutex, RwLockReadGuard};
+use parking_lot::{Condvar, Mutex, RwLockReadGuard};
 use rocksdb::WriteBatch;
 
 /// Take locks in the order of the fields.
@@ -14,6 +14,29 @@ pub(super) struct Waiting {
     lost: Mutex<Option<StoreError>>,
     /// The writes of the batches, and their bytes.
     writes: Mutex<(Vec<Write>, usize)>,
+    /// Tells the thread that the writes may be due.
+    changed: Condvar,
+}
+
+/// Whether the thread should stop waiting: before writers must do its work, and after somebody has done it.
+fn is_due(waiting_bytes: usize) -> bool {
+    !(1..BATCHES_WAITING_BYTES_MAX / 2).contains(&waiting_bytes)
+}
+
+fn row(write: &Write) -> Option<(&str, &[u8])> {
+    match write {
+        Write::Put { table, key, .. } | Write::Delete { table, key } => Some((table, key)),
+        Write::DeleteRange { .. } => None,
+    }
+}
+
+/// Leaves out the writes that a later one replaces. Between two deletions of ranges, the rows are sorted, which saves RocksDB searches.
+fn last_writes(writes: &mut [Write]) -> impl Iterator<Item = &Write> {
+    for rows in writes.split_mut(|it| row(it).is_none()) {
+        rows.sort_by(|one, other| row(one).cmp(&row(other)));
+    }
+    let is_same = |one: &Write, next: &Write| row(one).is_some() && row(one) == row(next);
+    writes.chunk_by(is_same).filter_map(<[Write]>::last)
 }
 
 fn bytes(write: &Write) -> usize {
@@ -36,12 +59,18 @@ impl Inner {
             let is_first = writes.is_empty();
             *waiting_bytes += batch.writes.iter().map(bytes).sum::<usize>();
             writes.extend(batch.writes);
+            if is_due(*waiting_bytes) {
+                self.waiting.changed.notify_one();
+            }
             Ok(is_first)
         })
     }
 
     pub(super) fn write_soon(&self) -> Result<(), StoreError> {
-        std::thread::sleep(BATCHES_WAIT);
+        let Waiting {
+            writes, changed, ..
+        } = &self.waiting;
+        changed.wait_while_for(&mut writes.lock(), |it| !is_due(it.1), BATCHES_WAIT);
         self.write_waiting()
     }
 
@@ -50,6 +79,7 @@ impl Inner {
         let mut lost = self.waiting.lost.lock();
         let (writes, _) = std::mem::take(&mut *self.waiting.writes.lock());
         if !writes.is_empty() {
+            self.waiting.changed.notify_one();
             *lost = self.unless_failed(|| self.write(writes)).err();
         }
         lost.clone().map_or(Ok(()), Err)
@@ -60,11 +90,11 @@ impl Inner {
         Ok(self.live.read())
     }
 
-    fn write(&self, writes: Vec<Write>) -> Result<(), StoreError> {
+    fn write(&self, mut writes: Vec<Write>) -> Result<(), StoreError> {
         let _gate = self.gate.read();
         let live = self.live.read();
         let mut batch = WriteBatch::with_capacity_bytes(writes.iter().map(bytes).sum());
-        for write in writes {
+        for write in last_writes(&mut writes) {
             match write {
                 Write::Put { table, key, value } => batch.put_cf(live.table(table), key, value),
                 Write::Delete { table, key } => batch.delete_cf(live.table(table), key),
@@ -82,5 +112,30 @@ impl Inner {
             Some(mut watermark) => watermark.look(),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_is_written_once_unless_a_range_is_deleted_in_between() {
+        let (mut all, mut last) = (Batch::new(), Batch::new());
+        for count in 0..100 {
+            all.put("usage", [count % 2], [count]);
+            all.put("meta", [0], [count]);
+        }
+        all.delete("usage", [0]);
+        last.put("meta", [0], [99]);
+        last.delete("usage", [0]);
+        last.put("usage", [1], [99]);
+        for batch in [&mut all, &mut last] {
+            batch.delete_range("usage", [0], [9]);
+            batch.delete_range("meta", [0], [9]);
+            batch.put("usage", [1], [7]);
+        }
+        let written: Vec<_> = last_writes(&mut all.writes).cloned().collect();
+        assert_eq!(written, last.writes);
     }
 }
