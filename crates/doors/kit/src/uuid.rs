@@ -4,8 +4,12 @@ const GROUP_DIGITS: [usize; 5] = [8, 4, 4, 4, 12];
 
 pub fn format(id: &[u8]) -> String {
     let digits = hex::encode(id);
-    let mut digits = digits.chars();
-    let groups = GROUP_DIGITS.map(|count| digits.by_ref().take(count).collect::<String>());
+    let mut rest = digits.as_str();
+    let groups = GROUP_DIGITS.map(|count| {
+        let group;
+        (group, rest) = rest.split_at_checked(count).unwrap_or((rest, ""));
+        group
+    });
     groups.join("-")
 }
 

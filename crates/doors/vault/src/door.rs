@@ -93,11 +93,12 @@ impl<C: CryptoService, K: KeyService> WebDoor for Door<C, K> {
 }
 
 fn proof(head: &Parts) -> Result<Proof> {
-    route::admit(head)?;
     match Route::parse(head) {
         Ok(Route::Public(_)) => return Ok(Proof::Needless),
         Ok(Route::LogIn) => return Ok(Proof::Stranger),
-        _ => {}
+        Ok(_) => {}
+        // Strangers hear only what holds for every request.
+        Err(_) => drop(route::admit(head)?),
     }
     let token = route::token(head).ok_or(DoorError::Denied)?;
     Ok(Proof::Token(Zeroizing::new(token.to_owned())))

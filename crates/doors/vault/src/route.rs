@@ -7,12 +7,16 @@ use crate::limits::{
 };
 use crate::params;
 use conclave_proto::vault::OPERATIONS;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, HeaderName};
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 
 pub(crate) const PREFIX: &str = "/v1/";
+
+static NAMESPACE: HeaderName = HeaderName::from_static("x-vault-namespace");
+static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
+static WRAP_TTL: HeaderName = HeaderName::from_static("x-vault-wrap-ttl");
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Route<'a> {
@@ -308,14 +312,14 @@ impl Verb {
 /// Checks what holds for every request, and returns the segments of the path. Nothing is decoded or normalised, so each key has one
 /// path.
 pub(crate) fn admit(head: &Parts) -> Result<Vec<&str>> {
-    let asks = |header: &str, harmless: &[&str]| {
+    let asks = |header: &HeaderName, harmless: &[&str]| {
         let mut values = head.headers.get_all(header).iter();
         values.any(|value| !harmless.iter().any(|it| value == it))
     };
-    if asks("x-vault-namespace", &["", "/", "root", "root/"]) {
+    if asks(&NAMESPACE, &["", "/", "root", "root/"]) {
         return Err(DoorError::NotOffered("namespaces: use one mount for each"));
     }
-    if asks("x-vault-wrap-ttl", &["", "0", "0s"]) {
+    if asks(&WRAP_TTL, &["", "0", "0s"]) {
         return Err(DoorError::NotOffered("response wrapping"));
     }
     let path = head.uri.path().strip_prefix(PREFIX);
@@ -324,15 +328,15 @@ pub(crate) fn admit(head: &Parts) -> Result<Vec<&str>> {
     if matches!(Verb::of(head), Ok(Verb::List)) || path.starts_with("sys/mounts/") {
         path = path.strip_suffix('/').unwrap_or(path);
     }
-    if path.len() > PATH_BYTES_MAX || !path.split('/').all(is_segment) {
-        return Err(DoorError::Path);
-    }
-    Ok(path.split('/').collect())
+    let segments = (path.len() <= PATH_BYTES_MAX).then(|| path.split('/').collect::<Vec<_>>());
+    segments
+        .filter(|all| all.iter().all(|it| is_segment(it.as_bytes())))
+        .ok_or(DoorError::Path)
 }
 
 /// As in Vault, `X-Vault-Token` counts before `Authorization`.
 pub(crate) fn token(head: &Parts) -> Option<&str> {
-    let own = head.headers.get("x-vault-token");
+    let own = head.headers.get(&TOKEN);
     if let Some(token) = own.filter(|it| !it.is_empty()) {
         return token.to_str().ok();
     }
@@ -348,10 +352,9 @@ pub(crate) fn query<'a>(head: &'a Parts, name: &str) -> Option<Cow<'a, str>> {
     (!value.is_empty()).then(|| percent_decode_str(value).decode_utf8_lossy())
 }
 
-fn is_segment(text: &str) -> bool {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
-    text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '_')
-        && text.chars().all(is_allowed)
+fn is_segment(text: &[u8]) -> bool {
+    let is_allowed = |it: &u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_' | b'.');
+    !matches!(text, [] | [b'-' | b'.', ..]) && text.iter().all(is_allowed)
 }
 
 fn not_offered(segments: &[&str]) -> Option<&'static str> {
