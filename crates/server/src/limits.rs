@@ -111,12 +111,6 @@ pub const REFUSED_LOGIN_LOG_INTERVAL: Duration = Duration::from_secs(1);
 pub const CALLS_PER_CONNECTION_MAX: u32 = 256;
 /// A use counts until its reply is on its way.
 pub const SESSION_USES_MAX: usize = 256;
-/// Uses that run together (docs/adr/0037).
-pub const JOINED_USES_MAX: usize = 32;
-/// Uses with a longer context run alone: each of their records has the context, and must wait for its own turn at the log.
-pub const JOINED_CONTEXT_BYTES_MAX: usize = 512;
-/// Uses run together only if their deadlines differ by at most this time.
-pub const JOINED_DEADLINES_APART_MAX: Duration = Duration::from_millis(5);
 /// Uses of one principal on all sessions. With more, the node reads no further requests.
 pub const SESSION_USES_EACH: usize = 1_024;
 /// How long a use waits for a place before it is refused. Then another node may do it.
@@ -200,7 +194,7 @@ pub const NEW_KEY_BYTES_MIN: usize = 2 * 1024;
 pub const LARGE_BYTES: usize = 2 * 1024;
 /// See [`LARGE_BYTES`].
 pub const LARGE_WEIGHT: usize = 8;
-/// The records of joined uses count as one.
+/// Records that wait for a batch. As many new keys may wait.
 pub const RECORDS_WAITING_MAX: usize = 16 * 1024;
 /// Pause before a command whose answer was lost is proposed again. The pause doubles each time, up to
 /// [`PROPOSAL_PAUSE_MAX`].

@@ -5,69 +5,30 @@ mod filling;
 mod new_keys;
 mod refusals;
 
-use crate::callers::{Asker, Caller, Slot, Turn, Turns};
+use crate::callers::{Asker, Slot, Turn, Turns};
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::{
     LARGE_BYTES, LARGE_WEIGHT, LOG_BYTES_EACH, RECORDS_WAITING_MAX, WRITE_BYTES_MIN,
 };
 use crate::replica::ReplicaSlot;
-use conclave_core::{
-    BatchId, Body, Command, NodeId, Outcome, RequestId, UseBatch, UseRecord, Verdict,
-};
+use conclave_core::{BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, Verdict};
 use filling::Queue;
 use new_keys::NewKey;
 use parking_lot::Mutex;
 pub(crate) use refusals::{Judged, Refusals, Refused};
-use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-/// One record for each request, and who waits for their verdicts.
-struct Uses {
-    /// What the records have in common.
+/// A record, and who waits for its verdict.
+struct Queued {
     record: Box<UseRecord>,
-    waiter: Waiter,
-}
-
-/// The places and the turn are held until the records are committed, even if nobody waits any more. Otherwise a caller could fill
-/// the queue.
-struct Waiter {
-    requests: Vec<Request>,
-    verdicts: oneshot::Sender<Result<Vec<Verdict>, ServiceError>>,
-    _turn: Turn,
-}
-
-/// A request that needs a record.
-pub(crate) struct Request {
-    id: RequestId,
-    attempt: u32,
-    /// The caller's address. `None` if the common record has the same address.
-    source: Option<String>,
-    _place: Option<Slot>,
-}
-
-impl Request {
-    pub(crate) fn of(caller: &Caller, common: &UseRecord) -> Self {
-        Self {
-            id: caller.request,
-            attempt: caller.attempt,
-            source: (caller.source != common.source).then(|| caller.source.clone()),
-            _place: caller.place(),
-        }
-    }
-
-    fn in_record(record: &UseRecord) -> Self {
-        Self {
-            id: record.request,
-            attempt: record.attempt,
-            source: None,
-            _place: None,
-        }
-    }
+    verdict: oneshot::Sender<Result<Verdict, ServiceError>>,
+    /// Held until the record is committed, even if nobody waits any more. Otherwise a caller could fill the queue.
+    held: (Turn, Option<Slot>),
 }
 
 struct Committer {
@@ -80,7 +41,7 @@ struct Committer {
 /// Takes use records and new keys. Cheap to clone; the pipeline ends when the last clone is dropped.
 #[derive(Clone)]
 pub struct UsePipeline {
-    uses: Queue<Uses>,
+    uses: Queue<Queued>,
     new_keys: Queue<NewKey>,
     recorded: Arc<AtomicU64>,
     batches: Arc<Mutex<(u64, u64)>>,
@@ -135,7 +96,7 @@ impl UsePipeline {
         *self.batches.lock()
     }
 
-    /// Records that wait for a batch. Those of joined uses count as one.
+    /// Records that wait for a batch.
     pub(crate) fn waiting(&self) -> usize {
         self.uses.waiting()
     }
@@ -159,39 +120,28 @@ impl UsePipeline {
     pub(crate) async fn record(
         &self,
         record: Box<UseRecord>,
+        place: Option<Slot>,
         deadline: Instant,
     ) -> Result<Verdict, ServiceError> {
-        let requests = vec![Request::in_record(&record)];
-        Ok(self.record_each(record, requests, deadline).await?[0])
-    }
-
-    /// Like [`Self::record`], for one copy of the record for each request. All copies are in one batch.
-    pub(crate) async fn record_each(
-        &self,
-        record: Box<UseRecord>,
-        requests: Vec<Request>,
-        deadline: Instant,
-    ) -> Result<Vec<Verdict>, ServiceError> {
         let asker = Asker {
             principal: Some(record.principal.clone()),
             deadline,
         };
         // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
         let (bytes, credential) = (record.encoded_bytes(), record.authentication.id().len());
-        let places = weighed(bytes - credential) * requests.len();
-        let turn = self.log.take(&asker, places).await?;
-        let (verdicts, answer) = oneshot::channel();
-        let count = requests.len();
-        let waiter = Waiter {
-            requests,
-            verdicts,
-            _turn: turn,
+        let turn = self.log.take(&asker, weighed(bytes - credential)).await?;
+        let (verdict, answer) = oneshot::channel();
+        let queued = Queued {
+            record,
+            verdict,
+            held: (turn, place),
         };
-        (self.uses).push(Uses { record, waiter }, count, bytes * count, deadline)?;
-        let verdicts = outcome(answer, deadline).await?;
-        let recorded = (verdicts.iter()).filter(|it| matches!(it, Verdict::Recorded(_)));
-        (self.recorded).fetch_add(recorded.count() as u64, Ordering::Relaxed);
-        Ok(verdicts)
+        self.uses.push(queued, bytes, deadline)?;
+        let verdict = outcome(answer, deadline).await?;
+        if matches!(verdict, Verdict::Recorded(_)) {
+            self.recorded.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(verdict)
     }
 }
 
@@ -214,38 +164,21 @@ fn weighed(bytes: usize) -> usize {
 }
 
 impl Committer {
-    async fn record(self: Arc<Self>, sequence: u64, batch: Vec<Uses>, deadline: Instant) {
-        let count = batch.iter().map(|it| it.waiter.requests.len()).sum();
-        let (mut records, mut waiters) = (Vec::with_capacity(count), Vec::new());
-        for Uses { record, mut waiter } in batch {
-            let copies = repeat_n(*record, waiter.requests.len());
-            records.extend(
-                copies
-                    .zip(&mut waiter.requests)
-                    .map(|(copy, it)| UseRecord {
-                        request: it.id,
-                        attempt: it.attempt,
-                        source: it.source.take().unwrap_or(copy.source),
-                        ..copy
-                    }),
-            );
-            waiters.push(waiter);
-        }
+    async fn record(self: Arc<Self>, sequence: u64, batch: Vec<Queued>, deadline: Instant) {
+        let split = |it: Queued| (*it.record, (it.verdict, it.held));
+        let (records, waiters): (_, Vec<_>) = batch.into_iter().map(split).unzip();
         {
             let (batches, records) = &mut *self.batches.lock();
-            (*batches, *records) = (*batches + 1, *records + count as u64);
+            (*batches, *records) = (*batches + 1, *records + waiters.len() as u64);
         }
-        let mut verdicts = match self.propose(sequence, records, deadline).await {
-            Ok(verdicts) if verdicts.len() != count => Err(ServiceError::Outdated),
-            answer => answer.map(Vec::into_iter),
+        let verdicts = match self.propose(sequence, records, deadline).await {
+            Ok(verdicts) if verdicts.len() != waiters.len() => Err(ServiceError::Outdated),
+            verdicts => verdicts,
         };
-        for waiter in waiters {
-            let own = match &mut verdicts {
-                Ok(all) => Ok(all.take(waiter.requests.len()).collect()),
-                Err(error) => Err(error.clone()),
-            };
+        for (index, (waiter, _held)) in waiters.into_iter().enumerate() {
+            let own = verdicts.as_ref().map(|all| all[index]);
             // A caller who stopped waiting has dropped the result, and needs no verdict.
-            drop(waiter.verdicts.send(own));
+            drop(waiter.send(own.map_err(Clone::clone)));
         }
     }
 

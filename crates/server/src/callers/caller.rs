@@ -142,17 +142,6 @@ impl Caller {
         }
     }
 
-    /// Whether all rules say the same about both callers. Rules can depend on a caller's address, but not on its port.
-    pub(crate) fn is_judged_like(&self, other: &Self) -> bool {
-        let [host, other_host] = [self, other].map(|it| {
-            it.source
-                .rsplit_once(':')
-                .map_or(&*it.source, |(host, _)| host)
-        });
-        (&self.principal, self.authentication, host)
-            == (&other.principal, other.authentication, other_host)
-    }
-
     /// For a decision that the log will check.
     pub(crate) fn call<'a>(&'a self, state: &'a State) -> Call<'a> {
         state.call(&self.principal, &self.authentication, &self.source)

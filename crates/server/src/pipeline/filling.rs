@@ -7,7 +7,7 @@
 use crate::error::ServiceError;
 use crate::limits::{
     BATCH_BYTES_MAX, BATCH_PATIENCE, BATCH_RECORDS_MAX, BATCH_STAGGER, BATCHES_IN_FLIGHT_MAX,
-    GATHER_MAX, GATHER_MIN, GATHER_RECORDS_MIN, GATHERS_SKIPPED_MAX, JOINED_USES_MAX,
+    GATHER_MAX, GATHER_MIN, GATHER_RECORDS_MIN, GATHERS_SKIPPED_MAX,
 };
 use std::pin::pin;
 use std::time::Duration;
@@ -20,8 +20,6 @@ pub(super) struct Queue<T>(mpsc::Sender<Pending<T>>);
 
 struct Pending<T> {
     item: T,
-    /// The audit records that the item makes.
-    records: usize,
     /// The length of the item in the log.
     bytes: usize,
     deadline: Instant,
@@ -51,13 +49,11 @@ impl<T> Queue<T> {
     pub(super) fn push(
         &self,
         item: T,
-        records: usize,
         bytes: usize,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
         let pending = Pending {
             item,
-            records,
             bytes,
             deadline,
         };
@@ -96,7 +92,7 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
                 biased;
                 Some(answered) = batches.join_next() => {
                     filling.take_waiting(&mut items);
-                    company.note(&answered, filling.records);
+                    company.note(&answered, filling.batch.len());
                 }
                 () = sleep_until(begun + BATCH_STAGGER), if has_room => break,
             }
@@ -104,7 +100,10 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
         company.gather(&mut filling, &mut items).await;
         filling.take_waiting(&mut items);
         begun = Instant::now();
-        let (records, deadline) = (filling.records, filling.latest.min(begun + BATCH_PATIENCE));
+        let (records, deadline) = (
+            filling.batch.len(),
+            filling.latest.min(begun + BATCH_PATIENCE),
+        );
         let committing = commit(number, filling.batch, deadline);
         number += 1;
         batches.spawn(async move {
@@ -118,7 +117,6 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
 
 struct Filling<T> {
     batch: Vec<T>,
-    records: usize,
     bytes: usize,
     /// The latest deadline of all items.
     latest: Instant,
@@ -128,18 +126,16 @@ impl<T> Filling<T> {
     fn begin(first: Pending<T>) -> Self {
         Self {
             batch: vec![first.item],
-            records: first.records,
             bytes: first.bytes,
             latest: first.deadline,
         }
     }
 
     fn has_room(&self) -> bool {
-        self.records + JOINED_USES_MAX <= BATCH_RECORDS_MAX && self.bytes < BATCH_BYTES_MAX
+        self.batch.len() < BATCH_RECORDS_MAX && self.bytes < BATCH_BYTES_MAX
     }
 
     fn push(&mut self, next: Pending<T>) {
-        self.records += next.records;
         self.bytes += next.bytes;
         self.latest = self.latest.max(next.deadline);
         self.batch.push(next.item);
@@ -204,7 +200,7 @@ impl Company {
             return;
         };
         let mut patience = pin!(sleep_until(until));
-        while filling.records < expected && filling.has_room() {
+        while filling.batch.len() < expected && filling.has_room() {
             tokio::select! {
                 biased;
                 next = items.recv() => match next {
@@ -231,7 +227,6 @@ mod tests {
     fn pending() -> Pending<()> {
         Pending {
             item: (),
-            records: 1,
             bytes: 100,
             deadline: Instant::now(),
         }
@@ -319,10 +314,9 @@ mod tests {
         hand_in(&to, BATCH_RECORDS_MAX);
         assert_eq!(
             next(&mut company, &mut from).await,
-            (BATCH_RECORDS_MAX - JOINED_USES_MAX + 1, false),
-            "the next uses may be joined"
+            (BATCH_RECORDS_MAX, false)
         );
-        assert_eq!(from.len(), JOINED_USES_MAX);
+        assert_eq!(from.len(), 1);
     }
 
     /// A longer command would be refused, and all uses in the batch with it.

@@ -33,7 +33,7 @@ impl UsePipeline {
             answer,
             turn,
         };
-        self.new_keys.push(new_key, 1, bytes, asker.deadline)?;
+        self.new_keys.push(new_key, bytes, asker.deadline)?;
         outcome(answered, asker.deadline).await
     }
 }

@@ -250,7 +250,7 @@ impl Refusals {
             Refused::Write(first) => *first,
             Refused::Use(first) => {
                 let record = Box::new(UseRecord { count, ..*first });
-                return match self.0.pipeline.record(record, deadline).await? {
+                return match self.0.pipeline.record(record, None, deadline).await? {
                     Verdict::Recorded(_) => Ok(Judged::Right),
                     Verdict::Retry => Ok(Judged::Outdated),
                 };

@@ -1,10 +1,8 @@
 //! `CryptoService`: uses of keys, in calls of their own and on sessions.
 
 mod batches;
-mod coalescing;
 mod data_keys;
 mod exports;
-mod joined;
 mod messages;
 mod private_keys;
 mod session;
@@ -26,7 +24,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
 #[derive(Clone)]
-pub(crate) struct CryptoApi(Arc<NodeContext>, Arc<coalescing::Coalescer>);
+pub(crate) struct CryptoApi(Arc<NodeContext>);
 
 /// Each row is a call: its method, its name on sessions, its request and its response. The method of the same name on
 /// [`CryptoApi`] answers an admitted caller.
@@ -39,11 +37,7 @@ macro_rules! calls {
                 request: Request<wire::$Request>,
             ) -> Result<Response<wire::$Response>, Status> {
                 let caller = self.0.admit(&request)?;
-                let asked = use_request::Use::$Call(request.into_inner());
-                let use_reply::Result::$Call(answer) = self.answer_single(caller, asked).await? else {
-                    unreachable!("each use has its own answer");
-                };
-                Ok(Response::new(answer))
+                Ok(Response::new(self.$call(&caller, request.into_inner()).await?))
             })+
 
             type SessionStream = session::Session;
@@ -61,7 +55,7 @@ macro_rules! calls {
         }
 
         impl CryptoApi {
-            /// Answers a use that runs alone.
+            /// Answers a use of a session.
             fn answer<'a>(
                 &'a self,
                 caller: &'a Caller,
@@ -87,7 +81,7 @@ conclave_proto::for_each_use!(calls);
 
 impl CryptoApi {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
-        Self(context, Arc::default())
+        Self(context)
     }
 
     async fn named(&self, caller: &Caller, key: &str, version: u32) -> Result<Named, ServiceError> {

@@ -43,21 +43,9 @@ impl Telemetry {
     }
 
     pub(crate) fn begin(&self, caller: &Caller) -> Stopwatch<'_> {
-        self.stopwatch(self.traces.as_ref().and_then(|it| it.begin(caller)))
-    }
-
-    /// For joined uses, whose callers ask for no trace. `None` if this node wants to trace one of them: then they must run alone.
-    pub(crate) fn begin_joined(&self, callers: &[&Caller]) -> Option<Stopwatch<'_>> {
-        let calls = callers.iter().filter(|it| it.traceparent.is_none());
-        let passes = |tracer: &Tracer| tracer.passes(calls.count() as u64);
-        let is_untraced = self.traces.as_ref().is_none_or(passes);
-        is_untraced.then(|| self.stopwatch(None))
-    }
-
-    fn stopwatch(&self, trace: Option<Box<Trace>>) -> Stopwatch<'_> {
         Stopwatch {
             telemetry: self,
-            trace,
+            trace: self.traces.as_ref().and_then(|it| it.begin(caller)),
             stage_began: Instant::now(),
             keyring: None,
         }

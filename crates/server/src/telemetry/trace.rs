@@ -72,19 +72,6 @@ impl Tracer {
         self.skipped.load(Ordering::Relaxed)
     }
 
-    /// Counts calls without a `traceparent`. Counts nothing, and returns false, if one of them is due for a trace.
-    pub(super) fn passes(&self, calls: u64) -> bool {
-        let pass = |number: u64| {
-            let due = number.checked_next_multiple_of(self.settings.one_in);
-            due.is_none_or(|due| due >= number + calls)
-                .then_some(number + calls)
-        };
-        let passed = self
-            .untraced
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, pass);
-        passed.is_ok()
-    }
-
     pub(super) fn begin(&self, caller: &Caller) -> Option<Box<Trace>> {
         let is_drawn = || {
             let number = self.untraced.fetch_add(1, Ordering::Relaxed);

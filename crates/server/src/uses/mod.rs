@@ -28,6 +28,6 @@ pub(crate) use private_key::{Received, UsePrivateKey};
 pub(crate) use public_key::UsePublicKey;
 pub(crate) use random::DrawRandom;
 pub(crate) use reencrypt::{Moved, ReEncrypt};
-pub(crate) use run::{Joined, ONE_EACH, Results, Use};
+pub(crate) use run::{ONE_EACH, Results, Use};
 pub(crate) use sign::{Codes, Signatures, Task};
 pub(crate) use vault::{DataKeyAsVault, EncryptAsVault, HmacAsVault};

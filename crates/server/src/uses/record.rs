@@ -1,10 +1,10 @@
-//! Commits the records of a use: one for the items of each caller that succeeded, and one for those that were refused.
+//! Commits the records of a use: one for the items that succeeded, and one for those that were refused.
 
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::DECISIONS_MAX;
-use crate::pipeline::{Judged, Refused, Request};
+use crate::pipeline::{Judged, Refused};
 use conclave_core::{KeyName, UseRecord, UseRefusal, UsedKey, Verdict};
 use conclave_raft::Replica;
 
@@ -34,69 +34,42 @@ pub(super) fn count(items: usize) -> u32 {
 }
 
 impl NodeContext {
-    /// Says for each caller whether the audit log has their items. False if the use must be decided again.
-    pub(super) async fn record_all(
+    /// Whether the audit log has the items. False if the use must be decided again.
+    pub(super) async fn record_use(
         &self,
-        callers: &[&Caller],
+        caller: &Caller,
         replica: &Replica,
         mut record: Box<UseRecord>,
-        tallies: &[Tally],
-    ) -> Vec<Result<bool, ServiceError>> {
-        let alone = if let ([caller], [tally]) = (callers, tallies) {
-            Some((*caller, tally))
-        } else {
-            None
-        };
-        let refused = alone
-            .filter(|(_, tally)| tally.refusal.is_some())
-            .map(|(_, tally)| {
-                Box::new(UseRecord {
-                    count: count(tally.refused),
-                    refusal: tally.refusal,
-                    ..(*record).clone()
-                })
-            });
-        let done = callers
-            .iter()
-            .zip(tallies)
-            .filter(|(_, tally)| tally.done > 0);
-        let requests: Vec<_> = done
-            .map(|(caller, _)| Request::of(caller, &record))
-            .collect();
-        // Either one caller has all items, or each caller has one.
-        record.count = count(alone.map_or(1, |(_, tally)| tally.done));
-        let mut verdicts = Ok(Vec::new().into_iter());
-        if !requests.is_empty() {
-            verdicts = self
-                .pipeline
-                .record_each(record, requests, callers[0].deadline)
-                .await
-                .map(Vec::into_iter);
-        }
-        let is_recorded = |tally: &Tally| {
-            let verdicts = verdicts.as_mut().map_err(|error| error.clone());
-            Ok(tally.done > 0 && matches!(verdicts?.next(), Some(Verdict::Recorded(_))))
-        };
-        let mut recorded: Vec<_> = tallies.iter().map(is_recorded).collect();
-        if let Some((caller, tally)) = alone {
-            recorded[0] = match (&recorded[0], refused) {
-                (Err(_), _) | (Ok(true), None) => return recorded,
-                // The audit log already has the items that succeeded.
-                (Ok(true), Some(refused)) => Box::pin(self.record_others(caller, &refused))
-                    .await
-                    .map(|()| true)
-                    .map_err(ServiceError::after_commit),
-                (Ok(false), _) if tally.done > 0 => {
-                    self.catch_up(replica, caller.deadline).await.map(|_| false)
-                }
-                (Ok(false), Some(refused)) => {
-                    Box::pin(self.record_refusal(caller, replica, refused)).await
-                }
+        tally: Tally,
+    ) -> Result<bool, ServiceError> {
+        let refused = tally.refusal.map(|refusal| {
+            Box::new(UseRecord {
+                count: count(tally.refused),
+                refusal: Some(refusal),
+                ..(*record).clone()
+            })
+        });
+        if tally.done == 0 {
+            return match refused {
+                Some(refused) => Box::pin(self.record_refusal(caller, replica, refused)).await,
                 // Invalid input and failures of the node (sealed, HSM) have no record.
-                (Ok(false), None) => Ok(true),
+                None => Ok(true),
             };
         }
-        recorded
+        record.count = count(tally.done);
+        let verdict = self
+            .pipeline
+            .record(record, caller.place(), caller.deadline);
+        if verdict.await? == Verdict::Retry {
+            self.catch_up(replica, caller.deadline).await?;
+            return Ok(false);
+        }
+        if let Some(refused) = refused {
+            let recorded = Box::pin(self.record_others(caller, &refused)).await;
+            // The audit log already has the items that succeeded.
+            recorded.map_err(ServiceError::after_commit)?;
+        }
+        Ok(true)
     }
 
     /// Records the refused items of a batch after those that succeeded.

@@ -1,5 +1,5 @@
 //! The one path of all uses: decide, compute, commit the record, and only then release the results (docs/adr/0002). A
-//! single use is a group of one caller, and a use of one item is a batch of one.
+//! use of one item is a batch of one.
 
 use super::record::{Tally, count};
 use crate::callers::Caller;
@@ -19,9 +19,6 @@ use std::sync::Arc;
 
 /// One result for each item, in order.
 pub(crate) type Results<T> = Vec<Result<T, ServiceError>>;
-
-/// One answer for each item, in order. `None` if the item has no record, and must run again.
-pub(crate) type Joined<A> = Vec<Option<Result<A, ServiceError>>>;
 
 pub(crate) const ONE_EACH: &str = "there is one result for each item";
 
@@ -161,30 +158,6 @@ impl NodeContext {
         answers.pop().expect(ONE_EACH)
     }
 
-    /// Runs uses of one principal that differ only in their items (docs/adr/0037). `it` has one item for each caller. They share
-    /// the decision and the way through the pipeline, but each has its own record and verdict.
-    ///
-    /// Only success is shared. A use without an answer here then runs alone, as if it had just come. `None` if all must do so.
-    pub(crate) async fn run_joined<U: Use, A>(
-        &self,
-        callers: &[&Caller],
-        mut it: U,
-        answer: impl Fn(U::Made, &U::Permit) -> A,
-    ) -> Option<Joined<A>> {
-        let mut stopwatch = self.telemetry.begin_joined(callers)?;
-        let mut answers = self
-            .run_group(callers, &mut it, 0, &mut stopwatch, answer)
-            .await
-            .ok()?;
-        for answer in &mut answers {
-            // The queue had no room. Alone, the use is refused with a pause.
-            answer.take_if(|it| matches!(it, Err(ServiceError::Overloaded { .. })));
-        }
-        let errors = answers.iter().flatten().map(|it| it.as_ref().err());
-        stopwatch.end_use(callers[0], it.operation(), errors);
-        Some(answers)
-    }
-
     async fn run_use<U: Use, A>(
         &self,
         caller: &Caller,
@@ -215,14 +188,9 @@ impl NodeContext {
         let mut has_caught_up = false;
         for round in 0..DECISIONS_MAX {
             self.regain_slot(caller)?;
-            match self
-                .run_group(&[caller], it, round, stopwatch, &answer)
-                .await
-            {
-                Ok(answers) if answers.iter().all(Option::is_some) => {
-                    return Ok(answers.into_iter().flatten().collect());
-                }
-                Ok(_) => {}
+            match self.run_round(caller, it, round, stopwatch, &answer).await {
+                Ok(Some(answers)) => return Ok(answers),
+                Ok(None) => {}
                 // This node may lag: it catches up before it says that something exists or does not exist.
                 Err(error) if is_about_existence(&error) && !has_caught_up => {
                     self.catch_up(&self.replica.get()?, caller.deadline).await?;
@@ -234,21 +202,20 @@ impl NodeContext {
         Err(ServiceError::Contended)
     }
 
-    /// Decides, computes, and commits one record for each caller. `apply` checks that the decision was made on the current state.
-    /// Only then is a caller's result released. After the outer error, nothing is recorded.
+    /// Decides, computes, and commits the record. `apply` checks that the decision was made on the current state. Only then are the
+    /// results released. `None` if the use has no record, and must run again.
     ///
     /// Rare steps are boxed. Otherwise their size would be part of the future of every use.
-    async fn run_group<U: Use, A>(
+    async fn run_round<U: Use, A>(
         &self,
-        callers: &[&Caller],
+        caller: &Caller,
         it: &mut U,
         round: u32,
         stopwatch: &mut Stopwatch<'_>,
         answer: impl Fn(U::Made, &U::Permit) -> A,
-    ) -> Result<Joined<A>, ServiceError> {
-        let (first, items) = (callers[0], it.count());
-        let (unsealed, replica) = self.get_ready(it.operation(), first).await?;
-        let (mut record, permit) = self.decide((&unsealed, &replica), first, it, round)?;
+    ) -> Result<Option<Results<A>>, ServiceError> {
+        let (unsealed, replica) = self.get_ready(it.operation(), caller).await?;
+        let (mut record, permit) = self.decide((&unsealed, &replica), caller, it, round)?;
         stopwatch.note_key(&record);
         stopwatch.lap(Stage::Decide);
 
@@ -257,30 +224,24 @@ impl NodeContext {
                 biased;
                 results = it.compute(&self.env, &unsealed, permit) => results.and_then(check_common),
                 // Otherwise uses that wait for their turn would go on for a while after the node is sealed.
-                () = unsealed.ended() => return Ok((0..items).map(|_| None).collect()),
+                () = unsealed.ended() => return Ok(None),
             },
             Err(unknown) if is_about_existence(unknown) => return Err(unknown.clone()),
             Err(refused) => Err(refused.clone()),
         };
-        let results = results.unwrap_or_else(|error| all_failed(&error, items));
+        let results = results.unwrap_or_else(|error| all_failed(&error, it.count()));
         record.data_key = it.data_key().map(Box::new).or(record.data_key);
         stopwatch.lap(Stage::Compute);
 
-        let items_each = items / callers.len();
-        let tallies: Vec<_> = results.chunks(items_each).map(Tally::of).collect();
-        let recorded = self.record_all(callers, &replica, record, &tallies).await;
+        let is_recorded = self
+            .record_use(caller, &replica, record, Tally::of(&results))
+            .await;
         stopwatch.lap(Stage::Commit);
 
-        let release = |(index, made): (usize, Result<U::Made, ServiceError>)| match &recorded
-            [index / items_each]
-        {
-            Ok(true) => {
-                Some(made.and_then(|made| Ok(answer(made, permit.as_ref().map_err(Clone::clone)?))))
-            }
-            Ok(false) => None,
-            Err(error) => Some(Err(error.clone())),
+        let release = |made: Result<U::Made, ServiceError>| {
+            Ok(answer(made?, permit.as_ref().map_err(Clone::clone)?))
         };
-        Ok(results.into_iter().enumerate().map(release).collect())
+        Ok(is_recorded?.then(|| results.into_iter().map(release).collect()))
     }
 
     /// Checks that this node may serve the operation at all.

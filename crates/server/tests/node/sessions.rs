@@ -125,7 +125,7 @@ async fn recorded(world: &World, before: usize, is_allowed: bool) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_bad_message_among_joined_decryptions_is_refused_alone() {
+async fn a_bad_message_among_decryptions_is_refused_alone() {
     let world = World::unsealed().await;
     world.create("demo/inside", wire::Protection::Hsm).await;
     for key in ["demo/first", "demo/inside"] {
@@ -160,9 +160,9 @@ async fn a_bad_message_among_joined_decryptions_is_refused_alone() {
     }
 }
 
-/// Each group fits into the quota when it is decided. `apply` then counts only some uses of the second group.
+/// Each use fits into the quota when it is decided. `apply` then counts only some of them.
 #[tokio::test(start_paused = true)]
-async fn joined_uses_get_exactly_what_a_quota_has_left() {
+async fn uses_of_one_batch_get_exactly_what_a_quota_has_left() {
     let world = World::unsealed_on(MemStorage::with_sync_delay(Duration::from_millis(5))).await;
     world.add_rule("limit app encrypt 40/day on demo").await;
     let before = world.log().await.len();
@@ -175,7 +175,7 @@ async fn joined_uses_get_exactly_what_a_quota_has_left() {
 }
 
 #[tokio::test]
-async fn uses_with_other_contexts_are_not_joined() {
+async fn each_use_is_bound_to_its_own_context() {
     let world = World::unsealed().await;
     let context = |id: u64| [("tenant".to_owned(), (id % 3).to_string())].into();
     let mut requests: Vec<_> = (1..=9).map(|id| encryption(id, "demo/first")).collect();

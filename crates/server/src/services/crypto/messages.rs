@@ -21,13 +21,13 @@ batch_calls! {
     batch_re_encrypt(BatchReEncryptRequest) -> BatchReEncryptResponse, batch_re_encrypt_response: re_encrypt_items;
 }
 
-pub(super) fn plaintext<'a>(bytes: &'a [u8], aad: &'a [u8]) -> Result<Plaintext<'a>, ServiceError> {
+fn plaintext<'a>(bytes: &'a [u8], aad: &'a [u8]) -> Result<Plaintext<'a>, ServiceError> {
     check_size("plaintext", bytes)?;
     check_size("aad", aad)?;
     Ok(Plaintext { bytes, aad })
 }
 
-pub(super) fn message<'a>(blob: &'a [u8], aad: &'a [u8]) -> Result<Message<'a>, ServiceError> {
+fn message<'a>(blob: &'a [u8], aad: &'a [u8]) -> Result<Message<'a>, ServiceError> {
     check_size("aad", aad)?;
     Ok(Message { blob, aad })
 }
@@ -42,7 +42,7 @@ pub(super) fn check_vault_context(context: &[u8], is_alone: bool) -> Result<(), 
     check_size("vault_context", context)
 }
 
-pub(super) fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptResponse {
+fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptResponse {
     wire::EncryptResponse {
         ciphertext,
         key: chosen.name.as_str().to_owned(),
@@ -52,7 +52,7 @@ pub(super) fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptRe
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the plaintext is wiped here")]
-pub(super) fn decrypted(plaintext: SecretBytes, chosen: &Chosen) -> wire::DecryptResponse {
+fn decrypted(plaintext: SecretBytes, chosen: &Chosen) -> wire::DecryptResponse {
     wire::DecryptResponse {
         plaintext: plaintext.expose().to_vec(),
         key: chosen.name.as_str().to_owned(),

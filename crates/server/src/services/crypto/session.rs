@@ -1,19 +1,18 @@
 //! Many uses on one stream. Each is authorised, recorded and answered like a single call.
 //!
-//! A session reads all requests that have come, and starts one task for each group of uses that are alike ([`super::joined`]). The tasks
-//! go on even if the client reads no replies, so that they release what they hold. They end with the session.
+//! Each use has a task. The tasks go on even if the client reads no replies, so that they release what they hold. They end with the
+//! session.
 
-use super::joined::{Call, join};
 use super::{CryptoApi, request_id};
 use crate::admission::{Admitted, unread};
-use crate::callers::{Party, Portion, Terms, Turn};
+use crate::callers::{Caller, Party, Portion, Terms, Turn};
 use crate::error::ServiceError;
 use crate::limits::{OVERLOADED_PAUSE, SESSION_TURN_MAX, SESSION_USES_MAX, SMALL_ANSWER_BYTES_MAX};
 use crate::stopping::stopped;
 use crate::telemetry::Stage;
 use conclave_core::PrincipalName;
-use conclave_proto::v1::{self as wire, use_reply};
-use futures::future::{BoxFuture, join_all};
+use conclave_proto::v1::{self as wire, use_reply, use_request};
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use prost::Message as _;
@@ -25,6 +24,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Status, Streaming};
+use zeroize::Zeroize as _;
+
+const NO_USE: &str = "one of the uses that this node knows must be given";
 
 /// The replies of a session, in the order in which they are ready. Ends when the client has no more requests or the node stops.
 /// Requests that were already read still get an answer.
@@ -72,8 +74,22 @@ struct Ticket {
     _turn: Turn,
 }
 
-/// A use, with its ticket and the memory that its request takes.
-type Use = (Call, (Ticket, Portion));
+/// A use that has a place on the node.
+struct Call {
+    caller: Caller,
+    /// `None` once the use has begun. From then on, the use wipes its plaintext itself.
+    asked: Option<use_request::Use>,
+    /// What the request takes.
+    _memory: Portion,
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if let Some(use_request::Use::Encrypt(it)) = &mut self.asked {
+            it.plaintext.zeroize();
+        }
+    }
+}
 
 struct Reply {
     message: wire::UseReply,
@@ -111,17 +127,12 @@ impl Session {
 
     /// Reads and starts the requests that have come.
     fn start_all(&mut self, task: &mut Context<'_>) {
-        let mut groups: Vec<Vec<Use>> = Vec::new();
         while self.under_way < SESSION_USES_MAX
-            && let Poll::Ready(Some(read)) = self.read(task)
+            && let Poll::Ready(Some(Read { ticket, request })) = self.read(task)
         {
             self.under_way += 1;
-            if let Some(next) = self.admit(read) {
-                join(&mut groups, next);
-            }
-        }
-        for group in groups {
-            self.tasks.spawn(self.answerer.clone().answer(group));
+            let call = request.and_then(|(request, memory)| self.admit(request, memory));
+            self.tasks.spawn(self.answerer.clone().answer(ticket, call));
         }
     }
 
@@ -159,29 +170,20 @@ impl Session {
         self.read(task)
     }
 
-    /// Takes a place for a use. Refuses the use if this fails.
-    fn admit(&mut self, Read { ticket, request }: Read) -> Option<Use> {
-        let admitted = request.and_then(|(request, memory)| {
-            let timeout_ms = u64::from(request.timeout_ms);
-            let terms = Terms {
-                request_id: request.r#use.as_ref().map_or(&[], request_id),
-                attempt: request.attempt,
-                timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
-                traceparent: &request.traceparent,
-            };
-            let caller = self.answerer.api.0.admit_one(&self.party, &terms)?;
-            let rule = "one of the uses that this node knows must be given";
-            let asked = (request.r#use).ok_or_else(|| ServiceError::invalid("use", rule))?;
-            Ok((caller, asked, memory))
-        });
-        match admitted {
-            Ok((caller, asked, memory)) => Some((Call::new(caller, asked), (ticket, memory))),
-            Err(why) => {
-                let answerer = self.answerer.clone();
-                (self.tasks).spawn(async move { answerer.refuse(ticket, why).await });
-                None
-            }
-        }
+    /// Takes a place for a use.
+    fn admit(&self, request: wire::UseRequest, memory: Portion) -> Result<Call, ServiceError> {
+        let timeout_ms = u64::from(request.timeout_ms);
+        let terms = Terms {
+            request_id: request.r#use.as_ref().map_or(&[], request_id),
+            attempt: request.attempt,
+            timeout: (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms)),
+            traceparent: &request.traceparent,
+        };
+        Ok(Call {
+            caller: self.answerer.api.0.admit_one(&self.party, &terms)?,
+            asked: request.r#use,
+            _memory: memory,
+        })
     }
 }
 
@@ -241,35 +243,19 @@ impl Answerer {
         Read { ticket, request }
     }
 
-    async fn answer(self: Arc<Self>, mut group: Vec<Use>) {
-        if group.len() > 1 {
-            let answers = Box::pin(self.api.answer_joined(&group)).await;
-            for (it, answer) in std::mem::take(&mut group).into_iter().zip(answers) {
-                match answer {
-                    None => group.push(it),
-                    Some(answer) => self.reply(it.1.0, answer),
-                }
-            }
-        }
-        join_all(group.into_iter().map(|it| self.answer_alone(it))).await;
-    }
-
-    async fn answer_alone(&self, (mut call, (ticket, memory)): Use) {
-        let asked = call.take_request();
-        let answer = self.api.answer(&call.caller, asked).await;
-        drop((call, memory));
-        match answer {
-            Ok(answer) => self.reply(ticket, Ok(answer)),
-            Err(why) => Box::pin(self.refuse(ticket, why)).await,
-        }
-    }
-
-    async fn refuse(&self, ticket: Ticket, why: ServiceError) {
-        if matches!(why, ServiceError::Overloaded { .. }) {
+    async fn answer(self: Arc<Self>, ticket: Ticket, call: Result<Call, ServiceError>) {
+        let answer = match call {
+            Ok(mut call) => match call.asked.take() {
+                Some(asked) => self.api.answer(&call.caller, asked).await,
+                None => Err(ServiceError::invalid("use", NO_USE)),
+            },
+            Err(why) => Err(why),
+        };
+        if matches!(answer, Err(ServiceError::Overloaded { .. })) {
             // A client that asks again at once would keep this node busy with refusing.
-            sleep(OVERLOADED_PAUSE).await;
+            Box::pin(sleep(OVERLOADED_PAUSE)).await;
         }
-        self.reply(ticket, Err(why));
+        self.reply(ticket, answer);
     }
 
     /// The reply takes memory until it is on its way.
