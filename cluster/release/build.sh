@@ -1,15 +1,34 @@
 #!/usr/bin/env bash
 # Builds the last commit from scratch, so that the result depends neither on the folder nor on the time.
 #
-#   build.sh FOLDER
+#   build.sh FOLDER [PROFILE]
 #
 # FOLDER must not exist. The programs are then in FOLDER/target/release. The packages, their bills of materials and their licences
 # are in FOLDER/out.
+#
+# A profile says where a node spends its time, and guides the optimiser (docs/adr/0060). No two runs give the same profile. So FOLDER/out
+# has it too, and whoever reproduces a release names it as PROFILE. Without PROFILE, it is recorded here.
 set -euo pipefail
 
-folder=$(realpath -m "${1:?usage: build.sh FOLDER}")
+fail() {
+    printf 'conclave: %s\n' "$*" >&2
+    exit 1
+}
+
+folder=$(realpath -m "${1:?usage: build.sh FOLDER [PROFILE]}")
+given=${2:+$(realpath -e "$2")}
 cd "$(dirname "$0")/../.."
 version=$(cluster/release/version.sh)
+checkout=$PWD tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/release")
+[[ ! -e $folder ]] || fail "$folder exists already"
+if [[ -z $given ]]; then
+    llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+    profdata=$(command -v "${LLVM_PROFDATA:-$(rustc --print target-libdir)/../bin/llvm-profdata}") || profdata=''
+    [[ $profdata == /* && $("$profdata" --version) == *"LLVM version $llvm."* ]] ||
+        fail "llvm-profdata $llvm is missing: run 'rustup component add llvm-tools', or set LLVM_PROFDATA to its absolute path"
+    command -v wrk >/dev/null || fail 'wrk is missing: apt-get install wrk'
+    make programs
+fi
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 mkdir "$folder" "$folder/source" "$folder/out"
 git archive HEAD | tar --extract --directory "$folder/source"
@@ -29,7 +48,23 @@ export SOURCE_DATE_EPOCH LC_ALL=C.UTF-8 TZ=UTC CARGO_TARGET_DIR=$folder/target C
 # One package at a time, so that no program gets features that only another package needs. `--config` adds to the flags in
 # .cargo/config.toml.
 options=(--release --locked --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
-cargo build "${options[@]}" --package conclave-server --bin conclaved
+build_node() {
+    cargo build "${options[@]}" --config "build.rustflags=['$1']" --package conclave-server --bin conclaved
+}
+profile=$folder/out/conclaved.profdata
+if [[ -n $given ]]; then
+    cp "$given" "$profile"
+else
+    build_node "-Cprofile-generate=$folder/counts"
+    # Build scripts have counted, too.
+    rm -rf "$folder/counts"
+    "$checkout/benches/versus/train.py" "$folder/target/release/conclaved" "$tools"
+    "$profdata" merge --sparse --output "$profile" "$folder/counts"
+    [[ $("$profdata" show --function conclave_door_vault "$profile") == *conclave_door_vault* ]] ||
+        fail 'the leader has recorded no profile, because it did not end by itself: begin again'
+fi
+# The path is an input of the compiler, so it must be the same in every folder.
+build_node -Cprofile-use=/dev/fd/9 9<"$profile"
 cargo build "${options[@]}" --package conclave-cli --bin conclave
 cargo build "${options[@]}" --package conclave-pkcs11
 

@@ -19,7 +19,7 @@ grep -qx -- "- commit $(git rev-parse HEAD)" "$release/NOTES.md" || fail 'the re
 cluster/dev/prerequisites.sh packages
 work=$(mktemp -d)
 readonly again=$work/a-folder-with-another-name
-cluster/release/build.sh "$again"
+cluster/release/build.sh "$again" "$release/conclaved.profdata"
 rm -rf "$again/target"
 
 cp "$release/NOTES.md" "$again/out"
