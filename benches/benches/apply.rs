@@ -4,7 +4,8 @@ mod timing;
 
 use conclave_benches::uses::{Batches, RECORDS, formed, with_keys};
 use conclave_core::{
-    Access, Act, Call, KeyName, Outcome, Pairs, PrincipalName, Target, no_signatures,
+    Access, Act, Call, Command, KeyName, LogIndex, Outcome, Pairs, PrincipalName, Target, Verdict,
+    no_signatures,
 };
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
@@ -31,6 +32,31 @@ fn batches(c: &mut Criterion) {
                     (state, changes)
                 },
                 BatchSize::SmallInput,
+            );
+        });
+    }
+    group.finish();
+}
+
+/// What only one thread of a leader can do for a batch, without Raft's own work: it encodes the batch, decodes it, and applies it.
+fn serial(c: &mut Criterion) {
+    let mut state = with_keys(1_000);
+    let (mut callers, mut pipeline) = (Batches::of(&state), Batches::new());
+    let mut group = c.benchmark_group("serial");
+    for count in RECORDS {
+        let mut stages = |records| {
+            let bytes = pipeline.batch(records).encode();
+            let command = Command::decode(&bytes).expect("it was just encoded");
+            let outcome = state.apply(LogIndex(u64::MAX), command, no_signatures);
+            assert!(matches!(outcome, Outcome::Verdicts(all) if !all.contains(&Verdict::Retry)));
+            drop(state.take_changes());
+        };
+        group.throughput(Throughput::Elements(count));
+        group.bench_function(BenchmarkId::new("uses", count), |b| {
+            b.iter_batched(
+                || callers.records(count),
+                &mut stages,
+                BatchSize::PerIteration,
             );
         });
     }
@@ -88,5 +114,5 @@ fn decide(c: &mut Criterion) {
     }
 }
 
-criterion_group! { name = benches; config = timing::short(); targets = batches, digest, decide }
+criterion_group! { name = benches; config = timing::short(); targets = batches, serial, digest, decide }
 criterion_main!(benches);

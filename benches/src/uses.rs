@@ -1,15 +1,18 @@
-//! The state of a small cluster, and batches of uses of its key as a node proposes them. The micro-benchmarks use them.
+//! The state of a small cluster, and batches of uses of its keys as a node proposes them. The micro-benchmarks use them.
 
 use conclave_core::{
     Actor, Algorithm, AuditOutcome, AuditRecord, Authentication, BatchId, Body, Call, Change,
     ClusterId, Command, Custodian, Custody, Direction, EncryptionContext, Generation, KekNumber,
-    KeyId, KeyName, KeySpec, Labels, Later, LogIndex, NodeId, Operation, PrincipalName, Protection,
-    RequestId, RootWrapped, SetId, State, TimeMs, UseBatch, UseRecord, UsedKey, VersionNumber,
-    Wrapped, Write, no_signatures,
+    Key, KeyId, KeyName, KeySpec, Labels, Later, Level, LogIndex, NodeId, Operation, PrincipalName,
+    Protection, RequestId, RootWrapped, SetId, State, TimeMs, UseBatch, UseRecord, UsedKey,
+    VersionNumber, Wrapped, Write, no_signatures,
 };
 
 /// Records in one batch: one, as many as callers that usually wait, and as many as fit.
 pub const RECORDS: [u64; 3] = [1, 64, 1_024];
+
+/// A prime, so that consecutive uses have keys that are far apart.
+const STRIDE: usize = 7_919;
 
 const NODE: NodeId = NodeId(1);
 const SET: SetId = SetId([2; 16]);
@@ -100,9 +103,10 @@ fn create(name: KeyName, id: KeyId) -> Change {
 pub fn forming() -> Vec<Command> {
     let grant = "allow app user on payments".parse().expect("a good rule");
     let create = create(key_name(), KEY);
-    let mut all = vec![command(Body::Form {
+    let mut all = vec![command(Body::FormAt {
         cluster: ClusterId([1; 16]),
         admins: vec![principal("admin")],
+        level: Level::NEWEST,
     })];
     all.extend(CUSTODIANS.map(|name| {
         let recipient = format!("age1{name}");
@@ -149,9 +153,10 @@ pub fn with_keys(count: u32) -> State {
 
 /// All uses are current after [`forming`], and each batch has its own id.
 pub struct Batches {
-    used: UsedKey,
+    /// Callers take turns with these.
+    used: Vec<UsedKey>,
     sequence: u64,
-    requests: u64,
+    requests: usize,
 }
 
 impl Default for Batches {
@@ -161,17 +166,22 @@ impl Default for Batches {
 }
 
 impl Batches {
+    /// For the one key of [`formed`].
     pub fn new() -> Self {
-        let (state, _) = formed();
-        let permit = state.decide_use(
-            &Call::of(&principal("app")),
-            Operation::Encrypt,
-            Direction::Protect,
-            &key_name(),
-            None,
-        );
+        Self::of(&formed().0)
+    }
+
+    /// For all keys of the state.
+    pub fn of(state: &State) -> Self {
+        let app = principal("app");
+        let decide = |key: &Key| {
+            let (call, name) = (Call::of(&app), &key.info.name);
+            let permit =
+                state.decide_use(&call, Operation::Encrypt, Direction::Protect, name, None);
+            permit.expect("forming allows it").used_key()
+        };
         Self {
-            used: permit.expect("forming allows it").used_key(),
+            used: state.keys().list("", None).map(decide).collect(),
             sequence: 0,
             requests: 0,
         }
@@ -180,17 +190,18 @@ impl Batches {
     fn record(&mut self) -> UseRecord {
         self.requests += 1;
         let mut id = [0xa5; 16];
-        id[..8].copy_from_slice(&self.requests.to_be_bytes());
+        id[..8].copy_from_slice(&(self.requests as u64).to_be_bytes());
+        let context = [("order".to_owned(), self.requests.to_string())].into();
         UseRecord {
             request: RequestId(id),
             attempt: 0,
             principal: principal("app"),
             source: "127.0.0.1:54321".to_owned(),
             operation: Operation::Encrypt,
-            key: Some(self.used.clone()),
+            key: Some(self.used[self.requests * STRIDE % self.used.len()].clone()),
             destination: None,
             data_key: None,
-            context: EncryptionContext::default(),
+            context: EncryptionContext::new(context).expect("the pair is short"),
             destination_context: EncryptionContext::default(),
             aad_replaced: false,
             count: 1,
@@ -203,12 +214,21 @@ impl Batches {
     }
 
     pub fn next(&mut self, records: u64) -> Command {
+        let records = self.records(records);
+        self.batch(records)
+    }
+
+    /// Each has a context of its own.
+    pub fn records(&mut self, count: u64) -> Vec<UseRecord> {
+        (0..count).map(|_| self.record()).collect()
+    }
+
+    pub fn batch(&mut self, records: Vec<UseRecord>) -> Command {
         let id = BatchId {
             incarnation: 1,
             sequence: self.sequence,
         };
         self.sequence += 1;
-        let records: Vec<_> = (0..records).map(|_| self.record()).collect();
         command(Body::Uses(UseBatch::new(id, records)))
     }
 }
