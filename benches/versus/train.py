@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Puts three nodes to work, so that an instrumented `conclaved` records where it spends its time (cluster/release/build.sh).
+"""Puts three nodes to work, so that an instrumented `conclaved` records where it spends its time.
 
 The optimiser makes code small that never ran here. So the work has more than the benchmark's loads.
 """
