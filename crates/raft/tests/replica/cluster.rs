@@ -50,9 +50,10 @@ async fn many_proposals_share_one_stream() {
     for answer in answers.await {
         assert!(is_done(&answer.unwrap()));
     }
-    // One for each peer. On a busy machine, a follower also connects to find out whether its silent leader is gone.
-    let connections = cluster.wires.connections(NodeId(follower));
-    assert!(connections < 100, "{connections} connections");
+    assert!(
+        cluster.wires.connections(NodeId(follower)) <= 2,
+        "one connection a peer"
+    );
     cluster.converge().await;
 }
 
