@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::{env, fs};
 use tonic_prost_build::Builder;
 
-const FILES: [&str; 12] = [
+const FILES: [&str; 14] = [
     "conclave/v1/access.proto",
     "conclave/v1/audit.proto",
     "conclave/v1/certificate.proto",
@@ -21,6 +21,8 @@ const FILES: [&str; 12] = [
     "conclave/v1/custody.proto",
     "conclave/v1/key.proto",
     "conclave/v1/login.proto",
+    "conclave/v1/region.proto",
+    "conclave/peer/v1/link.proto",
     "conclave/peer/v1/peer.proto",
     "conclave/store/v1/audit.proto",
 ];

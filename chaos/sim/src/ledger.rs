@@ -72,7 +72,9 @@ fn apply(state: &mut State, entry: &LogEntry) -> Option<Outcome> {
 /// The writes of a command that `apply` has carried out.
 fn accepted(command: &Bytes, outcome: &Outcome) -> Vec<Write> {
     match (Command::decode(command).map(|it| it.body), outcome) {
-        (Ok(Body::Write(write)), Outcome::Written(Ok(_))) => vec![write],
+        (Ok(Body::Write(write)), Outcome::Written(Ok(_)) | Outcome::WrittenAtHome(Ok(_))) => {
+            vec![write]
+        }
         (Ok(Body::NewKeys(writes)), Outcome::EachWritten(answers)) => {
             let done = writes.into_iter().zip(answers).filter(|it| it.1.is_ok());
             done.map(|(write, _)| write).collect()
@@ -229,6 +231,7 @@ impl Ledger {
             }
             Body::Refused { .. } => self.saw("refused writes"),
             Body::Tick => self.saw("tick"),
+            Body::Link(_) => self.saw("event of a link"),
             Body::Form { .. } | Body::FormAt { .. } => self.saw("form"),
             Body::Compare => self.saw("states compared"),
             Body::CustodianCertificate { .. } => self.saw("custodian's certificate noted"),

@@ -30,6 +30,7 @@ pub mod planted;
 mod prober;
 pub mod process;
 mod quorums;
+mod regions;
 pub mod report;
 mod run;
 mod scratch;
@@ -43,5 +44,22 @@ mod workload;
 
 pub use machine::EPOCH_MS;
 pub use plan::{Disks, Profile, Wish};
+pub use regions::WITH_REGIONS;
 pub use report::Report;
-pub use run::simulate;
+
+use std::io::Write;
+use std::time::Duration;
+
+/// Simulates a seed. `freeze` is called with the simulated time before each step. For runs that repeat to the byte, it
+/// must stop every clock of the process at that time.
+///
+/// Panics if the seed runs on real disks and there is no room for them.
+pub fn simulate(wish: &Wish, out: Option<Box<dyn Write + Send>>, freeze: fn(Duration)) -> Report {
+    freeze(Duration::ZERO);
+    let trace = trace::Trace::new(out);
+    if wish.has_regions() {
+        regions::simulate(wish, &trace, freeze)
+    } else {
+        run::simulate(wish, &trace, freeze)
+    }
+}

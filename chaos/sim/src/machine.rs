@@ -17,6 +17,7 @@ use conclave_storage::RocksStorage;
 use parking_lot::Mutex;
 use rand::RngCore as _;
 use std::fmt::Write as _;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +54,7 @@ pub(crate) struct Machine {
     pub(crate) id: u64,
     pub(crate) disk: MemStorage,
     pub(crate) hsm: Arc<SoftwareHsm>,
-    clock: MemClock,
+    pub(crate) clock: MemClock,
     inner: Arc<Mutex<Inner>>,
     seed: u64,
     /// When the node begins to run the next version. `None` if all nodes run the same version.
@@ -109,12 +110,22 @@ pub(crate) fn peer(id: u64) -> String {
 }
 
 fn config(plan: &Plan, id: u64, joining: Option<JoinFile>) -> Config {
-    let mut text = format!("[cluster]\nid = \"{CLUSTER}\"\nadmins = [\"admin\"]\n");
-    let (founders, id) = match joining {
-        None => (plan.founders, format!("id = {id}")),
-        Some(_) => (0, String::new()),
+    config_in(plan, id, (CLUSTER, 1..=plan.founders), joining)
+}
+
+fn config_in(
+    plan: &Plan,
+    id: u64,
+    (cluster, founders): (ClusterId, RangeInclusive<u64>),
+    joining: Option<JoinFile>,
+) -> Config {
+    let mut text = format!("[cluster]\nid = \"{cluster}\"\nadmins = [\"admin\"]\n");
+    let id = if joining.is_none() {
+        format!("id = {id}")
+    } else {
+        String::new()
     };
-    for node in 1..=founders {
+    for node in founders.filter(|_| joining.is_none()) {
         let host = host(node);
         write!(
             text,
@@ -133,7 +144,7 @@ fn config(plan: &Plan, id: u64, joining: Option<JoinFile>) -> Config {
         raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms, raft.snapshot_every, raft.keep
     )
     .expect("a string takes all");
-    if plan.rotations_wait() {
+    if cluster == CLUSTER && plan.rotations_wait() {
         text.push_str("[keys]\nrotation_waits_for_backup = true\n");
     }
     let config = Config::parse_with(&text, Path::new("simulated.toml"), joining);
@@ -177,6 +188,19 @@ impl Machine {
             old_level: plan.old_level,
             wires: wires.clone(),
         }
+    }
+
+    /// A founder of one of several clusters. Its token keeps the KEKs.
+    pub(crate) fn founding(
+        plan: &Plan,
+        id: u64,
+        wires: &Wires,
+        cluster: (ClusterId, RangeInclusive<u64>),
+    ) -> Self {
+        let machine = Self::new(plan, id, wires, None);
+        machine.hsm.keep_keks();
+        machine.inner.lock().config = Some(config_in(plan, id, cluster, None));
+        machine
     }
 
     /// The nemesis switches the machine on at its next step.

@@ -210,6 +210,8 @@ pub(crate) struct SimNetwork {
     identity: RemoteIdentity,
     /// The SHA-256 of the key, if the certificate is from a login.
     login: Option<[u8; 32]>,
+    /// For calls to a region, with a certificate of its home.
+    is_of_home: bool,
     wires: Wires,
 }
 
@@ -218,8 +220,13 @@ impl SimNetwork {
         Self {
             identity,
             login: None,
+            is_of_home: false,
             wires,
         }
+    }
+
+    pub(crate) fn of_home(self, is_of_home: bool) -> Self {
+        Self { is_of_home, ..self }
     }
 
     fn wrap(&self, stream: TcpStream, called: Option<&str>) -> Wire {
@@ -249,6 +256,7 @@ impl SimNetwork {
 async fn say(wire: &mut Wire, network: &SimNetwork) -> io::Result<()> {
     let text = match (&network.identity, network.login) {
         (RemoteIdentity::Node(id), _) => format!("node/{id}"),
+        (RemoteIdentity::Principal(name), None) if network.is_of_home => format!("home/{name}"),
         (RemoteIdentity::Principal(name), None) => format!("principal/{name}"),
         (RemoteIdentity::Principal(name), Some(key)) => format!("{}/{name}", hex::encode(key)),
         (RemoteIdentity::Stranger(_), _) => "stranger/".to_owned(),
@@ -277,6 +285,8 @@ async fn hear(wire: &mut Wire, address: String) -> io::Result<Remote> {
     let mut remote = Remote::believed(identity.ok_or(ErrorKind::InvalidData)?, address);
     if let Ok(key) = hex::FromHex::from_hex(kind) {
         remote.authentication = Some(Authentication::Login(key));
+    } else if kind == "home" {
+        remote.authentication = Some(Authentication::HomeCertificate([1; 32]));
     }
     Ok(remote)
 }
@@ -333,6 +343,11 @@ impl Network for SimNetwork {
             .buffer_unordered(INTRODUCTIONS_MAX)
             .filter(|welcomed| std::future::ready(welcomed.is_ok()));
         Ok(incoming.boxed())
+    }
+
+    async fn connect_home(&self, address: &str) -> io::Result<Io> {
+        let stranger = Self::new(RemoteIdentity::Stranger(Arc::default()), self.wires.clone());
+        stranger.connect(address, Expect::AnyNode).await
     }
 
     fn presenting(&self, chain: &[Vec<u8>], _: &[u8]) -> io::Result<Arc<dyn Network>> {

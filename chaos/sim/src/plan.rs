@@ -54,6 +54,8 @@ pub enum Stream {
     /// Whether the cluster is lost at the end, and how it comes back.
     Disaster,
     Lender,
+    /// The sizes of a home and its regions, and their lease.
+    Regions,
 }
 
 pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
@@ -74,6 +76,7 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Officers => 13,
         Stream::Visitors => 14,
         Stream::Lender => 15,
+        Stream::Regions => 16,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -93,6 +96,14 @@ pub struct Wish {
     pub disks: Option<Disks>,
 }
 
+impl Wish {
+    /// One seed in eight has regions.
+    pub(crate) fn has_regions(&self) -> bool {
+        let is_drawn = self.profile == Profile::Drawn && self.disks.is_none() && self.seed % 8 == 6;
+        is_drawn || self.profile == Profile::Regions
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
     /// A model of a disk.
@@ -109,6 +120,8 @@ pub enum Profile {
     /// No faults at all.
     Calm,
     Everything,
+    /// A home and two regions, with the faults of their links.
+    Regions,
 }
 
 /// Everything that a seed draws.
@@ -201,6 +214,17 @@ fn millis(rng: &mut ChaCha8Rng, range: std::ops::RangeInclusive<u64>) -> Duratio
 }
 
 impl Plan {
+    /// Regions need the newest level, and links that are quick enough for short leases.
+    pub(crate) fn for_regions(self) -> Self {
+        Self {
+            founders: 0,
+            upgrades: Vec::new(),
+            latency_max: self.latency_max.min(Duration::from_millis(10)),
+            sync_delay: self.sync_delay.min(Duration::from_millis(5)),
+            ..self
+        }
+    }
+
     pub fn draw(wish: &Wish) -> Self {
         // The disks have their own stream, so that a seed draws the same world on both kinds.
         let disks = pick(
@@ -379,7 +403,7 @@ fn draw_faults(rng: &mut ChaCha8Rng, profile: Profile) -> Vec<(FaultKind, u32)> 
     kinds.shuffle(rng);
     let count = match profile {
         Profile::Drawn => rng.random_range(kinds.len() / 3..=kinds.len()),
-        Profile::Calm => 0,
+        Profile::Calm | Profile::Regions => 0,
         Profile::Everything => kinds.len(),
     };
     kinds.truncate(count);

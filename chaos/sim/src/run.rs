@@ -20,7 +20,6 @@ use conclave_core::TimeMs;
 use futures::future::join_all;
 use rand::RngCore as _;
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
@@ -56,17 +55,11 @@ pub(super) struct Run {
     pub(super) scratch: Option<Scratch>,
 }
 
-/// Simulates a seed. `freeze` is called with the simulated time before each step. For runs that repeat to the byte, it
-/// must stop every clock of the process at that time.
-///
-/// Panics if the seed runs on real disks and there is no room for them.
-pub fn simulate(wish: &Wish, out: Option<Box<dyn Write + Send>>, freeze: fn(Duration)) -> Report {
-    freeze(Duration::ZERO);
+pub(crate) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Report {
     let plan = Arc::new(Plan::draw(wish));
-    let trace = Trace::new(out);
     trace.line(Duration::ZERO, &format!("{plan:?}"));
     let mut sim = build(&plan);
-    let mut run = Run::new(&plan, &trace);
+    let mut run = Run::new(&plan, trace);
     run.add_hosts(&mut sim);
     let mut violations = Vec::new();
     while sim.elapsed() < run.end(sim.elapsed()) {
@@ -93,7 +86,7 @@ pub fn simulate(wish: &Wish, out: Option<Box<dyn Write + Send>>, freeze: fn(Dura
     report
 }
 
-fn build<'a>(plan: &Plan) -> Sim<'a> {
+pub(super) fn build<'a>(plan: &Plan) -> Sim<'a> {
     turmoil::Builder::new()
         .rng_seed(rng(plan.seed, Stream::Plan).next_u64() ^ plan.seed)
         .epoch(UNIX_EPOCH + Duration::from_millis(EPOCH_MS))

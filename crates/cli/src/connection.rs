@@ -17,6 +17,8 @@ pub(crate) struct Settings {
     pub(crate) ca: PathBuf,
     pub(crate) cert: PathBuf,
     pub(crate) cert_key: PathBuf,
+    /// The id of the cluster, if it is a region and the certificate is of its home.
+    pub(crate) region: Option<String>,
 }
 
 pub(crate) struct LoginSettings {
@@ -38,6 +40,7 @@ struct Profile {
     ca: Option<PathBuf>,
     cert: Option<PathBuf>,
     cert_key: Option<PathBuf>,
+    region: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -138,6 +141,7 @@ fn choose(
         ca: global.ca.clone(),
         cert: global.cert.clone(),
         cert_key: global.cert_key.clone(),
+        region: None,
     };
     let named = match &global.profile {
         Some(name) => named_profile(name, file)?,
@@ -174,6 +178,7 @@ fn from_environment(variable: &dyn Fn(&str) -> Option<String>) -> Profile {
         ca: variable("CONCLAVE_CA").map(PathBuf::from),
         cert: variable("CONCLAVE_CERT").map(PathBuf::from),
         cert_key: variable("CONCLAVE_CERT_KEY").map(PathBuf::from),
+        region: variable("CONCLAVE_REGION"),
     }
 }
 
@@ -274,6 +279,7 @@ impl Profile {
             ca: self.ca.or(other.ca),
             cert: self.cert.or(other.cert),
             cert_key: self.cert_key.or(other.cert_key),
+            region: self.region.or(other.region),
         }
     }
 
@@ -293,6 +299,7 @@ impl Profile {
         }
         Ok(Settings {
             endpoints: self.endpoints,
+            region: self.region,
             ca: self
                 .ca
                 .ok_or_else(|| missing("which authority to trust (--ca)"))?,

@@ -43,6 +43,7 @@ fn main() -> ExitCode {
         "CONCLAVE_CA",
         "CONCLAVE_CERT",
         "CONCLAVE_CERT_KEY",
+        "CONCLAVE_REGION",
         "CONCLAVE_CONFIG",
         "CONCLAVE_SSH_KEY",
     ];

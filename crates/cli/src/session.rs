@@ -122,8 +122,12 @@ impl Session {
             ca,
             cert,
             cert_key,
+            region,
         } = self.settings()?;
-        let config = ClientConfig::from_files(endpoints, &ca, &cert, &cert_key);
+        let config = match region {
+            None => ClientConfig::from_files(endpoints, &ca, &cert, &cert_key),
+            Some(region) => ClientConfig::for_region(&region, endpoints, &ca, &cert, &cert_key),
+        };
         let config = config.map_err(|error| {
             if let ClientError::Tls { problem } = error {
                 CliError::Tls { problem }

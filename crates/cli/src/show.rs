@@ -1,6 +1,7 @@
 //! Shows messages of the API as text and JSON.
 
 mod keys;
+pub(crate) mod regions;
 
 use conclave_client::store::v1::{CreatedKey, PersonalData};
 use conclave_client::{store, v1};

@@ -65,3 +65,5 @@ macro_rules! limited {
 }
 
 pub(crate) use limited;
+/// After this long, a client with regions finds out again which cluster is nearest.
+pub(crate) const NEAREST_KNOWN_FOR: Duration = Duration::from_secs(30);

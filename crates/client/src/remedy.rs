@@ -202,6 +202,17 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
             "run `conclave login` again, or ask an administrator for a new certificate or credential"
         }
         Reason::TargetNotFound => "see the targets with `conclave cloud target list`",
+        Reason::AskHome => "make this call at home, at an address in the message",
+        Reason::LeaseEnded => {
+            "call home or another region, and see `conclave region status` in this region"
+        }
+        Reason::RegionsPending => {
+            "do not rely on the change yet. Run `conclave region wait` at home: when it ends, the change holds everywhere"
+        }
+        Reason::RegionNotFound | Reason::RegionState => {
+            "see `conclave region status`, at home and in the region"
+        }
+        Reason::KeyNotShareable => "keep this key in a keyring that is not shared",
         Reason::TargetState => {
             "see `conclave cloud target list` and `conclave cloud target add --help`"
         }

@@ -9,8 +9,9 @@ use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt as _;
 
 /// Reasons of nodes that have certainly done nothing.
-const NOTHING_DONE: [Reason; 6] = [
+const NOTHING_DONE: [Reason; 7] = [
     Reason::ClusterNotFormed,
+    Reason::LeaseEnded,
     Reason::NodeSealed,
     Reason::NodeStopping,
     Reason::NoQuorum,
@@ -36,7 +37,11 @@ pub(crate) fn judge(status: &Status) -> Verdict {
     let info = status.get_details_error_info();
     let reason = info.as_ref().map_or("", |info| info.reason.as_str());
     match status.code() {
-        Code::Unavailable if reason == Reason::NodeSealed || reason == Reason::StateDiffers => {
+        Code::Unavailable
+            if [Reason::NodeSealed, Reason::StateDiffers, Reason::LeaseEnded]
+                .iter()
+                .any(|it| reason == *it) =>
+        {
             Verdict::OnlyElsewhere
         }
         Code::Unavailable | Code::DeadlineExceeded => Verdict::Elsewhere,
@@ -68,6 +73,7 @@ pub(crate) fn is_out_of_service(status: &Status) -> bool {
         Reason::StateDiffers,
         Reason::NoQuorum,
         Reason::NodeStopping,
+        Reason::LeaseEnded,
     ];
     let info = status.get_details_error_info();
     info.is_some_and(|info| reasons.iter().any(|it| info.reason == *it))

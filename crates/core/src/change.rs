@@ -20,6 +20,7 @@ use crate::material::{Material, Wrapped};
 use crate::members::MemberChange;
 use crate::names::KeyName;
 use crate::period::{RotationPeriod, WaitingPeriod};
+use crate::regions::RegionStep;
 use crate::rules::{Act, Rule, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::{NewLevel, NewMaterial, Rotation};
@@ -177,6 +178,7 @@ pub enum Change {
     ReleaseName {
         name: KeyName,
     },
+    Region(Box<RegionStep>),
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
 }
@@ -260,6 +262,7 @@ impl Change {
             Self::Login(step) => step.describe(),
             Self::Console(step) => step.describe(),
             Self::Cloud(step) => step.describe(),
+            Self::Region(step) => step.describe(),
             Self::CorrectTime => of(Op::CorrectTime, May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of(Op::RaiseLevel, May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(NewLevel { level: to.number() }),
@@ -279,6 +282,26 @@ impl Change {
     /// The level that the cluster must have for this change.
     pub fn since(&self) -> Level {
         self.describe().since
+    }
+
+    /// Where the change can matter to regions. `None` if it cannot.
+    pub fn reach(&self) -> Option<Scope> {
+        let it = self.describe();
+        match it.about {
+            About::Key(name, _) | About::Alias(name, _) => Some(Scope::Keyring(name.keyring())),
+            About::DataKey(_) => Some(Scope::All),
+            // The last approval makes a change of any kind.
+            About::Scope(scope) => matches!(
+                it.operation,
+                Op::ChangeRules
+                    | Op::RefreshIssuer
+                    | Op::Approve
+                    | Op::ShareKeyring
+                    | Op::UnshareKeyring
+                    | Op::RemoveRegion
+            )
+            .then_some(scope),
+        }
     }
 
     /// Whether a caller who lost the answer can safely repeat the request.

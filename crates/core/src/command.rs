@@ -6,6 +6,7 @@ use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, NodeId, RequestId, TimeMs};
 use crate::level::Level;
 use crate::names::PrincipalName;
+use crate::regions::LinkEvent;
 use crate::rules::Actor;
 use crate::uses::{UseBatch, UseRecord};
 use serde::{Deserialize, Serialize};
@@ -69,16 +70,16 @@ impl Command {
     /// The level that the cluster must have before this command may be in its log.
     pub fn since(&self) -> Level {
         match &self.body {
-            Body::Write(write) | Body::Refused { first: write, .. } => write.change.since(),
+            Body::Write(write) | Body::Refused { first: write, .. } => write.since(),
             Body::Uses(batch) => {
                 let levels = batch.patterns().iter().map(UseRecord::since);
                 levels.max().unwrap_or_default()
             }
             Body::NewKeys(writes) => {
-                let levels = writes.iter().map(|it| it.change.since());
+                let levels = writes.iter().map(Write::since);
                 levels.fold(Level::SECOND, Level::max)
             }
-            Body::CustodianCertificate { .. } => Level::THIRD,
+            Body::CustodianCertificate { .. } | Body::Link(_) => Level::THIRD,
             Body::Form { .. } | Body::FormAt { .. } | Body::Tick | Body::Compare => Level::FIRST,
         }
     }
@@ -121,6 +122,7 @@ pub enum Body {
         /// With the intermediate certificates, in DER.
         chain: Vec<Vec<u8>>,
     },
+    Link(LinkEvent),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +139,13 @@ pub struct Write {
 }
 
 impl Write {
+    fn since(&self) -> Level {
+        match &self.actor {
+            Actor::Principal(_, proof) => self.change.since().max(proof.since()),
+            Actor::Node => self.change.since(),
+        }
+    }
+
     pub fn encoded_bytes(&self) -> usize {
         codec::encoded_bytes(self)
     }

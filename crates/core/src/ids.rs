@@ -35,6 +35,11 @@ number!(
 );
 
 number!(
+    /// Milliseconds on one machine's clock that never jumps, and that also runs while the machine sleeps.
+    UptimeMs(u64)
+);
+
+number!(
     /// A key version, from 1; 0 is no version.
     VersionNumber(u32)
 );
@@ -139,6 +144,11 @@ id!(
 id!(
     /// The data directory of a node that joins, drawn by that node.
     DiskId
+);
+
+id!(
+    /// The link between a region and its home: a part of the hash of the region's public keys.
+    Fingerprint
 );
 
 impl TimeMs {

@@ -5,7 +5,7 @@
 //! clear.
 //!
 //! Each subject has its types, its part of the state, its changes and its rows in one folder: [`members`], [`custody`], [`access`],
-//! [`keys`] and [`clouds`], and below them all [`audit`]. A subject uses only those before it in this list, and sees only the parts
+//! [`keys`], [`clouds`] and [`regions`], and below them all [`audit`]. A subject uses only those before it in this list, and sees only the parts
 //! of the state that it is handed. [`State`] puts the subjects together.
 
 #![warn(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
@@ -43,6 +43,7 @@ pub mod outcome;
 mod period;
 pub mod proposal;
 pub mod refusal;
+pub mod regions;
 mod requests;
 mod rows;
 pub mod rules;
@@ -63,9 +64,9 @@ pub use context::{EncryptionContext, Labels, Pairs, PairsError};
 pub use custody::{Custodian, Custody, CustodyEvent, RootWrapped};
 pub use entry::{Signed, Verify, no_signatures};
 pub use ids::{
-    AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Generation, ImportJobId,
-    KekNumber, KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId, TimeMs,
-    VersionNumber,
+    AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Fingerprint, Generation,
+    ImportJobId, KekNumber, KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId,
+    TimeMs, UptimeMs, VersionNumber,
 };
 pub use keys::{
     Alias, AliasPage, AliasView, DataKey, DataKeyChange, DataKeyFields, DataKeyLife, DataKeyUse,
@@ -77,7 +78,7 @@ pub use keys::{
 pub use level::Level;
 pub use lifecycle::{Direction, KeyState, Life, Transition};
 pub use material::{Material, Wrapped};
-pub use names::{KeyName, KeyringName, NameError, PrincipalName};
+pub use names::{KeyName, KeyringName, NameError, PrincipalName, RegionName};
 pub use outcome::{Outcome, Written};
 pub use period::{
     ImportLife, ImportLifeError, RotationPeriod, RotationPeriodError, WaitingPeriod,

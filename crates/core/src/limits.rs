@@ -194,3 +194,30 @@ pub const CLOUD_OTHERS_PER_TARGET_MAX: usize = 50_000;
 pub const CUSTODIAN_CHAIN_BYTES_MAX: usize = 8 << 10;
 /// After a restore, a destruction whose replacement was lost waits at least this long.
 pub const SPARED_DESTRUCTION_WAIT_MS: u64 = 30 * 86_400_000;
+pub const REGIONS_MAX: usize = 16;
+/// Keyrings that home shares with one region.
+pub const SHARES_MAX: usize = 128;
+/// One second to one day.
+pub const LEASE_MS: RangeInclusive<u64> = 1_000..=86_400_000;
+/// Home waits for a lease and one such part of it. So a region's clock may be 5 % slower than home's.
+pub const LEASE_MARGIN_PARTS: u64 = 16;
+/// A lease must last for this many round trips between a region and its home.
+pub const LEASE_ROUND_TRIPS_MIN: u64 = 8;
+/// Home may wait one such part of a lease too long.
+pub const TIMER_STEPS: u64 = 256;
+/// A region's part of each quota. The parts of all regions together are in this range, too.
+pub const QUOTA_PERCENT: RangeInclusive<u8> = 1..=90;
+/// A key of a shared keyring travels in one command. This is room for 2,200 versions of an AES key.
+pub const SHARED_KEY_BYTES_MAX: usize = 1 << 20;
+/// Keys and data keys of one keyring that have changed, and that some region lacks.
+pub const FEED_ITEMS_MAX: usize = 1_000_000;
+/// A reply takes no further item of a keyring after this much of it, and no further keyring after [`REPLY_BYTES`].
+pub const FEED_PAGE_BYTES: usize = 512 << 10;
+pub const REPLY_BYTES: usize = 4 << 20;
+/// Home's authorities and revocation lists together.
+pub const TRUST_BYTES_MAX: usize = 1 << 20;
+pub const CHECKPOINT_BYTES_MAX: usize = 1_024;
+/// Versions whose last use one request reports.
+pub const USES_REPORTED_MAX: usize = 512;
+/// Home's audit log takes a region's root at most this often, and whenever a lease ends.
+pub const REGION_ROOTS_APART_MS: u64 = 10_000;

@@ -191,6 +191,12 @@ name!(
     |text| check_single("principal name", text)
 );
 
+name!(
+    /// A region: one segment, `[a-z0-9][a-z0-9._-]{0,62}`.
+    RegionName,
+    |text| check_single("region name", text)
+);
+
 // Names have the same order as their text, so maps can be searched by text.
 impl Borrow<str> for KeyName {
     fn borrow(&self) -> &str {

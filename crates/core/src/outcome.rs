@@ -22,6 +22,8 @@ pub enum Outcome {
     Compared(LogIndex),
     /// One answer for each write of the command, in the same order.
     EachWritten(Vec<Result<Written, Refusal>>),
+    /// Like `Written`, in a cluster with regions. The proposer may lag, and not know of them.
+    WrittenAtHome(Result<Written, Refusal>),
 }
 
 impl Outcome {

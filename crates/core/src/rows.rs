@@ -122,6 +122,15 @@ impl Rows {
         self.0.extend(other.0);
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The changes after the first `count`.
+    pub(crate) fn after(&self, count: usize) -> &[RowChange] {
+        self.0.get(count..).unwrap_or_default()
+    }
+
     pub(crate) fn take(&mut self) -> Vec<RowChange> {
         std::mem::take(&mut self.0)
     }

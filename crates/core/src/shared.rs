@@ -4,8 +4,9 @@ use crate::audit::{AuditLog, Note};
 use crate::capacity::Capacity;
 use crate::entry::Entry;
 use crate::erasure::Erasures;
-use crate::ids::{AuditSequence, KeyId};
+use crate::ids::{AuditSequence, DataKeyId, KeyId};
 use crate::level::Level;
+use crate::names::KeyringName;
 use crate::refusal::Refusal;
 use crate::rows::{Rows, Table};
 use conclave_record::{AuditOperation, AuditOutcome, AuditRecord};
@@ -18,6 +19,10 @@ pub(crate) struct Shared {
     pub(crate) capacity: Capacity,
     pub(crate) erasures: Erasures,
     pub(crate) rows: Rows,
+    /// The keyrings that regions have.
+    pub(crate) in_regions: BTreeSet<KeyringName>,
+    /// The data keys of these keyrings that the present entry has deleted. A removed row does not name its key.
+    pub(crate) deleted_data_keys: Vec<(DataKeyId, KeyId)>,
 }
 
 impl Shared {

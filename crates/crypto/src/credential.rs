@@ -33,8 +33,17 @@ pub struct ServiceKey {
 
 impl ServiceKey {
     pub fn new(integrity: &IntegrityKey) -> Self {
+        Self::from_secret(derive(
+            SERVICE_KEY_LABEL,
+            integrity.expose(),
+            SERVICE_KEY_LABEL,
+        ))
+    }
+
+    /// A region gets the key of its home.
+    pub fn from_secret(key: Secret<32>) -> Self {
         Self {
-            key: derive(SERVICE_KEY_LABEL, integrity.expose(), SERVICE_KEY_LABEL),
+            key,
             proved: RwLock::default(),
         }
     }

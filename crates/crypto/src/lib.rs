@@ -37,6 +37,7 @@ pub mod import;
 pub mod kem;
 pub mod kwp;
 pub mod limits;
+pub mod link;
 pub mod mac;
 pub mod message;
 pub mod oaep;

@@ -1,7 +1,8 @@
 //! Connections. The node at the end of a connection has proved its identity. So has its caller, except on the port for strangers.
 
 use async_trait::async_trait;
-use conclave_core::{Authentication, NodeId, PrincipalName, TimeMs};
+use conclave_core::regions::Trust;
+use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName, TimeMs};
 use futures::stream::BoxStream;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -264,6 +265,22 @@ pub trait Network: Send + Sync + 'static {
 
     /// Lets listeners for clients accept the certificates of logins. Listeners for peers never do, and outgoing connections neither.
     fn trust_logins(&self, _authority: LoginAuthority) {}
+
+    /// The authorities and revocation lists that hold now, for the regions of this cluster.
+    fn trust(&self) -> Trust {
+        Trust::default()
+    }
+
+    /// In a region: lets listeners for clients accept the principals of home, and [`Self::connect_home`] its nodes. After an error, the
+    /// earlier trust stays.
+    fn trust_home(&self, _home: Option<(ClusterId, &Trust)>) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// In a region: connects to the web port of a node of home, as a stranger.
+    async fn connect_home(&self, _address: &str) -> io::Result<Io> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// For a client that logs in: the same network, with these certificates and this private key, all in DER.
     fn presenting(&self, _chain: &[Vec<u8>], _key: &[u8]) -> io::Result<Arc<dyn Network>> {

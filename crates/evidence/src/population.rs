@@ -70,21 +70,23 @@ impl Population {
 
             CreateKey | ImportKey | AdoptKey => Self::Keys,
 
-            RotateKey | PrepareRotation | SetKeyRotation => Self::Rotations,
+            RotateKey | PrepareRotation | PromoteVersion | SetKeyRotation => Self::Rotations,
 
             ActivateKey | SuspendKey | ResumeKey | DisableKey | EnableKey | DeactivateKey | MarkKeyCompromised | ReinstateKey
             | MarkDataKeyCompromised => Self::States,
 
             ScheduleKeyDestruction | CancelKeyDestruction | DestroyKey | RemoveKeyMaterial | EraseKeyMaterial
-            | ReleaseKeyName | DeleteDataKey => Self::Destructions,
+            | ReleaseKeyName | DeleteDataKey | RegionErased | DropKeyring => Self::Destructions,
 
-            ExportKey => Self::Exports,
+            ExportKey | ShareKeyring => Self::Exports,
 
             InitCustody | JoinCustody | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | ProposeHandover
-            | ApproveHandover | DrawHandover | CompleteHandover | AbandonHandover | DeclareCustodianLost | DiscardShare => Self::Custody,
+            | ApproveHandover | DrawHandover | CompleteHandover | AbandonHandover | DeclareCustodianLost | DiscardShare
+            | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver => Self::Custody,
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
-            | RemoveCloudTarget | PushKey | RetireCopy => Self::Access,
+            | RemoveCloudTarget | PushKey | RetireCopy | AddRegion | RemoveRegion | UnshareKeyring | FollowHome | LeaveHome
+            | ReceiveRules => Self::Access,
 
             Approve | WithdrawProposal | PermitExport => Self::Approvals,
 
@@ -95,6 +97,7 @@ impl Population {
             | QuotaNearlyUsed | UnusualRate | Login | RenewLogin | SignIn | SignOut | RenewNode | RewrapVersions | DropOldKek
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader
             | MemberPromoted | MemberDemoted | MemberRemoved | ReportCloud | DeliverKey | CompleteCloudOrder | CloudDrift
+            | RegionRoot | LeaseEnded | ReceiveKeyring | ReceiveKey
             | FormCluster | CorrectTime | RaiseLevel | ForgetPersonalData | ConfirmArchive | SetKeyNote => Self::Others,
         }
     }

@@ -164,6 +164,17 @@ details! {
         "1" root: Vec<u8> = (bytes),
         "2" shares: Option<ShareSet> = (message, optional),
     }
+    "58" RegionRoot {
+        "1" region: String = (string),
+        "2" verifier_key: String = (string),
+        "3" records: u64 = (uint64),
+        "4" checkpoint: String = (string),
+    }
+    "59" Sharing {
+        "1" region: String = (string),
+        "2" fingerprint: String = (string),
+        "3" lease_ms: u64 = (uint64),
+    }
 }
 
 impl StateChange {
@@ -173,6 +184,37 @@ impl StateChange {
             to: to.to_string(),
             ..Self::default()
         }
+    }
+}
+
+impl Display for RegionRoot {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} records of region {}", self.records, self.region)
+    }
+}
+
+/// Level 2 has no such record.
+impl FromText for RegionRoot {
+    fn from_text(_: &str) -> Option<Self> {
+        None
+    }
+}
+
+impl Display for Sharing {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "with region {}, under a lease of {}",
+            self.region,
+            DurationMs(self.lease_ms)
+        )
+    }
+}
+
+/// Level 2 has no such record.
+impl FromText for Sharing {
+    fn from_text(_: &str) -> Option<Self> {
+        None
     }
 }
 

@@ -37,6 +37,11 @@ names! {
         // Clouds.
         AddCloudTarget, RemoveCloudTarget, PushKey, RetireCopy, ReportCloud, DeliverKey, CompleteCloudOrder, CloudDrift,
 
+        // Regions: at home, and in a region.
+        AddRegion, ApproveRegion, LinkRegion, RemoveRegion, ShareKeyring, UnshareKeyring, PromoteVersion,
+        RegionRoot, RegionErased, LeaseEnded,
+        FollowHome, LeaveHome, ReceiveKeyring, DropKeyring, ReceiveKey, ReceiveRules, ApproveTakeover, TakeOver,
+
         // The cluster.
         FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive,
         TakeBackup, ConfirmBackup, RestoreCluster, ReinstateKey, UpgradeCluster, AdoptKey,

@@ -1,6 +1,9 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
+mod regions;
 mod writes;
+
+pub(crate) use regions::{Links, until};
 
 use crate::callers::{Caller, Party, Pool, Portion, Slot, Terms};
 use crate::config::Config;
@@ -52,6 +55,7 @@ pub struct NodeContext {
     pub(crate) dismissal: watch::Sender<Option<String>>,
     pub(crate) tls_checks: watch::Sender<TlsChecks>,
     pub(crate) reads: Reads,
+    pub(crate) links: Links,
     /// Counts each call from its headers to the last byte of its answer, even while nothing happens on it.
     pub(crate) open_calls: Pool,
     /// Places for calls that the node works on.
@@ -186,7 +190,7 @@ impl NodeContext {
                 let given = header.and_then(|it| it.split_once(' '));
                 let given = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
                 let (_, given) = given.ok_or(ServiceError::NoCredential)?;
-                let verified = self.unsealed()?.verify_credential(given);
+                let verified = self.prove(|key| key.verify(given))?;
                 let (name, id) = verified.ok_or(ServiceError::NoCredential)?;
                 (name, Authentication::Credential(id))
             }
@@ -247,9 +251,9 @@ impl NodeContext {
         let replica = self.replica.get()?;
         let holds_any = || {
             replica.with_state(|state| {
-                state
-                    .access()
-                    .of(principal)
+                let sides = state.access().of_home().into_iter().chain([state.access()]);
+                sides
+                    .flat_map(|it| it.of(principal))
                     .any(|it| it.effect == Effect::Allow)
             })
         };
@@ -292,6 +296,7 @@ impl NodeContext {
         }
         // Some reads need no rule.
         replica.with_state(|state| caller.reads(state).standing.check())?;
+        replica.with_state(|state| self.check_any_lease(state, caller))?;
         Ok(replica)
     }
 

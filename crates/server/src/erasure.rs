@@ -60,7 +60,7 @@ fn forget(context: &NodeContext, replica: &Replica) {
                 .keys()
                 .by_id(id)
                 .and_then(|key| key.versions.get(number));
-            version.is_some_and(|version| version.wrapped.is_none())
+            version.is_none_or(|version| version.wrapped.is_none())
         })
     });
     forgotten.remove();

@@ -337,3 +337,30 @@ pub const FIRST_CERTIFICATE_FAREWELL: Duration = Duration::from_secs(1);
 
 /// Key versions in one JWKS.
 pub const JWKS_KEYS_MAX: usize = 256;
+
+pub(crate) const LEASE_DEFAULT_MS: u64 = 60_000;
+pub(crate) const QUOTA_PERCENT_DEFAULT: u8 = 10;
+/// How often a node of home looks at the leases. A change may wait for twice this much longer than a lease and its margin.
+pub(crate) const LEASE_LOOK_INTERVAL: Duration = Duration::from_millis(25);
+/// Who waits for a region looks at the state at most this often.
+pub(crate) const REGIONS_LOOK_PAUSE: Duration = Duration::from_millis(5);
+/// A call that waits for a region ends at most this long before its deadline, with the reason.
+pub(crate) const PENDING_ANSWER_MAX: Duration = Duration::from_millis(500);
+/// Home keeps a request waiting for a change for this long, and for at most one such part of the shortest lease.
+pub(crate) const LINK_HOLD_MAX: Duration = Duration::from_secs(4);
+pub(crate) const LINK_HOLD_PARTS: u64 = 8;
+pub(crate) const LINK_REQUEST_BYTES_MAX: usize = 96 * 1024;
+pub(crate) const LINK_REPLY_BYTES_MAX: usize = 32 << 20;
+pub(crate) const LINK_WINDOW_BYTES: u32 = 4 << 20;
+/// A region commits home's changes in entries of about this size.
+pub(crate) const LINK_ENTRY_BYTES: usize = 256 * 1024;
+pub(crate) const LINK_COMMIT_PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const LINK_CONNECT_MAX: Duration = Duration::from_secs(3);
+pub(crate) const LINK_CALL_MAX: Duration = Duration::from_secs(60);
+pub(crate) const LINK_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const LINK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LINK_FAILED_PAUSE: Duration = Duration::from_millis(200);
+/// If the leader of a region commits none of home's changes for this long, the other nodes fetch them.
+pub(crate) const LINK_STALLED_AFTER: Duration = Duration::from_millis(500);
+/// For each request to home.
+pub(crate) const KEYS_EXAMINED_FOR_USES: usize = 4_096;

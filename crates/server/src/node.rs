@@ -2,7 +2,7 @@
 
 use crate::callers::{LogReaders, Pool};
 use crate::config::Config;
-use crate::context::{NodeContext, PortOrder};
+use crate::context::{Links, NodeContext, PortOrder};
 use crate::host::Host;
 use crate::jobs;
 use crate::limits::{
@@ -178,6 +178,7 @@ impl NodeContext {
             tls_checks: watch::Sender::default(),
             stopping,
             reads: Reads::new(slot.clone()),
+            links: Links::default(),
             replica: slot,
             // Two places for each connection. One principal alone gets half of them, so each client has room for its
             // session.

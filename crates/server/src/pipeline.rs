@@ -205,6 +205,7 @@ impl Committer {
             }
             Outcome::None
             | Outcome::Written(_)
+            | Outcome::WrittenAtHome(_)
             | Outcome::Compared(_)
             | Outcome::EachWritten(_) => Err(ServiceError::Outdated),
         }

@@ -4,6 +4,7 @@ use super::credentials::Credentials;
 use super::identity::{Subject, subject_of};
 use super::tls::{Proof, Side, Tls};
 use crate::distrust::Distrust;
+use crate::home::Home;
 use crate::limits::{CERTIFICATE_GRACE, CERTIFICATE_LOOK_INTERVAL};
 use conclave_core::Authentication;
 use conclave_env::os::OsClock;
@@ -26,6 +27,8 @@ pub(crate) struct Peer {
     proof: Arc<Proof>,
     /// The credentials of the last check.
     judged_by: Arc<Tls>,
+    /// For a principal of home: the trust that has let it in.
+    home: Option<Arc<Home>>,
 }
 
 impl Peer {
@@ -34,12 +37,21 @@ impl Peer {
         chain: Option<&[CertificateDer<'_>]>,
         side: Side,
         (judged_by, credentials): (Arc<Tls>, &Credentials),
+        home: Option<Arc<Home>>,
     ) -> Result<Self, String> {
         let chain = chain.unwrap_or_default();
         let certificate = chain.first().ok_or("no certificate")?;
-        let subject = subject_of(certificate).map_err(|error| error.to_string())?;
+        let mut subject = subject_of(certificate).map_err(|error| error.to_string())?;
         let own = &judged_by.own.subject;
-        if !credentials.is_same_cluster(own, &subject) {
+        // The handshake has verified such a certificate with home's authorities alone.
+        let is_client = matches!(
+            (&side, &subject.identity),
+            (Side::Client, RemoteIdentity::Principal(_))
+        );
+        let home = home.filter(|it| is_client && it.is_named_in(certificate));
+        if let (Some(_), Authentication::Certificate(key)) = (&home, subject.authentication) {
+            subject.authentication = Authentication::HomeCertificate(key);
+        } else if !credentials.is_same_cluster(own, &subject) {
             let ours = credentials.cluster_of(own).unwrap_or_default();
             return Err(format!("{subject}, but our cluster is {ours}"));
         }
@@ -48,13 +60,14 @@ impl Peer {
             chain: chain.collect(),
             side,
         });
-        if !matches!(subject.authentication, Authentication::Login(_)) {
+        if matches!(subject.authentication, Authentication::Certificate(_)) {
             credentials.connected.add(subject.identity.clone(), &proof);
         }
         Ok(Self {
             subject,
             proof,
             judged_by,
+            home,
         })
     }
 
@@ -81,14 +94,23 @@ impl Peer {
     /// Waits until the connection must end, and says why.
     pub(crate) async fn until_refused(mut self, credentials: Arc<Credentials>) -> io::Error {
         let mut changes = credentials.subscribe();
-        // The files say nothing about logins.
-        let is_login = matches!(self.subject.authentication, Authentication::Login(_));
+        // The files say nothing about logins, and nothing about home.
+        let is_of_files = matches!(self.subject.authentication, Authentication::Certificate(_));
         loop {
             if has_ended(&self.subject) {
                 return denied(format!("the certificate of {} has ended", self.subject));
             }
             let current = changes.borrow_and_update().clone();
-            if !is_login && !Arc::ptr_eq(&current, &self.judged_by) {
+            if self
+                .home
+                .as_ref()
+                .map(Arc::as_ptr)
+                .is_some_and(|it| credentials.home.lock().as_ref().map(Arc::as_ptr) != Some(it))
+            {
+                let text = "home's authorities or revocation lists have changed: connect again";
+                return io::Error::new(io::ErrorKind::ConnectionAborted, text);
+            }
+            if is_of_files && !Arc::ptr_eq(&current, &self.judged_by) {
                 let is_ours_new = current.own.chain != self.judged_by.own.chain;
                 // Otherwise a node would go on seeing our old certificate, and would hold on to its authority.
                 let is_node = matches!(self.subject.identity, RemoteIdentity::Node(_));

@@ -4,6 +4,7 @@ use super::identity::Subject;
 use super::tls::{Proof, Tls};
 use crate::classical::Classical;
 use crate::files::TlsFiles;
+use crate::home::Home;
 use crate::limits::CREDENTIALS_LOOK_INTERVAL;
 use crate::lock_out::{Connected, check_own};
 use crate::proxy::Proxies;
@@ -26,6 +27,10 @@ pub(crate) struct Credentials {
     /// The cluster of certificates that name none. Without it, a node refuses them.
     pub(crate) default_cluster: OnceLock<ClusterId>,
     pub(crate) logins: Mutex<Option<LoginAuthority>>,
+    /// For a node of a region.
+    pub(crate) home: Mutex<Option<Arc<Home>>>,
+    /// For a client that calls a region of its own cluster.
+    pub(crate) region: OnceLock<ClusterId>,
     /// Where others call this node.
     pub(crate) addresses: Mutex<Vec<String>>,
     /// For listeners for browsers.
@@ -45,6 +50,8 @@ impl Credentials {
             turn: Semaphore::new(1),
             default_cluster: OnceLock::new(),
             logins: Mutex::default(),
+            home: Mutex::default(),
+            region: OnceLock::new(),
             addresses: Mutex::default(),
             site: Mutex::default(),
             proxies: Mutex::default(),
@@ -80,7 +87,7 @@ impl Credentials {
     /// If one of two certificates names no cluster, a client leaves the decision to the node.
     pub(crate) fn is_same_cluster(&self, own: &Subject, other: &Subject) -> bool {
         match (self.cluster_of(own), self.cluster_of(other)) {
-            (Some(ours), Some(theirs)) => ours == theirs,
+            (Some(ours), Some(theirs)) => ours == theirs || self.region.get() == Some(&theirs),
             (None, _) | (_, None) => matches!(own.identity, RemoteIdentity::Principal(_)),
         }
     }

@@ -12,6 +12,7 @@ mod credentials;
 mod dialer;
 mod distrust;
 mod files;
+mod home;
 mod http;
 #[cfg(not(feature = "fips"))]
 mod hybrid;

@@ -5,6 +5,7 @@ use super::credentials::Credentials;
 use super::places::{Places, Slot};
 use super::refusals::Refusals;
 use super::tls::{Side, Tls};
+use crate::home::Home;
 use crate::limits::{
     ACCEPT_PAUSE, GREETINGS_ANSWERED_MAX, HANDSHAKE_TIMEOUT, HANDSHAKES_MAX, LINGER,
     LINGER_BYTES_MAX, SECOND_GREETINGS_MAX, STRANGER_CHAIN_BYTES_MAX, STRANGER_CHAIN_MAX,
@@ -138,7 +139,9 @@ impl Listener {
     async fn greet_with_tls(&self, tcp: TcpStream, address: SocketAddr) -> Result<Io, String> {
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
         let tls = self.credentials.current();
-        let shaken = self.shake_hands(tcp, address, &tls).await;
+        let home = self.credentials.home.lock().clone();
+        let home = home.filter(|_| self.audience != Audience::Peers);
+        let shaken = self.shake_hands(tcp, address, (&tls, home.clone())).await;
         let mut stream = shaken.map_err(|error| self.explain(&error))?;
         let is_classical = !is_post_quantum(stream.get_ref().1);
         let note = |caller: &dyn Display| {
@@ -156,6 +159,7 @@ impl Listener {
             stream.get_ref().1.peer_certificates(),
             Side::Client,
             (tls, &self.credentials),
+            home,
         );
         let peer = match peer.and_then(|peer| self.check_audience(peer)) {
             Ok(peer) => peer,
@@ -243,7 +247,7 @@ impl Listener {
         &self,
         tcp: TcpStream,
         address: SocketAddr,
-        tls: &Tls,
+        (tls, home): (&Tls, Option<Arc<Home>>),
     ) -> io::Result<TlsStream<TcpStream>> {
         let network = network_of(address.ip());
         let greeting = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
@@ -259,7 +263,7 @@ impl Listener {
             Some(site) => site.config(provider),
             None => tls.server(
                 self.audience,
-                self.credentials.logins.lock().clone(),
+                (self.credentials.logins.lock().clone(), home),
                 provider,
             ),
         };

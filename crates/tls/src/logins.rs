@@ -2,6 +2,7 @@
 //! (docs/adr/0032).
 
 use super::identity::{is_of_login, uri_of};
+use crate::home::Home;
 use crate::identity::encode;
 use crate::identity::login_authority_name;
 use crate::provider::provider;
@@ -61,6 +62,7 @@ fn verify(
 pub(crate) struct Callers {
     /// The authorities of the files, and the authority of logins. `None` on the port for strangers, where the service verifies.
     trusted: Option<(Arc<dyn ClientCertVerifier>, Option<LoginAuthority>)>,
+    home: Option<Arc<Home>>,
     /// Some clients show a certificate only if its issuer is among these names.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -76,6 +78,7 @@ impl Callers {
     pub(crate) fn strangers() -> Self {
         Self {
             trusted: None,
+            home: None,
             hints: Vec::new(),
             algorithms: provider().signature_verification_algorithms,
         }
@@ -84,10 +87,18 @@ impl Callers {
     pub(crate) fn principals(
         files: Arc<dyn ClientCertVerifier>,
         logins: Option<LoginAuthority>,
+        home: Option<Arc<Home>>,
     ) -> Self {
         let own = [DistinguishedName::in_sequence(&login_authority_name())];
+        let of_home = home.as_ref().map(|it| it.clients.root_hint_subjects());
         Self {
-            hints: [files.root_hint_subjects(), &own].concat(),
+            hints: [
+                files.root_hint_subjects(),
+                &own,
+                of_home.unwrap_or_default(),
+            ]
+            .concat(),
+            home,
             trusted: Some((files, logins)),
             ..Self::strangers()
         }
@@ -112,6 +123,9 @@ impl ClientCertVerifier for Callers {
         let Some((files, logins)) = &self.trusted else {
             return Ok(ClientCertVerified::assertion());
         };
+        if let Some(home) = self.home.as_ref().filter(|it| it.is_named_in(certificate)) {
+            return home.clients.verify_client_cert(certificate, others, now);
+        }
         if !is_of_login(certificate) {
             return files.verify_client_cert(certificate, others, now);
         }

@@ -8,13 +8,15 @@ use super::refusals::Refusals;
 use super::site::Site;
 use super::tls::{Side, Tls};
 use crate::files::{PrivateKey, TlsFiles};
-use crate::identity::server_name;
+use crate::home::Home;
+use crate::identity::{server_name, subject_of};
 use crate::limits::{CONNECT_TIMEOUT, CONNECTIONS_MAX_DEFAULT, HANDSHAKES_MAX};
 use crate::lock_out::check_own;
 use crate::provider::{is_post_quantum, provider};
 use crate::proxy::Proxies;
 use crate::tls_error::TlsError;
 use async_trait::async_trait;
+use conclave_core::regions::Trust;
 use conclave_core::{Authentication, ClusterId};
 use conclave_env::network::{
     Audience, ClassicalConnections, Credential, Expect, Incoming, Io, LoginAuthority, Network,
@@ -108,6 +110,15 @@ impl TlsNetwork {
     pub fn with_default_cluster(self, cluster: Option<ClusterId>) -> Self {
         if let Some(cluster) = cluster {
             self.credentials.default_cluster.get_or_init(|| cluster);
+        }
+        self
+    }
+
+    /// For a client: it also accepts the nodes of this region of its cluster.
+    #[must_use]
+    pub fn with_region(self, region: Option<ClusterId>) -> Self {
+        if let Some(region) = region {
+            self.credentials.region.get_or_init(|| region);
         }
         self
     }
@@ -212,8 +223,13 @@ impl TlsNetwork {
             )));
         }
         let certificates = stream.get_ref().1.peer_certificates();
-        let peer = Peer::new(certificates, Side::Server(name), (tls, &self.credentials))
-            .map_err(|reason| denied(format!("{address} is refused: {reason}")))?;
+        let peer = Peer::new(
+            certificates,
+            Side::Server(name),
+            (tls, &self.credentials),
+            None,
+        )
+        .map_err(|reason| denied(format!("{address} is refused: {reason}")))?;
         let remote = peer.remote(address.to_owned());
         check_expected(address, &remote.identity, expect)?;
         let end = peer.until_refused(self.credentials.clone());
@@ -261,13 +277,49 @@ impl Network for TlsNetwork {
         *self.credentials.logins.lock() = Some(authority);
     }
 
+    fn trust(&self) -> Trust {
+        let trust = &self.credentials.current().trust;
+        Trust {
+            authorities: trust.valid_authorities(),
+            revocation_lists: trust.revocation_lists(),
+        }
+    }
+
+    fn trust_home(&self, home: Option<(ClusterId, &Trust)>) -> io::Result<()> {
+        let mut known = self.credentials.home.lock();
+        if known.as_ref().map(|it| (it.cluster, &it.trust)) != home {
+            let new = home.map(|(cluster, trust)| Home::new(cluster, trust));
+            *known = new.transpose()?.map(Arc::new);
+        }
+        Ok(())
+    }
+
+    async fn connect_home(&self, address: &str) -> io::Result<Io> {
+        let home = self.credentials.home.lock().clone();
+        let home = home.ok_or_else(|| denied("no authority of home is known".to_owned()))?;
+        let (stream, _) = dial(address, home.dialing.clone()).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let subject = subject_of(chain.first().map_or(&[], |it| it));
+        let subject = subject.map_err(|why| denied(format!("{address} is refused: {why}")))?;
+        if subject.cluster.is_some_and(|it| it != home.cluster) {
+            let home = home.cluster;
+            return Err(denied(format!(
+                "{address} is {subject}, but home is cluster {home}"
+            )));
+        }
+        check_expected(address, &subject.identity, Expect::AnyNode)?;
+        let connection = Connection::new(stream, std::future::pending());
+        Ok(Io::new(connection, subject.remote(address.to_owned())))
+    }
+
     async fn check_own_handshake(&self) -> io::Result<()> {
         let tls = self.credentials.current();
         let name = tls.own.chain.first().and_then(|it| host_of(it));
         let name = name.ok_or_else(|| io::Error::other("the certificate names no host"))?;
         let (near, far) = tokio::io::duplex(HANDSHAKE_BYTES);
         let client = TlsConnector::from(tls.client.clone()).connect(name, near);
-        let server = TlsAcceptor::from(tls.server(Audience::Peers, None, provider())).accept(far);
+        let server =
+            TlsAcceptor::from(tls.server(Audience::Peers, (None, None), provider())).accept(far);
         let (server, client) =
             timeout(CONNECT_TIMEOUT, futures::future::join(server, client)).await?;
         match (server, client) {
@@ -283,6 +335,7 @@ impl Network for TlsNetwork {
             Some(&chain),
             Side::Client,
             (self.credentials.current(), &self.credentials),
+            None,
         );
         Some(peer.and_then(|peer| {
             peer.judge().map_err(|error| error.to_string())?;

@@ -11,6 +11,7 @@ use crate::files::check_valid;
 use crate::files::is_for_clients;
 use crate::files::read_chain;
 use crate::files::validity;
+use crate::home::Home;
 use crate::provider::provider;
 use conclave_env::network::LoginAuthority;
 use conclave_env::os::OsClock;
@@ -107,14 +108,14 @@ impl Tls {
     pub(crate) fn server(
         &self,
         audience: Audience,
-        logins: Option<LoginAuthority>,
+        (logins, home): (Option<LoginAuthority>, Option<Arc<Home>>),
         provider: Arc<CryptoProvider>,
     ) -> Arc<ServerConfig> {
         let files = self.trust.clients.clone();
         let callers = match audience {
             Audience::Peers => files,
             Audience::Clients | Audience::KmipClients | Audience::OldClients => {
-                Arc::new(Callers::principals(files, logins))
+                Arc::new(Callers::principals(files, logins, home))
             }
             Audience::Strangers | Audience::Browsers => Arc::new(Callers::strangers()),
         };

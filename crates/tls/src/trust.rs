@@ -110,6 +110,12 @@ impl Trust {
         before.authorities.all.iter().any(|it| !now.contains(it))
     }
 
+    pub(crate) fn valid_authorities(&self) -> Vec<Vec<u8>> {
+        let Authorities { all, chosen_at, .. } = &self.authorities;
+        let valid = all.iter().filter(|(_, valid)| valid.contains(chosen_at));
+        valid.map(|(it, _)| it.to_vec()).collect()
+    }
+
     pub(crate) fn authorities(&self) -> Vec<Vec<u8>> {
         self.authorities
             .all

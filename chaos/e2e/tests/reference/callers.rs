@@ -173,6 +173,9 @@ impl World {
                 reasons: reason.into_iter().map(str::to_owned).collect(),
             });
         }
+        if service.name == "RegionService" {
+            return Ok(of_regions(&call.name));
+        }
         // Calls about custody go to the sealed node.
         let node = if service.name == "CustodyService" {
             SEALED_NODE
@@ -370,4 +373,39 @@ async fn rsa_key(admin: &Client) -> Result<Vec<u8>> {
         ..v1::GetPublicKeyRequest::default()
     };
     Ok(admin.get_public_key(request).await?.der)
+}
+
+/// These calls need a second cluster. `crates/server/tests/node/regions` meets their reasons.
+fn of_regions(call: &str) -> Known {
+    let (takes, reasons): (_, &[_]) = match call {
+        "GetRegions" => ("admin or operator on `*`, or a custodian", &[]),
+        "ApproveRegion" => (
+            "a custodian",
+            &["REGION_NOT_FOUND", "REGION_STATE", "SHARE_MANGLED"],
+        ),
+        "TakeOver" => ("a custodian", &["REGION_STATE", "SHARE_MANGLED"]),
+        "ShareKeyring" => (
+            "admin on the keyring",
+            &[
+                "APPROVAL_NEEDED",
+                "KEY_NOT_SHAREABLE",
+                "REGIONS_PENDING",
+                "REGION_NOT_FOUND",
+                "REGION_STATE",
+            ],
+        ),
+        "UnshareKeyring" => (
+            "admin on the keyring",
+            &["REGIONS_PENDING", "REGION_NOT_FOUND", "REGION_STATE"],
+        ),
+        "RemoveRegion" => (
+            "admin on `*`",
+            &["REGIONS_PENDING", "REGION_NOT_FOUND", "REGION_STATE"],
+        ),
+        _ => ("admin on `*`", &["REGION_STATE"]),
+    };
+    Known {
+        takes: takes.to_owned(),
+        reasons: reasons.iter().map(|it| (*it).to_owned()).collect(),
+    }
 }

@@ -6,23 +6,25 @@ mod clouds;
 use clouds::{next_of_clouds, target};
 use conclave_core::refusal::{
     ApprovalRefusal, CloudRefusal, HandoverRefusal, LimitedThing, LoginRefusal, Malformation,
-    MemberRefusal, NameRefusal, SharedThing,
+    MemberRefusal, NameRefusal, RegionRefusal, SharedThing,
 };
+use conclave_core::rules::{Forbidden, Why};
 use conclave_core::{
     Act, Algorithm, AuditSequence, DataKeyId, DataKeyRefusal, Denial, Ended, Generation,
     ImportJobId, KeyName, KeyState, KeyringName, Level, LoanRefusal, Missing, NodeId, Operation,
-    PrincipalName, ProposalId, Protection, Purpose, Refusal, Rule, TimeMs, Transition,
+    PrincipalName, ProposalId, Protection, Purpose, Refusal, RegionName, Rule, TimeMs, Transition,
     VersionNumber,
 };
 use conclave_crypto::CryptoError;
 use conclave_env::HsmError;
-use conclave_server::{LoginProblem, PageTokenError, ServiceError, ShareProblem};
+use conclave_server::{LoginProblem, PageTokenError, Pending, ServiceError, ShareProblem};
 use std::iter::successors;
 
 const VERSION: VersionNumber = VersionNumber(2);
 const NODE: NodeId = NodeId(2);
 const CREDENTIAL: &str =
     "credential billing 8f14e45fceea167a5a36dedd4bea2543 for payments until 2027-06-01T00:00:00Z";
+const HOME: &str = "kms1.example.net:7101";
 const DAY_MS: u64 = 86_400_000;
 
 fn name(text: &str) -> KeyName {
@@ -39,6 +41,10 @@ fn alias() -> KeyName {
 
 fn rule(line: &str) -> Rule {
     line.parse().expect("it is one")
+}
+
+fn region() -> RegionName {
+    RegionName::new("eu").expect("it is one")
 }
 
 fn custodian() -> String {
@@ -180,7 +186,23 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
                 .to_owned(),
         ),
         It::Settings(_) => It::Stopping,
-        It::Stopping => It::Outdated,
+        It::Stopping => It::Pending(vec![Pending {
+            region: region(),
+            keyring: self::key().keyring(),
+            left_ms: 42_000,
+        }]),
+        It::Pending(_) => It::LeaseEnded {
+            what: "keyring payments".to_owned(),
+            home: HOME.to_owned(),
+        },
+        It::LeaseEnded { .. } => It::OnlyAtHome(
+            Forbidden {
+                act: Act::ReadKey,
+                why: Why::AskHome(HOME.to_owned()),
+            }
+            .explain(),
+        ),
+        It::OnlyAtHome(_) => It::Outdated,
         It::Outdated | It::Unapproved(_) | It::Denied(_) | It::Refused(_) | It::Share(_) => {
             return None;
         }
@@ -358,7 +380,13 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::Name(NameRefusal::Guarded(_)) => {
             NameRefusal::Copied(name, self::name("payments/aws-dublin")).into()
         }
-        It::Name(NameRefusal::Copied(..)) => ApprovalRefusal::Expired.into(),
+        It::Name(NameRefusal::Copied(..)) => RegionRefusal::NotFound(region()).into(),
+        It::Region(RegionRefusal::NotFound(_)) => RegionRefusal::InHsm(name).into(),
+        It::Region(RegionRefusal::InHsm(_)) => RegionRefusal::LeaseTooShort(region(), 1_200).into(),
+        It::Region(RegionRefusal::LeaseTooShort(..)) => {
+            RegionRefusal::NotErased(vec![region()]).into()
+        }
+        It::Region(_) => ApprovalRefusal::Expired.into(),
         It::Approval(it) => after_approval_refusal(it)?.into(),
     })
 }

@@ -38,6 +38,7 @@ mod plan;
 pub(crate) mod random;
 pub(crate) mod receive;
 pub(crate) mod reencrypt;
+mod region;
 mod reload;
 mod renew;
 pub(crate) mod rewrap;
@@ -105,6 +106,9 @@ pub(crate) enum Command {
     /// The nodes, and backups of the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Other clusters that use this one's keys under a lease
+    #[command(subcommand, after_help = region::HELP)]
+    Region(region::RegionCommand),
     /// The cluster's own certificate authority: invite, renew, revoke, replace
     #[command(subcommand)]
     Authority(authority::AuthorityCommand),
@@ -167,6 +171,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Audit(command) => audit::run(command, session).await,
         Command::Cloud(command) => cloud::run(command, session).await,
         Command::Cluster(command) => cluster::run(command, session).await,
+        Command::Region(command) => region::run(command, session).await,
         Command::Authority(command) => authority::run(command, session).await,
         Command::Enrol(args) => enrol::run(args, session).await,
         Command::Renew => renew::run(session).await,

@@ -195,6 +195,7 @@ impl Verdict {
             .certificate_warnings
             .iter()
             .chain(&status.configuration_warnings)
+            .chain(&status.region_warnings)
         {
             self.add(Urgency::Soon, format!("{name}: {warning}"));
         }

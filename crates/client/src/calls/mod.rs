@@ -7,6 +7,7 @@ mod cloud;
 mod cluster;
 mod custody;
 mod keys;
+mod regions;
 mod uses;
 
 pub use audit::AuditTail;

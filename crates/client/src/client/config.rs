@@ -4,6 +4,7 @@ use crate::channel::check_endpoint;
 use crate::client::login::{Login, Proof, contains_secret};
 use crate::error::ClientError;
 use crate::limits::{ATTEMPT_MAX, CONNECTIONS_MAX, DEADLINE_DEFAULT, ENDPOINTS_MAX};
+use conclave_core::ClusterId;
 use conclave_env::os::OsEntropy;
 use conclave_env::{Entropy, Network, RemoteIdentity};
 use conclave_tls::{TlsDialer, TlsNetwork};
@@ -94,11 +95,12 @@ impl ClientConfig {
                 key: file("CONCLAVE_SVID_KEY")?,
             },
             _ => {
-                return Self::from_files(
+                let (cert, cert_key) = (file("CONCLAVE_CERT")?, file("CONCLAVE_CERT_KEY")?);
+                return Self::open(
+                    given("CONCLAVE_REGION").ok().as_deref(),
                     endpoints,
                     &ca,
-                    &file("CONCLAVE_CERT")?,
-                    &file("CONCLAVE_CERT_KEY")?,
+                    (&cert, &cert_key),
                 );
             }
         };
@@ -140,7 +142,40 @@ impl ClientConfig {
         cert: &Path,
         cert_key: &Path,
     ) -> Result<Self, ClientError> {
-        let network = TlsNetwork::from_files(ca, cert, cert_key);
+        Self::open(None, endpoints, ca, (cert, cert_key))
+    }
+
+    /// Like [`ClientConfig::from_files`], for the nodes of a region and a certificate of its home. `region` is the id of the region's
+    /// cluster, and `ca` has the region's authorities.
+    ///
+    /// # Errors
+    /// [`ClientError::Tls`] if a file cannot be used, or `region` is no id.
+    pub fn for_region(
+        region: &str,
+        endpoints: Vec<String>,
+        ca: &Path,
+        cert: &Path,
+        cert_key: &Path,
+    ) -> Result<Self, ClientError> {
+        Self::open(Some(region), endpoints, ca, (cert, cert_key))
+    }
+
+    fn open(
+        region: Option<&str>,
+        endpoints: Vec<String>,
+        ca: &Path,
+        (cert, cert_key): (&Path, &Path),
+    ) -> Result<Self, ClientError> {
+        let read = |text| {
+            let id =
+                conclave_input::encoded::from_hex(text).and_then(|it| ClusterId::from_slice(&it));
+            id.ok_or_else(|| ClientError::Tls {
+                problem: "the region must be named by the id of its cluster: 32 hexadecimal digits"
+                    .to_owned(),
+            })
+        };
+        let region = region.map(read).transpose()?;
+        let network = TlsNetwork::from_files(ca, cert, cert_key).map(|it| it.with_region(region));
         let network = network.map_err(|error| ClientError::Tls {
             problem: error.to_string(),
         })?;

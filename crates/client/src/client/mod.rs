@@ -3,11 +3,13 @@
 pub(crate) mod config;
 mod discovery;
 pub(crate) mod login;
+mod regions;
 mod renewal;
 
 use crate::channel::{Networks, Node};
 use crate::client::config::ClientConfig;
 use crate::client::discovery::Discovery;
+use crate::client::regions::Clusters;
 use crate::client::renewal::Renewal;
 use crate::error::{CallFailure, ClientError};
 use crate::limits::{ATTEMPTS_MAX, BALANCER_TRIES, SESSION_REQUEST_BYTES_MAX};
@@ -17,7 +19,7 @@ use crate::v1::use_reply;
 use crate::v1::use_request;
 use conclave_core::NodeId;
 use conclave_env::{Entropy, Expect};
-use conclave_proto::ApiRequest;
+use conclave_proto::{ApiRequest, Reason};
 use std::error::Error as _;
 use std::future::Future;
 use std::sync::Arc;
@@ -37,6 +39,8 @@ pub struct Client {
     /// The nodes of the configuration.
     pub(crate) given: Arc<Pool>,
     discovery: Option<Arc<Discovery>>,
+    /// Only with regions.
+    clusters: Option<Arc<Clusters>>,
     networks: Arc<Networks>,
     renewal: Option<Arc<Renewal>>,
     entropy: Arc<dyn Entropy>,
@@ -81,6 +85,7 @@ impl Client {
         Ok(Self {
             discovery: learns_members.then(|| Arc::new(Discovery::new(given.clone()))),
             given,
+            clusters: None,
             networks,
             renewal,
             entropy,
@@ -133,6 +138,7 @@ impl Client {
         Self {
             given,
             discovery: None,
+            clusters: None,
             ..self.clone()
         }
     }
@@ -212,9 +218,17 @@ impl Client {
         answer
     }
 
-    /// Makes one use of a key. Uses share one stream, unless they are large or the client is configured for single calls. Tries
+    /// Makes one use of a key, in the nearest cluster that can serve it.
+    pub(crate) async fn use_key<U: Use>(&self, message: U) -> Result<U::Answer, ClientError> {
+        match &self.clusters {
+            None => self.use_key_here(message).await,
+            Some(clusters) => Box::pin(clusters.use_key(self, message)).await,
+        }
+    }
+
+    /// Uses share one stream, unless they are large or the client is configured for single calls. Tries
     /// other nodes if necessary, like [`Client::call`].
-    pub(crate) async fn use_key<U: Use>(&self, mut message: U) -> Result<U::Answer, ClientError> {
+    async fn use_key_here<U: Use>(&self, mut message: U) -> Result<U::Answer, ClientError> {
         let is_large = message.encoded_len() > SESSION_REQUEST_BYTES_MAX;
         if is_large || !self.shares_stream {
             return self.call(message, U::single).await;
@@ -305,7 +319,7 @@ impl Client {
             };
             let failure = || CallFailure::from_status(&status, node.address(), attempt);
             if verdict != Verdict::Final && leaves_open(&status) {
-                open = Some(failure());
+                open = Some(more_telling(open, failure()));
             } else if status.source().is_none() {
                 told = Some(failure());
             }
@@ -363,6 +377,14 @@ impl Client {
         }
         Instant::now() < end
     }
+}
+
+/// The last attempt is short, and its silence says less than which region a change waits for.
+fn more_telling(earlier: Option<CallFailure>, later: CallFailure) -> CallFailure {
+    let is_pending = |it: &CallFailure| it.reason == Reason::RegionsPending;
+    earlier
+        .filter(|it| is_pending(it) && !is_pending(&later))
+        .unwrap_or(later)
 }
 
 fn stamped<M>(message: M, attempt: u32, time: Duration, traceparent: Option<&str>) -> Request<M> {

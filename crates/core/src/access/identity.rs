@@ -45,13 +45,25 @@ impl Access {
         principal: &PrincipalName,
         id: CredentialId,
     ) -> Option<(&Scope, TimeMs)> {
-        let mut rules = self.above.list(principal.as_str()).iter();
+        let mut rules = self.issuer_of(id).above.list(principal.as_str()).iter();
         rules.find_map(|it| it.credential(id))
     }
 
     /// The principal that the rule of this credential names.
     pub fn holder_of(&self, id: CredentialId) -> Option<&PrincipalName> {
-        self.credentials.get(&id)?.first()?.principal.as_ref()
+        let rules = self.issuer_of(id).credentials.get(&id)?;
+        rules.first()?.principal.as_ref()
+    }
+
+    /// Whether this is a region, and home has a rule for the credential.
+    pub fn is_credential_of_home(&self, id: CredentialId) -> bool {
+        self.of_home()
+            .is_some_and(|it| it.credentials.contains_key(&id))
+    }
+
+    fn issuer_of(&self, id: CredentialId) -> &Self {
+        let home = self.of_home().filter(|_| self.is_credential_of_home(id));
+        home.unwrap_or(self)
     }
 
     pub(crate) fn is_ambiguous(&self, id: CredentialId) -> bool {

@@ -30,7 +30,7 @@ pub(super) type Binding = [u8; 16];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Logins {
     authority: Option<[u8; 32]>,
-    key_sets: BTreeMap<String, KeySet>,
+    pub(super) key_sets: BTreeMap<String, KeySet>,
     pub(super) by_holder: BTreeMap<Holder, Login>,
     by_end: BTreeSet<(TimeMs, Holder)>,
     counts: BTreeMap<Binding, usize>,
@@ -114,7 +114,20 @@ impl Logins {
             {
                 Standing::Ended(Ended::Certificate)
             }
-            Authentication::Certificate(_) => Standing::Certified,
+            Authentication::HomeCertificate(key) | Authentication::Login(key)
+                if self.is_of_home(access, principal, authentication)
+                    && access.of_home().is_some_and(|it| it.is_revoked(key)) =>
+            {
+                Standing::Ended(Ended::Certificate)
+            }
+            Authentication::HomeCertificate(key)
+                if access.is_revoked(key) || !access.knows_home() =>
+            {
+                Standing::Ended(Ended::Certificate)
+            }
+            Authentication::Certificate(_) | Authentication::HomeCertificate(_) => {
+                Standing::Certified
+            }
             Authentication::Login(key) => self.standing_of_login(access, principal, key, time),
             Authentication::Credential(id) => match access.credential(principal, *id) {
                 Some((scope, until)) if time < until => Standing::Credential(scope),
@@ -124,6 +137,25 @@ impl Logins {
                 Some(account) if account.has_session(secret, time) => Standing::Certified,
                 Some(_) | None => Standing::Ended(Ended::Session),
             },
+        }
+    }
+
+    /// Whether this is a region, and the proof comes from home's authority or from home's rules.
+    pub(crate) fn is_of_home(
+        &self,
+        access: &Access,
+        principal: &PrincipalName,
+        authentication: &Authentication,
+    ) -> bool {
+        match authentication {
+            _ if access.of_home().is_none() => false,
+            Authentication::HomeCertificate(_) => true,
+            Authentication::Credential(id) => access.is_credential_of_home(*id),
+            Authentication::Login(key) => {
+                let login = self.by_holder.get(&(*key, principal.clone()));
+                login.is_some_and(|it| it.later.is_of_home)
+            }
+            Authentication::Certificate(_) | Authentication::Console(_) => false,
         }
     }
 
@@ -164,11 +196,11 @@ impl Logins {
                     audience: audience.clone(),
                     keys: *keys,
                 };
-                let holder = self.check_verified(access, actor, &verified)?;
+                let (holder, is_of_home) = self.check_verified(access, actor, &verified)?;
                 let login = Login {
                     binding: codec::digest(binding),
                     until: entry.time.plus(LOGIN_KEPT_MS),
-                    later: Later::default(),
+                    later: LoginFields::new(None, is_of_home),
                 };
                 self.log_in(shared, entry, holder, login)?;
                 if self.authority.replace(*authority) != Some(*authority) {
@@ -180,27 +212,33 @@ impl Logins {
         Ok(())
     }
 
-    /// Checks that the rules and keys which the node has used are still in force.
+    /// Checks that the rules and keys which the node has used are still in force. Also returns whether they are home's.
     pub(super) fn check_verified(
         &self,
         access: &Access,
         actor: &Actor,
         it: &Verified,
-    ) -> Result<Holder, Refusal> {
+    ) -> Result<(Holder, bool), Refusal> {
         let Actor::Principal(principal, Authentication::Login(key)) = actor else {
             return Err(Refusal::Conflict);
         };
         let (url, _) = it.binding.binding().ok_or(Refusal::Conflict)?;
+        let has_keys = |side: &&Access| {
+            self.key_set(&side.key_set_name(url))
+                .is_some_and(|set| set.revision == it.keys)
+        };
+        let home = access.of_home().filter(has_keys);
+        let access = home.unwrap_or(access);
         let is_current = it.binding.principal.as_ref() == Some(principal)
             && access.contains(&it.binding)
             && access
                 .audiences(url)
                 .any(|known| known == it.audience.as_deref())
-            && self.key_set(url).is_some_and(|set| set.revision == it.keys)
+            && has_keys(&access)
             && !access.is_revoked(key)
             && !access.is_shut_out(principal);
         is_current
-            .then(|| (*key, principal.clone()))
+            .then(|| ((*key, principal.clone()), home.is_some()))
             .ok_or(Refusal::Conflict)
     }
 
@@ -217,7 +255,7 @@ impl Logins {
             if let Some(Identity::Issuer { url, .. }) = rule.identity() {
                 ended.extend(access.bindings(url).cloned());
                 if !access.has_issuer(url) {
-                    self.forget_key_set(shared, url);
+                    self.forget_key_set(shared, &access.key_set_name(url));
                 }
             } else if rule.binding().is_some() {
                 ended.insert(rule.clone());
@@ -266,6 +304,16 @@ impl Logins {
         if !access.has_issuer(issuer) {
             return Err(LoginRefusal::NoIssuer(issuer.to_owned()).into());
         }
+        self.put_key_set(shared, entry, issuer, keys)
+    }
+
+    pub(super) fn put_key_set(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        issuer: &str,
+        keys: &str,
+    ) -> Result<(), Refusal> {
         if self.key_set(issuer).is_none() && self.key_sets.len() >= ISSUERS_MAX {
             return Err(Refusal::limit(LimitedThing::Issuers, ISSUERS_MAX));
         }
@@ -307,7 +355,7 @@ impl Logins {
         self.insert(holder, login);
     }
 
-    fn end_logins(&mut self, shared: &mut Shared, ends: impl Fn(&Login) -> bool) {
+    pub(super) fn end_logins(&mut self, shared: &mut Shared, ends: impl Fn(&Login) -> bool) {
         let ended = self.by_holder.iter().filter(|(_, it)| ends(it));
         for holder in ended.map(|(it, _)| it.clone()).collect::<Vec<_>>() {
             self.end_login(shared, holder);
@@ -321,7 +369,7 @@ impl Logins {
             .remove(Table::Logins, codec::encode(&Row::Login(holder)));
     }
 
-    fn forget_key_set(&mut self, shared: &mut Shared, issuer: &str) {
+    pub(super) fn forget_key_set(&mut self, shared: &mut Shared, issuer: &str) {
         if let Some((issuer, _)) = self.key_sets.remove_entry(issuer) {
             shared
                 .rows
@@ -330,6 +378,6 @@ impl Logins {
     }
 }
 
-fn save_row<T: Serialize>(shared: &mut Shared, name: &Row, value: &T) {
+pub(super) fn save_row<T: Serialize>(shared: &mut Shared, name: &Row, value: &T) {
     shared.rows.save(Table::Logins, codec::encode(name), value);
 }

@@ -6,7 +6,6 @@ use crate::limits::{UNUSUAL_FACTOR, UNUSUAL_ITEMS_MIN};
 use crate::rules::Quota;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
-use std::num::NonZeroU64;
 use std::ops::Range;
 
 const SECOND_MS: u64 = 1_000;
@@ -29,6 +28,20 @@ pub(crate) struct Meter {
     /// The time of the first item. In its first 24 hours, a meter only learns what is usual.
     first: Option<TimeMs>,
     later: Later<()>,
+}
+
+/// The part of a [`Quota`] that one cluster has. It can be 0.
+#[derive(Clone, Copy)]
+pub(crate) struct Allowance {
+    second: Option<u64>,
+    day: Option<u64>,
+}
+
+impl Allowance {
+    pub(crate) fn of(quota: Quota, part: impl Fn(u64) -> u64) -> Self {
+        let [second, day] = [quota.second, quota.day].map(|max| max.map(|it| part(it.get())));
+        Self { second, day }
+    }
 }
 
 /// The second or the day in which a quota has no room.
@@ -66,10 +79,9 @@ impl Meter {
         }
     }
 
-    pub(crate) fn check(self, quota: Quota, items: u64) -> Result<(), Full> {
-        let exceeds = |max: Option<NonZeroU64>, used: u64| {
-            max.is_some_and(|max| used.saturating_add(items) > max.get())
-        };
+    pub(crate) fn check(self, quota: Allowance, items: u64) -> Result<(), Full> {
+        let exceeds =
+            |max: Option<u64>, used: u64| max.is_some_and(|max| used.saturating_add(items) > max);
         let (length_ms, advice) = if exceeds(quota.second, 0) || exceeds(quota.day, 0) {
             (DAY_MS, "send fewer items in one call")
         } else if exceeds(quota.day, self.day) {
@@ -88,7 +100,7 @@ impl Meter {
     /// Returns the alerts that these items cause: the operation and the words for the audit log.
     pub(crate) fn count(
         &mut self,
-        quota: Quota,
+        quota: Allowance,
         items: u64,
     ) -> impl Iterator<Item = (Op, String)> + use<> {
         let before = *self;
@@ -96,13 +108,9 @@ impl Meter {
             *count = count.saturating_add(items);
         }
         let reaches = |mark: u64, before: u64, after: u64| before < mark && mark <= after;
-        let nearly = quota.day.filter(|max| {
-            reaches(
-                max.get().saturating_sub(max.get() / 5),
-                before.day,
-                self.day,
-            )
-        });
+        let nearly = quota
+            .day
+            .filter(|max| reaches(max.saturating_sub(max / 5), before.day, self.day));
         let nearly = nearly.map(|max| {
             (
                 Op::QuotaNearlyUsed,

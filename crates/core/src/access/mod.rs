@@ -6,6 +6,7 @@ mod approval;
 mod book;
 mod change;
 pub mod grant;
+mod home;
 mod identity;
 mod login_step;
 mod logins;
@@ -22,7 +23,7 @@ pub use approval::{ApprovalStep, Export, ExportedTo};
 pub use change::RulesChange;
 pub use login_step::{KeySet, LoginStep, Verified};
 pub use logins::Logins;
-pub(crate) use meter::{Full, MINUTE_MS, window};
+pub(crate) use meter::{Allowance, Full, MINUTE_MS, window};
 pub(crate) use passkeys::LostPasskeys;
 pub use powers::Power;
 pub(crate) use quotas::{Charged, Meters};
@@ -40,6 +41,7 @@ use crate::rules::{
     Act, Call, EVERY, Effect, Forbidden, Quota, Rule, Scope, Standing, Target, Why,
 };
 use book::{Book, EMPTY};
+use home::Side;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All rules. A decision reads four short lists: the rules for the caller and for `*`, on the keyring and on `*`.
@@ -56,6 +58,7 @@ pub struct Access {
     revoked: usize,
     /// The rules of credentials, for callers who send no name.
     credentials: BTreeMap<CredentialId, BTreeSet<Rule>>,
+    side: Side,
 }
 
 impl Access {
@@ -66,6 +69,9 @@ impl Access {
         act: Act,
         target: Target<'_>,
     ) -> Result<&Rule, Forbidden> {
+        if let Some(decided) = self.home().and_then(|it| it.decide(call, act, target)) {
+            return decided;
+        }
         let refuse = |why| Forbidden { act, why };
         call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
         let (mut allows, mut denies, mut unmet, mut outside) = (None, None, None, None);
@@ -125,6 +131,9 @@ impl Access {
 
     /// Decides a call that has no key: one for random bytes, or one with an id that does not exist.
     pub fn decide_anywhere(&self, call: &Call<'_>, act: Act) -> Result<&Rule, Forbidden> {
+        if let Some(home) = self.of_home().filter(|_| call.is_of_home) {
+            return home.decide_anywhere(call, act);
+        }
         match call.standing {
             Standing::Ended(_) => return self.decide(call, act, Target::CLUSTER),
             Standing::Credential(scope @ Scope::Keyring(_)) if act == Act::Random => {
@@ -202,7 +211,11 @@ impl Access {
     /// The last change of the rules that reach a keyring. The rules of other keyrings do not count, so a tenant who often changes
     /// rules does not disturb other tenants.
     pub fn revision_on(&self, keyring: &str) -> Revision {
-        self.above.changed.max(self.own(keyring).changed)
+        let of_home = self.home().map(|it| it.changed).unwrap_or_default();
+        self.above
+            .changed
+            .max(self.own(keyring).changed)
+            .max(of_home)
     }
 
     pub fn revision(&self, scope: &Scope) -> Revision {
@@ -315,6 +328,14 @@ impl Access {
         self.book(rule.scope.keyring()).list(rule.subject())
     }
 
+    /// The rules on exactly this keyring and its keys, or on `*`.
+    pub(crate) fn rules_on<'a>(
+        &'a self,
+        keyring: &str,
+    ) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.book(keyring).rules()
+    }
+
     pub(crate) fn count_on(&self, keyring: &str) -> usize {
         self.book(keyring).count
     }
@@ -395,7 +416,8 @@ impl Access {
         principal: &PrincipalName,
         keyring: &str,
     ) -> impl Iterator<Item = &'a Rule> {
-        [self.own(keyring), &self.above]
+        let side = self.side_for(keyring);
+        [side.own(keyring), &side.above]
             .into_iter()
             .filter(|it| it.timed > 0)
             .flat_map(|it| it.about(principal))

@@ -1,12 +1,12 @@
 //! Counts uses against `limit` rules. `apply` counts, so the count is exact for the whole cluster. Nodes check first, to save the work.
 
-use super::meter::Meter;
+use super::meter::{Allowance, Meter};
 use crate::audit::Note;
 use crate::codec;
 use crate::entry::Entry;
 use crate::names::PrincipalName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
-use crate::rules::{Quota, Rule};
+use crate::rules::Rule;
 use crate::shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,11 +30,11 @@ impl Meters {
         &mut self,
         shared: &mut Shared,
         entry: Entry,
-        limits: Vec<(Rule, Quota)>,
+        limits: Vec<(Rule, Allowance)>,
         (principal, items): (&PrincipalName, u64),
         charged: &mut Charged,
     ) -> bool {
-        let is_full = |(rule, quota): &(Rule, Quota)| {
+        let is_full = |(rule, quota): &(Rule, Allowance)| {
             self.get(rule, principal)
                 .at(entry.time)
                 .check(*quota, items)

@@ -28,9 +28,18 @@ impl RulesLoader {
     }
 
     /// `above` is the revision of the rules on `*`.
-    pub(crate) fn finish(self, above: Revision, meters: &Meters) -> Result<Access, CorruptRow> {
+    pub(crate) fn finish(
+        self,
+        above: Revision,
+        meters: &Meters,
+        of_home: &[Rule],
+    ) -> Result<Access, CorruptRow> {
         let access = Access::restore(self.rules, above, self.changed);
-        let access = access.filter(|access| meters.rules().all(|rule| access.contains(rule)));
+        let access = access.filter(|access| {
+            meters
+                .rules()
+                .all(|rule| access.contains(rule) || of_home.contains(rule))
+        });
         let detail = "the rules do not fit their revisions or their meters";
         access.ok_or_else(|| CorruptRow::new(Table::RulesChanged, &[], detail))
     }

@@ -53,7 +53,20 @@ pub struct Token {
 pub(crate) struct LoginFields {
     /// `None` for the login of a certificate.
     token: Option<Token>,
+    /// In a region: the binding or the source is home's.
+    pub(super) is_of_home: bool,
     later: Later<()>,
+}
+
+impl LoginFields {
+    pub(super) fn new(token: Option<Token>, is_of_home: bool) -> Later<Self> {
+        let later = Later::default();
+        Later(Self {
+            token,
+            is_of_home,
+            later,
+        })
+    }
 }
 
 impl TokenStep {
@@ -116,7 +129,11 @@ impl Logins {
         let mut key = *key;
         for _ in 0..TOKEN_GENERATIONS_MAX {
             let login = self.by_holder.get(&(key, principal.clone()));
-            let Some(login) = login.filter(|it| time < it.until && !access.is_revoked(&key)) else {
+            let is_revoked = |it: &Login| {
+                let of_home = access.of_home().filter(|_| it.later.is_of_home);
+                access.is_revoked(&key) || of_home.is_some_and(|home| home.is_revoked(&key))
+            };
+            let Some(login) = login.filter(|it| time < it.until && !is_revoked(it)) else {
                 break;
             };
             match login.later.token.and_then(|it| it.source) {
@@ -156,19 +173,22 @@ impl Logins {
                 },
                 own,
             ) => {
-                let (binding, source) = match (verified, own) {
-                    (Some(it), _) if self.check_verified(access, actor, it)?.0 == *id => {
+                let checked = verified
+                    .as_ref()
+                    .map(|it| self.check_verified(access, actor, it))
+                    .transpose()?;
+                let (binding, source) = match (verified, &checked, own) {
+                    (Some(it), Some(((key, _), _)), _) if key == id => {
                         (codec::digest(&it.binding), None)
                     }
-                    (Some(_), _) => return Err(Refusal::Conflict),
-                    (None, Some((_, parent, _))) => (parent.binding, Some(*proof)),
-                    (None, None) => (codec::digest(proof), Some(*proof)),
+                    (Some(_), ..) => return Err(Refusal::Conflict),
+                    (None, _, Some((_, parent, _))) => (parent.binding, Some(*proof)),
+                    (None, _, None) => (codec::digest(proof), Some(*proof)),
                 };
+                let is_of_home =
+                    checked.map_or_else(|| self.is_of_home(access, principal, proof), |(_, it)| it);
                 let token = self.new_token(access, entry, principal, source, *terms)?;
-                let later = Later(LoginFields {
-                    token: Some(token),
-                    later: Later::default(),
-                });
+                let later = LoginFields::new(Some(token), is_of_home);
                 let until = token.until(entry.time, terms.ttl_ms);
                 self.log_in(
                     shared,

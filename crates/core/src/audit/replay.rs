@@ -31,14 +31,16 @@ impl Handling {
             ActivateKey | SuspendKey | ResumeKey | DisableKey | EnableKey | DeactivateKey | MarkKeyCompromised
             | ScheduleKeyDestruction | CancelKeyDestruction | DestroyKey | RemoveKeyMaterial | ReleaseKeyName | UpdateKeyLabels
             | ActivateDataKey | DeactivateDataKey | MarkDataKeyCompromised | UpdateDataKeyLabels | DeleteDataKey
-            | ChangeRules | RevokePasskeys | AbandonHandover => Self::MadeAgain,
+            | ChangeRules | RevokePasskeys | AbandonHandover
+            | ReceiveKey | ReceiveRules | DropKeyring | LeaveHome | TakeOver => Self::MadeAgain,
 
             ForgetPersonalData | EraseKeyMaterial | DeliverKey | RaiseLevel => Self::AlwaysMadeAgain,
 
             SetKeyRotation | CreateAlias | UpdateAlias | DeleteAlias | RequestRewrap | SetRewrapPolicy
             | RefreshIssuer | AddPasskey | RenewPasskey
             | InitCustody | JoinCustody | ProposeHandover | ApproveHandover | DropOldKek | DeclareCustodianLost | DiscardShare
-            | AddCloudTarget | RemoveCloudTarget | PushKey | RetireCopy | CorrectTime | SetKeyNote => Self::ToRepeat,
+            | AddCloudTarget | RemoveCloudTarget | PushKey | RetireCopy | CorrectTime | SetKeyNote
+            | AddRegion | ShareKeyring | FollowHome => Self::ToRepeat,
 
             CreateKey | ImportKey | RotateKey | PrepareRotation | RewrapDataKeys | DrawHandover | CompleteHandover => Self::Lost,
 
@@ -48,6 +50,8 @@ impl Handling {
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader
             | MemberPromoted | MemberDemoted | MemberRemoved
             | ReportCloud | CompleteCloudOrder | CloudDrift
+            | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
+            | ReceiveKeyring | ApproveTakeover
             | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | RestoreCluster | ReinstateKey
             | UpgradeCluster | AdoptKey => Self::Nothing,
         }

@@ -4,6 +4,7 @@ use super::Keys;
 use super::data_key::RewrapPolicy;
 use super::key::{Key, KeyInfo, KeyVersion, KeyView, Usage, Versions};
 use super::origin::{Origin, SpecFields};
+use super::sharing::check_shareable;
 use crate::algorithm::{Algorithm, Protection, Purpose};
 use crate::codec::Later;
 use crate::context::Labels;
@@ -12,7 +13,7 @@ use crate::descriptor::Descriptor;
 use crate::entry::Entry;
 use crate::ids::{KeyId, SetId, TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
-use crate::limits::VERSIONS_PER_KEY_MAX;
+use crate::limits::{ENTRY_BYTES_MAX, VERSIONS_PER_KEY_MAX};
 use crate::material::{Material, Wrapped};
 use crate::names::KeyName;
 use crate::period::RotationPeriod;
@@ -123,10 +124,13 @@ impl Keys {
         info.fields_mut().origin = origin;
         let mut version = new_version(entry, material);
         version.wrapped.take_if(|_| origin == Origin::Lent);
-        shared.rows.save_key(&info);
-        shared.rows.save_version(id, VersionNumber(1), &version);
         let versions = Versions::from_iter([(VersionNumber(1), version)]);
-        self.insert(shared, Key { info, versions });
+        let key = Key { info, versions };
+        if shared.in_regions.contains(&keyring) {
+            check_shareable(&key, 0)?;
+        }
+        shared.rows.save_whole_key(&key);
+        self.insert(shared, key);
         self.count_new_version(custodians, entry);
         self.view_of(&spec.name)
     }
@@ -230,7 +234,8 @@ impl Keys {
     }
 
     pub(crate) fn count_versions_without_backup(&mut self, custodians: &Custodians) {
-        let versions = self.by_name.values().flat_map(|key| key.versions.iter());
+        let own = self.by_name.values().filter(|key| !key.info.is_of_home());
+        let versions = own.flat_map(|key| key.versions.iter());
         let new = versions.filter(|(_, it)| it.created_at >= custodians.backed_up_before());
         self.versions_without_backup = new.count() as u64;
     }
@@ -304,6 +309,9 @@ fn new_version(entry: Entry, material: &Material) -> KeyVersion {
 }
 
 pub(super) fn check_room_for_version(shared: &Shared, key: &Key) -> Result<(), Refusal> {
+    if shared.in_regions.contains(&key.info.name.keyring()) {
+        check_shareable(key, ENTRY_BYTES_MAX)?;
+    }
     if key.next_version().0 > VERSIONS_PER_KEY_MAX {
         return Err(Refusal::LimitReached {
             what: LimitedThing::Versions,

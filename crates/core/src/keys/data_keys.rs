@@ -200,6 +200,9 @@ impl Keys {
             shared
                 .capacity
                 .remove(SharedThing::DataKeys, &name.keyring(), removed.bytes());
+            if shared.in_regions.contains(&name.keyring()) {
+                shared.deleted_data_keys.push((id, removed.key));
+            }
         }
         shared.rows.remove(Table::DataKeys, *id.as_bytes());
         if self.registered.count(removed.key, removed.version) == 0 {

@@ -191,7 +191,7 @@ pub struct KeyInfo {
 
 impl Key {
     /// When the next version is due. `None` unless the key is ACTIVE and has a rotation period, and while the next version waits for
-    /// a backup.
+    /// a backup or for regions.
     pub fn next_rotation(&self) -> Option<TimeMs> {
         let primary = self.versions.get(self.info.primary)?;
         let newest = self.versions.get(self.versions.last()?)?;
@@ -265,7 +265,7 @@ impl KeyInfo {
     fn next_rotation(&self, primary_created_at: TimeMs) -> Option<TimeMs> {
         let period = self
             .rotate_every
-            .filter(|_| self.state == KeyState::Active)?;
+            .filter(|_| self.state == KeyState::Active && self.next_primary().is_none())?;
         Some(period.after(self.period_start(primary_created_at)))
     }
 

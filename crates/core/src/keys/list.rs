@@ -247,6 +247,7 @@ impl Keys {
 
 fn seen_by(access: &Access, call: &Call<'_>) -> SeenKeyrings {
     access
+        .side_of(call)
         .allowing(call.principal, Act::ReadKey)
         .map(|rule| &rule.scope)
         .collect()

@@ -1,6 +1,7 @@
 //! Keys with their versions, aliases, imports and registered data keys.
 
 mod aliases;
+mod copies;
 mod create;
 mod data_key;
 mod data_key_changes;
@@ -22,6 +23,7 @@ mod restore_states;
 mod rewrap;
 mod rows;
 mod schedule;
+mod sharing;
 mod spellings;
 mod states;
 mod tick;
@@ -46,6 +48,8 @@ pub use origin::{KeyFields, Loan, Origin, SpecFields, ThirdFields, ViewFields};
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;
 pub(crate) use rows::{KeyRows, KeysLoader};
+pub use sharing::KeyCopy;
+pub(crate) use sharing::check_shareable;
 
 use crate::access::Access;
 use crate::audit::Note;
@@ -197,7 +201,11 @@ impl Keys {
         let (id, before) = (key.info.id, key.bytes());
         self.schedule.remove(key);
         let mut versions = Rows::default();
+        let (primary, next) = (key.info.primary, key.info.next_primary());
         change(key, &mut versions);
+        if shared.in_regions.contains(&name.keyring()) {
+            key.info.hold_back(primary, next);
+        }
         key.info.revision = entry.revision;
         self.schedule.add(key);
         shared.capacity.resize(&name.keyring(), before, key.bytes());

@@ -46,6 +46,10 @@ pub struct KeyFields {
 pub struct ThirdFields {
     /// While this version is the primary one, the rotation period counts from this time.
     pub period_start: Option<(VersionNumber, TimeMs)>,
+    /// See [`super::KeyInfo::next_primary`].
+    pub next_primary: Option<VersionNumber>,
+    /// See [`super::KeyInfo::is_of_home`].
+    pub is_of_home: bool,
     pub later: Later<NextFields>,
 }
 

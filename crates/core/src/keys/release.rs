@@ -5,7 +5,7 @@ use super::Keys;
 use super::key::KeyView;
 use crate::audit::Replayed;
 use crate::entry::Entry;
-use crate::ids::AuditSequence;
+use crate::ids::{AuditSequence, KeyId};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::refusal::{NameRefusal, Refusal};
@@ -23,19 +23,31 @@ impl Keys {
         if !matches!(info.state, KeyState::DestroyScheduled | KeyState::Destroyed) {
             return Err(NameRefusal::NotDestroyed(name.clone(), info.state).into());
         }
-        let new = KeyName::new(&released_name(name.as_str(), info.id.as_bytes()))
-            .expect("a keyring and an id fit into a name");
+        let new = name_after_release(name, info.id);
         if let Some(taken) = self.spelling_of(&new) {
             return Err(Refusal::KeyExists(taken.clone()));
         }
-        let mut key = self.by_name.remove(name).expect("it was just found");
+        self.rename(shared, entry, name, &new);
+        self.view_of(&new)
+    }
+
+    pub(super) fn rename(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        name: &KeyName,
+        new: &KeyName,
+    ) {
+        let mut key = self
+            .by_name
+            .remove(name)
+            .expect("the caller has found the key");
         self.schedule.remove(&key);
         self.spellings.remove(name);
         key.info.name = new.clone();
         self.names.insert(key.info.id, new.clone());
         self.by_name.insert(new.clone(), key);
-        self.update(shared, entry, &new, |_, _| {});
-        self.view_of(&new)
+        self.update(shared, entry, new, |_, _| {});
     }
 
     pub(super) fn release_name_again(
@@ -53,4 +65,9 @@ impl Keys {
         shared.rows.save_history(id, AuditSequence(record.sequence));
         Replayed::done_if(self.release_name(shared, entry, &name).is_ok())
     }
+}
+
+pub(super) fn name_after_release(name: &KeyName, id: KeyId) -> KeyName {
+    KeyName::new(&released_name(name.as_str(), id.as_bytes()))
+        .expect("a keyring and an id fit into a name")
 }

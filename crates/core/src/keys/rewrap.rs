@@ -47,6 +47,7 @@ fn is_due(key: &Key, number: VersionNumber) -> bool {
         return false;
     };
     let can = number != info.primary
+        && info.next_primary().is_none()
         && info.state == KeyState::Active
         && to == KeyState::Active
         && (from.processes() || from == KeyState::Compromised);
@@ -56,7 +57,8 @@ fn is_due(key: &Key, number: VersionNumber) -> bool {
 
 /// Whether a version must be deactivated if it wraps no data keys. A DISABLED version waits until it is enabled.
 fn is_idle(key: &Key, number: VersionNumber, state: KeyState) -> bool {
-    key.info.rewrap.deactivate_old && number != key.info.primary && state.processes()
+    let is_next = number > key.info.primary && key.info.next_primary().is_some();
+    key.info.rewrap.deactivate_old && number != key.info.primary && !is_next && state.processes()
 }
 
 fn clear(set: &mut BTreeSet<VersionOf>, key: KeyId) {
@@ -75,7 +77,7 @@ impl Keys {
         for set in [&mut rewraps.urgent, &mut rewraps.due, &mut rewraps.idle] {
             clear(set, id);
         }
-        if let Some(key) = self.by_id(id) {
+        if let Some(key) = self.by_id(id).filter(|it| !it.info.is_of_home()) {
             let wrapping = self.registered.counts_of(id).map(|(number, _)| number);
             for number in wrapping.filter(|number| is_due(key, *number)) {
                 let state = key.versions.get(number).map(|version| version.state);
@@ -167,7 +169,8 @@ impl Keys {
         entry: Entry,
         name: &KeyName,
     ) -> Result<KeyView, Refusal> {
-        let primary = self.find_live(name)?.info.primary;
+        let info = &self.find_live(name)?.info;
+        let primary = info.next_primary().unwrap_or(info.primary);
         self.update(shared, entry, name, |key, _| {
             key.info.rewrap_below = primary;
         });

@@ -20,6 +20,23 @@ impl Rows {
         self.save(Table::Keys, *info.id.as_bytes(), info);
     }
 
+    /// Without its usage.
+    pub(super) fn save_whole_key(&mut self, key: &Key) {
+        self.save_key(&key.info);
+        for (number, version) in key.versions.iter() {
+            self.save_version(key.info.id, number, version);
+        }
+    }
+
+    pub(super) fn remove_key(&mut self, key: &Key) {
+        self.remove(Table::Keys, *key.info.id.as_bytes());
+        for (number, _) in key.versions.iter() {
+            for table in [Table::Versions, Table::Usage] {
+                self.remove(table, version_row(key.info.id, number));
+            }
+        }
+    }
+
     pub(super) fn save_version(&mut self, id: KeyId, number: VersionNumber, it: &KeyVersion) {
         self.save(Table::Versions, version_row(id, number), it);
     }
@@ -190,42 +207,15 @@ impl Keys {
             let versions = versions.remove(&id).unwrap_or_default();
             let name = info.name.clone();
             let broken = |what| Err(CorruptRow::new(Table::Keys, id.as_bytes(), what));
-            if info.id != id || versions.get(info.primary).is_none() {
-                return broken("the key lacks its primary version, or has another id");
+            let key = Key { info, versions };
+            if key.info.id != id {
+                return broken("the key has another id");
             }
-            if info.activate_at.is_some() && info.state != KeyState::PreActive {
-                return broken("the key waits for its date but is not PRE_ACTIVE");
-            }
-            if !has_its_end(info.state, info.destruction.as_deref()) {
-                return broken("the key's destruction does not fit its state");
-            }
-            if !info.life().is_reachable() {
-                return broken("the key's earlier state does not fit its state");
-            }
-            for (number, version) in versions.iter() {
-                if !version.life().is_reachable() {
-                    let detail = "the version's earlier state does not fit its state";
-                    return Err(CorruptRow::new(
-                        Table::Versions,
-                        &version_row(id, number),
-                        detail,
-                    ));
-                }
-                let is_gone = version.state == KeyState::Destroyed;
-                let may_lack = !is_gone && info.fields().origin == Origin::Lent;
-                if !has_its_end(version.state, version.destruction.as_deref())
-                    || (version.wrapped.is_none() != is_gone && !may_lack)
-                    || (info.state == KeyState::Destroyed && !is_gone)
-                {
-                    let row = version_row(id, number);
-                    let detail = "the version's destruction does not fit its state";
-                    return Err(CorruptRow::new(Table::Versions, &row, detail));
-                }
-            }
+            key.check()?;
             if self.spelling_of(&name).is_some() {
                 return broken("another key has the same name, perhaps in another case");
             }
-            self.insert(shared, Key { info, versions });
+            self.insert(shared, key);
         }
         match versions.first_key_value() {
             None => Ok(()),
@@ -270,6 +260,47 @@ impl Keys {
                 ));
             }
             self.put_alias(shared, name, alias);
+        }
+        Ok(())
+    }
+}
+
+impl Key {
+    /// Checks that the key and its versions fit together.
+    pub(super) fn check(&self) -> Result<(), CorruptRow> {
+        let (Self { info, versions }, id) = (self, self.info.id);
+        let broken = |what| Err(CorruptRow::new(Table::Keys, id.as_bytes(), what));
+        if versions.get(info.primary).is_none() {
+            return broken("the key lacks its primary version");
+        }
+        if info.activate_at.is_some() && info.state != KeyState::PreActive {
+            return broken("the key waits for its date but is not PRE_ACTIVE");
+        }
+        if !has_its_end(info.state, info.destruction.as_deref()) {
+            return broken("the key's destruction does not fit its state");
+        }
+        if !info.life().is_reachable() {
+            return broken("the key's earlier state does not fit its state");
+        }
+        for (number, version) in versions.iter() {
+            if !version.life().is_reachable() {
+                let detail = "the version's earlier state does not fit its state";
+                return Err(CorruptRow::new(
+                    Table::Versions,
+                    &version_row(id, number),
+                    detail,
+                ));
+            }
+            let is_gone = version.state == KeyState::Destroyed;
+            let may_lack = !is_gone && info.fields().origin == Origin::Lent;
+            if !has_its_end(version.state, version.destruction.as_deref())
+                || (version.wrapped.is_none() != is_gone && !may_lack)
+                || (info.state == KeyState::Destroyed && !is_gone)
+            {
+                let row = version_row(id, number);
+                let detail = "the version's destruction does not fit its state";
+                return Err(CorruptRow::new(Table::Versions, &row, detail));
+            }
         }
         Ok(())
     }

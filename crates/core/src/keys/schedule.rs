@@ -19,6 +19,8 @@ pub(super) enum Due {
     Destruction(Option<VersionNumber>),
     /// A tick removes the material of a lent key.
     LoanEnd,
+    /// A version becomes primary once the regions have it. This has no date.
+    Promotion,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,7 @@ pub(super) struct Schedule {
     rotations: BTreeSet<(TimeMs, KeyName)>,
     prepared: BTreeSet<(TimeMs, KeyName, VersionNumber)>,
     loans: BTreeSet<(TimeMs, KeyName)>,
+    promotions: BTreeSet<KeyName>,
     destructions: BTreeSet<(TimeMs, KeyName, Option<VersionNumber>)>,
 }
 
@@ -51,7 +54,9 @@ fn dates(key: &Key) -> impl Iterator<Item = (Due, TimeMs)> {
         .iter()
         .filter(|(_, it)| it.state == KeyState::PreActive);
     let prepared = prepared.map(|(number, it)| (Due::Backup(number), it.created_at));
-    single.chain(destructions).chain(prepared)
+    let promotion = key.info.next_primary().map(|_| (Due::Promotion, TimeMs(0)));
+    let all = single.chain(destructions).chain(prepared).chain(promotion);
+    all.filter(|_| !key.info.is_of_home())
 }
 
 impl Schedule {
@@ -62,6 +67,7 @@ impl Schedule {
                 Due::Activation => self.activations.insert((at, name())),
                 Due::Rotation => self.rotations.insert((at, name())),
                 Due::Backup(version) => self.prepared.insert((at, name(), version)),
+                Due::Promotion => self.promotions.insert(name()),
                 Due::LoanEnd => self.loans.insert((at, name())),
                 Due::Destruction(version) => self.destructions.insert((at, name(), version)),
             };
@@ -76,6 +82,7 @@ impl Schedule {
                 Due::Activation => self.activations.remove(&(at, name())),
                 Due::Rotation => self.rotations.remove(&(at, name())),
                 Due::Backup(version) => self.prepared.remove(&(at, name(), version)),
+                Due::Promotion => self.promotions.remove(&name()),
                 Due::LoanEnd => self.loans.remove(&(at, name())),
                 Due::Destruction(version) => self.destructions.remove(&(at, name(), version)),
             };
@@ -96,6 +103,10 @@ impl Schedule {
     ) -> impl Iterator<Item = (&KeyName, VersionNumber)> {
         let older = self.prepared.iter().take_while(move |(at, ..)| *at < time);
         older.map(|(_, name, version)| (name, *version))
+    }
+
+    pub(super) fn promotions(&self) -> impl Iterator<Item = &KeyName> {
+        self.promotions.iter()
     }
 
     pub(super) fn loans(&self, now: TimeMs) -> impl Iterator<Item = &KeyName> {

@@ -2,7 +2,7 @@
 //! change does, in printable ASCII.
 
 use super::Proposal;
-use crate::access::{ApprovalStep, ConsoleStep, Export, ExportedTo, LoginStep};
+use crate::access::{ApprovalStep, ConsoleStep, Export, ExportedTo, LoginStep, RulesChange};
 use crate::change::Change;
 use crate::ids::{ClusterId, ProposalId, VersionNumber};
 use crate::lifecycle::Transition;
@@ -36,12 +36,7 @@ pub(crate) fn statement(cluster: ClusterId, id: ProposalId, proposal: &Proposal)
 fn lines(change: &Change) -> Vec<String> {
     match change {
         Change::RemoveMaterial { name } => vec![format!("remove the material of key {name}")],
-        Change::Rules(it) => {
-            let removed = it.remove.iter().map(|it| format!("remove the rule: {it}"));
-            removed
-                .chain(it.add.iter().map(|it| format!("add the rule: {it}")))
-                .collect()
-        }
+        Change::Rules(it) => rules(it),
         Change::ScheduleDestruction {
             name,
             version,
@@ -93,6 +88,7 @@ fn lines(change: &Change) -> Vec<String> {
         }
         Change::Approval(ApprovalStep::Export(it)) => export(it),
         Change::Cloud(step) => step.lines(),
+        Change::Region(step) => vec![step.words()],
         Change::Login(LoginStep::Refresh { issuer, keys }) => {
             vec![format!("trust these keys of issuer {issuer}: {keys}")]
         }
@@ -104,6 +100,15 @@ fn lines(change: &Change) -> Vec<String> {
         }],
         other => vec![other.describe().operation.to_string()],
     }
+}
+
+fn rules(change: &RulesChange) -> Vec<String> {
+    let removed = change
+        .remove
+        .iter()
+        .map(|it| format!("remove the rule: {it}"));
+    let added = change.add.iter().map(|it| format!("add the rule: {it}"));
+    removed.chain(added).collect()
 }
 
 fn export(it: &Export) -> Vec<String> {

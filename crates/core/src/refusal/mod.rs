@@ -7,6 +7,7 @@ mod keys;
 mod limits;
 mod malformation;
 mod members;
+mod regions;
 mod uses;
 
 pub use access::{ApprovalRefusal, LoginRefusal};
@@ -16,6 +17,7 @@ pub use keys::{DataKeyRefusal, LoanRefusal, NameRefusal};
 pub use limits::{LimitedThing, SharedThing};
 pub use malformation::Malformation;
 pub use members::MemberRefusal;
+pub use regions::RegionRefusal;
 pub use uses::UseRefusal;
 
 use crate::algorithm::{Protection, Purpose};
@@ -231,6 +233,8 @@ pub enum Refusal {
     Cloud(#[from] CloudRefusal),
     #[error(transparent)]
     Name(#[from] NameRefusal),
+    #[error(transparent)]
+    Region(#[from] RegionRefusal),
 }
 
 impl Refusal {
@@ -284,6 +288,7 @@ impl Refusal {
             Self::DataKey(it) => it.reason(),
             Self::Cloud(it) => it.reason(),
             Self::Name(it) => it.reason(),
+            Self::Region(it) => it.reason(),
         }
     }
 }

@@ -35,6 +35,8 @@ pub enum UseRefusal {
     AuthenticationEnded,
     /// The bridge has asked for a version that is not due, or for a wrapping key that the target does not trust.
     DeliveryRefused,
+    /// In a region: the key is not shared, or only home can do this.
+    AskHome,
 }
 
 impl UseRefusal {
@@ -58,6 +60,7 @@ impl UseRefusal {
             Self::QuotaExceeded => Reason::QuotaExceeded,
             Self::AuthenticationEnded => Reason::AuthenticationEnded,
             Self::DeliveryRefused => Reason::DeliveryRefused,
+            Self::AskHome => Reason::AskHome,
         }
     }
 
@@ -73,6 +76,7 @@ impl UseRefusal {
             | Self::QuotaExceeded
             | Self::AuthenticationEnded
             | Self::DeliveryRefused
+            | Self::AskHome
             | Self::KeyNotExportable => true,
             Self::CiphertextInvalid
             | Self::MaterialTampered
@@ -91,6 +95,8 @@ impl Forbidden {
     pub fn refusal(&self) -> UseRefusal {
         if matches!(self.why, Why::Ended(_)) {
             UseRefusal::AuthenticationEnded
+        } else if matches!(self.why, Why::AskHome(_)) {
+            UseRefusal::AskHome
         } else {
             UseRefusal::PermissionDenied
         }

@@ -4,6 +4,7 @@ use super::act::Act;
 use super::forbidden::Forbidden;
 use super::rule::Scope;
 use crate::ids::CredentialId;
+use crate::level::Level;
 use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -20,6 +21,8 @@ pub enum Authentication {
     Credential(CredentialId),
     /// The SHA-256 of a browser's secret: of its session, or of its one-time code while it adds a passkey.
     Console([u8; 32]),
+    /// In a region: a certificate from an authority of home.
+    HomeCertificate([u8; 32]),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,13 +57,25 @@ impl Authentication {
             Self::Login(_) => "login",
             Self::Credential(_) => "credential",
             Self::Console(_) => "console",
+            Self::HomeCertificate(_) => "home-mtls",
+        }
+    }
+
+    pub(crate) fn since(&self) -> Level {
+        if matches!(self, Self::HomeCertificate(_)) {
+            Level::THIRD
+        } else {
+            Level::FIRST
         }
     }
 
     /// Identifies the proof among all proofs of its kind.
     pub fn id(&self) -> &[u8] {
         match self {
-            Self::Certificate(key) | Self::Login(key) | Self::Console(key) => key,
+            Self::Certificate(key)
+            | Self::Login(key)
+            | Self::Console(key)
+            | Self::HomeCertificate(key) => key,
             Self::Credential(id) => id.as_bytes(),
         }
     }

@@ -12,6 +12,8 @@ use crate::names::{KeyName, PrincipalName};
 pub struct Call<'a> {
     pub principal: &'a PrincipalName,
     pub standing: Standing<'a>,
+    /// In a region: the caller's proof comes from home.
+    pub is_of_home: bool,
     /// An IP address, with or without a port.
     pub source: &'a str,
     pub time: TimeMs,
@@ -24,6 +26,7 @@ impl<'a> Call<'a> {
         Self {
             principal,
             standing: Standing::Certified,
+            is_of_home: false,
             source: "",
             time: TimeMs(0),
             context: None,

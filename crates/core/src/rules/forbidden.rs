@@ -33,6 +33,8 @@ pub enum Why {
     NotAdmitted,
     /// The act is for custodians, and the caller has a login or a credential.
     NotCertified,
+    /// This cluster is a region, and its home has these addresses.
+    AskHome(String),
 }
 
 impl Forbidden {
@@ -63,6 +65,9 @@ impl Forbidden {
             }
             Why::Ended(why) => why.to_string(),
             Why::Scope(scope) => format!("the credential is only for {scope}"),
+            Why::AskHome(addresses) => format!(
+                "this cluster is a region, where home's callers can only use and read the shared keys: call home at {addresses}, as a caller of home"
+            ),
             Why::NotAdmitted => {
                 "in a closed keyring, a login or a credential needs an `admit` rule".to_owned()
             }

@@ -12,6 +12,7 @@ mod rule;
 mod show;
 mod words;
 
+pub(crate) use act::On;
 pub use act::{Act, Acts};
 pub use authentication::{Actor, Authentication, Ended, Standing};
 pub use call::{Call, Target};

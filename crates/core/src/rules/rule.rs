@@ -122,6 +122,12 @@ impl Rule {
         self.when.iter().any(|it| matches!(it, Condition::Hours(_)))
     }
 
+    /// Whether more is allowed with this rule than without it.
+    pub(crate) fn is_permissive(&self) -> bool {
+        let identifies = self.identity().is_some() && !self.is_revocation();
+        identifies || matches!(self.effect, Effect::Allow | Effect::Admit)
+    }
+
     pub(crate) fn is_limit(&self) -> bool {
         matches!(self.effect, Effect::Limit(_))
     }

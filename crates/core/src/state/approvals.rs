@@ -11,6 +11,7 @@ use crate::members::Member;
 use crate::names::PrincipalName;
 use crate::proposal::Proposal;
 use crate::refusal::ApprovalRefusal;
+use crate::regions::RegionStep;
 use crate::rules::{ACTS, Act, Effect, Rule, Target};
 use conclave_record::Signature;
 use std::collections::BTreeSet;
@@ -35,6 +36,14 @@ impl State {
             .chain(labels)
             .flat_map(|(act, target)| self.access.requiring(act, target))
             .collect();
+        if let Change::Region(step) = change
+            && let RegionStep::Share { keyring, .. } = &**step
+        {
+            // Also the rules that guard the export of single keys.
+            let guards =
+                |it: &&Rule| it.requirement().is_some() && it.acts.contains(Act::ExportKey);
+            rules.extend(self.access.reaching(keyring.as_str()).filter(guards));
+        }
         if let Change::Rules(change) = change {
             // A `require` rule guards itself, and the keys that can meet it. For a new rule, this proves that its keys work.
             rules.extend(change.rules().filter(|it| it.requirement().is_some()));

@@ -13,6 +13,7 @@ use crate::level::Level;
 use crate::lifecycle::Transition;
 use crate::names::PrincipalName;
 use crate::refusal::Refusal;
+use crate::regions::RegionStep;
 use crate::rules::{
     Act, Actor, Authentication, Call, Ended, Forbidden, Scope, Standing, Target, Why,
 };
@@ -31,6 +32,9 @@ impl State {
             standing: self
                 .logins
                 .standing(&self.access, principal, authentication, self.time),
+            is_of_home: self
+                .logins
+                .is_of_home(&self.access, principal, authentication),
             source,
             time: self.time,
             context: None,
@@ -87,6 +91,15 @@ impl State {
         let it = change.describe();
         if it.by == By::Node {
             return Err(it.act.into());
+        }
+        // Some changes need only a name, and home can give any name.
+        let logs_in = it.act == Act::LogIn && matches!(change, Change::Login(_));
+        if let Some(refusal) = self
+            .access
+            .ask_home(it.act)
+            .filter(|_| call.is_of_home && !logs_in)
+        {
+            return Err(refusal);
         }
         let refuse = |why| Forbidden { act: it.act, why };
         let has_name = matches!(change, Change::Console(step) if !step.is_by_stranger())
@@ -167,7 +180,11 @@ impl State {
             || matches!(change, Change::ScheduleDestruction { name, version, .. } if self.keys.is_in_service(name, *version));
         let shortens = matches!(change, Change::Import { target: ImportTarget::Loan { name, loan, .. }, .. } if self.keys.shortens_loan(name, loan));
         let destroy = shortens.then_some(Act::DestroyKey);
+        // A region gets all keys of the keyring, whatever the rules on single keys say.
+        let shares =
+            matches!(change, Change::Region(step) if matches!(**step, RegionStep::Share { .. }));
         std::iter::once(own)
+            .chain(shares.then_some(Act::ManageAccess))
             .chain(destroy)
             .chain((needs_state || shortens).then_some(Act::ChangeState))
             .chain(deactivates.then_some(Act::Deactivate))

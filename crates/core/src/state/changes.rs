@@ -81,6 +81,7 @@ impl State {
                 }
                 Written::Done
             }
+            Change::Region(step) => self.step_region(entry, actor, step)?.into(),
             Change::Members(change) => self.members.change(&mut self.shared.rows, entry.revision, change, note)?.into(),
             Change::CorrectTime => self.correct_time(entry, note)?.into(),
             Change::RaiseLevel { to } => self.shared.raise_level(*to)?.into(),
@@ -196,6 +197,7 @@ impl State {
         for rule in remove {
             self.meters.forget(&mut self.shared.rows, rule);
         }
+        self.regions.count_unbound(&mut self.shared, remove);
         // A proposal outlives its login, so nobody knows its binding any more.
         let names = self
             .logins

@@ -1,13 +1,13 @@
 //! Decides whether a use is allowed, on the state that the node has. `apply` later checks whether that state was current.
 
 use super::State;
-use crate::access::{Full, MINUTE_MS, window};
+use crate::access::{Allowance, Full, MINUTE_MS, window};
 use crate::ids::{DataKeyId, Revision, TimeMs, VersionNumber};
 use crate::keys::{DataKey, Key, KeyVersion};
 use crate::lifecycle::{Direction, KeyState};
 use crate::limits::QUOTA_REFUSAL_LATE_MS;
 use crate::names::KeyName;
-use crate::rules::{Act, Call, Forbidden, Quota, Rule, Target};
+use crate::rules::{Act, Call, Forbidden, Rule, Target};
 use crate::uses::{Denial, Operation, UsePermit, UseRecord, UsedKey};
 
 impl State {
@@ -150,8 +150,8 @@ impl State {
     }
 
     /// A limit that matches both keys of a re-encryption counts each item once.
-    pub(super) fn limits_on(&self, record: &UseRecord) -> Vec<(Rule, Quota)> {
-        let mut limits: Vec<(Rule, Quota)> = Vec::new();
+    pub(super) fn limits_on(&self, record: &UseRecord) -> Vec<(Rule, Allowance)> {
+        let mut limits: Vec<(Rule, Allowance)> = Vec::new();
         let keys = [
             (&record.key, record.operation.act(), &record.context),
             (
@@ -173,7 +173,11 @@ impl State {
             };
             for (rule, quota) in self.access.limits(call, act, self.keys.target(&key.name)) {
                 if limits.iter().all(|(known, _)| known != rule) {
-                    limits.push((rule.clone(), quota));
+                    let is_of_home = self.access.is_of_home(key.name.keyring_str());
+                    limits.push((
+                        rule.clone(),
+                        self.regions.allowance(rule, quota, is_of_home),
+                    ));
                 }
             }
         }

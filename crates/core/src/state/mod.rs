@@ -9,8 +9,10 @@ mod approvals;
 mod authorise;
 mod changes;
 mod decide;
+mod following;
 mod proposals;
 mod read;
+mod regions;
 #[cfg(test)]
 mod released;
 mod restore;
@@ -38,6 +40,7 @@ use crate::names::PrincipalName;
 use crate::outcome::Outcome;
 use crate::proposal::Proposals;
 use crate::refusal::Refusal;
+use crate::regions::Regions;
 use crate::requests::RequestMemory;
 use crate::rows::{RowChange, Table};
 use crate::rules::Rule;
@@ -60,6 +63,7 @@ pub struct State {
     logins: Logins,
     keys: Keys,
     clouds: Clouds,
+    regions: Regions,
     proposals: Proposals,
     requests: RequestMemory,
     batches: Batches,
@@ -88,6 +92,7 @@ impl State {
             seed: command.seed,
             verify,
         };
+        let first_row = self.shared.rows.len();
         let outcome = match command.body {
             Body::Form { cluster, admins } => self.form(entry, cluster, admins, Level::FIRST),
             Body::FormAt {
@@ -95,7 +100,10 @@ impl State {
                 admins,
                 level,
             } => self.form(entry, cluster, admins, level),
-            Body::Write(write) => Outcome::Written(self.write(entry, &write)),
+            Body::Write(write) => {
+                let answer = self.write(entry, &write);
+                self.outcome_of(&write, answer)
+            }
             Body::NewKeys(writes) => self.create_keys(entry, &writes),
             Body::Refused { first, count } => {
                 Outcome::Written(Err(self.record_refused(entry, &first, count)))
@@ -111,7 +119,9 @@ impl State {
                 Outcome::None
             }
             Body::Compare => Outcome::Compared(index),
+            Body::Link(event) => self.apply_link_event(entry, &event),
         };
+        self.tell_regions(entry, first_row, &outcome);
         self.custodians.complete_handover(&mut self.shared, entry);
         self.save_meta();
         outcome

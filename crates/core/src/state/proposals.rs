@@ -16,6 +16,7 @@ use crate::outcome::{WriteResult, Written};
 use crate::proposal::{Proposal, statement};
 use crate::refusal::LoginRefusal;
 use crate::refusal::{ApprovalRefusal, LimitedThing, Malformation, Refusal};
+use crate::regions::RegionStep;
 use crate::rules::Authentication;
 use crate::rules::{Actor, Call, Ended, Rule, Target};
 use crate::uses::{Operation, UseRecord, UsedKey};
@@ -264,6 +265,19 @@ impl State {
             Change::Cloud(step) => {
                 self.clouds
                     .check_step(&self.shared, &self.access, &self.keys, step)
+            }
+            Change::Region(step) => {
+                if let RegionStep::Share {
+                    name,
+                    link,
+                    keyring,
+                    lease_ms,
+                } = &**step
+                {
+                    self.regions
+                        .check_share(&self.keys, (name, *link), (keyring, *lease_ms))?;
+                }
+                Ok(())
             }
             Change::RemoveMaterial { name } => self.keys.lent_key(name).map(drop),
             Change::SetLabels { set, remove, .. } => check_label_change(set, remove),

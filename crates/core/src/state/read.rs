@@ -13,7 +13,8 @@ use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::Refusal;
 use crate::refusal::SharedThing;
-use crate::rules::{Authentication, Rule, Standing};
+use crate::regions::Regions;
+use crate::rules::{Act, Authentication, Rule, Standing};
 use std::collections::BTreeSet;
 
 impl State {
@@ -49,6 +50,10 @@ impl State {
 
     pub fn clouds(&self) -> &Clouds {
         &self.clouds
+    }
+
+    pub fn regions(&self) -> &Regions {
+        &self.regions
     }
 
     pub fn audit(&self) -> &AuditTree {
@@ -96,6 +101,15 @@ impl State {
     }
 
     pub fn check_room_for_data_key(&self, key: &KeyName) -> Result<(), Refusal> {
+        let is_of_home = self.access.is_of_home(key.keyring_str());
+        if let Some(refusal) = self
+            .access
+            .ask_home(Act::ChangeDataKey)
+            .filter(|_| is_of_home)
+        {
+            return Err(refusal.into());
+        }
+        self.regions.check_backlog(&key.keyring())?;
         self.shared
             .capacity
             .check_share(SharedThing::DataKeys, &key.keyring())

@@ -11,9 +11,11 @@ use crate::lifecycle::Transition;
 use crate::members::Member;
 use crate::names::PrincipalName;
 use crate::proposal::Proposals;
+use crate::rules::Rule;
 use crate::uses::Batches;
 use conclave_record::details::{NewLevel, Restore, RevokedPasskeys};
-use conclave_record::{AuditOperation as Op, AuditOutcome, AuditRecord};
+use conclave_record::{AuditOperation as Op, AuditOutcome, AuditRecord, UnreadableRecord};
+use std::collections::BTreeSet;
 
 impl State {
     /// Appends the next record of the old incarnation, and makes its change again if the record says enough about it.
@@ -52,6 +54,7 @@ impl State {
         self.proposals = Proposals::default();
         self.logins.end_all(&mut self.shared, self.time);
         self.clouds.end_orders(entry.revision);
+        self.regions.break_links(&mut self.shared, entry.revision);
         if let Some(backup) = backup {
             self.custodians.note_backup(&mut self.shared, backup);
         }
@@ -82,6 +85,10 @@ impl State {
         let operation = record.known_operation()?;
         let entry = self.entry_at(Revision(record.newest_revision()), NodeId(record.node_id));
         let is_late = restoration.is_late(record);
+        if operation == Op::ShareKeyring {
+            self.regions
+                .remember_share(&mut self.shared, record, entry.revision)?;
+        }
         let transition = Transition::ALL
             .into_iter()
             .find(|it| it.operation() == operation);
@@ -179,6 +186,9 @@ impl State {
         match operation {
             Op::ChangeRules => self.change_rules_again(entry, record),
 
+            Op::ReceiveKey | Op::ReceiveRules | Op::DropKeyring | Op::LeaveHome | Op::TakeOver => {
+                self.follow_again(entry, record, operation)
+            }
             Op::DeliverKey => self
                 .clouds
                 .deliver_again(&mut self.shared, &self.keys, record),
@@ -232,11 +242,19 @@ impl State {
     }
 
     fn change_rules_again(&mut self, entry: Entry, record: &AuditRecord) -> Replay {
-        let read = |lines: &[String]| lines.iter().map(|it| it.parse()).collect();
-        let (Ok(remove), Ok(add)) = (read(&record.removed_rules), read(&record.added_rules)) else {
-            return Err(record.unreadable("rules"));
-        };
+        let (remove, add) = rules_of(record)?;
         self.commit_rules(entry.revision, &remove, &add);
         Ok(Replayed::Done)
+    }
+}
+
+/// The removed rules and the added ones.
+pub(super) fn rules_of(
+    record: &AuditRecord,
+) -> Result<(BTreeSet<Rule>, BTreeSet<Rule>), UnreadableRecord> {
+    let read = |lines: &[String]| lines.iter().map(|it| it.parse()).collect();
+    match (read(&record.removed_rules), read(&record.added_rules)) {
+        (Ok(remove), Ok(add)) => Ok((remove, add)),
+        (Err(_), _) | (_, Err(_)) => Err(record.unreadable("rules")),
     }
 }

@@ -11,8 +11,9 @@ use crate::ids::{ClusterId, Revision, TimeMs};
 use crate::keys::{KeyRows, KeysLoader};
 use crate::level::Level;
 use crate::members::Members;
+use crate::regions::{REGION_ROW, RegionsLoader};
 use crate::rows::{CorruptRow, RowSink, RowsDigest, StoredRow, Table, TakeRow};
-use crate::rules::Scope;
+use crate::rules::EVERY;
 use crate::uses::BatchesLoader;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -80,6 +81,7 @@ impl State {
         keys.each_row(Table::Usage, sink);
         self.shared.erasures.each_row(sink);
         keys.each_row(Table::DataKeys, sink);
+        self.regions.each_row(&self.access, sink);
         self.clouds.each_row(sink);
         keys.each_row(Table::Aliases, sink);
         keys.each_row(Table::Imports, sink);
@@ -100,7 +102,7 @@ impl State {
         Meta {
             cluster: self.cluster,
             time: self.time,
-            access_revision: self.access.revision(&Scope::All),
+            access_revision: self.access.changed(EVERY),
             next_request: self.requests.next(),
             destroyed,
             destroying: self.keys.destroying,
@@ -121,6 +123,7 @@ struct Loader {
     rules: RulesLoader,
     keys: KeysLoader,
     clouds: BTreeMap<Vec<u8>, Vec<u8>>,
+    regions: RegionsLoader,
     batches: BatchesLoader,
 }
 
@@ -139,6 +142,7 @@ impl Loader {
                 }
                 _ => {}
             },
+            Table::Aliases if row.key.starts_with(REGION_ROW) => self.regions.load_row(row)?,
             Table::Aliases if row.key.starts_with(CLOUD_ROW) => {
                 drop(self.clouds.insert(row.key.to_vec(), row.value.to_vec()));
             }
@@ -172,7 +176,15 @@ impl Loader {
         }
         let (mut state, meta) = (self.state, self.meta.unwrap_or_default());
         (state.cluster, state.time) = (meta.cluster, meta.time);
-        state.access = self.rules.finish(meta.access_revision, &state.meters)?;
+        let home_rules;
+        (state.regions, home_rules) = self.regions.finish(&mut state.shared)?;
+        state.access = self
+            .rules
+            .finish(meta.access_revision, &state.meters, &home_rules)?;
+        state.follow_with_rules();
+        for rule in &home_rules {
+            state.access.set_home_rule(rule, true);
+        }
         state.batches = self.batches.finish()?;
         state.custodians.check_rows()?;
         state.shared.audit.tree = meta.audit;

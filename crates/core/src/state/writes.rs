@@ -271,6 +271,7 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Login(step) if !step.is_bounded())
         || matches!(&write.change, Change::Console(step) if !step.is_bounded())
         || matches!(&write.change, Change::Cloud(step) if !step.is_bounded())
+        || matches!(&write.change, Change::Region(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
     !too_long && write.source.len() <= TEXT_BYTES_MAX
 }

@@ -170,6 +170,11 @@ impl UseRecord {
     pub(crate) fn since(&self) -> Level {
         let since = self.operation.since();
         match self.data_key.as_deref() {
+            _ if self.authentication.since() == Level::THIRD
+                || self.refusal == Some(UseRefusal::AskHome) =>
+            {
+                Level::THIRD
+            }
             Some(DataKeyUse::Register(new)) if new.later.life.is_some() => {
                 level_of_data_key(&new.wrapped).max(Level::SECOND)
             }

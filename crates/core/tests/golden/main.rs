@@ -165,6 +165,7 @@ fn outcomes_are_read_and_written_as_before() {
             | Outcome::Verdicts(_)
             | Outcome::BatchRefused
             | Outcome::EachWritten(_)
+            | Outcome::WrittenAtHome(_)
             | Outcome::Compared(_) => {}
         }
     }

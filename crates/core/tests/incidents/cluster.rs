@@ -295,7 +295,9 @@ impl Cluster {
     }
 
     fn answer(&mut self, node: u64, write: Write) -> Result<Written, Refusal> {
-        let Outcome::Written(answer) = self.apply_from(node, Body::Write(write)) else {
+        let (Outcome::Written(answer) | Outcome::WrittenAtHome(answer)) =
+            self.apply_from(node, Body::Write(write))
+        else {
             panic!("a write is answered as a write");
         };
         answer

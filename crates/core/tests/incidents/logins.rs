@@ -12,7 +12,7 @@ use conclave_core::{
 };
 
 const ISSUER: &str = "issuer https://i.example";
-const BINDING: &str = "bind ann to https://i.example when sub = 1";
+pub(crate) const BINDING: &str = "bind ann to https://i.example when sub = 1";
 pub(crate) const LOGIN: Authentication = Authentication::Login([5; 32]);
 pub(crate) const CREDENTIAL: Authentication = Authentication::Credential(CredentialId([0x11; 16]));
 
@@ -29,7 +29,7 @@ pub(crate) fn refresh(keys: &str) -> Change {
 }
 
 impl Cluster {
-    fn with_issuer() -> Self {
+    pub(crate) fn with_issuer() -> Self {
         let mut it = Self::with_rules(&[
             "allow ann user on *",
             "allow root refresh on *",

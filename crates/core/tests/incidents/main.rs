@@ -23,6 +23,7 @@ mod names;
 mod new_keys;
 mod personal_data;
 mod purposes;
+mod regions;
 mod released;
 mod restore;
 mod rotation;

@@ -153,6 +153,7 @@ impl Model {
             | Change::Approval(_)
             | Change::Console(_)
             | Change::Cloud(_)
+            | Change::Region(_)
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(_) => return Ok(()),

@@ -142,7 +142,9 @@ pub(crate) fn class(outcome: &Outcome) -> String {
         Outcome::Written(Err(refusal)) => refusal.reason().to_string(),
         Outcome::Verdicts(verdicts) => format!("{verdicts:?}"),
         Outcome::BatchRefused => "batch refused".to_owned(),
-        Outcome::Compared(_) | Outcome::EachWritten(_) => unreachable!("no step draws it"),
+        Outcome::Compared(_) | Outcome::EachWritten(_) | Outcome::WrittenAtHome(_) => {
+            unreachable!("no step draws it")
+        }
     }
 }
 
@@ -252,6 +254,7 @@ impl Model {
             }
             Body::Refused { .. }
             | Body::Compare
+            | Body::Link(_)
             | Body::NewKeys(_)
             | Body::FormAt { .. }
             | Body::CustodianCertificate { .. } => {

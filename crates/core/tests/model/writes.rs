@@ -140,6 +140,7 @@ impl Model {
             | Change::Approval(_)
             | Change::Console(_)
             | Change::Cloud(_)
+            | Change::Region(_)
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(CustodyEvent::Resumed) => (&["admin"], None),
@@ -261,6 +262,7 @@ impl Model {
             | Change::Approval(_)
             | Change::Console(_)
             | Change::Cloud(_)
+            | Change::Region(_)
             | Change::Login(_) => {
                 unreachable!("the model does not draw these changes")
             }
@@ -396,6 +398,7 @@ fn asked(change: &Change) -> String {
         | Change::Approval(_)
         | Change::Console(_)
         | Change::Cloud(_)
+        | Change::Region(_)
         | Change::Login(_)
         | Change::Archived(_)
         | Change::Custody(_) => {

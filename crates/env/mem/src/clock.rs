@@ -1,6 +1,6 @@
 //! A clock that is set by hand, for simulation and tests.
 
-use conclave_core::TimeMs;
+use conclave_core::{TimeMs, UptimeMs};
 use conclave_env::Clock;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -9,12 +9,14 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct MemClock {
     now: Arc<Mutex<TimeMs>>,
+    uptime: Arc<Mutex<UptimeMs>>,
 }
 
 impl MemClock {
     pub fn new(now: TimeMs) -> Self {
         Self {
             now: Arc::new(Mutex::new(now)),
+            uptime: Arc::default(),
         }
     }
 
@@ -22,7 +24,14 @@ impl MemClock {
         *self.now.lock() = now;
     }
 
+    /// Leaves the time of day as it is.
+    pub fn advance_uptime_ms(&self, by_ms: u64) {
+        let mut uptime = self.uptime.lock();
+        uptime.0 = uptime.0.saturating_add(by_ms);
+    }
+
     pub fn advance_ms(&self, by_ms: u64) {
+        self.advance_uptime_ms(by_ms);
         let mut now = self.now.lock();
         now.0 = now.0.saturating_add(by_ms);
     }
@@ -31,6 +40,10 @@ impl MemClock {
 impl Clock for MemClock {
     fn now(&self) -> TimeMs {
         *self.now.lock()
+    }
+
+    fn uptime(&self) -> UptimeMs {
+        *self.uptime.lock()
     }
 }
 

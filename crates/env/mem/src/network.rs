@@ -1,7 +1,7 @@
 //! Connections in memory. Identities are not proved, but the rules of the real network decide who may connect.
 
 use async_trait::async_trait;
-use conclave_core::TimeMs;
+use conclave_core::{Authentication, TimeMs};
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
@@ -27,6 +27,7 @@ type Listeners = Arc<Mutex<BTreeMap<String, Listener>>>;
 pub struct MemNetwork {
     identity: RemoteIdentity,
     certified_until: TimeMs,
+    is_of_home: bool,
     listeners: Listeners,
 }
 
@@ -36,6 +37,7 @@ impl MemNetwork {
         Self {
             identity,
             certified_until: TimeMs(u64::MAX),
+            is_of_home: false,
             listeners: Arc::default(),
         }
     }
@@ -46,6 +48,7 @@ impl MemNetwork {
         Self {
             identity,
             certified_until: TimeMs(u64::MAX),
+            is_of_home: false,
             listeners: Arc::clone(&self.listeners),
         }
     }
@@ -53,6 +56,13 @@ impl MemNetwork {
     #[must_use]
     pub fn certified_until(mut self, end: TimeMs) -> Self {
         self.certified_until = end;
+        self
+    }
+
+    /// For calls to a region, with a certificate of its home.
+    #[must_use]
+    pub fn of_home(mut self) -> Self {
+        self.is_of_home = true;
         self
     }
 
@@ -77,7 +87,12 @@ impl Network for MemNetwork {
             (listener.accepted.clone(), listener.owner.clone())
         };
         let (ours, theirs) = tokio::io::duplex(PIPE_BYTES_MAX);
-        let remote = Self::remote(&self.identity, "memory", self.certified_until);
+        let mut remote = Self::remote(&self.identity, "memory", self.certified_until);
+        if let Some(Authentication::Certificate(key)) =
+            remote.authentication.filter(|_| self.is_of_home)
+        {
+            remote.authentication = Some(Authentication::HomeCertificate(key));
+        }
         let theirs = Io::new(theirs, remote);
         accepted
             .send(Ok(theirs))
@@ -85,6 +100,11 @@ impl Network for MemNetwork {
             .map_err(|_| ErrorKind::ConnectionRefused)?;
         let remote = Self::remote(&owner, address, TimeMs(u64::MAX));
         Ok(Io::new(ours, remote))
+    }
+
+    async fn connect_home(&self, address: &str) -> io::Result<Io> {
+        let stranger = self.seen_by(RemoteIdentity::Stranger(Arc::default()));
+        stranger.connect(address, Expect::AnyNode).await
     }
 
     async fn listen(&self, address: &str, audience: Audience) -> io::Result<Incoming> {

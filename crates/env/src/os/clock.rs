@@ -1,8 +1,9 @@
 //! The system's clock.
 
 use crate::Clock;
-use conclave_core::TimeMs;
-use std::time::{SystemTime, UNIX_EPOCH};
+use conclave_core::{TimeMs, UptimeMs};
+use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsClock;
@@ -15,6 +16,16 @@ impl Clock for OsClock {
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn uptime(&self) -> UptimeMs {
+        #[cfg(target_os = "linux")]
+        let clock = ClockId::Boottime;
+        // On macOS, this one runs during sleep.
+        #[cfg(not(target_os = "linux"))]
+        let clock = ClockId::Monotonic;
+        let since = Duration::try_from(clock_gettime(clock)).expect("the machine has started");
+        UptimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
 }
 

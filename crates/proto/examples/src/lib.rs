@@ -22,6 +22,10 @@ static VALUES: &[(&str, &[u8])] = &[
     ("AddMemberRequest.name", b"node9"),
     ("GenerateDataKeyPairRequest.algorithm", b"6"),
     ("CloudTarget.name", b"demo/cloud"),
+    (
+        "ApproveRegionRequest.fingerprint",
+        b"0123456789abcdef0123456789abcdef",
+    ),
     ("account", b"123456789012"),
     ("act", b"encrypt"),
     ("aws", b"filled"),
@@ -51,6 +55,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("message", b"x"),
     ("node_id", b"1"),
     ("node_ids", b"1"),
+    ("offer", b"conclave-region-offer:"),
     ("peer_address", b"kms9:7201"),
     ("peer_public_key", &PEER),
     ("plaintext", b"x"),
@@ -73,6 +78,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("target", b"demo/cloud"),
     ("threshold", b"2"),
     ("wanted", b"1"),
+    ("web_addresses", b"kms9:7301"),
     ("wrapped_key", &[1; 400]),
     // With these, the calls would mean something else, or need another right.
     ("ImportKeyRequest.key", b""),
@@ -96,7 +102,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
     attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting closed_invitations reusable keep_schedule vault_hash \
-    any_salt_length oaep_hash as_vault";
+    any_salt_length oaep_hash as_vault lease quota_percent without_credentials";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

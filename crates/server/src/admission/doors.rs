@@ -102,18 +102,17 @@ impl Passage<'_> {
                 return Ok(send(self.door.answer(visit).await, [None, None]));
             }
             Ok(Proof::Token(token)) => {
-                let unsealed = self.context.unsealed()?;
+                self.context.unsealed()?;
                 let party = match read_token(&token) {
                     Some((name, id)) => {
                         Party::new(name, Authentication::Login(id), self.remote.address.clone())
                     }
                     None => self.party(
-                        unsealed
-                            .verify_credential(&token)
+                        self.context
+                            .prove(|key| key.verify(&token))?
                             .ok_or(ServiceError::NoCredential)?,
                     ),
                 };
-                drop(unsealed);
                 self.admit_known(party, body, bytes_max).await?
             }
             Ok(Proof::Certificate) => {
@@ -190,7 +189,10 @@ impl Passage<'_> {
         if let Some(long) = long_access_key(&signature.access_key, holder) {
             signature.access_key = long;
         }
-        let proved = self.context.unsealed()?.verify_signature(&signature);
+        let chain = (signature.key_prefix, signature.messages.as_slice());
+        let proved = self
+            .context
+            .prove(|key| key.verify_signature(&signature.access_key, chain, &signature.claimed))?;
         let wrong = "the signature is wrong, or the access key is unknown or revoked: check the secret access key, and look for the credential with `conclave access list`";
         let party = self.party(proved.ok_or(ServiceError::NoProof(wrong))?);
         let admitted = self.admit(party).await?;
@@ -242,7 +244,9 @@ impl Passage<'_> {
                     .get()?
                     .with_state(|state| holder_of_token(state, party.principal(), id))?,
             ),
-            Authentication::Certificate(_) | Authentication::Console(_) => None,
+            Authentication::Certificate(_)
+            | Authentication::HomeCertificate(_)
+            | Authentication::Console(_) => None,
         };
         self.context.note_bearer(&party);
         Ok(Admitted {

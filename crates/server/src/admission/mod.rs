@@ -113,6 +113,9 @@ where
         party: &Party,
         request: Request<Body>,
     ) -> BoxFuture<Response<Body>, S::Error> {
+        if let Err(error) = self.context.check_service(party, request.uri().path()) {
+            return Box::pin(async { Ok(Status::from(error).into_http()) });
+        }
         self.context.note_bearer(party);
         let principal = party.principal().clone();
         let memory = Arc::default();

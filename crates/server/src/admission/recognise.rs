@@ -7,7 +7,7 @@ use crate::callers::Party;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, ENDED_LOOK_INTERVAL};
-use conclave_core::{Authentication, Ended};
+use conclave_core::{Act, Authentication, Ended};
 use conclave_env::{Incoming, Turn};
 use conclave_tls::network_of;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -17,6 +17,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, timeout};
+
+const OPEN_TO_HOME: [&str; 4] = [
+    "/conclave.v1.CryptoService/",
+    "/conclave.v1.KeyService/",
+    "/conclave.v1.AccessService/WhoAmI",
+    "/grpc.",
+];
 
 /// An open connection.
 struct Watched {
@@ -99,6 +106,29 @@ impl NodeContext {
     pub(super) fn has_ended(&self, party: &Party) -> Option<Ended> {
         let (replica, clock) = (self.replica.any()?, &*self.env.clock);
         replica.with_state(|state| party.standing(state, clock).check().err())
+    }
+
+    /// In a region, home's callers reach only the keys. Some other calls need nothing but a name, and home can give any name.
+    pub(super) fn check_service(&self, party: &Party, path: &str) -> Result<(), ServiceError> {
+        if OPEN_TO_HOME.iter().any(|it| path.starts_with(it)) {
+            return Ok(());
+        }
+        let (principal, proof) = (party.principal(), party.authentication());
+        let Some(replica) = self.replica.any() else {
+            let may_be_of_home = !matches!(proof, Authentication::Certificate(_));
+            return if may_be_of_home {
+                self.replica.get().map(drop)
+            } else {
+                Ok(())
+            };
+        };
+        replica.with_state(|state| {
+            let refusal = state.access().ask_home(Act::ManageMembers);
+            match refusal.filter(|_| state.call(principal, &proof, "").is_of_home) {
+                Some(refusal) => Err(ServiceError::OnlyAtHome(refusal.explain())),
+                None => Ok(()),
+            }
+        })
     }
 
     /// Notes a credential before its call takes a place.

@@ -8,8 +8,9 @@ use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
 use conclave_core::{
-    Actor, Body, Change, Command, Later, Level, Outcome, RequestId, Write, Written,
+    Actor, Body, Change, Command, Later, Level, Outcome, Refusal, RequestId, Scope, Write, Written,
 };
+use conclave_raft::Replica;
 use tokio::time::Instant;
 
 impl NodeContext {
@@ -30,7 +31,13 @@ impl NodeContext {
             let checked = replica
                 .with_state(|state| state.check_write(&caller.call(state), caller.request, change));
             let refusal = match checked {
-                Ok(earlier) => return Ok(earlier),
+                Ok(None) => return Ok(None),
+                Ok(Some(earlier)) => {
+                    return self
+                        .settled(caller, change.reach(), Ok(earlier))
+                        .await
+                        .map(Some);
+                }
                 Err(refusal) => refusal,
             };
             let refused = Refused::Write(Box::new(caller.write(change.clone())));
@@ -50,12 +57,40 @@ impl NodeContext {
             return Ok(earlier);
         }
         let (mut stopwatch, operation) = (self.telemetry.begin(caller), change.operation());
+        let reach = change.reach();
         let written = self
             .propose_write(caller.write(change), caller.deadline)
             .await;
+        let written = self.settled(caller, reach, written).await;
         stopwatch.lap(Stage::Write);
         stopwatch.end(operation, written.as_ref().err());
         written
+    }
+
+    /// Holds an answer back until the regions cannot miss its change. Callers take some refusals for "it is so already".
+    async fn settled(
+        &self,
+        caller: &Caller,
+        reach: Option<Scope>,
+        mut answer: Result<Written, ServiceError>,
+    ) -> Result<Written, ServiceError> {
+        let has_regions = |it: Replica| it.with_state(|state| !state.regions().links().is_empty());
+        let Some(scope) = reach.filter(|_| self.replica.any().is_none_or(has_regions)) else {
+            return answer;
+        };
+        match &mut answer {
+            Ok(written) => Box::pin(self.await_written(caller, &scope, written)).await?,
+            Err(ServiceError::Refused(
+                Refusal::WrongState { .. }
+                | Refusal::Destroyed(_)
+                | Refusal::RuleNotFound(_)
+                | Refusal::AliasNotFound(_)
+                | Refusal::DataKeyNotFound(_)
+                | Refusal::DataKey(_),
+            )) => Box::pin(self.await_regions(caller, &scope)).await?,
+            Err(_) => {}
+        }
+        answer
     }
 
     /// Commits a change, and waits until this node has applied it. Once the change is committed, no error says that
@@ -127,9 +162,18 @@ impl NodeContext {
             drop(turn);
             outcome
         });
-        let Outcome::Written(answer) = committing.await? else {
-            return Err(ServiceError::Outdated);
-        };
-        Ok(answer?)
+        match committing.await? {
+            Outcome::Written(answer) => Ok(answer?),
+            Outcome::WrittenAtHome(answer) => {
+                let caught_up = self.catch_up(&self.replica.get()?, deadline).await;
+                caught_up.map_err(ServiceError::after_commit)?;
+                Ok(answer?)
+            }
+            Outcome::None
+            | Outcome::Verdicts(_)
+            | Outcome::BatchRefused
+            | Outcome::Compared(_)
+            | Outcome::EachWritten(_) => Err(ServiceError::Outdated),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::ServiceError;
 use conclave_core::Reason;
-use conclave_core::refusal::{CloudRefusal, LoginRefusal, MemberRefusal};
+use conclave_core::refusal::{CloudRefusal, LoginRefusal, MemberRefusal, RegionRefusal};
 use conclave_core::{DataKeyRefusal, Denial, Forbidden, Refusal, UseRefusal};
 use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
@@ -84,6 +84,9 @@ impl ServiceError {
             Self::Unapproved(_)            => (FailedPrecondition, Reason::ApprovalNeeded,        None),
             Self::Invitation(_)            => (FailedPrecondition, Reason::InvitationRefused,     None),
             Self::Settings(_)              => (FailedPrecondition, Reason::SettingsRefused,       None),
+            Self::Pending(_)               => (Unavailable,        Reason::RegionsPending,        None),
+            Self::LeaseEnded { .. }        => (Unavailable,        Reason::LeaseEnded,            None),
+            Self::OnlyAtHome(_)            => (FailedPrecondition, Reason::AskHome,               None),
             Self::Stopping                 => (Unavailable,        Reason::NodeStopping,          None),
             Self::Outdated                 => (Unavailable,        Reason::NodeOutdated,          None),
         }
@@ -104,6 +107,8 @@ impl From<ServiceError> for Status {
 fn forbidden_code(why: &Forbidden) -> Code {
     if why.refusal() == UseRefusal::AuthenticationEnded {
         Code::Unauthenticated
+    } else if why.refusal() == UseRefusal::AskHome {
+        Code::FailedPrecondition
     } else {
         Code::PermissionDenied
     }
@@ -136,6 +141,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::Cloud(CloudRefusal::NoTarget(_) | CloudRefusal::NoCopy { .. })
         | Refusal::Login(LoginRefusal::NoIssuer(_) | LoginRefusal::NoPasskey(_))
         | Refusal::Members(MemberRefusal::NotFound(_))
+        | Refusal::Region(RegionRefusal::NotFound(_) | RegionRefusal::UnknownLink)
         | Refusal::RecordNotFound { .. } => Code::NotFound,
         Refusal::KeyExists(_)
         | Refusal::NameCase(..)
@@ -161,6 +167,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         Refusal::Members(_)
         | Refusal::Handover(_)
         | Refusal::Name(_)
+        | Refusal::Region(_)
         | Refusal::WrongState { .. }
         | Refusal::NotRotatable { .. }
         | Refusal::RecentlyUsed { .. }

@@ -3,6 +3,7 @@
 mod codes;
 mod login;
 mod page_token;
+mod pending;
 mod share;
 
 use crate::time::timestamp;
@@ -15,6 +16,7 @@ use conclave_env::{HsmError, StoreError};
 use conclave_raft::RaftError;
 pub use login::LoginProblem;
 pub use page_token::PageTokenError;
+pub use pending::Pending;
 pub use share::ShareProblem;
 use std::fmt::Display;
 use thiserror::Error;
@@ -214,6 +216,15 @@ pub enum ServiceError {
         /// Which nodes do not support it, and what to do.
         lagging: String,
     },
+    /// The change is committed at home. To a client that does not know the reason, the outcome is unknown.
+    #[error("the change is made at home, but does not hold in all regions yet{}", pending::describe(.0))]
+    Pending(Vec<Pending>),
+    #[error(
+        "this node of a region has no lease for {what}: nothing was done, try another node, or home at {home}"
+    )]
+    LeaseEnded { what: String, home: String },
+    #[error("{0}")]
+    OnlyAtHome(String),
     #[error("this node is stopping: try another one")]
     Stopping,
     #[error("the cluster speaks a newer format than this node: upgrade the node")]
@@ -239,6 +250,7 @@ impl ServiceError {
                 | Self::StateDiffers { .. }
                 | Self::Keyless { .. }
                 | Self::Stopping
+                | Self::LeaseEnded { .. }
                 | Self::Overloaded { .. }
                 | Self::Refused(Refusal::NotFormed)
         )

@@ -1,10 +1,12 @@
 //! The background jobs of a node: form the cluster, tick, rotate keys, re-wrap data keys, erase destroyed keys, watch the HSM,
-//! follow the archive, raise the level, leave the cluster, and recover the storage.
+//! follow the archive, keep the leases of regions, raise the level, leave the cluster, and recover the storage.
 
 mod archive;
 mod credentials;
+mod following;
 mod handshake;
 mod hsm;
+mod leases;
 mod leave;
 mod level;
 mod renewal;
@@ -54,6 +56,7 @@ pub(crate) fn spawn(
         context.clone(),
         stopping.clone(),
     ));
+    tasks.spawn(leases::keep_leases(context.clone(), stopping.clone()));
     tasks.spawn(warn_daily(context.clone(), stopping.clone()));
 }
 

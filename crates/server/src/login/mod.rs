@@ -15,8 +15,9 @@ pub(crate) use certificate::Applicant;
 use conclave_core::access::{KeySet, LoginStep, Verified};
 use conclave_core::rules::trust_domain;
 use conclave_core::{
-    Actor, Authentication, Change, Ended, PrincipalName, Refusal, Rule, State, TimeMs,
+    Access, Actor, Authentication, Change, Ended, PrincipalName, Refusal, Rule, State, TimeMs,
 };
+use conclave_raft::Replica;
 use conclave_tls::{spiffe_id, verify_chain};
 pub(crate) use keys::Keys;
 pub(crate) use passkey::{Passkeys, read_secret};
@@ -89,22 +90,10 @@ impl NodeContext {
             let replica = self.replica.get()?;
             self.check_state(&replica, deadline).await?;
             self.catch_up(&replica, deadline).await?;
-            let issuer = replica.with_state(|state| Issuer::find(state, &url))?;
             let now = replica.time().unwrap_or_else(|| self.env.clock.now());
-            let verify = || login.proof.verify(&issuer, now);
-            let (claims, audience) = parallel::long(&login.asker, verify).await??;
+            let verify = || verify(&replica, login, &url, now);
+            let (principal, verified) = parallel::long(&login.asker, verify).await??;
             let key = login.key;
-            let (principal, binding) = replica.with_state(|state| {
-                if state.access().is_revoked(&key) {
-                    return Err(ServiceError::Ended(Ended::Certificate));
-                }
-                Ok(choose(state, &url, &claims, login.principal.as_ref())?)
-            })?;
-            let verified = Verified {
-                binding: binding.into(),
-                audience,
-                keys: issuer.keys.revision,
-            };
             let change = Change::Login(step(&principal, verified, &unsealed)?);
             let who = Actor::Principal(principal.clone(), Authentication::Login(key));
             match self.write_as(who, login.source, change, deadline).await {
@@ -117,17 +106,57 @@ impl NodeContext {
     }
 }
 
+/// A region tries home's rules first, and then its own. Both can trust one issuer.
+fn verify(
+    replica: &Replica,
+    login: &Login<'_>,
+    url: &str,
+    now: TimeMs,
+) -> Result<(PrincipalName, Verified), ServiceError> {
+    let at_home = replica.with_state(|state| {
+        state
+            .access()
+            .of_home()
+            .is_some_and(|it| it.has_issuer(url))
+    });
+    let by = |side: fn(&Access) -> &Access| {
+        let issuer = replica.with_state(|state| Issuer::find(state, side(state.access()), url))?;
+        let (claims, audience) = login.proof.verify(&issuer, now)?;
+        let (principal, binding) = replica.with_state(|state| {
+            let access = side(state.access());
+            if access.is_revoked(&login.key) {
+                return Err(ServiceError::Ended(Ended::Certificate));
+            }
+            Ok(choose(access, url, &claims, login.principal.as_ref())?)
+        })?;
+        let (binding, keys) = (binding.into(), issuer.keys.revision);
+        Ok((
+            principal,
+            Verified {
+                binding,
+                audience,
+                keys,
+            },
+        ))
+    };
+    if at_home {
+        by(|it| it.of_home().unwrap_or(it)).or_else(|error| by(|it| it).map_err(|_| error))
+    } else {
+        by(|it| it)
+    }
+}
+
 impl Issuer {
-    fn find(state: &State, url: &str) -> Result<Self, LoginProblem> {
+    fn find(state: &State, access: &Access, url: &str) -> Result<Self, LoginProblem> {
         let cluster = state.cluster().unwrap_or_default().to_string();
         let named = |it: Option<&str>| (it.unwrap_or(&cluster).to_owned(), it.map(str::to_owned));
-        let audiences: BTreeMap<_, _> = state.access().audiences(url).map(named).collect();
+        let audiences: BTreeMap<_, _> = access.audiences(url).map(named).collect();
         if audiences.is_empty() {
             return Err(LoginProblem::issuer(url));
         }
         let keys = state
             .logins()
-            .key_set(url)
+            .key_set(&access.key_set_name(url))
             .ok_or(LoginProblem::NoKeys)?
             .clone();
         let url = url.to_owned();
@@ -176,13 +205,13 @@ impl Proof<'_> {
 }
 
 fn choose(
-    state: &State,
+    access: &Access,
     url: &str,
     claims: &Claims,
     wanted: Option<&PrincipalName>,
 ) -> Result<(PrincipalName, Rule), LoginProblem> {
     let mut found = BTreeMap::new();
-    for rule in state.access().bindings(url) {
+    for rule in access.bindings(url) {
         if let (Some(principal), Some((_, exact))) = (&rule.principal, rule.binding())
             && wanted.is_none_or(|it| it == principal)
             && exact.iter().all(|(name, value)| claims.has(name, value))
@@ -191,7 +220,7 @@ fn choose(
         }
     }
     match (found.pop_first(), found.pop_first()) {
-        (Some((principal, _)), None) if state.access().is_shut_out(principal) => {
+        (Some((principal, _)), None) if access.is_shut_out(principal) => {
             Err(LoginProblem::ShutOut(principal.clone()))
         }
         (Some((principal, rule)), None) => Ok((principal.clone(), rule.clone())),

@@ -142,8 +142,7 @@ impl TokenApi {
             }
             (Evidence::Credential(secret), _) => {
                 let (principal, id) = context
-                    .unsealed()?
-                    .verify_credential(secret)
+                    .prove(|key| key.verify(secret))?
                     .ok_or(ServiceError::NoCredential)?;
                 Party::new(
                     principal,

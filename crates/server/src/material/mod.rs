@@ -18,6 +18,7 @@ mod ready;
 mod receiving;
 mod seal;
 mod service;
+mod sharing;
 mod signing;
 mod software_keks;
 mod trial;
@@ -70,6 +71,7 @@ pub struct Unsealed {
     integrity: IntegrityKey,
     audit_seed: AuditSigningSeed,
     service: service::Service,
+    linked: sharing::Linked,
     versions: Arc<LoadedVersions>,
     drawn: Drawn,
     at_hsm: Turns,
@@ -145,6 +147,7 @@ impl Unsealed {
             software: RwLock::default(),
             audit_seed,
             service: service::Service::new(&integrity),
+            linked: sharing::Linked::default(),
             integrity,
             versions: Arc::new(LoadedVersions::new(LOADED_VERSIONS_MAX, hsm.clone())),
             drawn: Drawn::new(),

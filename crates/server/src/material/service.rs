@@ -1,4 +1,4 @@
-//! What an unsealed node does with the service key: it signs the certificates of logins, and makes and checks credentials.
+//! What an unsealed node does with the service key: it signs the certificates of logins, and makes credentials.
 
 use super::{Unsealed, keep_from_swap, random};
 use crate::error::ServiceError;
@@ -6,12 +6,11 @@ use conclave_core::{CredentialId, PrincipalName};
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::sign::{Input, Scheme, SigningKey};
 use conclave_crypto::{CryptoError, IntegrityKey};
-use conclave_door_kit::Signature;
 use conclave_env::Env;
 use zeroize::Zeroizing;
 
 pub(super) struct Service {
-    key: ServiceKey,
+    pub(super) key: ServiceKey,
     authority: SigningKey,
 }
 
@@ -43,17 +42,5 @@ impl Unsealed {
     ) -> Result<(CredentialId, Zeroizing<String>), ServiceError> {
         let name = random(env, b"conclave/1/credential-name").await?;
         Ok(self.service.key.credential(principal, &name))
-    }
-
-    pub(crate) fn verify_credential(
-        &self,
-        credential: &str,
-    ) -> Option<(PrincipalName, CredentialId)> {
-        self.service.key.verify(credential)
-    }
-
-    pub(crate) fn verify_signature(&self, it: &Signature) -> Option<(PrincipalName, CredentialId)> {
-        let chain = (it.key_prefix, it.messages.as_slice());
-        (self.service.key).verify_signature(&it.access_key, chain, &it.claimed)
     }
 }

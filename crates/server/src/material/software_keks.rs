@@ -79,7 +79,7 @@ impl Unsealed {
     }
 
     /// Unwraps material whether it is locked in or not, and says which binding it has.
-    fn unwrap_either<'a>(
+    pub(super) fn unwrap_either<'a>(
         &self,
         binding: &Binding<'a>,
         wrapped: &Wrapped,

@@ -263,6 +263,7 @@ impl Refusals {
             Outcome::Written(Err(Refusal::Conflict)) => Ok(Judged::Outdated),
             Outcome::Written(Err(refusal)) => Err(refusal.into()),
             Outcome::Written(Ok(_))
+            | Outcome::WrittenAtHome(_)
             | Outcome::None
             | Outcome::Verdicts(_)
             | Outcome::EachWritten(_)

@@ -45,8 +45,17 @@ impl WebDoor for Jwks {
             );
         };
         let keyring = &visit.head.uri.path()[PREFIX.len()..];
-        if KeyringName::new(keyring).is_err() {
+        let Ok(name) = KeyringName::new(keyring) else {
             return error(StatusCode::NOT_FOUND, "ask for /jwks/KEYRING");
+        };
+        if replica
+            .with_state(|state| self.0.check_lease_of(state, &name))
+            .is_err()
+        {
+            return error(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this region has no lease: ask home",
+            );
         }
         let Some(published) =
             replica.with_state(|state| published(state, keyring, self.0.env.clock.now()))

@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use crate::services::{
     AccessApi, AuditApi, CertificateApi, CloudApi, ClusterApi, CryptoApi, CustodyApi, KeyApi,
-    PeerGate, health,
+    PeerGate, RegionApi, health,
 };
 use crate::stopping::stopped;
 use conclave_env::{Incoming, Io};
@@ -31,6 +31,7 @@ use conclave_proto::v1::cluster_service_server::ClusterServiceServer;
 use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
 use conclave_proto::v1::custody_service_server::CustodyServiceServer;
 use conclave_proto::v1::key_service_server::KeyServiceServer;
+use conclave_proto::v1::region_service_server::RegionServiceServer;
 use conclave_raft::limits::{MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES};
 use futures::StreamExt as _;
 use std::sync::Arc;
@@ -97,6 +98,7 @@ pub(crate) async fn clients(
             CryptoApi::new(context.clone())
         ))
         .add_service(bounded!(CustodyServiceServer, CustodyApi(context.clone())))
+        .add_service(bounded!(RegionServiceServer, RegionApi(context.clone())))
         .add_service(bounded!(KeyServiceServer, KeyApi(context)))
         .serve_with_incoming_shutdown(incoming, stopped(stopping))
         .await;

@@ -1,4 +1,4 @@
-//! The web port, for callers without a certificate: logins, uses of keys with a credential, and the doors. It speaks HTTP/1.1 and
+//! The web port, for callers without a certificate: logins, uses of keys with a credential, the doors, and regions. It speaks HTTP/1.1 and
 //! HTTP/2.
 
 use crate::admission::{Arriving, CertifiedLayer, Door, Intake, Strangers};
@@ -6,16 +6,17 @@ use crate::config::DoorName;
 use crate::context::NodeContext;
 use crate::limits::{
     HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES_MAX, HTTP1_IDLE_MAX, KEEPALIVE_INTERVAL,
-    KEEPALIVE_TIMEOUT, LOGIN_BYTES_MAX, PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
-    WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
+    KEEPALIVE_TIMEOUT, LINK_REQUEST_BYTES_MAX, LOGIN_BYTES_MAX, PENDING_RESETS_MAX,
+    REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
 };
 use crate::login::TokenApi;
-use crate::services::{CryptoApi, KeyApi, LoginApi};
+use crate::services::{CryptoApi, KeyApi, LinkApi, LoginApi};
 use crate::stopping::stopped;
 use conclave_door_aws as aws;
 use conclave_door_azure as azure;
 use conclave_door_vault as vault;
 use conclave_env::{Incoming, Io};
+use conclave_proto::peer::v1::link_service_server::LinkServiceServer;
 use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
 use conclave_proto::v1::login_service_server::LoginServiceServer;
 use http::header::CONTENT_TYPE;
@@ -55,6 +56,11 @@ pub(crate) async fn web(
     let grpc = Routes::new(Strangers {
         context: context.clone(),
         inner: logins.max_decoding_message_size(LOGIN_BYTES_MAX),
+    })
+    .add_service(Strangers {
+        context: context.clone(),
+        inner: LinkServiceServer::new(LinkApi(context.clone()))
+            .max_decoding_message_size(LINK_REQUEST_BYTES_MAX),
     })
     .add_service(Intake {
         context: context.clone(),

@@ -79,7 +79,14 @@ impl AccessService for AccessApi {
         let replica = self.0.read(&caller, Linearizable).await?;
         Ok(Response::new(wire::WhoAmIResponse {
             principal: caller.principal.to_string(),
-            grants: replica.with_state(|state| grants::shown(state.access().of(&caller.principal))),
+            grants: replica.with_state(|state| {
+                grants::shown(
+                    state
+                        .access()
+                        .side_of(&caller.reads(state))
+                        .of(&caller.principal),
+                )
+            }),
         }))
     }
 

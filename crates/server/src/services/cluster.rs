@@ -92,6 +92,11 @@ impl NodeContext {
             certificate_ends_at: certificate_end(&credentials).map(timestamp),
             certificate_warnings: warnings(&credentials, self.env.clock.now()),
             configuration_warnings: self.configuration_warnings(),
+            region_warnings: self
+                .replica
+                .any()
+                .map(|it| it.with_state(|state| self.region_warnings(state)))
+                .unwrap_or_default(),
             disk_free_bytes: space.free,
             disk_bytes: space.total,
             not_ready: self.why_not_ready().unwrap_or_default().to_owned(),

@@ -32,11 +32,14 @@ impl AccessApi {
             .await?;
         let Some(change) = replica.with_state(|state| grant.revocation(state.access())) else {
             // Whether there is such a grant is no answer for strangers.
+            self.0
+                .authorise(caller, &Change::add_rule(grant.rule()))
+                .await?;
+            // Somebody may just have revoked it.
             return self
                 .0
-                .authorise(caller, &Change::add_rule(grant.rule()))
-                .await
-                .map(drop);
+                .await_regions(caller, &grant.rule().scope.home())
+                .await;
         };
         match self.0.write(caller, Change::Rules(change)).await {
             Err(ServiceError::Refused(Refusal::RuleNotFound(_))) => Err(ServiceError::Contended),

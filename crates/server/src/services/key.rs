@@ -8,7 +8,8 @@ use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use crate::material::VersionPlace;
 use conclave_core::{
-    Act, Change, Denial, KeyId, Material, Origin, Refusal, Transition, Wrapped, Written,
+    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Scope, Transition, Wrapped,
+    Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -178,6 +179,7 @@ impl KeyApi {
             .await?;
         replica.with_state(|state| {
             caller.may(state, Act::ReadKey, state.keys().target(&name))?;
+            self.0.check_lease_of(state, &name.keyring())?;
             let (key, _) = state
                 .keys()
                 .named(&name)
@@ -207,16 +209,32 @@ impl KeyApi {
         asked: wire::GetKeyRequest,
     ) -> Result<wire::Key, ServiceError> {
         let name = self.0.key_name(caller, &asked.name).await?;
-        let replica = self
-            .0
-            .read(caller, convert::consistency(asked.consistency)?)
-            .await?;
-        replica.with_state(|state| {
+        let consistency = convert::consistency(asked.consistency)?;
+        let replica = self.0.read(caller, consistency).await?;
+        let (shown, stopped) = replica.with_state(|state| {
             caller.may(state, Act::ReadKey, state.keys().target(&name))?;
+            self.0.check_lease_of(state, &name.keyring())?;
             let missing = || Denial::KeyNotFound(name.clone());
             let (key, _) = state.keys().named(&name).ok_or_else(missing)?;
-            Ok(Self::shown(state, key))
-        })
+            let mut states = key
+                .versions
+                .iter()
+                .map(|(_, it)| it.state)
+                .chain([key.info.state]);
+            let stopped = states
+                .any(|it| it != KeyState::Active)
+                .then_some(key.info.revision);
+            Ok::<_, ServiceError>((Self::shown(state, key), stopped))
+        })?;
+        // Who sees that a key is stopped takes this for an acknowledgement.
+        if let Some(revision) =
+            stopped.filter(|_| consistency == wire::ReadConsistency::Linearizable)
+        {
+            self.0
+                .await_change(caller, &replica, &Scope::Keyring(name.keyring()), revision)
+                .await?;
+        }
+        Ok(shown)
     }
 }
 

@@ -5,6 +5,7 @@ use crate::limits::RECORDS_WAITING_MAX;
 use conclave_core::limits::KEYS_MAX;
 use conclave_env::CredentialKind;
 use conclave_env::network::Port;
+use conclave_proto::v1::{GetRegionsResponse, SharedKeyring, SharedKeyringState};
 use conclave_proto::v1::{NodeStatus, RaftRole, Recovery, SealState};
 use conclave_raft::{Agreement, Replica};
 use prometheus_client::encoding::text::encode;
@@ -60,6 +61,7 @@ impl NodeContext {
             scrape.raft(replica, &status);
             scrape.audit(self, replica, &status);
             scrape.limits(self, replica);
+            scrape.regions(&replica.with_state(|state| self.regions(state)));
         }
         let mut text = String::new();
         encode(&mut text, &scrape.0).expect("a string takes all");
@@ -159,6 +161,22 @@ impl Scrape {
         if context.config.archive.is_some() {
             self.gauge("audit_archived_records", "Records that a majority of the voters has found in the archive", replica.archived_records());
         }
+    }
+
+    /// By the keyring that is worst off.
+    fn regions(&mut self, all: &GetRegionsResponse) {
+        let left = |keyrings: &[SharedKeyring]| {
+            let shared = keyrings.iter().filter(|it| it.state() == SharedKeyringState::Shared);
+            shared.map(|it| signed(it.lease_left_ms.div_ceil(1_000))).min()
+        };
+        let most = |of: fn(&SharedKeyring) -> u64| {
+            all.regions.iter().map(move |it| (&it.name, signed(it.keyrings.iter().map(of).max().unwrap_or(0) / 1_000)))
+        };
+        let leases = all.regions.iter().filter_map(|it| Some((it.name.as_str(), left(&it.keyrings)?)));
+        let own = all.home.iter().filter_map(|it| Some(("", left(&it.keyrings)?)));
+        self.gauges("region_lease_left_seconds", "Time until a region's first lease ends; in a region, this node's own", "region", leases.chain(own));
+        self.gauges("region_lag_seconds", "For how long a region has lacked a change", "region", most(|it| it.lag_ms));
+        self.gauges("region_wait_left_seconds", "For how long changes may still wait for a region", "region", most(|it| it.wait_left_ms));
     }
 
     fn limits(&mut self, context: &NodeContext, replica: &Replica) {

@@ -10,7 +10,10 @@ use crate::limits::{ERASURES_EXAMINED_MAX, PROOFS_MAX};
 use crate::material::Unsealed;
 use conclave_core::audit::history::erasures_of;
 use conclave_core::audit::root_by_path;
-use conclave_core::{Act, AuditSequence, Denial, Destroyed, Destruction, Key, VersionNumber};
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::{
+    Act, AuditSequence, Denial, Destroyed, Destruction, Key, State, VersionNumber,
+};
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
 
@@ -80,6 +83,7 @@ impl KeyApi {
             let not_yet = || ServiceError::NotDestroyed(describe(key, version));
             let found = destruction.and_then(|it| Some((it, it.done?)));
             let (destruction, done) = found.ok_or_else(not_yet)?;
+            check_erased_everywhere(state, key, done)?;
             let shown = wire::DestructionCertificate {
                 name: key.info.name.to_string(),
                 key_id: key.info.id.as_bytes().to_vec(),
@@ -106,6 +110,24 @@ impl KeyApi {
             ..shown
         })
     }
+}
+
+/// Only home certifies, and only when all its regions have erased the material.
+fn check_erased_everywhere(state: &State, key: &Key, done: Destroyed) -> Result<(), ServiceError> {
+    if let Some(refusal) = state
+        .access()
+        .ask_home(Act::ReadKey)
+        .filter(|_| key.info.is_of_home())
+    {
+        return Err(ServiceError::OnlyAtHome(refusal.explain()));
+    }
+    let left = state
+        .regions()
+        .unerased(key.info.name.keyring_str(), done.revision);
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(ServiceError::Refused(RegionRefusal::NotErased(left).into()))
 }
 
 fn destruction_of(

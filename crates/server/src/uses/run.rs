@@ -271,6 +271,7 @@ impl NodeContext {
         record.count = count(it.count());
         let decided = replica.with_state(|state| {
             let permit = it.decide(state, caller, &mut record);
+            self.check_lease(state, caller, &record)?;
             state.note_hours(&mut record);
             let permit = permit?;
             // In later rounds, recorded time is fresh, and this node's clock may be wrong.

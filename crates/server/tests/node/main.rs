@@ -33,6 +33,7 @@ mod public_keys;
 mod receiving;
 mod receiving_inside;
 mod refusals;
+mod regions;
 mod requests;
 mod residency;
 mod sealing;

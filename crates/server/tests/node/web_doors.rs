@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const BODY: &str = r#"{"plaintext":"eA=="}"#;
 
 /// Makes a credential of `app`.
-async fn credential(world: &World, scope: &str) -> wire::DrawCredentialResponse {
+pub(crate) async fn credential(world: &World, scope: &str) -> wire::DrawCredentialResponse {
     let request = wire::DrawCredentialRequest {
         principal: "app".to_owned(),
         scope: scope.to_owned(),
@@ -44,7 +44,7 @@ async fn answer(mut connection: Io) -> (u16, String) {
     (status, answer)
 }
 
-async fn encrypt(world: &World, token: &str) -> (u16, String) {
+pub(crate) async fn encrypt(world: &World, token: &str) -> (u16, String) {
     let head = head(token, &format!("content-length: {}", BODY.len()));
     answer(send(world, &(head + BODY)).await).await
 }

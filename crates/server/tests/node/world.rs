@@ -52,6 +52,11 @@ fn peer(node: u64) -> String {
     format!("127.0.0.1:{}", 7200 + node)
 }
 
+/// Nodes 1 to 9 are one cluster, nodes 11 to 19 another, and so on.
+fn cluster_of(node: u64) -> ClusterId {
+    ClusterId([7 + u8::try_from(node / 10).unwrap(); 16])
+}
+
 fn config(id: u64, nodes: u64) -> Config {
     let member = |id: u64| {
         let (api, peer) = (api(id), peer(id));
@@ -63,10 +68,26 @@ fn config(id: u64, nodes: u64) -> Config {
         "[cluster]\nid = \"{}\"\nadmins = [\"admin\"]\n{}[node]\nid = {id}\ndata_dir = \"unused\"\n\
          [tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n[hsm]\nkind = \"software\"\n\
          [web]\nlisten = \"web:{id}\"\ndoors = [\"aws\", \"vault\"]\n",
-        ClusterId([7; 16]),
-        (1..=nodes).map(member).collect::<String>()
+        cluster_of(id),
+        (1..=nodes)
+            .map(|it| member(id / 10 * 10 + it))
+            .collect::<String>()
     );
     Config::parse(&text, Path::new("node.toml")).unwrap()
+}
+
+fn channel(network: MemNetwork, address: String) -> Channel {
+    let connect = tower::service_fn(move |_: http::Uri| {
+        let (network, address) = (network.clone(), address.clone());
+        async move {
+            network
+                .connect(&address, Expect::AnyNode)
+                .await
+                .map(TokioIo::new)
+        }
+    });
+    let endpoint = Endpoint::from_static("http://node").timeout(Duration::from_secs(60));
+    endpoint.connect_with_connector_lazy(connect)
 }
 
 /// The stable reason of an error, as programs see it.
@@ -132,13 +153,28 @@ impl World {
         worlds
     }
 
+    /// Another cluster of one node on the same network, unsealed and without keys.
+    pub(crate) async fn neighbour(&self, number: u64) -> Self {
+        let id = 10 * number + 1;
+        let network = self.network.seen_by(RemoteIdentity::Node(NodeId(id)));
+        let hsm = Arc::new(conclave_mem::seeded_hsm(id));
+        let mut world = Self::prepare(id, 1, network, (MemStorage::new(), hsm.clone(), hsm)).await;
+        world.run().await;
+        world.hold_ceremony().await;
+        world
+    }
+
+    pub(crate) fn cluster_id(&self) -> ClusterId {
+        cluster_of(self.id)
+    }
+
     async fn prepare(
         id: u64,
         nodes: u64,
         network: MemNetwork,
         (storage, hsm, front): (MemStorage, Arc<SoftwareHsm>, Arc<dyn Hsm>),
     ) -> Self {
-        conclave_raft::format(&storage, ClusterId([7; 16]), NodeId(id))
+        conclave_raft::format(&storage, cluster_of(id), NodeId(id))
             .await
             .unwrap();
         Self {
@@ -334,9 +370,16 @@ impl World {
         self.node.as_ref().unwrap().context().request_bytes()
     }
 
+    /// In a region, `app@home` is `app` with a certificate of home.
     pub(crate) fn channel(&self, principal: &str) -> Channel {
-        let principal = RemoteIdentity::Principal(PrincipalName::new(principal).unwrap());
-        self.channel_until(principal, TimeMs(u64::MAX))
+        let named = |name| {
+            self.network
+                .seen_by(RemoteIdentity::Principal(PrincipalName::new(name).unwrap()))
+        };
+        let network = principal
+            .strip_suffix("@home")
+            .map_or_else(|| named(principal), |it| named(it).of_home());
+        channel(network, api(self.id))
     }
 
     /// Connects `identity` to the port for it, with a certificate that ends at `end`.
@@ -345,18 +388,7 @@ impl World {
             RemoteIdentity::Node(_) => peer(self.id),
             RemoteIdentity::Principal(_) | RemoteIdentity::Stranger(_) => api(self.id),
         };
-        let network = self.network.seen_by(identity).certified_until(end);
-        let connect = tower::service_fn(move |_: http::Uri| {
-            let (network, address) = (network.clone(), address.clone());
-            async move {
-                network
-                    .connect(&address, Expect::AnyNode)
-                    .await
-                    .map(TokioIo::new)
-            }
-        });
-        let endpoint = Endpoint::from_static("http://node").timeout(Duration::from_secs(60));
-        endpoint.connect_with_connector_lazy(connect)
+        channel(self.network.seen_by(identity).certified_until(end), address)
     }
 
     pub(crate) async fn connect_to_web(&self) -> conclave_env::Io {

@@ -69,6 +69,8 @@ enum World {
     Calm,
     /// Every kind of fault.
     Everything,
+    /// A home and two regions.
+    Regions,
 }
 
 impl World {
@@ -77,6 +79,7 @@ impl World {
             Self::Drawn => Profile::Drawn,
             Self::Calm => Profile::Calm,
             Self::Everything => Profile::Everything,
+            Self::Regions => Profile::Regions,
         }
     }
 
@@ -85,6 +88,7 @@ impl World {
             Self::Drawn => "drawn",
             Self::Calm => "calm",
             Self::Everything => "everything",
+            Self::Regions => "regions",
         }
     }
 }

@@ -11,7 +11,7 @@ mod keygen;
 mod nodes;
 mod progress;
 mod record;
-mod share;
+pub(super) mod share;
 mod unseal;
 
 pub(super) use nodes::status_json;

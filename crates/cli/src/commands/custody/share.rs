@@ -56,7 +56,7 @@ impl ShareArgs {
         given.collect()
     }
 
-    pub(super) fn open(&self, session: &Session) -> Result<ShareFile, CliError> {
+    pub(crate) fn open(&self, session: &Session) -> Result<ShareFile, CliError> {
         self.paths(session)?.open()
     }
 }
@@ -138,7 +138,7 @@ impl SharePaths {
     }
 }
 
-pub(super) fn confirmation(share: &ShareFile) -> v1::ConfirmRequest {
+pub(crate) fn confirmation(share: &ShareFile) -> v1::ConfirmRequest {
     v1::ConfirmRequest {
         set_id: share.set.set_id.as_bytes().to_vec(),
         proof: share.share.proof().to_vec(),

@@ -295,6 +295,7 @@ class Client:
         self.crypto_service = _services.CryptoService(caller)
         self.custody_service = _services.CustodyService(caller)
         self.key_service = _services.KeyService(caller)
+        self.region_service = _services.RegionService(caller)
         return self
 
 

@@ -32,7 +32,7 @@ const UNFINISHED: &str = "unfinished";
 const EXPORTS: &str = "env";
 /// Browsers find all names below `localhost` on this machine.
 const DOMAIN: &str = "conclave.localhost";
-const PORT_DEFAULT: u16 = 7101;
+pub(super) const PORT_DEFAULT: u16 = 7101;
 const DAY: Duration = Duration::from_secs(86_400);
 
 pub(super) struct Files {
@@ -173,6 +173,34 @@ impl Files {
         }
         self.write(EXPORTS, &lines)?;
         Ok((lines, quoted(&path(EXPORTS))))
+    }
+
+    /// Adds the profiles of a region, unless they are there.
+    pub(super) fn add_profiles(&self, name: &str, region: &Self) -> Result<()> {
+        let mut profiles = fs::read_to_string(self.path(PROFILES))?;
+        if profiles.contains(&format!("[profiles.{name}]")) {
+            return Ok(());
+        }
+        let api: Vec<_> = region
+            .configs
+            .iter()
+            .map(|it| &it.this_member().api)
+            .collect();
+        let (common, cluster) = (
+            format!("endpoints = {api:?}\nca = '{name}/ca.pem'\n"),
+            region.configs[0].cluster,
+        );
+        write!(
+            profiles,
+            "\n[profiles.{name}]\n{common}cert = 'app.pem'\ncert_key = 'app.key'\nregion = '{cluster}'\n"
+        )?;
+        for own in ["admin"].iter().chain(&CUSTODIANS) {
+            write!(
+                profiles,
+                "\n[profiles.{name}-{own}]\n{common}cert = '{name}/{own}.pem'\ncert_key = '{name}/{own}.key'\n"
+            )?;
+        }
+        self.write(PROFILES, profiles)
     }
 
     /// The members and their addresses are replicated, so they cannot change with an option.

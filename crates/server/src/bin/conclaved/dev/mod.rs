@@ -2,6 +2,7 @@
 
 mod files;
 mod people;
+mod regions;
 
 use crate::running::{Running, told_to_stop};
 use anyhow::Result;
@@ -22,10 +23,14 @@ Examples:
   conclaved dev                     one node; everything is gone when it stops
   conclaved dev --data ~/conclave   keeps the keys for the next start
   conclaved dev --nodes 3 --port 0  for tests: three nodes on free ports
+  conclaved dev --regions 2         a home and two regions, which use the keys of `demo`
 
 The output is a shell script. Its last line begins with \"# Ready\".";
 
+const FIRST_KEYRING: &str = "demo";
 const FIRST_KEY: &str = "demo/first";
+/// From the ports of one cluster to those of the next.
+const REGION_PORTS_APART: u16 = 10;
 
 #[derive(Args)]
 pub(crate) struct DevArgs {
@@ -39,6 +44,9 @@ pub(crate) struct DevArgs {
     /// 0 chooses free ports [default: 7101].
     #[arg(long, value_parser = clap::value_parser!(u16).range(..=65_000))]
     port: Option<u16>,
+    /// Also runs this many regions: region1, region2, and so on. Each has its ports 10 above those of the cluster before it.
+    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=3))]
+    regions: u16,
     /// What the nodes log, for example info.
     #[arg(long, value_name = "LEVEL", default_value = "error")]
     pub(crate) log: String,
@@ -52,9 +60,19 @@ fn nodes(text: &str) -> Result<u16, &'static str> {
 pub(crate) async fn run(args: &DevArgs) -> Result<()> {
     let stop = told_to_stop()?;
     let files = Files::open(args)?;
-    let nodes = try_join_all(files.configs.iter().cloned().map(start)).await?;
+    let regions: Vec<_> = (1..=args.regions)
+        .map(|it| open_region(&files, args, it))
+        .collect::<Result<_>>()?;
+    let clusters = || regions.iter().map(|(_, it)| it).chain([&files]);
+    let nodes = try_join_all(clusters().flat_map(|it| it.configs.clone()).map(start)).await?;
     let serve = async {
-        people::set_up(&files).await?;
+        people::patiently(|| people::set_up(&files)).await?;
+        let linked = regions.iter().map(async |(name, region)| {
+            people::patiently(|| people::unseal_all(region)).await?;
+            people::patiently(|| regions::link(&files, name, region)).await?;
+            files.add_profiles(name, region)
+        });
+        try_join_all(linked).await?;
         io::stdout().write_all(greeting(&files, args)?.as_bytes())?;
         let dismissed = nodes.iter().map(|it| Box::pin(it.node.dismissed()));
         anyhow::bail!(select_all(dismissed).await.0)
@@ -69,6 +87,27 @@ pub(crate) async fn run(args: &DevArgs) -> Result<()> {
         node.shutdown().await;
     }
     ended
+}
+
+/// A region has its own directory inside that of home.
+fn open_region(home: &Files, args: &DevArgs, number: u16) -> Result<(String, Files)> {
+    let (name, port) = (
+        format!("region{number}"),
+        args.port.unwrap_or(files::PORT_DEFAULT),
+    );
+    let is_new = !home.path(&name).exists();
+    let args = DevArgs {
+        data: Some(home.path(&name)),
+        nodes: args.nodes,
+        port: is_new.then_some(if port == 0 {
+            0
+        } else {
+            port + number * REGION_PORTS_APART
+        }),
+        regions: 0,
+        log: String::new(),
+    };
+    Ok((name, Files::open(&args)?))
 }
 
 async fn start(config: Config) -> Result<Running> {
@@ -94,6 +133,16 @@ fn greeting(files: &Files, args: &DevArgs) -> Result<String> {
     } else {
         "This deletes all keys"
     };
+    let regions = if args.regions == 0 {
+        ""
+    } else {
+        "# `--profile region1` is `app` in the first region, and `--profile region1-admin` is the region's own admin. Try:
+#
+#   echo hello | conclave encrypt demo/first | conclave --profile region1 decrypt
+#   conclave region status
+#
+"
+    };
     write!(
         text,
         "{exports}
@@ -106,7 +155,7 @@ fn greeting(files: &Files, args: &DevArgs) -> Result<String> {
 #   echo hello | conclave encrypt {FIRST_KEY} | conclave decrypt
 #   conclave audit list --limit 3
 #
-# Ready. Stop with Ctrl-C. {fate}.
+{regions}# Ready. Stop with Ctrl-C. {fate}.
 "
     )?;
     Ok(text)

@@ -19,15 +19,15 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-const THRESHOLD: u8 = 2;
+pub(super) const THRESHOLD: u8 = 2;
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Runs the steps that are not done yet. Starts again while the cluster is unavailable.
-pub(super) async fn set_up(files: &Files) -> Result<()> {
+/// Starts the steps again while a cluster is unavailable.
+pub(super) async fn patiently<F: Future<Output = Result<()>>>(steps: impl Fn() -> F) -> Result<()> {
     let end = Instant::now() + PATIENCE;
     loop {
-        let done = try_to_set_up(files).await;
+        let done = steps().await;
         let status = done
             .as_ref()
             .err()
@@ -42,7 +42,8 @@ pub(super) async fn set_up(files: &Files) -> Result<()> {
     }
 }
 
-async fn try_to_set_up(files: &Files) -> Result<()> {
+/// With a ceremony first, if there was none.
+pub(super) async fn unseal_all(files: &Files) -> Result<()> {
     let admin = connect(files, "admin", 0)?;
     // Waits until the first node has everything that the cluster has committed.
     AccessServiceClient::new(admin.clone())
@@ -53,6 +54,13 @@ async fn try_to_set_up(files: &Files) -> Result<()> {
         hold_ceremony(files, admin.clone()).await?;
     }
     try_join_all((0..files.configs.len()).map(|node| unseal(files, node))).await?;
+    Ok(())
+}
+
+/// Runs the steps that are not done yet.
+pub(super) async fn set_up(files: &Files) -> Result<()> {
+    unseal_all(files).await?;
+    let admin = connect(files, "admin", 0)?;
     if !files.is_new() {
         return Ok(());
     }
@@ -152,7 +160,7 @@ async fn status(channel: Channel) -> Result<wire::CustodyStatus> {
         .into_inner())
 }
 
-fn share(files: &Files, name: &str) -> Result<ShareFile> {
+pub(super) fn share(files: &Files, name: &str) -> Result<ShareFile> {
     let open = || {
         let identity = fs::read_to_string(files.path(&format!("{name}.identity")))?;
         let share = fs::read(files.path(&format!("{name}.share")))?;
@@ -161,7 +169,7 @@ fn share(files: &Files, name: &str) -> Result<ShareFile> {
     open().with_context(|| format!("{name}.identity does not open {name}.share"))
 }
 
-fn connect(files: &Files, principal: &str, node: usize) -> Result<Channel> {
+pub(super) fn connect(files: &Files, principal: &str, node: usize) -> Result<Channel> {
     let [ca, cert, key] = [
         "ca.pem",
         &format!("{principal}.pem"),

@@ -1,0 +1,207 @@
+//! The faults of a run with regions: cut and stalled links, paused and crashed nodes, new leaders, and clocks with different rates.
+
+use super::{CALLERS, HOME, World};
+use crate::machine::{Machine, Order, host};
+use crate::plan::{Stream, rng};
+use conclave_env::Clock as _;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, RngCore as _};
+use rand_chacha::ChaCha8Rng;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use turmoil::Sim;
+
+/// In thousandths. The slowest clock is almost 5 % slower than the fastest, which is all that a lease allows.
+const RATES: [u64; 3] = [976, 1_000, 1_024];
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    CutRegion,
+    /// Requests reach home, and its replies are lost.
+    CutReplies,
+    /// Messages between a region and home arrive when the fault ends.
+    StallLink,
+    /// The same for all messages of one node. Its clock goes on.
+    PauseNode,
+    CrashNode,
+    NewLeader,
+}
+
+const KINDS: [Kind; 7] = [
+    Kind::CutRegion,
+    Kind::CutRegion,
+    Kind::CutReplies,
+    Kind::StallLink,
+    Kind::PauseNode,
+    Kind::CrashNode,
+    Kind::NewLeader,
+];
+
+enum Undo {
+    Repair(Vec<(String, String)>),
+    Release(Vec<(String, String)>),
+    Start(u64),
+}
+
+pub(super) struct Faults {
+    rng: ChaCha8Rng,
+    rates: Vec<u64>,
+    next: Duration,
+    /// At most one for each link, and one for the nodes of each site.
+    active: BTreeMap<(usize, bool), (Duration, Undo)>,
+    pub(super) counts: BTreeMap<String, u64>,
+}
+
+impl Faults {
+    pub(super) fn new(world: &World, sim: &Sim<'_>) -> Self {
+        let mut rng = rng(world.plan.seed, Stream::Nemesis);
+        for region in 1..world.sites.len() {
+            let latency = Duration::from_millis(rng.random_range(5..=75));
+            for (home, there) in links(world, region) {
+                sim.set_link_latency(home.as_str(), there.as_str(), latency);
+                sim.set_link_max_message_latency(home, there, latency + latency / 4);
+            }
+        }
+        let is_worst = rng.random_ratio(1, 2);
+        let at_home = world.sites[HOME].machines.len();
+        let rate = |place| match (is_worst, place < at_home) {
+            (true, true) => RATES[2],
+            (true, false) => RATES[0],
+            (false, _) => RATES[rng.random_range(0..RATES.len())],
+        };
+        let rates = (0..world.machines().count()).map(rate).collect();
+        let (next, active, counts) = Default::default();
+        Self {
+            rng,
+            rates,
+            next,
+            active,
+            counts,
+        }
+    }
+
+    /// Without `is_on`, all faults end.
+    pub(super) fn step(&mut self, world: &World, sim: &mut Sim<'_>, is_on: bool) {
+        let at = sim.elapsed();
+        for (machine, rate) in world.machines().zip(&self.rates) {
+            let uptime_ms = u64::try_from(at.as_millis()).unwrap_or(0) * rate / 1_000;
+            machine
+                .clock
+                .advance_uptime_ms(uptime_ms - machine.clock.uptime().0);
+        }
+        self.active.retain(|(site, _), (until, undo)| {
+            let lasts = is_on && at < *until;
+            if !lasts {
+                world
+                    .trace
+                    .line(at, &format!("a fault of {} ends", world.sites[*site].name));
+                undo.run(sim);
+            }
+            lasts
+        });
+        if is_on && at >= self.next {
+            self.next = at + Duration::from_millis(self.rng.random_range(500..=4_000));
+            self.begin(world, sim);
+        }
+    }
+
+    fn begin(&mut self, world: &World, sim: &mut Sim<'_>) {
+        let kind = *KINDS.choose(&mut self.rng).expect("there are some");
+        let is_link = matches!(kind, Kind::CutRegion | Kind::CutReplies | Kind::StallLink);
+        let site = self
+            .rng
+            .random_range(usize::from(is_link)..world.sites.len());
+        if self.active.contains_key(&(site, is_link)) {
+            return;
+        }
+        let machine = world.sites[site]
+            .machines
+            .choose(&mut self.rng)
+            .expect("a site has nodes");
+        let undo = match kind {
+            Kind::CutRegion | Kind::CutReplies => {
+                for (home, there) in links(world, site) {
+                    if matches!(kind, Kind::CutRegion) {
+                        sim.partition(home, there);
+                    } else {
+                        sim.partition_oneway(home, there);
+                    }
+                }
+                Undo::Repair(links(world, site))
+            }
+            Kind::StallLink => hold(sim, links(world, site)),
+            Kind::PauseNode => {
+                let others = world.sites[site]
+                    .machines
+                    .iter()
+                    .filter(|it| it.id != machine.id);
+                let others = others.map(|it| host(it.id)).chain([CALLERS.to_owned()]);
+                hold(sim, others.map(|it| (host(machine.id), it)).collect())
+            }
+            Kind::CrashNode => self.crash(sim, machine),
+            Kind::NewLeader => {
+                for machine in &world.sites[site].machines {
+                    machine.order(Order::Transfer);
+                }
+                Undo::Repair(Vec::new())
+            }
+        };
+        let longest = if is_link {
+            2 * world.lease
+        } else {
+            world.lease / 2
+        };
+        let length = self.rng.random_range(Duration::from_millis(200)..=longest);
+        let (at, name) = (sim.elapsed(), world.sites[site].name);
+        world.trace.line(
+            at,
+            &format!("{kind:?} in {name} (node {}) for {length:?}", machine.id),
+        );
+        *self.counts.entry(format!("{kind:?}")).or_default() += 1;
+        self.active.insert((site, is_link), (at + length, undo));
+    }
+
+    fn crash(&mut self, sim: &mut Sim<'_>, machine: &Machine) -> Undo {
+        machine.forget_node();
+        sim.crash(host(machine.id));
+        machine.disk.crash(self.rng.next_u64());
+        Undo::Start(machine.id)
+    }
+}
+
+impl Undo {
+    fn run(&self, sim: &mut Sim<'_>) {
+        match self {
+            Self::Repair(links) => links
+                .iter()
+                .for_each(|(one, other)| sim.repair(one.as_str(), other.as_str())),
+            Self::Release(links) => links
+                .iter()
+                .for_each(|(one, other)| sim.release(one.as_str(), other.as_str())),
+            Self::Start(id) => sim.bounce(host(*id)),
+        }
+    }
+}
+
+fn hold(sim: &Sim<'_>, links: Vec<(String, String)>) -> Undo {
+    for (one, other) in &links {
+        sim.hold(one.as_str(), other.as_str());
+    }
+    Undo::Release(links)
+}
+
+/// From each node of home to each node of the region.
+fn links(world: &World, region: usize) -> Vec<(String, String)> {
+    let to_region = |home: &Machine| {
+        let home = host(home.id);
+        world.sites[region]
+            .machines
+            .iter()
+            .map(move |it| (home.clone(), host(it.id)))
+    };
+    world.sites[HOME]
+        .machines
+        .iter()
+        .flat_map(to_region)
+        .collect()
+}

@@ -1,0 +1,170 @@
+//! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
+
+use super::workload::{KEYRINGS, KEYS, PORTAL_RULE};
+use super::{HOME, World};
+use crate::machine::web;
+use crate::shared::elapsed;
+use conclave_checker::shares::{confirmation, submission};
+use conclave_client::{Client, ClientError, v1};
+use conclave_crypto::{ShareFile, decrypt_with, generate_identity};
+use futures::future::join_all;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const CUSTODIANS: [&str; 2] = ["alice", "bob"];
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Any certificate of an authority: the simulated network verifies none.
+const AUTHORITY: &[u8] = include_bytes!("authority.der");
+
+pub(super) async fn found(world: &World) {
+    let shares = join_all((0..world.sites.len()).map(|site| hold_ceremony(world, site))).await;
+    let admin = world.caller("admin", HOME);
+    for rule in ["allow app user on *", PORTAL_RULE] {
+        let request = v1::ChangeRulesRequest {
+            add: vec![rule.to_owned()],
+            ..Default::default()
+        };
+        until_done(world, || admin.change_rules(request.clone())).await;
+    }
+    for name in KEYS {
+        let request = v1::CreateKeyRequest {
+            name: name.to_owned(),
+            request_id: admin.request_id().into(),
+            ..Default::default()
+        };
+        until_done(world, || admin.create_key(request.clone())).await;
+    }
+    join_all((1..world.sites.len()).map(|site| link(world, site, &admin, &shares[HOME]))).await;
+    world.notes.lock().is_founded = true;
+}
+
+pub(super) async fn share(
+    world: &World,
+    admin: &Client,
+    site: usize,
+    (keyring, lease): (&str, Duration),
+) {
+    let mut request = v1::ShareKeyringRequest {
+        request_id: admin.request_id().into(),
+        region: world.sites[site].name.to_owned(),
+        keyring: keyring.to_owned(),
+        lease: lease.try_into().ok(),
+    };
+    // Home may not have heard the region yet, or still wait for an erasure. It remembers a refusal.
+    while let Err(error) = admin.share_keyring(request.clone()).await {
+        world
+            .trace
+            .line(elapsed(), &format!("share {keyring}: {error}"));
+        if error.reason() == "REGION_STATE" {
+            request.request_id = admin.request_id().into();
+        }
+        sleep(5 * PAUSE).await;
+    }
+}
+
+/// The request must be the same each time.
+pub(super) async fn until_done<T, F: Future<Output = Result<T, ClientError>>>(
+    world: &World,
+    call: impl Fn() -> F,
+) -> T {
+    loop {
+        match call().await {
+            Ok(answer) => return answer,
+            Err(error) => {
+                world.trace.line(
+                    elapsed(),
+                    &format!("again after {}: {error}", error.reason()),
+                );
+                if error.reason() == "REGIONS_PENDING" {
+                    world.count("change pending for a region");
+                }
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+async fn hold_ceremony(world: &World, site: usize) -> Vec<ShareFile> {
+    let machines = &world.sites[site].machines;
+    let mut identities = Vec::new();
+    for name in CUSTODIANS {
+        let ((identity, recipient), client) =
+            (generate_identity(), world.client(name, machines, false));
+        let request = v1::JoinRequest {
+            recipient,
+            ..Default::default()
+        };
+        until_done(world, || client.custody_join(request.clone())).await;
+        identities.push(String::from_utf8_lossy(identity.expose()).into_owned());
+    }
+    let admin = world.client("admin", machines, false);
+    let request = v1::InitRequest {
+        custodians: CUSTODIANS.map(str::to_owned).into(),
+        threshold: 2,
+        ..Default::default()
+    };
+    let held = until_done(world, || admin.custody_init(request.clone())).await;
+    let open = |(given, identity): (&v1::EncryptedShare, &String)| {
+        let file = decrypt_with(identity, &given.share).expect("it is this custodian's");
+        ShareFile::parse(file.expose()).expect("a node wrote it")
+    };
+    let files: Vec<_> = held.shares.iter().zip(&identities).map(open).collect();
+    for file in &files {
+        let client = world.client(file.custodian.as_str(), machines, false);
+        until_done(world, || client.custody_confirm(confirmation(file))).await;
+    }
+    // The tokens keep the KEKs, so a node is unsealed once.
+    while let Some(machine) = machines.iter().find(|it| !it.is_unsealed()) {
+        for file in &files {
+            let client = world.client(
+                file.custodian.as_str(),
+                std::slice::from_ref(machine),
+                false,
+            );
+            drop(client.submit_share(submission(file)).await);
+        }
+        sleep(PAUSE).await;
+    }
+    files
+}
+
+async fn link(world: &World, site: usize, admin: &Client, custodians: &[ShareFile]) {
+    let (home, region) = (&world.sites[HOME], &world.sites[site]);
+    let own_admin = world.client("admin", &region.machines, false);
+    let request = v1::FollowHomeRequest {
+        request_id: Vec::new(),
+        cluster_id: home.cluster.as_bytes().to_vec(),
+        web_addresses: home.machines.iter().map(|it| web(it.id)).collect(),
+        authorities: vec![AUTHORITY.to_vec()],
+    };
+    let offer = until_done(world, || own_admin.follow_home(request.clone()))
+        .await
+        .offer;
+    let request = v1::AddRegionRequest {
+        request_id: admin.request_id().into(),
+        region: region.name.to_owned(),
+        offer,
+        ..Default::default()
+    };
+    let fingerprint = until_done(world, || admin.add_region(request.clone()))
+        .await
+        .fingerprint;
+    for file in custodians {
+        let v1::ConfirmRequest {
+            request_id,
+            set_id,
+            proof,
+        } = confirmation(file);
+        let request = v1::ApproveRegionRequest {
+            request_id,
+            region: region.name.to_owned(),
+            fingerprint: fingerprint.clone(),
+            set_id,
+            proof,
+        };
+        let custodian = world.caller(file.custodian.as_str(), HOME);
+        until_done(world, || custodian.approve_region(request.clone())).await;
+    }
+    join_all(KEYRINGS.map(|keyring| share(world, admin, site, (keyring, world.lease)))).await;
+}

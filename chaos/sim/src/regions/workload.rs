@@ -1,0 +1,284 @@
+//! What callers and the admin do in a run with regions, and what callers must never see.
+
+use super::founding::{found, share, until_done};
+use super::{HOME, World, verdict};
+use crate::leap::A_DAY;
+use crate::plan::{Stream, rng};
+use crate::shared::elapsed;
+use conclave_client::{Client, ClientError, v1};
+use futures::future::{join, join_all};
+use rand::Rng as _;
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub(super) const KEYRINGS: [&str; 2] = ["cards", "mail"];
+pub(super) const KEYS: [&str; 4] = [SUSPENDED, ROTATED, DESTROYED, UNSHARED];
+pub(super) const PORTAL_RULE: &str = "allow portal user on cards";
+pub(super) const DESTROYED: &str = "cards/destroyed";
+const SUSPENDED: &str = "cards/suspended";
+const ROTATED: &str = "cards/rotated";
+const UNSHARED: &str = "mail/first";
+/// The region that loses `mail` from time to time.
+const LOSER: usize = 2;
+const PAUSE: Duration = Duration::from_millis(100);
+/// After a cut, a region first goes on serving. So callers come often.
+const USES_APART_MS: std::ops::RangeInclusive<u64> = 20..=200;
+
+/// A right that the admin takes away and gives back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Right {
+    Key,
+    Rule,
+    Share,
+}
+
+/// The number of the acknowledged revocation, until the admin begins to undo it.
+type Taken = Cell<Option<u64>>;
+
+pub(super) async fn run(world: &World) {
+    found(world).await;
+    let rights = [Right::Key, Right::Rule, Right::Share].map(|it| (it, Taken::default()));
+    let admins = join_all(
+        rights
+            .iter()
+            .map(|(right, taken)| take_and_give(world, *right, taken)),
+    );
+    let sites = || 0..world.sites.len();
+    let racers = sites().flat_map(|site| {
+        rights
+            .iter()
+            .map(move |(right, taken)| race(world, site, *right, taken))
+    });
+    let travellers = join_all(sites().map(|site| travel(world, site)));
+    join(
+        join(admins, rotate(world)),
+        join(join_all(racers), travellers),
+    )
+    .await;
+    for site in sites() {
+        let app = world.caller("app", site);
+        for key in KEYS {
+            until_done(world, || encrypt(world, &app, site, key)).await;
+        }
+    }
+    destroy(world).await;
+    // Home's log takes a region's root at intervals.
+    while !verdict::are_roots_current(world) {
+        sleep(PAUSE).await;
+    }
+    world.notes.lock().is_done = true;
+}
+
+fn is_healed(world: &World) -> bool {
+    world.notes.lock().is_healed
+}
+
+async fn take_and_give(world: &World, right: Right, taken: &Taken) {
+    let (admin, mut rng) = (
+        world.caller("admin", HOME),
+        rng(world.plan.seed, Stream::Client(right as u64)),
+    );
+    let mut rest = async || sleep(Duration::from_millis(rng.random_range(300..=3_000))).await;
+    for round in 0.. {
+        rest().await;
+        if is_healed(world) {
+            return;
+        }
+        change(world, &admin, right, None).await;
+        world
+            .trace
+            .line(elapsed(), &format!("{right:?} is taken away"));
+        world.count("right taken from regions");
+        taken.set(Some(round));
+        rest().await;
+        taken.set(None);
+        change(world, &admin, right, Some(round)).await;
+        world
+            .trace
+            .line(elapsed(), &format!("{right:?} is given back"));
+    }
+}
+
+/// With a round, gives the right back. A late copy of a request does nothing, because all copies have one id.
+async fn change(world: &World, admin: &Client, right: Right, round: Option<u64>) {
+    let request_id = admin.request_id().to_vec();
+    let key = v1::TransitionRequest {
+        request_id: request_id.clone(),
+        name: SUSPENDED.to_owned(),
+        ..Default::default()
+    };
+    match (right, round) {
+        (Right::Key, None) => drop(until_done(world, || admin.suspend_key(key.clone())).await),
+        (Right::Key, Some(_)) => drop(until_done(world, || admin.resume_key(key.clone())).await),
+        (Right::Rule, _) => {
+            let [add, remove] = [round.is_some(), round.is_none()]
+                .map(|it| Vec::from_iter(it.then(|| PORTAL_RULE.to_owned())));
+            let request = v1::ChangeRulesRequest {
+                request_id,
+                add,
+                remove,
+                ..Default::default()
+            };
+            until_done(world, || admin.change_rules(request.clone())).await;
+        }
+        (Right::Share, None) => {
+            let (region, keyring) = (world.sites[LOSER].name.to_owned(), KEYRINGS[1].to_owned());
+            let request = v1::UnshareKeyringRequest {
+                request_id,
+                region,
+                keyring,
+            };
+            until_done(world, || admin.unshare_keyring(request.clone())).await;
+        }
+        (Right::Share, Some(round)) => {
+            share(world, admin, LOSER, (KEYRINGS[1], world.lease)).await;
+            let lease = if round % 2 == 0 {
+                Duration::from_secs(2)
+            } else {
+                world.lease
+            };
+            share(world, admin, 1, (KEYRINGS[0], lease)).await;
+        }
+    }
+}
+
+/// P1: a use that begins after an acknowledgement, and ends before the admin undoes it, fails.
+async fn race(world: &World, site: usize, right: Right, taken: &Taken) {
+    let (principal, key) = match right {
+        Right::Key => ("app", SUSPENDED),
+        Right::Rule => ("portal", ROTATED),
+        Right::Share if site == LOSER => ("app", UNSHARED),
+        Right::Share => return,
+    };
+    let client = world
+        .caller(principal, site)
+        .with_deadline(Duration::from_secs(1));
+    let mut rng = rng(
+        world.plan.seed,
+        Stream::Client(10 * (site as u64 + 1) + right as u64),
+    );
+    while !is_healed(world) {
+        sleep(Duration::from_millis(rng.random_range(USES_APART_MS))).await;
+        let (before, began) = (taken.get(), elapsed());
+        if encrypt(world, &client, site, key).await.is_ok()
+            && before.is_some()
+            && taken.get() == before
+        {
+            let site = world.sites[site].name;
+            let detail = format!(
+                "a use in {site} began at {began:?}, after {right:?} was taken away, and succeeded"
+            );
+            world.fail("revocations_hold_in_regions", "P1", detail);
+        }
+    }
+}
+
+/// What one cluster has just encrypted opens in the others, if they serve at all.
+async fn travel(world: &World, from: usize) {
+    let clients: Vec<_> = (0..world.sites.len())
+        .map(|it| {
+            world
+                .caller("app", it)
+                .with_deadline(Duration::from_secs(1))
+        })
+        .collect();
+    for turn in (0..).take_while(|_| !is_healed(world)) {
+        sleep(2 * PAUSE).await;
+        let Ok(ciphertext) = encrypt(world, &clients[from], from, ROTATED).await else {
+            continue;
+        };
+        let to = (from + 1 + turn % 2) % clients.len();
+        let why = match clients[to]
+            .decrypt(v1::DecryptRequest {
+                ciphertext,
+                ..Default::default()
+            })
+            .await
+        {
+            Ok(opened) if opened.plaintext.expose() == ROTATED.as_bytes() => {
+                world.count("ciphertext opened in another cluster");
+                continue;
+            }
+            Ok(_) => "another plaintext".to_owned(),
+            Err(error) if error.code().is_some_and(is_passing) => continue,
+            Err(error) => error.to_string(),
+        };
+        let detail = format!(
+            "a ciphertext of {} does not open in {}: {why}",
+            world.sites[from].name, world.sites[to].name
+        );
+        world.fail("ciphertexts_open_in_regions", "P1", detail);
+    }
+}
+
+fn is_passing(code: tonic::Code) -> bool {
+    use tonic::Code::{Aborted, Cancelled, DeadlineExceeded, Internal, Unavailable, Unknown};
+    [
+        Aborted,
+        Cancelled,
+        DeadlineExceeded,
+        Internal,
+        Unavailable,
+        Unknown,
+    ]
+    .contains(&code)
+}
+
+async fn rotate(world: &World) {
+    let admin = world.caller("admin", HOME);
+    while !is_healed(world) {
+        let request = v1::RotateKeyRequest {
+            request_id: admin.request_id().into(),
+            name: ROTATED.to_owned(),
+            ..Default::default()
+        };
+        until_done(world, || admin.rotate_key(request.clone())).await;
+        sleep(10 * PAUSE).await;
+    }
+}
+
+/// P6: when home certifies a destruction, no disk of a region has the material.
+async fn destroy(world: &World) {
+    let (admin, name) = (world.caller("admin", HOME), DESTROYED.to_owned());
+    let blobs = verdict::blobs(world);
+    let request = v1::ScheduleKeyDestructionRequest {
+        request_id: admin.request_id().into(),
+        name: name.clone(),
+        waiting_period: A_DAY.try_into().ok(),
+        force: true,
+        ..Default::default()
+    };
+    until_done(world, || admin.schedule_key_destruction(request.clone())).await;
+    world.notes.lock().leap = A_DAY;
+    let request = v1::GetDestructionCertificateRequest {
+        name,
+        ..Default::default()
+    };
+    until_done(world, || admin.get_destruction_certificate(request.clone())).await;
+    world.count("destruction certified for regions");
+    verdict::check_erased(world, &blobs);
+}
+
+async fn encrypt(
+    world: &World,
+    client: &Client,
+    site: usize,
+    key: &str,
+) -> Result<Vec<u8>, ClientError> {
+    let id = client.request_id();
+    world.notes.lock().calls += 1;
+    let request = v1::EncryptRequest {
+        request_id: id.into(),
+        key: key.to_owned(),
+        plaintext: key.into(),
+        ..Default::default()
+    };
+    let answer = client.encrypt(request).await;
+    match &answer {
+        Ok(_) => world.notes.lock().uses.push((site, id)),
+        Err(error) if error.reason() == "LEASE_ENDED" => world.count("use refused without a lease"),
+        Err(_) => {}
+    }
+    Ok(answer?.ciphertext)
+}

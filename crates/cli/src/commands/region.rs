@@ -1,0 +1,342 @@
+//! `conclave region`.
+
+use super::custody::share::{ShareArgs, confirmation};
+use crate::error::CliError;
+use crate::parse::{self, Identifier};
+use crate::session::Session;
+use crate::show::regions::{home_json, home_text, region_json, regions_text};
+use crate::waiting::Waiting;
+use clap::Subcommand;
+use conclave_client::v1;
+use conclave_core::limits::LEASE_MS;
+use conclave_input::{Input, Kind};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub(crate) const HELP: &str = "\
+Examples:
+  in the region:            conclave region follow HOME_ID --web kms1.example.net:7301 --home-ca home-ca.pem > eu.offer
+  at home:                  conclave region add eu eu.offer
+  custodians, at home:      conclave region approve eu FINGERPRINT
+  at home:                  conclave region share payments eu --lease 5m
+
+The lease is both how long a region serves without home, and how long a change at home may wait (manual: Regions).";
+
+const OFFER: Kind = Kind::new("the offer of a region", 64 * 1024);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegionCommand {
+    /// At home, show each region with its leases and its lag. In a region, show its home
+    Status,
+    /// Make this cluster a region, and print the offer for its home
+    Follow {
+        /// The id of home's cluster, as `conclave status` shows it there
+        #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
+        home: Identifier,
+        /// The web port of a node of home; repeat the option for each node
+        #[arg(long, required = true, value_name = "HOST:PORT", value_parser = parse::endpoints)]
+        web: Vec<String>,
+        /// Home's certificate authority
+        #[arg(long, value_name = "FILE")]
+        home_ca: PathBuf,
+    },
+    /// At home, propose a region to the custodians
+    Add {
+        /// A name for the region
+        region: String,
+        /// The output of `conclave region follow`; - for standard input
+        offer: PathBuf,
+        /// The region's part of each quota, in percent
+        #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=90))]
+        quota: u32,
+        /// Keep the key of home's API keys at home, so that they do not work in the region
+        #[arg(long)]
+        without_credentials: bool,
+    },
+    /// At home, approve a region as a custodian. It can then get keys in clear
+    Approve {
+        /// Its name
+        region: String,
+        /// From `conclave region status` in the region itself, not from home
+        fingerprint: String,
+        #[command(flatten)]
+        share: ShareArgs,
+    },
+    /// At home, give a region the keys and the rules of a keyring, or change their lease
+    Share {
+        /// The keyring
+        keyring: String,
+        /// The region
+        region: String,
+        /// One second to one day [default: as before, or 1m]
+        #[arg(long, value_name = "TIME", value_parser = lease)]
+        lease: Option<prost_types::Duration>,
+    },
+    /// At home, take a keyring away from a region, which then erases it
+    Unshare {
+        /// The keyring
+        keyring: String,
+        /// The region
+        region: String,
+    },
+    /// At home, wait until no change waits for a region any more
+    Wait,
+    /// At home, take all keyrings away from a region, and end its link
+    Remove {
+        /// Its name
+        region: String,
+        /// Forget a lost region that cannot say that it has erased its keys
+        #[arg(long)]
+        force: bool,
+    },
+    /// In a region, erase home's keyrings, and stop trusting home's callers
+    Leave {
+        /// The id of home's cluster. If home is lost, this erases what may be the last copy of its keys
+        #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
+        home: Identifier,
+    },
+    /// In a region whose home is lost for good, decide as a custodian that the region keeps home's keyrings
+    TakeOver {
+        #[command(flatten)]
+        share: ShareArgs,
+    },
+}
+
+#[rustfmt::skip]
+pub(crate) async fn run(command: RegionCommand, session: &Session) -> Result<(), CliError> {
+    match command {
+        RegionCommand::Status => status(session).await,
+        RegionCommand::Follow { home, web, home_ca } => follow(session, home, &web, &home_ca).await,
+        RegionCommand::Add { region, offer, quota, without_credentials } => add(session, region, &offer, (quota, without_credentials)).await,
+        RegionCommand::Approve { region, fingerprint, share } => approve(session, region, fingerprint, &share).await,
+        RegionCommand::Share { keyring, region, lease } => share(session, keyring, region, lease).await,
+        RegionCommand::Unshare { keyring, region } => unshare(session, keyring, region).await,
+        RegionCommand::Wait => wait(session).await,
+        RegionCommand::Remove { region, force } => remove(session, region, force).await,
+        RegionCommand::Leave { home } => leave(session, &home).await,
+        RegionCommand::TakeOver { share } => take_over(session, &share).await,
+    }
+}
+
+async fn add(
+    session: &Session,
+    region: String,
+    offer: &Path,
+    (quota_percent, without_credentials): (u32, bool),
+) -> Result<(), CliError> {
+    let offer = Input::read_or_stdin(offer, OFFER).and_then(|it| it.text());
+    let offer = offer
+        .map_err(CliError::input("INVALID_REQUEST"))?
+        .to_string();
+    let request = v1::AddRegionRequest {
+        region,
+        offer,
+        quota_percent,
+        without_credentials,
+        ..Default::default()
+    };
+    show_link(session, &session.client()?.add_region(request).await?)
+}
+
+async fn approve(
+    session: &Session,
+    region: String,
+    fingerprint: String,
+    share: &ShareArgs,
+) -> Result<(), CliError> {
+    let v1::ConfirmRequest {
+        request_id,
+        set_id,
+        proof,
+    } = confirmation(&share.open(session)?);
+    let request = v1::ApproveRegionRequest {
+        request_id,
+        region,
+        fingerprint,
+        set_id,
+        proof,
+    };
+    show_link(session, &session.client()?.approve_region(request).await?)
+}
+
+async fn share(
+    session: &Session,
+    keyring: String,
+    region: String,
+    lease: Option<prost_types::Duration>,
+) -> Result<(), CliError> {
+    let request = v1::ShareKeyringRequest {
+        region,
+        keyring,
+        lease,
+        ..Default::default()
+    };
+    let region = session.client()?.share_keyring(request).await?;
+    session.output.print(
+        || regions_text(std::slice::from_ref(&region)),
+        || region_json(&region),
+    )
+}
+
+async fn unshare(session: &Session, keyring: String, region: String) -> Result<(), CliError> {
+    let text = format!(
+        "Region {region} cannot use keyring {keyring} any more. `conclave region status` lists it until it is erased there."
+    );
+    let request = v1::UnshareKeyringRequest {
+        region,
+        keyring,
+        ..Default::default()
+    };
+    session.client()?.unshare_keyring(request).await?;
+    done(session, &text)
+}
+
+async fn remove(session: &Session, region: String, force: bool) -> Result<(), CliError> {
+    let text = format!("Region {region} cannot use any key of this cluster any more.");
+    let request = v1::RemoveRegionRequest {
+        region,
+        force,
+        ..Default::default()
+    };
+    session.client()?.remove_region(request).await?;
+    done(session, &text)
+}
+
+async fn take_over(session: &Session, share: &ShareArgs) -> Result<(), CliError> {
+    let v1::ConfirmRequest {
+        request_id,
+        set_id,
+        proof,
+    } = confirmation(&share.open(session)?);
+    let home = session
+        .client()?
+        .take_over(v1::TakeOverRequest {
+            request_id,
+            set_id,
+            proof,
+        })
+        .await?;
+    let text = || {
+        match home.approvals_missing {
+        0 => "Home's keyrings and rules are this cluster's own now. Take a backup: `conclave cluster backup`.".to_owned(),
+        missing => format!("Your decision counts for a day. Custodians who must still decide: {missing}."),
+    }
+    };
+    session.output.print(text, || home_json(&home))
+}
+
+fn done(session: &Session, text: &str) -> Result<(), CliError> {
+    session
+        .output
+        .print(|| text.to_owned(), || json!({ "done": true }))
+}
+
+async fn status(session: &Session) -> Result<(), CliError> {
+    let all = session
+        .client()?
+        .get_regions(v1::GetRegionsRequest {})
+        .await?;
+    let text = || match (&all.home, all.regions.as_slice()) {
+        (None, []) => "This cluster has no regions, and follows no home.".to_owned(),
+        (Some(home), []) => home_text(home),
+        (None, regions) => regions_text(regions),
+        (Some(home), regions) => format!("{}\n\n{}", home_text(home), regions_text(regions)),
+    };
+    let regions = || all.regions.iter().map(region_json).collect::<Value>();
+    session.output.print(
+        text,
+        || json!({ "regions": regions(), "home": all.home.as_ref().map(home_json) }),
+    )
+}
+
+async fn follow(
+    session: &Session,
+    home: Identifier,
+    web: &[String],
+    ca: &Path,
+) -> Result<(), CliError> {
+    let authorities = Input::read(ca, Kind::CERTIFICATES).and_then(|it| it.certificates());
+    let request = v1::FollowHomeRequest {
+        cluster_id: home.0,
+        web_addresses: web
+            .iter()
+            .flat_map(|it| it.split(','))
+            .map(|it| it.trim().to_owned())
+            .collect(),
+        authorities: authorities.map_err(CliError::input("BAD_CREDENTIALS"))?,
+        ..Default::default()
+    };
+    let home = session.client()?.follow_home(request).await?;
+    session.output.note(&format!(
+        "Give this offer to `conclave region add` at home. Tell home's custodians the fingerprint yourself: {}",
+        home.fingerprint
+    ));
+    session
+        .output
+        .print(|| home.offer.clone(), || home_json(&home))
+}
+
+fn show_link(session: &Session, region: &v1::Region) -> Result<(), CliError> {
+    let v1::Region {
+        name,
+        approvals_missing,
+        ..
+    } = region;
+    let text = || match approvals_missing {
+        0 => format!("Region {name} is linked. Next: `conclave region share KEYRING {name}`."),
+        missing => format!(
+            "Region {name} waits for custodians: {missing} more. Each gets the fingerprint from the region, and runs `conclave region approve {name} FINGERPRINT`."
+        ),
+    };
+    session.output.print(text, || region_json(region))
+}
+
+async fn wait(session: &Session) -> Result<(), CliError> {
+    let client = session.client()?;
+    let mut waiting = Waiting::new(2 * Duration::from_millis(*LEASE_MS.end()), session.output);
+    loop {
+        let regions = client.get_regions(v1::GetRegionsRequest {}).await?.regions;
+        let waits = |region: &&v1::Region| region.keyrings.iter().any(|it| it.wait_left_ms > 0);
+        let names: Vec<_> = regions
+            .iter()
+            .filter(waits)
+            .map(|it| format!("region {}", it.name))
+            .collect();
+        if names.is_empty() {
+            return done(session, "No change waits for a region.");
+        }
+        waiting.pause(&names.join(", ")).await?;
+    }
+}
+
+async fn leave(session: &Session, named: &Identifier) -> Result<(), CliError> {
+    let client = session.client()?;
+    let home = client.get_regions(v1::GetRegionsRequest {}).await?.home;
+    if let Some(home) = home.filter(|it| it.cluster_id != named.0) {
+        return Err(CliError::NothingDone {
+            problem: format!(
+                "this cluster follows cluster {}",
+                hex::encode(home.cluster_id)
+            ),
+            remedy: "check that you call the right cluster",
+        });
+    }
+    client.leave_home(v1::LeaveHomeRequest::default()).await?;
+    done(session, "This cluster follows no home any more.")
+}
+
+fn lease(text: &str) -> Result<prost_types::Duration, String> {
+    let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
+    let seconds = units.into_iter().find_map(|(unit, seconds)| {
+        text.strip_suffix(unit)?
+            .parse::<u32>()
+            .ok()?
+            .checked_mul(seconds)
+    });
+    let seconds = seconds.filter(|it| LEASE_MS.contains(&(u64::from(*it) * 1_000)));
+    let seconds = seconds
+        .ok_or("write one second to one day, as in 30s, 5m or 2h")?
+        .into();
+    Ok(prost_types::Duration { seconds, nanos: 0 })
+}

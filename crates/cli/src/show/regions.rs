@@ -1,0 +1,172 @@
+//! Shows regions and homes.
+
+use super::time;
+use crate::output::printable;
+use crate::table;
+use conclave_client::v1;
+use serde_json::{Value, json};
+
+pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
+    let link = |it: &v1::Region| {
+        let (heard, trip) = (
+            time(it.heard_at.as_ref()),
+            format!("{} ms", it.round_trip_ms),
+        );
+        let (quota, records) = (
+            format!("{} %", it.quota_percent),
+            it.audit_records.to_string(),
+        );
+        vec![
+            it.name.clone(),
+            region_state(it),
+            heard,
+            trip,
+            quota,
+            if it.without_credentials { "no" } else { "yes" }.to_owned(),
+            records,
+            it.fingerprint.clone(),
+        ]
+    };
+    let headings = [
+        "REGION",
+        "STATE",
+        "LAST HEARD",
+        "ROUND TRIP",
+        "QUOTA",
+        "CREDENTIALS",
+        "AUDIT RECORDS",
+        "FINGERPRINT",
+    ];
+    let links = table::render(&headings, &regions.iter().map(link).collect::<Vec<_>>());
+    let keyrings = regions.iter().flat_map(|region| {
+        region.keyrings.iter().map(|it| {
+            let times = [it.lease_ms, it.lease_left_ms, it.lag_ms, it.wait_left_ms].map(seconds);
+            [it.name.clone(), region.name.clone(), keyring_state(it)]
+                .into_iter()
+                .chain(times)
+                .collect()
+        })
+    });
+    let keyrings: Vec<_> = keyrings.collect();
+    if keyrings.is_empty() {
+        return links;
+    }
+    let headings = [
+        "KEYRING",
+        "REGION",
+        "STATE",
+        "LEASE",
+        "LEASE LEFT",
+        "LAG",
+        "CHANGES WAIT",
+    ];
+    format!("{links}\n\n{}", table::render(&headings, &keyrings))
+}
+
+pub(crate) fn home_text(home: &v1::Home) -> String {
+    let cluster = hex::encode(&home.cluster_id);
+    if home.taken_over {
+        return format!(
+            "This cluster has taken over from cluster {cluster}, whose certificates and credentials still count here."
+        );
+    }
+    let mut lines = vec![
+        format!(
+            "This cluster is a region of cluster {cluster} at {}.",
+            home.web_addresses.join(", ")
+        ),
+        format!(
+            "Fingerprint: {}",
+            if home.fingerprint.is_empty() {
+                "unknown on a sealed node"
+            } else {
+                &home.fingerprint
+            }
+        ),
+    ];
+    if !home.problem.is_empty() {
+        lines.push(format!(
+            "This node gets no lease: {}",
+            printable(&home.problem)
+        ));
+    }
+    let row = |it: &v1::SharedKeyring| {
+        vec![
+            it.name.clone(),
+            keyring_state(it),
+            seconds(it.lease_left_ms),
+        ]
+    };
+    let rows: Vec<_> = home.keyrings.iter().map(row).collect();
+    if !rows.is_empty() {
+        lines.extend([
+            String::new(),
+            table::render(&["KEYRING", "STATE", "LEASE LEFT"], &rows),
+        ]);
+    }
+    lines.join("\n")
+}
+
+pub(crate) fn region_json(it: &v1::Region) -> Value {
+    json!({
+        "name": it.name,
+        "cluster_id": hex::encode(&it.cluster_id),
+        "fingerprint": it.fingerprint,
+        "state": region_state(it),
+        "approvals_missing": it.approvals_missing,
+        "quota_percent": it.quota_percent,
+        "without_credentials": it.without_credentials,
+        "heard_at": it.heard_at.as_ref().map(|it| time(Some(it))),
+        "round_trip_ms": it.round_trip_ms,
+        "audit_verifier_key": it.audit_verifier_key,
+        "audit_checkpoint": it.audit_checkpoint,
+        "audit_records": it.audit_records,
+        "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
+    })
+}
+
+pub(crate) fn home_json(it: &v1::Home) -> Value {
+    json!({
+        "cluster_id": hex::encode(&it.cluster_id),
+        "web_addresses": it.web_addresses,
+        "api_addresses": it.api_addresses,
+        "fingerprint": it.fingerprint,
+        "offer": it.offer,
+        "problem": it.problem,
+        "taken_over": it.taken_over,
+        "approvals_missing": it.approvals_missing,
+        "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
+    })
+}
+
+fn keyring_json(it: &v1::SharedKeyring) -> Value {
+    json!({
+        "name": it.name,
+        "state": keyring_state(it),
+        "lease_ms": it.lease_ms,
+        "lease_left_ms": it.lease_left_ms,
+        "lag_ms": it.lag_ms,
+        "wait_left_ms": it.wait_left_ms,
+    })
+}
+
+fn region_state(it: &v1::Region) -> String {
+    it.state()
+        .as_str_name()
+        .trim_start_matches("REGION_STATE_")
+        .to_lowercase()
+}
+
+fn keyring_state(it: &v1::SharedKeyring) -> String {
+    it.state()
+        .as_str_name()
+        .trim_start_matches("SHARED_KEYRING_STATE_")
+        .to_lowercase()
+}
+
+fn seconds(length_ms: u64) -> String {
+    match length_ms.div_ceil(1_000) {
+        0 => "-".to_owned(),
+        seconds => format!("{seconds} s"),
+    }
+}

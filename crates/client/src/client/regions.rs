@@ -1,0 +1,133 @@
+//! Sends each use of a key to the nearest cluster, and to another if that one cannot serve it.
+
+use super::{Client, Use};
+use crate::error::ClientError;
+use crate::limits::NEAREST_KNOWN_FOR;
+use crate::v1;
+use conclave_proto::Reason;
+use futures::future::select_ok;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tonic::Code;
+
+const HOME: usize = 0;
+/// A region lacks keys that are not shared, and for a moment those that are new.
+const ONLY_AT_HOME: [Reason; 4] = [
+    Reason::AskHome,
+    Reason::KeyNotFound,
+    Reason::VersionNotFound,
+    Reason::DataKeyNotFound,
+];
+
+pub(super) struct Clusters {
+    /// Home first.
+    all: Vec<Client>,
+    nearest: AtomicUsize,
+    /// When the last race began, and the race if it is not the first.
+    race: OnceCell<Mutex<(Instant, JoinSet<()>)>>,
+}
+
+impl Client {
+    /// This client of a home, with clients of its regions. A use of a key goes to the cluster that answers first, and to the others if
+    /// that cluster has no lease, is down, or lacks the key. All other calls go to home.
+    #[must_use]
+    pub fn with_regions(&self, regions: impl IntoIterator<Item = Self>) -> Self {
+        let clusters = Clusters {
+            all: std::iter::once(self.clone()).chain(regions).collect(),
+            nearest: AtomicUsize::new(HOME),
+            race: OnceCell::new(),
+        };
+        Self {
+            clusters: Some(Arc::new(clusters)),
+            ..self.clone()
+        }
+    }
+}
+
+impl Clusters {
+    /// `caller` has the deadline and the trace. Each cluster but the last gets half of the time that is left.
+    pub(super) async fn use_key<U: Use>(
+        self: &Arc<Self>,
+        caller: &Client,
+        mut message: U,
+    ) -> Result<U::Answer, ClientError> {
+        let end = Instant::now() + caller.deadline;
+        message.identify(|| caller.request_id().to_vec());
+        let nearest = self.nearest(caller).await;
+        let mut order = std::iter::once(nearest)
+            .chain((HOME..self.all.len()).filter(|it| *it != nearest))
+            .peekable();
+        let (mut failure, mut has_moved) = (None, false);
+        while let Some(place) = order.next() {
+            let left = end.saturating_duration_since(Instant::now());
+            let client = Client {
+                deadline: if order.peek().is_some() {
+                    left / 2
+                } else {
+                    left
+                },
+                traceparent: caller.traceparent.clone(),
+                ..self.all[place].clone()
+            };
+            let answer = client.use_key_here(message.clone()).await;
+            let is_out = answer.as_ref().is_err_and(is_out_of_service);
+            let lacks_key = place != HOME
+                && answer
+                    .as_ref()
+                    .is_err_and(|error| ONLY_AT_HOME.iter().any(|it| error.reason() == *it));
+            if !is_out && !lacks_key {
+                if has_moved {
+                    self.nearest.store(place, Ordering::Relaxed);
+                }
+                message.zeroize();
+                return answer;
+            }
+            has_moved |= is_out && place == nearest;
+            // Only home can say that a key does not exist.
+            failure = if place == HOME {
+                answer.err()
+            } else {
+                failure.or(answer.err())
+            };
+        }
+        message.zeroize();
+        Err(failure.expect("there is a cluster"))
+    }
+
+    /// Only a call starts a race, so an idle client sends nothing.
+    async fn nearest(self: &Arc<Self>, caller: &Client) -> usize {
+        let first = async || {
+            drop(tokio::time::timeout(caller.deadline / 4, self.run_race()).await);
+            Mutex::new((Instant::now(), JoinSet::new()))
+        };
+        let mut race = self.race.get_or_init(first).await.lock();
+        if race.0.elapsed() >= NEAREST_KNOWN_FOR {
+            *race = (Instant::now(), JoinSet::new());
+            let this = self.clone();
+            race.1.spawn(async move { this.run_race().await });
+        }
+        self.nearest.load(Ordering::Relaxed)
+    }
+
+    /// A region without a lease refuses this call.
+    async fn run_race(&self) {
+        let calls = self.all.iter().enumerate().map(|(place, client)| {
+            Box::pin(async move { client.who_am_i(v1::WhoAmIRequest {}).await.map(|_| place) })
+        });
+        if let Ok((place, _)) = select_ok(calls).await {
+            self.nearest.store(place, Ordering::Relaxed);
+        }
+    }
+}
+
+fn is_out_of_service(error: &ClientError) -> bool {
+    matches!(error, ClientError::Login(_))
+        || matches!(
+            error.code(),
+            Some(Code::Unavailable | Code::DeadlineExceeded)
+        )
+}

@@ -1,0 +1,338 @@
+//! Home's keys in a region. Only home changes them, so nothing is ever due for them here.
+
+use super::Keys;
+use super::data_key::{DataKey, is_wrapped_data_key};
+use super::destruction::{Destroyed, Destruction};
+use super::key::{Key, KeyVersion, Versions};
+use super::release::name_after_release;
+use super::sharing::{KeyCopy, check_shareable};
+use crate::access::Access;
+use crate::audit::{Note, Replayed};
+use crate::custody::Custodians;
+use crate::entry::Entry;
+use crate::ids::{AuditSequence, DataKeyId, KeyId, VersionNumber};
+use crate::lifecycle::{KeyState, Life};
+use crate::limits::{ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS};
+use crate::names::{KeyName, KeyringName};
+use crate::refusal::{Refusal, RegionRefusal, SharedThing};
+use crate::shared::Shared;
+use conclave_record::details::StateChange;
+use conclave_record::{AuditOperation as Op, AuditRecord};
+
+impl Keys {
+    /// Replaces the key with home's. The caller has checked that the keyring is home's.
+    pub(crate) fn receive(
+        &mut self,
+        shared: &mut Shared,
+        (custodians, access): (&Custodians, &Access),
+        entry: Entry,
+        copy: &KeyCopy,
+    ) -> Result<(), Refusal> {
+        let key = self.merged(shared.audit.next(), entry, copy);
+        self.check_copy(shared, custodians, &key, copy)?;
+        let (id, name) = (key.info.id, key.info.name.clone());
+        let earlier = self.take_out(shared, entry, id);
+        let changes = state_changes(earlier.as_ref(), &key);
+        let is_erased = |(number, it): (VersionNumber, &KeyVersion)| {
+            it.wrapped.is_some()
+                && key
+                    .versions
+                    .get(number)
+                    .is_none_or(|it| it.wrapped.is_none())
+        };
+        if earlier
+            .iter()
+            .flat_map(|it| it.versions.iter())
+            .any(is_erased)
+        {
+            shared.erasures.destroyed = entry.revision;
+        }
+        shared.rows.save_key(&key.info);
+        for (number, version) in key.versions.iter() {
+            if earlier.as_ref().and_then(|it| it.versions.get(number)) != Some(version) {
+                shared.rows.save_version(id, number, version);
+            }
+        }
+        self.free_name(shared, entry, &name);
+        self.insert(shared, key);
+        for (alias_name, alias) in &copy.aliases {
+            self.free_name(shared, entry, alias_name);
+            let mut alias = alias.clone();
+            (alias.target, alias.revision) = (id, entry.revision);
+            shared.rows.save_alias(alias_name, &alias);
+            self.put_alias(shared, alias_name.clone(), alias);
+        }
+        for (version, change) in changes {
+            let (detail, note) = (change.into(), self.key_note(access, &name, version));
+            shared.record_event(entry, Op::ReceiveKey, Note { detail, ..note });
+        }
+        Ok(())
+    }
+
+    /// `None` deletes the data key.
+    pub(crate) fn receive_data_key(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        id: DataKeyId,
+        new: Option<&DataKey>,
+    ) -> Result<(), Refusal> {
+        let key_of = |it: &DataKey| {
+            let key = self.by_id(it.key).filter(|key| key.info.is_of_home())?;
+            key.versions
+                .get(it.version)
+                .map(|_| key.info.name.keyring())
+        };
+        let earlier = self.data_key(id);
+        if earlier
+            .into_iter()
+            .chain(new)
+            .any(|it| key_of(it).is_none())
+            || new.is_some_and(|it| !is_wrapped_data_key(&it.wrapped))
+        {
+            return Err(RegionRefusal::Misfit(format!("data key {id}")).into());
+        }
+        if let Some(keyring) = new.and_then(key_of).filter(|_| earlier.is_none()) {
+            shared
+                .capacity
+                .check_share(SharedThing::DataKeys, &keyring)?;
+        }
+        self.remove_data_key(shared, id);
+        if let Some(new) = new {
+            let revision = entry.revision;
+            self.put_data_key(
+                shared,
+                id,
+                DataKey {
+                    revision,
+                    ..new.clone()
+                },
+            );
+        }
+        Ok(())
+    }
+
+    /// Removes a keyring of home with all that is in it. The nodes then erase it from their disks.
+    pub(crate) fn drop_keyring(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        keyring: &KeyringName,
+    ) {
+        for (id, _) in self.all_of(keyring) {
+            let data_keys = self.data_keys_of(id, None).map(|(it, _)| it);
+            for data_key in data_keys.collect::<Vec<_>>() {
+                self.remove_data_key(shared, data_key);
+            }
+            if let Some(key) = self.take_out(shared, entry, id) {
+                shared.rows.remove_key(&key);
+                shared.erasures.destroyed = entry.revision;
+            }
+        }
+    }
+
+    /// Makes a keyring of home this cluster's own. Home may have cancelled a destruction unheard, so none is due soon.
+    pub(crate) fn take_over(&mut self, shared: &mut Shared, entry: Entry, keyring: &KeyringName) {
+        let spare = |destruction: &mut Option<Box<Destruction>>| {
+            let waits = destruction.as_deref_mut().filter(|it| it.done.is_none());
+            waits.map(|it| it.at = it.at.max(entry.time.plus(SPARED_DESTRUCTION_WAIT_MS)))
+        };
+        for (id, name) in self.all_of(keyring) {
+            self.update(shared, entry, &name, |key, rows| {
+                key.info.fields_mut().later.is_of_home = false;
+                key.info.promote();
+                spare(&mut key.info.destruction);
+                for (number, version) in key.versions.iter_mut() {
+                    if spare(&mut version.destruction).is_some() {
+                        rows.save_version(id, number, version);
+                    }
+                }
+            });
+        }
+    }
+
+    /// For a restore: what home has stopped since the backup stays stopped, also after a takeover.
+    pub(crate) fn receive_again(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        record: &AuditRecord,
+        to: KeyState,
+    ) -> Replayed {
+        let Some((id, name)) = self
+            .key_in(record)
+            .map(|it| (it.info.id, it.info.name.clone()))
+        else {
+            return Replayed::Lost;
+        };
+        let chosen = Some(VersionNumber(record.version)).filter(|it| it.0 > 0);
+        let (life, destruction) = life_again(to, entry, AuditSequence(record.sequence));
+        let is_gone = to == KeyState::Destroyed;
+        self.update(shared, entry, &name, |key, rows| {
+            if chosen.is_none() && key.info.state != KeyState::Destroyed {
+                key.info.set_life(life);
+                (key.info.activate_at, key.info.destruction) = (None, destruction.clone());
+            }
+            for (number, version) in key.versions.iter_mut() {
+                if chosen.map_or(is_gone, |it| it == number) && version.wrapped.is_some() {
+                    version.set_life(life);
+                    version.destruction.clone_from(&destruction);
+                    version.wrapped.take_if(|_| is_gone);
+                    rows.save_version(id, number, version);
+                }
+            }
+        });
+        if is_gone {
+            shared.erasures.destroyed = shared.erasures.destroyed.max(entry.revision);
+        }
+        Replayed::Done
+    }
+
+    /// Home's key, with this cluster's revisions, records and counts. Material that is here already stays as it is.
+    fn merged(&self, record: AuditSequence, entry: Entry, copy: &KeyCopy) -> Key {
+        let earlier = self.by_id(copy.info.id);
+        let local = |theirs: &mut Option<Box<Destruction>>, ours: Option<&Destruction>| {
+            if let Some(it) = theirs {
+                let revision = entry.revision;
+                let done = ours.and_then(|it| it.done);
+                it.asked = ours.map_or(record, |it| it.asked);
+                it.done = it
+                    .done
+                    .map(|_| done.unwrap_or(Destroyed { record, revision }));
+            }
+        };
+        let mut info = copy.info.clone();
+        info.revision = entry.revision;
+        info.fields_mut().later.is_of_home = true;
+        local(
+            &mut info.destruction,
+            earlier.and_then(|it| it.info.destruction.as_deref()),
+        );
+        let versions = copy.versions.iter().cloned().map(|(number, mut version)| {
+            let ours = earlier.and_then(|it| it.versions.get(number));
+            local(
+                &mut version.destruction,
+                ours.and_then(|it| it.destruction.as_deref()),
+            );
+            version.usage = ours.map(|it| it.usage).unwrap_or_default();
+            if let Some(ours) = ours.filter(|_| version.wrapped.is_some()) {
+                version.wrapped.clone_from(&ours.wrapped);
+            }
+            (number, version)
+        });
+        let versions: Versions = versions.collect();
+        Key { info, versions }
+    }
+
+    /// Nothing that home sends may make this cluster's state unreadable, or touch its own keys.
+    fn check_copy(
+        &self,
+        shared: &Shared,
+        custodians: &Custodians,
+        key: &Key,
+        copy: &KeyCopy,
+    ) -> Result<(), Refusal> {
+        let (name, earlier) = (&key.info.name, self.by_id(key.info.id));
+        let keyring = name.keyring();
+        let continues = |it: &Key| {
+            let mut numbers = it.versions.iter().map(|(number, _)| number);
+            it.info.name.keyring() == keyring && numbers.all(|it| key.versions.get(it).is_some())
+        };
+        let names = || copy.aliases.iter().map(|(it, _)| it).chain([name]);
+        let is_alias = |(it, _): &(KeyName, _)| it.keyring() == keyring && !it.is_like(name);
+        let cannot_move = |name: &KeyName| {
+            let holder = self.spelling_of(name).and_then(|it| self.get(it));
+            let holder = holder.filter(|it| it.info.id != key.info.id);
+            holder.is_some_and(|it| {
+                let free = name_after_release(&it.info.name, it.info.id);
+                self.spelling_of(&free).is_some() || names().any(|it| it.is_like(&free))
+            })
+        };
+        let next = key.info.next_primary();
+        if key.check().is_err()
+            || !earlier.is_none_or(continues)
+            || next.is_some_and(|it| key.versions.get(it).is_none())
+            || copy.aliases.len() > ALIASES_PER_KEY_MAX
+            || !copy.aliases.iter().all(is_alias)
+            || names().any(cannot_move)
+        {
+            return Err(RegionRefusal::Misfit(format!("key {name}")).into());
+        }
+        check_shareable(key, 0)?;
+        if earlier.is_none() {
+            shared.capacity.check_share(SharedThing::Keys, &keyring)?;
+        }
+        let is_new = |number| earlier.is_none_or(|it| it.versions.get(number).is_none());
+        let new = key.versions.iter().filter(|(number, _)| is_new(*number));
+        new.filter_map(|(_, it)| it.wrapped.as_ref())
+            .try_for_each(|it| custodians.check_kek(it))
+    }
+
+    /// Keys come in the order of their last changes. So the key or the alias that has lost this name at home may come later.
+    fn free_name(&mut self, shared: &mut Shared, entry: Entry, name: &KeyName) {
+        let Some(taken) = self.spelling_of(name).cloned() else {
+            return;
+        };
+        if let Some(id) = self.get(&taken).map(|it| it.info.id) {
+            self.rename(shared, entry, &taken, &name_after_release(&taken, id));
+        } else {
+            drop(self.delete_alias(shared, entry, &taken));
+        }
+    }
+
+    /// Removes a key from memory, and deletes its aliases. Its own rows and its data keys stay.
+    fn take_out(&mut self, shared: &mut Shared, entry: Entry, id: KeyId) -> Option<Key> {
+        for alias in self.aliases_of(id).cloned().collect::<Vec<_>>() {
+            drop(self.delete_alias(shared, entry, &alias));
+        }
+        let name = self.names.remove(&id)?;
+        let (key, keyring) = (self.by_name.remove(&name)?, name.keyring());
+        self.spellings.remove(&name);
+        let capacity = &mut shared.capacity;
+        capacity.remove(SharedThing::Keys, &keyring, key.info.bytes());
+        for (_, version) in key.versions.iter() {
+            capacity.remove(SharedThing::Versions, &keyring, version.bytes());
+        }
+        Some(key)
+    }
+
+    fn all_of(&self, keyring: &KeyringName) -> Vec<(KeyId, KeyName)> {
+        let prefix = format!("{keyring}/");
+        let keys = self.list(&prefix, None);
+        keys.map(|it| (it.info.id, it.info.name.clone())).collect()
+    }
+}
+
+/// For the audit log: the key itself, and each version whose state has changed.
+fn state_changes(earlier: Option<&Key>, key: &Key) -> Vec<(Option<VersionNumber>, StateChange)> {
+    let from = earlier.map_or(key.info.state, |it| it.info.state);
+    let versions = key.versions.iter().filter_map(|(number, version)| {
+        let from = earlier?.versions.get(number)?.state;
+        (from != version.state).then(|| (Some(number), StateChange::new(from, version.state)))
+    });
+    let whole = (None, StateChange::new(from, key.info.state));
+    std::iter::once(whole).chain(versions).collect()
+}
+
+/// A record has no date of a destruction, so a key that waits for one comes back DISABLED.
+fn life_again(
+    to: KeyState,
+    entry: Entry,
+    record: AuditSequence,
+) -> (Life, Option<Box<Destruction>>) {
+    let is_disabled = matches!(to, KeyState::Disabled | KeyState::DestroyScheduled);
+    let life = Life {
+        state: if is_disabled { KeyState::Disabled } else { to },
+        earlier: is_disabled.then_some(KeyState::Suspended),
+    };
+    let revision = entry.revision;
+    let destruction = Destruction {
+        at: entry.time,
+        asked: record,
+        done: Some(Destroyed { record, revision }),
+    };
+    (
+        life,
+        (to == KeyState::Destroyed).then(|| destruction.into()),
+    )
+}

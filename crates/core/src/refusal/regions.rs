@@ -1,0 +1,106 @@
+//! Refusals about regions.
+
+use crate::ids::ClusterId;
+use crate::level::Level;
+use crate::limits::{REGIONS_MAX, SHARED_KEY_BYTES_MAX, SHARES_MAX};
+use crate::names::{KeyName, KeyringName, RegionName};
+use conclave_record::{DurationMs, Reason};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+#[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RegionRefusal {
+    #[error("there is no region {0}")]
+    NotFound(RegionName),
+    #[error("region {0} has this name or this cluster already: remove it first")]
+    Exists(RegionName),
+    #[error(
+        "the offer is for cluster {asked}, and this is cluster {this}: add the region at the home that it follows"
+    )]
+    OtherHome { asked: ClusterId, this: ClusterId },
+    #[error(
+        "the region is at level {region}, and home is at level {home}: upgrade the region, and raise its level"
+    )]
+    LowerLevel { region: Level, home: Level },
+    #[error("a home has at most {REGIONS_MAX} regions")]
+    TooManyRegions,
+    #[error("a region has at most {SHARES_MAX} shared keyrings")]
+    TooManyShares,
+    #[error("only {0} % of each quota is left for another region")]
+    QuotaLeft(u8),
+    #[error(
+        "region {0} has another fingerprint: compare it with `conclave region status` in the region"
+    )]
+    OtherFingerprint(RegionName),
+    #[error(
+        "region {0} is not linked: the custodians have not approved it, or it is being removed"
+    )]
+    NotLinked(RegionName),
+    #[error("region {0} has not reached home yet: `conclave region status` in the region says why")]
+    NotHeard(RegionName),
+    #[error("the lease is too short for the link to region {}: it needs at least {}", .0, DurationMs(.1.div_ceil(1_000).saturating_mul(1_000)))]
+    LeaseTooShort(RegionName, u64),
+    #[error("keyring {1} is not shared with region {0}")]
+    NotShared(RegionName, KeyringName),
+    #[error(
+        "region {0} has its own keyring {1}, so it has got nothing: share a keyring of another name"
+    )]
+    OnBothSides(RegionName, KeyringName),
+    #[error("these regions have not said that they have erased the keys: {}", list(.0))]
+    NotErased(Vec<RegionName>),
+    #[error(
+        "region {0} may still use its keys: remove it without `--force` first, and wait until its leases have ended"
+    )]
+    MayServe(RegionName),
+    #[error(
+        "key {0} has protection HSM, and such a key cannot be in a shared keyring: use a keyring that stays at home"
+    )]
+    InHsm(KeyName),
+    #[error(
+        "key {0} is a lent key, and such a key cannot be in a shared keyring: use a keyring that stays at home"
+    )]
+    Lent(KeyName),
+    #[error(
+        "key {0} has too many versions for a shared keyring, where a key may take {SHARED_KEY_BYTES_MAX} bytes: use a new key"
+    )]
+    TooLarge(KeyName),
+    #[error("a region lacks too many changes of keyring {0}: repair its link, or remove it")]
+    Backlog(KeyringName),
+    #[error("home does not know this region: run `conclave region add` at home")]
+    UnknownLink,
+    #[error(
+        "home was restored from a backup, so the link has ended: take over, or link the region again"
+    )]
+    HomeRestored,
+    #[error("this cluster is a region, and a region has no regions")]
+    IsRegion,
+    #[error("this cluster has regions, and cannot be a region itself")]
+    IsHome,
+    #[error("a cluster cannot follow itself: name the id of home")]
+    FollowsItself,
+    #[error("this cluster follows no home")]
+    NoHome,
+    #[error("this cluster knows cluster {0} as its home: run `conclave region leave` first")]
+    HasHome(ClusterId),
+    #[error("home still grants leases to this region, so it is not lost")]
+    HomeAnswers,
+    #[error("home has sent something that does not fit the region's copy: {0}")]
+    Misfit(String),
+}
+
+impl RegionRefusal {
+    pub fn reason(&self) -> Reason {
+        if matches!(self, Self::NotFound(_) | Self::UnknownLink) {
+            Reason::RegionNotFound
+        } else if matches!(self, Self::InHsm(_) | Self::Lent(_) | Self::TooLarge(_)) {
+            Reason::KeyNotShareable
+        } else {
+            Reason::RegionState
+        }
+    }
+}
+
+fn list(names: &[RegionName]) -> String {
+    let names: Vec<_> = names.iter().map(RegionName::as_str).collect();
+    names.join(", ")
+}

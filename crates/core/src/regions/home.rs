@@ -1,0 +1,66 @@
+//! What a region knows of its home. Home's keys are in [`crate::Keys`], and home's rules in [`crate::Access`].
+
+use super::messages::{Contact, Position, Request, Trust};
+use super::votes::Votes;
+use crate::codec::Later;
+use crate::ids::{ClusterId, Revision};
+use crate::names::KeyringName;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Home {
+    pub cluster: ClusterId,
+    /// The entry that began to follow. The keys of the link are derived from it.
+    pub since: Revision,
+    /// The addresses of home's web ports.
+    pub web: Vec<String>,
+    /// It can be large, and seldom changes. So it has its own row.
+    #[serde(skip)]
+    pub contact: Contact,
+    /// Home's service key, under a key of this cluster.
+    pub service_key: Option<Vec<u8>>,
+    pub quota_percent: u8,
+    pub keyrings: BTreeMap<KeyringName, Position>,
+    pub refused: BTreeSet<KeyringName>,
+    /// Counts the changes of the copy.
+    pub count: u64,
+    pub takeover: Votes,
+    /// The keyrings are this cluster's own now. Home's certificates and credentials still count.
+    pub has_taken_over: bool,
+    pub(crate) listed: Revision,
+    pub(crate) above: Revision,
+    pub(crate) unbound: u64,
+    /// This cluster's revision of the last change of home's rules.
+    pub(crate) rules_changed: Revision,
+    later: Later<()>,
+}
+
+impl Home {
+    pub(crate) fn new(cluster: ClusterId, since: Revision) -> Self {
+        Self {
+            cluster,
+            since,
+            // Above each count of an earlier home.
+            count: since.0,
+            ..Self::default()
+        }
+    }
+
+    pub fn trust(&self) -> &Trust {
+        &self.contact.trust
+    }
+
+    /// The parts of a request that say how far the copy is.
+    pub(crate) fn request(&self) -> Request {
+        Request {
+            listed: self.listed,
+            above: self.above,
+            contact: self.contact.digest(),
+            has_service_key: self.service_key.is_some(),
+            keyrings: self.keyrings.clone(),
+            refused: self.refused.clone(),
+            ..Request::default()
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! What home knows of one region.
+
+use super::lease::Leases;
+use super::messages::Offer;
+use super::votes::Votes;
+use crate::audit::Note;
+use crate::codec::Later;
+use crate::entry::Entry;
+use crate::ids::{Fingerprint, Revision, TimeMs};
+use crate::names::{KeyringName, RegionName};
+use crate::shared::Shared;
+use conclave_record::AuditOperation as Op;
+use conclave_record::details::RegionRoot;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    pub id: Fingerprint,
+    pub offer: Offer,
+    pub state: LinkState,
+    pub quota_percent: u8,
+    pub shares: BTreeMap<KeyringName, Share>,
+    /// The last change of the list of open shares.
+    pub(super) listed: Revision,
+    /// Counts the issuers and bindings that home has removed.
+    pub(super) unbound: u64,
+    /// Whether the region gets the service key.
+    pub has_credentials: bool,
+    /// `None` until the region's first request.
+    pub heard_at: Option<TimeMs>,
+    /// As the region has measured it. 0 while it is unknown.
+    pub round_trip_ms: u64,
+    /// The largest checkpoint of the region's audit log, with its number of records.
+    pub root: (u64, String),
+    /// How many of these records home's own audit log covers, and since when.
+    pub recorded: (u64, TimeMs),
+    pub(super) later: Later<()>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkState {
+    /// The custodians have not decided yet.
+    Proposed(Votes),
+    Linked,
+    /// The link ends when the region has erased its keys.
+    Removed,
+    /// Home was restored from a backup. The region may have newer keys than home, so it gets neither a lease nor an order to erase.
+    Broken,
+}
+
+/// One keyring in one region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// The entry that shared the keyring.
+    pub id: Revision,
+    pub state: ShareState,
+    pub leases: Leases,
+    /// All nodes of the region have erased what was destroyed up to here.
+    pub erased: Revision,
+    pub(super) later: Later<()>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ShareState {
+    Open,
+    /// The share stays until the region has erased the keys.
+    Ended(Revision),
+    /// The region has a keyring of this name, and has got nothing.
+    Refused,
+}
+
+impl Share {
+    pub(super) fn new(id: Revision, lease_ms: u64) -> Self {
+        Self {
+            id,
+            state: ShareState::Open,
+            leases: Leases::new(lease_ms, id),
+            erased: Revision(0),
+            later: Later::default(),
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.state == ShareState::Open
+    }
+
+    /// Whether the region may use the keyring now, or after its next request.
+    pub fn is_running(&self) -> bool {
+        match self.state {
+            ShareState::Open => true,
+            ShareState::Ended(revision) => !self.leases.has_settled(revision),
+            ShareState::Refused => false,
+        }
+    }
+}
+
+impl Link {
+    pub(super) fn new(
+        offer: Offer,
+        quota_percent: u8,
+        has_credentials: bool,
+        now: Revision,
+    ) -> Self {
+        Self {
+            id: offer.fingerprint(),
+            offer,
+            state: LinkState::Proposed(Votes::default()),
+            quota_percent,
+            shares: BTreeMap::new(),
+            listed: now,
+            // Not the count of an earlier link.
+            unbound: now.0,
+            has_credentials,
+            heard_at: None,
+            round_trip_ms: 0,
+            root: Default::default(),
+            recorded: Default::default(),
+            later: Later::default(),
+        }
+    }
+
+    /// Ends the open shares of the chosen keyrings, and forgets their refused ones.
+    pub(super) fn end_shares(&mut self, now: Revision, is_chosen: impl Fn(&KeyringName) -> bool) {
+        self.listed = now;
+        self.shares.retain(|keyring, share| {
+            if is_chosen(keyring) && share.is_open() {
+                share.state = ShareState::Ended(now);
+            }
+            !is_chosen(keyring) || share.state != ShareState::Refused
+        });
+    }
+
+    /// Puts the region's newest root into home's audit log.
+    pub(super) fn record_root(&mut self, shared: &mut Shared, entry: Entry, name: &RegionName) {
+        let (records, checkpoint) = &self.root;
+        if *records > self.recorded.0 {
+            let root = RegionRoot {
+                region: name.to_string(),
+                verifier_key: self.offer.audit_key.clone(),
+                records: *records,
+                checkpoint: checkpoint.clone(),
+            };
+            shared.record_event(entry, Op::RegionRoot, Note::of(root));
+            self.recorded = (*records, entry.time);
+        }
+    }
+}
+
+pub(super) fn note_on(keyring: &KeyringName, words: String) -> Note {
+    Note {
+        keyring: keyring.to_string(),
+        ..Note::of(words)
+    }
+}

@@ -1,0 +1,261 @@
+//! At home: links regions, and shares keyrings with them.
+
+use super::Regions;
+use super::link::{Link, LinkState, Share, ShareState};
+use super::messages::Offer;
+use super::votes::Vote;
+use crate::audit::Note;
+use crate::custody::Custodians;
+use crate::entry::Entry;
+use crate::ids::{ClusterId, Fingerprint, Revision};
+use crate::keys::{Keys, check_shareable};
+use crate::limits::{LEASE_ROUND_TRIPS_MIN, QUOTA_PERCENT, REGIONS_MAX, SHARES_MAX};
+use crate::names::{KeyringName, RegionName};
+use crate::refusal::{Refusal, RegionRefusal};
+use crate::rules::{Actor, Identity, Rule};
+use crate::shared::Shared;
+use conclave_record::details::Sharing;
+use conclave_record::{AuditOperation as Op, AuditRecord, UnreadableRecord};
+use std::collections::BTreeSet;
+
+impl Regions {
+    pub(crate) fn add(
+        &mut self,
+        shared: &mut Shared,
+        (entry, cluster): (Entry, ClusterId),
+        name: &RegionName,
+        (offer, quota_percent, has_credentials): (&Offer, u8, bool),
+    ) -> Result<(), RegionRefusal> {
+        if self.home.as_ref().is_some_and(|it| !it.has_taken_over) {
+            return Err(RegionRefusal::IsRegion);
+        }
+        if offer.home != cluster || offer.region == cluster {
+            let (asked, this) = (offer.home, cluster);
+            return Err(RegionRefusal::OtherHome { asked, this });
+        }
+        check_level(shared, offer.level)?;
+        let mut others = self.links.iter();
+        let is_same =
+            |(it, link): &(&RegionName, &Link)| *it == name || link.offer.region == offer.region;
+        if let Some((taken, _)) = others.find(is_same) {
+            return Err(RegionRefusal::Exists(taken.clone()));
+        }
+        if self.links.len() >= REGIONS_MAX {
+            return Err(RegionRefusal::TooManyRegions);
+        }
+        let parts = self.links.values().map(|it| it.quota_percent);
+        let left = parts.fold(*QUOTA_PERCENT.end(), u8::saturating_sub);
+        if quota_percent > left {
+            return Err(RegionRefusal::QuotaLeft(left));
+        }
+        let link = Link::new(
+            offer.clone(),
+            quota_percent,
+            has_credentials,
+            entry.revision,
+        );
+        self.put_link(shared, name, Some(link));
+        Ok(())
+    }
+
+    pub(crate) fn approve(
+        &mut self,
+        shared: &mut Shared,
+        (entry, custodians): (Entry, &Custodians),
+        (name, id): (&RegionName, Fingerprint),
+        vote: (&Actor, &Vote),
+    ) -> Result<(), Refusal> {
+        let mut link = self.find(name, Some(id))?.clone();
+        match &mut link.state {
+            LinkState::Proposed(votes) => {
+                if votes.add(custodians, entry, vote)? {
+                    link.state = LinkState::Linked;
+                    let words = format!("region {name} with fingerprint {id}");
+                    shared.record_event(entry, Op::LinkRegion, Note::of(words));
+                }
+            }
+            LinkState::Linked => {}
+            LinkState::Removed | LinkState::Broken => {
+                return Err(RegionRefusal::NotLinked(name.clone()).into());
+            }
+        }
+        self.put_link(shared, name, Some(link));
+        Ok(())
+    }
+
+    pub(crate) fn remove(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        name: &RegionName,
+        force: bool,
+    ) -> Result<(), RegionRefusal> {
+        let mut link = self.find(name, None)?.clone();
+        link.end_shares(entry.revision, |_| true);
+        if force && link.shares.values().any(Share::is_running) {
+            return Err(RegionRefusal::MayServe(name.clone()));
+        }
+        if link.state != LinkState::Broken {
+            link.state = LinkState::Removed;
+        }
+        link.record_root(shared, entry, name);
+        let stays = !force && !link.shares.is_empty();
+        self.put_link(shared, name, stays.then_some(link));
+        Ok(())
+    }
+
+    pub(crate) fn check_share(
+        &self,
+        keys: &Keys,
+        (name, id): (&RegionName, Fingerprint),
+        (keyring, lease_ms): (&KeyringName, u64),
+    ) -> Result<&Link, RegionRefusal> {
+        let link = self.find(name, Some(id))?;
+        if link.state != LinkState::Linked {
+            return Err(RegionRefusal::NotLinked(name.clone()));
+        }
+        if link.round_trip_ms == 0 {
+            return Err(RegionRefusal::NotHeard(name.clone()));
+        }
+        let shortest_ms = link.round_trip_ms.saturating_mul(LEASE_ROUND_TRIPS_MIN);
+        if lease_ms < shortest_ms {
+            return Err(RegionRefusal::LeaseTooShort(name.clone(), shortest_ms));
+        }
+        match link.shares.get(keyring).map(|it| it.state) {
+            Some(ShareState::Ended(_)) => return Err(RegionRefusal::NotErased(vec![name.clone()])),
+            None if link.shares.len() >= SHARES_MAX => return Err(RegionRefusal::TooManyShares),
+            Some(ShareState::Open | ShareState::Refused) | None => {}
+        }
+        keys.list(&format!("{keyring}/"), None)
+            .try_for_each(|key| check_shareable(key, 0))?;
+        Ok(link)
+    }
+
+    pub(crate) fn share(
+        &mut self,
+        shared: &mut Shared,
+        (entry, keys): (Entry, &Keys),
+        (name, id): (&RegionName, Fingerprint),
+        (keyring, lease_ms): (&KeyringName, u64),
+    ) -> Result<(), RegionRefusal> {
+        let mut link = self
+            .check_share(keys, (name, id), (keyring, lease_ms))?
+            .clone();
+        if let Some(share) = link.shares.get_mut(keyring).filter(|it| it.is_open()) {
+            share.leases.set_length(lease_ms, entry.revision);
+        } else {
+            link.shares
+                .insert(keyring.clone(), Share::new(entry.revision, lease_ms));
+            link.listed = entry.revision;
+        }
+        self.put_link(shared, name, Some(link));
+        Ok(())
+    }
+
+    pub(crate) fn unshare(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        name: &RegionName,
+        keyring: &KeyringName,
+    ) -> Result<(), RegionRefusal> {
+        let mut link = self.find(name, None)?.clone();
+        if !link.shares.contains_key(keyring) {
+            return Err(RegionRefusal::NotShared(name.clone(), keyring.clone()));
+        }
+        link.end_shares(entry.revision, |it| it == keyring);
+        self.put_link(shared, name, Some(link));
+        Ok(())
+    }
+
+    /// A region that was away would not see that a binding was removed and added again, which ends its logins.
+    pub(crate) fn count_unbound(&mut self, shared: &mut Shared, removed: &BTreeSet<Rule>) {
+        let count = unbound(removed.iter());
+        if count > 0 {
+            for (name, mut link) in self.links.clone() {
+                link.unbound = link.unbound.saturating_add(count);
+                self.put_link(shared, &name, Some(link));
+            }
+        }
+    }
+
+    /// For a restore: the region may have this keyring and a lease of this length, although the backup knows neither.
+    pub(crate) fn remember_share(
+        &mut self,
+        shared: &mut Shared,
+        record: &AuditRecord,
+        now: Revision,
+    ) -> Result<(), UnreadableRecord> {
+        let Sharing {
+            region, lease_ms, ..
+        } = record.read()?;
+        let name = RegionName::new(&region).map_err(|_| record.unreadable("region"))?;
+        let keyring =
+            KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
+        // Nodes tell shares apart by their ids, and links by their fingerprints.
+        let unknown = || {
+            Link::new(
+                Offer {
+                    audit_key: region,
+                    ..Offer::default()
+                },
+                0,
+                false,
+                now,
+            )
+        };
+        let mut link = self.links.get(&name).cloned().unwrap_or_else(unknown);
+        let id = (1..u64::MAX)
+            .map(Revision)
+            .find(|id| self.shares().all(|(.., it)| it.id != *id))
+            .unwrap_or(now);
+        let share = link
+            .shares
+            .entry(keyring)
+            .or_insert(Share::new(id, lease_ms));
+        share.state = ShareState::Ended(now);
+        share.leases.set_length(lease_ms, now);
+        self.put_link(shared, &name, Some(link));
+        Ok(())
+    }
+
+    /// After a restore. The old incarnation may have granted leases until now, and the regions may have missed any change.
+    pub(crate) fn break_links(&mut self, shared: &mut Shared, now: Revision) {
+        shared.deleted_data_keys.clear();
+        for (name, mut link) in self.links.clone() {
+            link.state = LinkState::Broken;
+            link.end_shares(now, |_| true);
+            for share in link.shares.values_mut() {
+                share.state = ShareState::Ended(now);
+                share.leases.grant(now);
+            }
+            self.put_link(shared, &name, Some(link));
+        }
+    }
+
+    fn find(&self, name: &RegionName, id: Option<Fingerprint>) -> Result<&Link, RegionRefusal> {
+        let link = self.links.get(name);
+        let link = link.ok_or_else(|| RegionRefusal::NotFound(name.clone()))?;
+        if id.is_some_and(|it| it != link.id) {
+            return Err(RegionRefusal::OtherFingerprint(name.clone()));
+        }
+        Ok(link)
+    }
+}
+
+/// How many of these removed rules end logins.
+pub(crate) fn unbound<'a>(removed: impl Iterator<Item = &'a Rule>) -> u64 {
+    let ends_logins = |it: &&Rule| {
+        it.binding().is_some() || matches!(it.identity(), Some(Identity::Issuer { .. }))
+    };
+    removed.filter(ends_logins).map(|_| 1).sum()
+}
+
+/// A region of a lower level could not read all that home sends.
+pub(super) fn check_level(shared: &Shared, region: crate::Level) -> Result<(), RegionRefusal> {
+    let home = shared.level;
+    if region < home {
+        return Err(RegionRefusal::LowerLevel { region, home });
+    }
+    Ok(())
+}

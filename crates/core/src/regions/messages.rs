@@ -1,0 +1,206 @@
+//! What a region and its home say to each other (docs/internals/format/link.md). The region always asks.
+
+use super::feed::Cursor;
+use super::lease::Grant;
+use crate::codec::{self, DecodeError, Later};
+use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs, VersionNumber};
+use crate::keys::{DataKey, KeyCopy};
+use crate::level::Level;
+use crate::limits::{
+    ADDRESS_BYTES_MAX, CHECKPOINT_BYTES_MAX, MEMBERS_MAX, PUBLIC_KEY_BYTES_MAX, SHARES_MAX,
+    TEXT_BYTES_MAX, TRUST_BYTES_MAX, USES_REPORTED_MAX,
+};
+use crate::names::KeyringName;
+use crate::rules::Rule;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A cluster's request to become a region. It has no secret, and people carry it to home.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    pub region: ClusterId,
+    pub home: ClusterId,
+    pub level: Level,
+    /// Ed25519. Verifies each [`Request`].
+    pub signing_key: [u8; 32],
+    /// ML-KEM-768. Home wraps material for it.
+    pub receiving_key: Vec<u8>,
+    /// Verifies the checkpoints of the region's audit log.
+    pub audit_key: String,
+    pub later: Later<()>,
+}
+
+/// How far a region's copy of a keyring is. All revisions are home's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// The entry that shared the keyring.
+    pub share: Revision,
+    pub rules: Revision,
+    pub cursor: Cursor,
+    /// The copy has all changes up to here. 0 until the first copy is complete.
+    pub whole: Revision,
+}
+
+/// Asks for leases, and says what the region has committed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Request {
+    pub link: Fingerprint,
+    pub level: Level,
+    /// The revision of the last [`Update::Shares`].
+    pub listed: Revision,
+    /// The revision of the last [`Update::Above`].
+    pub above: Revision,
+    /// The digest of the last [`Contact`].
+    pub contact: [u8; 16],
+    pub has_service_key: bool,
+    pub keyrings: BTreeMap<KeyringName, Position>,
+    /// Shared keyrings whose names the region has already.
+    pub refused: BTreeSet<KeyringName>,
+    /// Whether all nodes have erased all material that the region has lost.
+    pub is_erased: bool,
+    /// One node fetches the changes. The others ask only for leases.
+    pub wants_changes: bool,
+    /// 0 while it is unknown.
+    pub round_trip_ms: u64,
+    /// The signed root of the region's audit log.
+    pub checkpoint: String,
+    /// When versions were last used.
+    pub used: Vec<(KeyId, VersionNumber, TimeMs)>,
+    pub later: Later<()>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    pub grants: Grants,
+    /// Whether the region lacks something.
+    pub has_news: bool,
+    /// Complete sets of rules, on `*` (`None`) and on keyrings. The region commits the difference before the updates.
+    pub rules: Vec<(Option<KeyringName>, BTreeSet<Rule>)>,
+    /// All issuers with their keys, if the rules on `*` are there.
+    pub key_sets: BTreeMap<String, String>,
+    pub updates: Vec<Update>,
+    /// Has the key that wraps the secrets in the updates.
+    pub encapsulated: Vec<u8>,
+    /// How long home has waited for a change.
+    pub held_ms: u64,
+    pub later: Later<()>,
+}
+
+/// Each with the entry that shared the keyring.
+pub type Grants = BTreeMap<KeyringName, (Revision, Grant)>;
+
+/// One change of a region's copy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Update {
+    Contact(Contact),
+    /// Verifies home's credentials. Wrapped.
+    ServiceKey(Vec<u8>),
+    Shares {
+        revision: Revision,
+        keyrings: BTreeMap<KeyringName, Revision>,
+        quota_percent: u8,
+    },
+    Rules {
+        add: BTreeSet<Rule>,
+        remove: BTreeSet<Rule>,
+    },
+    KeySet {
+        issuer: String,
+        keys: Option<String>,
+    },
+    /// The rules on `*` and the keys of issuers are complete up to this revision. Home has removed `unbound` issuers and bindings.
+    Above {
+        revision: Revision,
+        unbound: u64,
+    },
+    /// The region has missed the removal of an issuer or a binding, and does not know which.
+    EndLogins,
+    Key(Box<KeyCopy>),
+    /// `None` if the data key is deleted.
+    DataKey(DataKeyId, Option<Box<DataKey>>),
+    Position(KeyringName, Position),
+}
+
+/// Where home's callers find home, and who signs their certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contact {
+    pub api: Vec<String>,
+    pub trust: Trust,
+}
+
+/// In DER.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trust {
+    pub authorities: Vec<Vec<u8>>,
+    pub revocation_lists: Vec<Vec<u8>>,
+}
+
+macro_rules! encoded {
+    ($($message:ident),+) => {$(
+        impl $message {
+            pub fn encode(&self) -> Vec<u8> {
+                codec::encode(self)
+            }
+
+            pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+                codec::decode(bytes)
+            }
+        }
+    )+};
+}
+
+encoded!(Offer, Request, Reply);
+
+impl Offer {
+    /// Names the link. It does not depend on the level, so it outlasts an upgrade.
+    pub fn fingerprint(&self) -> Fingerprint {
+        let keys = (self.signing_key, &self.receiving_key, &self.audit_key);
+        Fingerprint(codec::digest(&(self.region, self.home, keys)))
+    }
+
+    pub fn is_bounded(&self) -> bool {
+        self.receiving_key.len() <= PUBLIC_KEY_BYTES_MAX && self.audit_key.len() <= TEXT_BYTES_MAX
+    }
+}
+
+impl Request {
+    pub fn is_bounded(&self) -> bool {
+        self.keyrings.len().saturating_add(self.refused.len()) <= SHARES_MAX
+            && self.checkpoint.len() <= CHECKPOINT_BYTES_MAX
+            && self.used.len() <= USES_REPORTED_MAX
+    }
+}
+
+impl Update {
+    /// Whether only the next [`Self::Position`] depends on this update.
+    pub fn is_item(&self) -> bool {
+        matches!(self, Self::Key(_) | Self::DataKey(..))
+    }
+
+    pub fn encoded_bytes(&self) -> usize {
+        codec::encoded_bytes(self)
+    }
+}
+
+impl Contact {
+    pub fn digest(&self) -> [u8; 16] {
+        codec::digest(self)
+    }
+
+    pub(crate) fn is_bounded(&self) -> bool {
+        are_addresses(&self.api) && self.trust.is_bounded()
+    }
+}
+
+impl Trust {
+    pub fn is_bounded(&self) -> bool {
+        codec::encoded_bytes(self) <= TRUST_BYTES_MAX
+    }
+}
+
+pub(super) fn are_addresses(all: &[String]) -> bool {
+    let is_address = |it: &String| {
+        it.len() <= ADDRESS_BYTES_MAX && it.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    all.len() <= MEMBERS_MAX && all.iter().all(is_address)
+}

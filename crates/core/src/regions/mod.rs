@@ -1,0 +1,131 @@
+//! Regions: other clusters that use keyrings of this one under a lease, or the home that this cluster follows (docs/adr/0061). A cluster
+//! has links or follows a home, never both. Without either, nothing here runs.
+
+mod feed;
+mod home;
+mod lease;
+mod link;
+mod links;
+mod messages;
+mod renewals;
+mod reply;
+mod rows;
+mod step;
+mod tracking;
+mod votes;
+
+pub use feed::{Cursor, Item};
+pub use home::Home;
+pub use lease::{Grant, Lease, Leases, Timer};
+pub use link::{Link, LinkState, Share, ShareState};
+pub(crate) use links::unbound;
+pub use messages::{Contact, Grants, Offer, Position, Reply, Request, Trust, Update};
+pub(crate) use rows::{REGION_ROW, RegionsLoader};
+pub use step::{LinkEvent, RegionStep};
+pub use votes::{Vote, Votes};
+
+use crate::access::Allowance;
+use crate::ids::{Fingerprint, Revision};
+use crate::limits::FEED_ITEMS_MAX;
+use crate::names::{KeyringName, RegionName};
+use crate::refusal::RegionRefusal;
+use crate::rules::{Quota, Rule, Scope};
+use feed::Feed;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Regions {
+    links: BTreeMap<RegionName, Link>,
+    /// One for each keyring with an open share.
+    feeds: BTreeMap<KeyringName, Feed>,
+    home: Option<Home>,
+}
+
+impl Regions {
+    pub fn links(&self) -> &BTreeMap<RegionName, Link> {
+        &self.links
+    }
+
+    pub fn link(&self, fingerprint: Fingerprint) -> Option<(&RegionName, &Link)> {
+        self.links.iter().find(|(_, it)| it.id == fingerprint)
+    }
+
+    /// Also after a takeover, as long as home's callers count here.
+    pub fn home(&self) -> Option<&Home> {
+        self.home.as_ref()
+    }
+
+    /// The last change that the region of this share must get.
+    pub fn changed(&self, keyring: &KeyringName, share: &Share) -> Revision {
+        match share.state {
+            ShareState::Open => {
+                let feed = self.feeds.get(keyring);
+                feed.map_or(share.id, |it| it.marks.changed.max(share.id))
+            }
+            ShareState::Ended(revision) => revision,
+            ShareState::Refused => Revision(0),
+        }
+    }
+
+    /// All shares under which a region may have keys.
+    pub fn shares(&self) -> impl Iterator<Item = (&RegionName, &KeyringName, &Share)> {
+        let all = self.links.iter().flat_map(|(name, link)| {
+            let shares = link.shares.iter();
+            shares.map(move |(keyring, share)| (name, keyring, share))
+        });
+        all.filter(|(.., share)| share.state != ShareState::Refused)
+    }
+
+    /// The regions in which a use could still miss a change of the scope up to `through`. Each comes with its keyring and the change.
+    pub fn unsettled<'a>(
+        &'a self,
+        scope: &'a Scope,
+        through: Revision,
+    ) -> impl Iterator<Item = (&'a RegionName, &'a KeyringName, &'a Share, Revision)> {
+        self.shares().filter_map(move |(name, keyring, share)| {
+            let change = self.changed(keyring, share).min(through);
+            let is_reached = *scope == Scope::All || scope.keyring() == keyring.as_str();
+            let waits = is_reached && change >= share.id && !share.leases.has_settled(change);
+            waits.then_some((name, keyring, share, change))
+        })
+    }
+
+    /// The regions that may still have material that was destroyed at this revision.
+    pub fn unerased(&self, keyring: &str, destroyed: Revision) -> Vec<RegionName> {
+        let shares = self.shares().filter(|(_, it, _)| it.as_str() == keyring);
+        let left = shares.filter(|(.., it)| it.id < destroyed && it.erased < destroyed);
+        left.map(|(name, ..)| name.clone()).collect()
+    }
+
+    /// This cluster's part of a quota. Regions round down, and home gets the rest.
+    pub(crate) fn allowance(&self, rule: &Rule, quota: Quota, is_of_home: bool) -> Allowance {
+        let part = |max: u64, percent: u8| {
+            let hundreds = (max / 100).saturating_mul(percent.into());
+            hundreds.saturating_add((max % 100).saturating_mul(percent.into()) / 100)
+        };
+        if let Some(home) = self.home.as_ref().filter(|_| is_of_home) {
+            return Allowance::of(quota, |max| part(max, home.quota_percent));
+        }
+        let is_counted = |(keyring, share): (&KeyringName, &Share)| {
+            share.is_running()
+                && (rule.scope == Scope::All || rule.scope.keyring() == keyring.as_str())
+        };
+        Allowance::of(quota, |max| {
+            let links = self.links.values();
+            let links = links.filter(|link| link.shares.iter().any(is_counted));
+            links.fold(max, |left, it| {
+                left.saturating_sub(part(max, it.quota_percent))
+            })
+        })
+    }
+
+    /// Deleted data keys stay in the feed until all regions know of it. So this bounds the feed.
+    pub(crate) fn check_backlog(&self, keyring: &KeyringName) -> Result<(), RegionRefusal> {
+        match self.feeds.get(keyring) {
+            Some(feed) if feed.revisions.len() >= FEED_ITEMS_MAX => {
+                Err(RegionRefusal::Backlog(keyring.clone()))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! What people and nodes can do about regions.
+
+use super::messages::{Offer, Request, Trust, Update, are_addresses};
+use super::votes::Vote;
+use crate::descriptor::{About, Descriptor};
+use crate::ids::{ClusterId, Fingerprint, Revision};
+use crate::level::Level;
+use crate::limits::{LEASE_MS, QUOTA_PERCENT};
+use crate::names::{KeyringName, RegionName};
+use crate::rules::{Act, Scope};
+use conclave_record::details::Sharing;
+use conclave_record::{AuditOperation as Op, DurationMs};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RegionStep {
+    Add {
+        name: RegionName,
+        offer: Offer,
+        /// The region's part of each quota.
+        quota_percent: u8,
+        /// Whether the region gets the service key.
+        has_credentials: bool,
+    },
+    /// A region gets keys in clear. So no administrator can link one alone (P3).
+    Approve {
+        name: RegionName,
+        link: Fingerprint,
+        vote: Vote,
+    },
+    Remove {
+        name: RegionName,
+        /// Forgets a region that has not said that it has erased its keys.
+        force: bool,
+    },
+    /// Also changes the lease of a keyring that is shared already.
+    Share {
+        name: RegionName,
+        link: Fingerprint,
+        keyring: KeyringName,
+        lease_ms: u64,
+    },
+    Unshare {
+        name: RegionName,
+        keyring: KeyringName,
+    },
+    /// In a region. Also changes the addresses and the authorities of the same home.
+    Follow {
+        home: ClusterId,
+        web: Vec<String>,
+        trust: Trust,
+    },
+    Leave,
+    TakeOver(Vote),
+}
+
+/// What a node commits for a link. It has no audit record of its own, because it comes every few seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkEvent {
+    /// At home. The node has verified the request and its checkpoint, which covers `records`.
+    Renew { request: Box<Request>, records: u64 },
+    /// At home. All grants up to `through` have ended.
+    Expire {
+        link: Fingerprint,
+        keyring: KeyringName,
+        through: Revision,
+    },
+    /// In a region. A conflict if the copy has changed since the node asked for these updates.
+    Receive { count: u64, updates: Vec<Update> },
+}
+
+impl RegionStep {
+    #[rustfmt::skip]
+    pub(crate) fn describe(&self) -> Descriptor<'_> {
+        let of = |operation, act| Descriptor::new(operation, act, About::Scope(Scope::All));
+        let on = |operation, act, keyring: &KeyringName| Descriptor::new(operation, act, About::Scope(Scope::Keyring(keyring.clone())));
+        let it = match self {
+            Self::Add { .. } => of(Op::AddRegion, Act::ManageMembers),
+            Self::Approve { .. } => of(Op::ApproveRegion, Act::Unseal),
+            Self::Remove { .. } => of(Op::RemoveRegion, Act::ManageMembers),
+            Self::Share { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring),
+            Self::Unshare { keyring, .. } => on(Op::UnshareKeyring, Act::ManageAccess, keyring),
+            Self::Follow { .. } => of(Op::FollowHome, Act::ManageMembers),
+            Self::Leave => of(Op::LeaveHome, Act::ManageMembers),
+            Self::TakeOver(_) => of(Op::ApproveTakeover, Act::Unseal),
+        };
+        let it = it.since(Level::THIRD);
+        if let Self::Share { name, link, lease_ms, .. } = self {
+            return it.detail(Sharing { region: name.to_string(), fingerprint: link.to_string(), lease_ms: *lease_ms });
+        }
+        it.detail(self.words())
+    }
+
+    /// For the audit log, and for approvers.
+    pub(crate) fn words(&self) -> String {
+        match self {
+            Self::Add {
+                name,
+                offer,
+                quota_percent,
+                has_credentials,
+            } => format!(
+                "add cluster {} as region {name} with fingerprint {} and {quota_percent} % of each quota, {} credentials",
+                offer.region,
+                offer.fingerprint(),
+                if *has_credentials { "with" } else { "without" }
+            ),
+            Self::Approve { name, link, .. } => {
+                format!("approve region {name} with fingerprint {link}")
+            }
+            Self::Remove { name, force: false } => format!("remove region {name}"),
+            Self::Remove { name, force: true } => {
+                format!("remove region {name}, even if it has not erased its keys")
+            }
+            Self::Share {
+                name,
+                link,
+                keyring,
+                lease_ms,
+            } => format!(
+                "share all keys of keyring {keyring} with region {name} with fingerprint {link}, under a lease of {}",
+                DurationMs(*lease_ms)
+            ),
+            Self::Unshare { name, keyring } => {
+                format!("take keyring {keyring} away from region {name}")
+            }
+            Self::Follow { home, .. } => format!("follow cluster {home}"),
+            Self::Leave => "leave home".to_owned(),
+            Self::TakeOver(_) => "take over the keyrings of home".to_owned(),
+        }
+    }
+
+    pub fn is_bounded(&self) -> bool {
+        match self {
+            Self::Add {
+                offer,
+                quota_percent,
+                ..
+            } => offer.is_bounded() && QUOTA_PERCENT.contains(quota_percent),
+            Self::Share { lease_ms, .. } => LEASE_MS.contains(lease_ms),
+            Self::Follow { web, trust, .. } => are_addresses(web) && trust.is_bounded(),
+            Self::Approve { .. }
+            | Self::Remove { .. }
+            | Self::Unshare { .. }
+            | Self::Leave
+            | Self::TakeOver(_) => true,
+        }
+    }
+}

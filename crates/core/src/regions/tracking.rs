@@ -1,0 +1,85 @@
+//! At home: finds out from the rows of each entry what the regions must get. So no other subject knows of regions, and no change is
+//! forgotten.
+
+use super::Regions;
+use super::feed::Item;
+use crate::access::{Access, Logins};
+use crate::entry::Entry;
+use crate::ids::{DataKeyId, KeyId, Revision};
+use crate::keys::Keys;
+use crate::limits::TICK_WORK_MAX;
+use crate::names::KeyringName;
+use crate::rows::Table;
+use crate::rules::Scope;
+use crate::shared::Shared;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Regions {
+    /// `first_row` is the first row that this entry has changed.
+    pub(crate) fn track(
+        &mut self,
+        shared: &mut Shared,
+        (now, first_row): (Revision, usize),
+        (access, logins, keys): (&Access, &Logins, &Keys),
+    ) {
+        let deleted = std::mem::take(&mut shared.deleted_data_keys);
+        if self.feeds.is_empty() {
+            return;
+        }
+        let mut items: BTreeSet<_> = deleted
+            .iter()
+            .map(|(id, key)| (*key, Item::DataKey(*id)))
+            .collect();
+        let mut has_rules = false;
+        for row in shared.rows.after(first_row) {
+            has_rules |= matches!(row.table, Table::Rules | Table::Logins);
+            if row.table == Table::Keys {
+                items.extend(KeyId::from_slice(&row.key).map(|id| (id, Item::Key(id))));
+            } else if row.table == Table::DataKeys {
+                let id = DataKeyId::from_slice(&row.key);
+                items.extend(id.and_then(|id| Some((keys.data_key(id)?.key, Item::DataKey(id)))));
+            }
+        }
+        let mut changed = BTreeMap::new();
+        for (key, item) in items {
+            let keyring = keys.by_id(key).map(|it| it.info.name.keyring());
+            if let Some(keyring) = keyring.filter(|it| self.feeds.contains_key(it)) {
+                self.put_item(shared, &keyring, item, now);
+                changed.insert(keyring, now);
+            }
+        }
+        for keyring in self.feeds.keys().filter(|_| has_rules) {
+            let rules = access.revision_on(keyring.as_str()).max(logins.refreshed());
+            changed.entry(keyring.clone()).or_insert(rules);
+        }
+        for (keyring, revision) in changed {
+            self.mark(shared, &keyring, revision);
+        }
+    }
+
+    /// Makes new versions primary when each region has them, or has lost its lease.
+    pub(crate) fn promote(
+        &self,
+        shared: &mut Shared,
+        entry: Entry,
+        access: &Access,
+        keys: &mut Keys,
+    ) {
+        let is_ready = |key: &&crate::Key| {
+            let scope = Scope::Keyring(key.info.name.keyring());
+            self.unsettled(&scope, key.info.revision).next().is_none()
+        };
+        let ready = keys.with_next_primary().filter(is_ready);
+        let ready = ready.take(TICK_WORK_MAX).map(|key| key.info.name.clone());
+        for name in ready.collect::<Vec<_>>() {
+            keys.promote(shared, entry, access, &name);
+        }
+    }
+
+    /// The revision up to which all regions have the keyring. `None` if it has no open share.
+    pub(super) fn confirmed_by_all(&self, keyring: &KeyringName) -> Option<Revision> {
+        let shares = self.links.values().filter_map(|it| it.shares.get(keyring));
+        let open = shares.filter(|it| it.is_open());
+        open.map(|it| it.leases.confirmed()).min()
+    }
+}

@@ -1,0 +1,431 @@
+//! In a region: keeps the copy of home's keys and rules, and ends it by leaving or by a takeover.
+
+use super::State;
+use crate::audit::{Note, Replay, Replayed};
+use crate::entry::Entry;
+use crate::ids::{ClusterId, Revision};
+use crate::lifecycle::KeyState;
+use crate::limits::{
+    KEY_SET_BYTES_MAX, RULES_MAX, RULES_PER_CHANGE_MAX, SHARES_MAX, TEXT_BYTES_MAX,
+};
+use crate::names::KeyringName;
+use crate::refusal::{Refusal, RegionRefusal};
+use crate::regions::{Home, Position, Regions, Reply, Trust, Update, Vote, unbound};
+use crate::rules::{Actor, EVERY, Rule, Scope};
+use conclave_record::details::StateChange;
+use conclave_record::{AuditOperation as Op, AuditRecord};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl State {
+    /// The updates that bring this state to home's. Rules that take rights away come first, so no step allows more than home did.
+    pub fn updates_of(&self, reply: Reply) -> Vec<Update> {
+        let Some(ours) = self.access.of_home() else {
+            return Vec::new();
+        };
+        let mut changes = Vec::new();
+        for (keyring, theirs) in &reply.rules {
+            let keyring = keyring.as_ref().map_or(EVERY, KeyringName::as_str);
+            let removed = ours.rules_on(keyring).filter(|it| !theirs.contains(it));
+            changes.extend(removed.map(|it| (it, false)));
+            changes.extend(
+                theirs
+                    .iter()
+                    .filter(|it| !ours.contains(it))
+                    .map(|it| (it, true)),
+            );
+        }
+        changes.sort_by_key(|(rule, is_added)| rule.is_permissive() == *is_added);
+        let rules = changes.chunks(RULES_PER_CHANGE_MAX).map(|chunk| {
+            let those = |is_added| chunk.iter().filter(move |it| it.1 == is_added);
+            let [add, remove] = [true, false].map(|it| those(it).map(|it| it.0.clone()).collect());
+            Update::Rules { add, remove }
+        });
+        let seen = unbound(changes.iter().filter(|it| !it.1).map(|it| it.0));
+        let expected = self
+            .regions
+            .home()
+            .map(|it| it.unbound.saturating_add(seen));
+        let has_missed =
+            |it: &Update| matches!(it, Update::Above { unbound, .. } if Some(*unbound) != expected);
+        let ended = reply
+            .updates
+            .iter()
+            .any(has_missed)
+            .then_some(Update::EndLogins);
+        let mut updates: Vec<_> = ended.into_iter().chain(rules).collect();
+        if reply.rules.iter().any(|(keyring, _)| keyring.is_none()) {
+            let (ours, theirs) = (self.logins.key_sets_of(ours), &reply.key_sets);
+            let issuers: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
+            let different = issuers
+                .into_iter()
+                .filter(|it| ours.get(*it) != theirs.get(*it));
+            updates.extend(different.map(|it| Update::KeySet {
+                issuer: it.clone(),
+                keys: theirs.get(it).cloned(),
+            }));
+        }
+        // A keyring that home has taken away must not outlast the rules that guarded it.
+        let (first, last): (Vec<_>, _) = reply
+            .updates
+            .into_iter()
+            .partition(|it| matches!(it, Update::Shares { .. }));
+        first.into_iter().chain(updates).chain(last).collect()
+    }
+
+    pub(super) fn followed(&self) -> Result<&Home, RegionRefusal> {
+        let home = self.regions.home().filter(|it| !it.has_taken_over);
+        home.ok_or(RegionRefusal::NoHome)
+    }
+
+    pub(super) fn follow(
+        &mut self,
+        entry: Entry,
+        cluster: ClusterId,
+        web: &[String],
+        trust: &Trust,
+    ) -> Result<(), Refusal> {
+        self.custody().ok_or(Refusal::NoCustody)?;
+        let mut home = match self.regions.home() {
+            _ if Some(cluster) == self.cluster => return Err(RegionRefusal::FollowsItself.into()),
+            _ if !self.regions.links().is_empty() => return Err(RegionRefusal::IsHome.into()),
+            Some(it) if it.cluster == cluster && !it.has_taken_over => it.clone(),
+            Some(other) => return Err(RegionRefusal::HasHome(other.cluster).into()),
+            None => Home::new(cluster, entry.revision),
+        };
+        (home.web, home.contact.trust) = (web.to_vec(), trust.clone());
+        self.put_home(home);
+        Ok(())
+    }
+
+    /// Erases home's keyrings. From now on, nothing of home names a caller here.
+    pub(super) fn leave(&mut self, entry: Entry) -> Result<(), Refusal> {
+        let mut home = self.regions.home().ok_or(RegionRefusal::NoHome)?.clone();
+        for keyring in home.keyrings.clone().keys() {
+            self.drop_keyring(entry, &mut home, keyring);
+            self.record_on(entry, Op::DropKeyring, keyring);
+        }
+        self.leave_quietly(entry);
+        Ok(())
+    }
+
+    pub(super) fn vote_for_takeover(
+        &mut self,
+        entry: Entry,
+        vote: (&Actor, &Vote),
+    ) -> Result<(), Refusal> {
+        let mut home = self.followed()?.clone();
+        if home.takeover.add(&self.custodians, entry, vote)? {
+            let names: Vec<_> = home.keyrings.keys().map(KeyringName::as_str).collect();
+            let words = format!("from cluster {}: {}", home.cluster, names.join(", "));
+            self.shared
+                .record_event(entry, Op::TakeOver, Note::of(words));
+            self.take_over(entry, home);
+        } else {
+            self.put_home(home);
+        }
+        Ok(())
+    }
+
+    /// Each update is made whole or not at all. The position of a keyring comes after its items, so a failure repeats them. An item
+    /// that fails stops only its own keyring.
+    pub(super) fn receive(
+        &mut self,
+        entry: Entry,
+        count: u64,
+        updates: &[Update],
+    ) -> Result<(), Refusal> {
+        let home = self.followed().ok().filter(|it| it.count == count);
+        let mut home = home.ok_or(Refusal::Conflict)?.clone();
+        let (mut done, mut skips) = (Ok(()), false);
+        for update in updates {
+            if skips {
+                skips = !matches!(update, Update::Position(..));
+            } else if let Err(refusal) = self.update(entry, &mut home, update) {
+                done = done.and(Err(refusal));
+                skips = update.is_item();
+                if !skips {
+                    break;
+                }
+            }
+        }
+        self.put_home(home);
+        done
+    }
+
+    /// For a restore.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the caller has chosen these operations"
+    )]
+    pub(super) fn follow_again(
+        &mut self,
+        entry: Entry,
+        record: &AuditRecord,
+        operation: Op,
+    ) -> Replay {
+        let Some(mut home) = self.regions.home().cloned() else {
+            return Ok(Replayed::Lost);
+        };
+        match operation {
+            Op::ReceiveKey => {
+                let to = KeyState::parse(&record.read::<StateChange>()?.to);
+                let to = to.ok_or_else(|| record.unreadable("state"))?;
+                return Ok(self.keys.receive_again(&mut self.shared, entry, record, to));
+            }
+            Op::LeaveHome => self.leave_quietly(entry),
+            Op::TakeOver => self.take_over(entry, home),
+            Op::DropKeyring => {
+                let keyring =
+                    KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
+                self.drop_keyring(entry, &mut home, &keyring);
+                self.put_home(home);
+            }
+            _ => {
+                let (mut remove, mut add) = super::restore::rules_of(record)?;
+                for rules in [&mut remove, &mut add] {
+                    rules.retain(|it| is_on(&home, it));
+                }
+                self.change_home_rules(entry, &mut home, &remove, &add);
+                self.put_home(home);
+            }
+        }
+        Ok(Replayed::Done)
+    }
+
+    /// Makes the rules follow the regions, also after loading.
+    pub(super) fn follow_with_rules(&mut self) {
+        match self.regions.home() {
+            Some(home) if !home.has_taken_over => {
+                self.access
+                    .follow(home.keyrings.keys(), &home.contact.api, home.rules_changed);
+            }
+            home => drop(self.access.stop_following(home.is_some())),
+        }
+    }
+
+    fn put_home(&mut self, mut home: Home) {
+        home.count = home.count.saturating_add(1);
+        self.regions.put_home(&mut self.shared.rows, Some(home));
+        self.follow_with_rules();
+    }
+
+    fn update(&mut self, entry: Entry, home: &mut Home, update: &Update) -> Result<(), Refusal> {
+        let misfit = |what: &str| Err(RegionRefusal::Misfit(what.to_owned()).into());
+        match update {
+            Update::Contact(contact) if contact.is_bounded() => home.contact.clone_from(contact),
+            Update::Contact(_) => {
+                return misfit("its authorities and revocation lists are too large");
+            }
+            Update::ServiceKey(key) if key.len() <= TEXT_BYTES_MAX => {
+                home.service_key = Some(key.clone());
+            }
+            Update::Shares {
+                revision,
+                keyrings,
+                quota_percent,
+            } if keyrings.len() <= SHARES_MAX => {
+                (home.listed, home.quota_percent) = (*revision, *quota_percent);
+                self.list_shares(entry, home, keyrings);
+            }
+            Update::Rules { add, remove } if self.are_home_rules(home, add, remove) => {
+                self.receive_rules(entry, home, add, remove);
+            }
+            Update::KeySet { issuer, keys }
+                if keys.as_ref().is_none_or(|it| it.len() <= KEY_SET_BYTES_MAX) =>
+            {
+                if let Some(rules) = self.access.of_home() {
+                    self.logins.receive_key_set(
+                        &mut self.shared,
+                        rules,
+                        entry,
+                        issuer,
+                        keys.as_deref(),
+                    )?;
+                }
+            }
+            Update::Above { revision, unbound } => {
+                (home.above, home.unbound) = (*revision, *unbound);
+            }
+            Update::EndLogins => self.logins.end_logins_of_home(&mut self.shared),
+            Update::Key(copy) if home.keyrings.contains_key(&copy.info.name.keyring()) => {
+                self.keys.receive(
+                    &mut self.shared,
+                    (&self.custodians, &self.access),
+                    entry,
+                    copy,
+                )?;
+            }
+            Update::DataKey(id, new) => {
+                self.keys
+                    .receive_data_key(&mut self.shared, entry, *id, new.as_deref())?;
+            }
+            Update::Position(keyring, position) => match home.keyrings.get_mut(keyring) {
+                Some(ours) if ours.share == position.share => ours.clone_from(position),
+                Some(_) | None => return misfit("a keyring that is not shared"),
+            },
+            Update::ServiceKey(_)
+            | Update::Shares { .. }
+            | Update::Rules { .. }
+            | Update::KeySet { .. }
+            | Update::Key(_) => {
+                return misfit("too much, or something outside the shared keyrings");
+            }
+        }
+        Ok(())
+    }
+
+    fn receive_rules(
+        &mut self,
+        entry: Entry,
+        home: &mut Home,
+        add: &BTreeSet<Rule>,
+        remove: &BTreeSet<Rule>,
+    ) {
+        self.change_home_rules(entry, home, remove, add);
+        let [added_rules, removed_rules] =
+            [add, remove].map(|it| it.iter().map(Rule::to_string).collect());
+        let note = Note {
+            added_rules,
+            removed_rules,
+            ..Note::default()
+        };
+        self.shared.record_event(entry, Op::ReceiveRules, note);
+    }
+
+    fn are_home_rules(&self, home: &Home, add: &BTreeSet<Rule>, remove: &BTreeSet<Rule>) -> bool {
+        let held = self.access.of_home().map_or(0, crate::Access::len);
+        add.len().saturating_add(remove.len()) <= RULES_PER_CHANGE_MAX
+            && (add.is_empty() || held <= RULES_MAX.saturating_mul(2))
+            && add
+                .iter()
+                .all(|it| is_on(home, it) && it.to_string().parse().as_ref() == Ok(it))
+    }
+
+    fn list_shares(
+        &mut self,
+        entry: Entry,
+        home: &mut Home,
+        shares: &BTreeMap<KeyringName, Revision>,
+    ) {
+        for (keyring, position) in home.keyrings.clone() {
+            if shares.get(&keyring) != Some(&position.share) {
+                self.drop_keyring(entry, home, &keyring);
+                self.record_on(entry, Op::DropKeyring, &keyring);
+            }
+        }
+        home.refused.clear();
+        home.service_key.take_if(|_| shares.is_empty());
+        for (keyring, share) in shares {
+            if home.keyrings.contains_key(keyring) {
+                continue;
+            }
+            let has_keys = self
+                .keys
+                .list(&format!("{keyring}/"), None)
+                .next()
+                .is_some();
+            if has_keys || self.access.count_on(keyring.as_str()) > 0 {
+                home.refused.insert(keyring.clone());
+            } else {
+                let position = Position {
+                    share: *share,
+                    ..Position::default()
+                };
+                home.keyrings.insert(keyring.clone(), position);
+                home.rules_changed = entry.revision;
+                self.record_on(entry, Op::ReceiveKeyring, keyring);
+            }
+        }
+    }
+
+    fn drop_keyring(&mut self, entry: Entry, home: &mut Home, keyring: &KeyringName) {
+        if home.keyrings.remove(keyring).is_some() {
+            self.keys.drop_keyring(&mut self.shared, entry, keyring);
+            let rules = self.access.of_home().into_iter();
+            let rules = rules
+                .flat_map(|it| it.rules_on(keyring.as_str()))
+                .cloned()
+                .collect();
+            self.change_home_rules(entry, home, &rules, &BTreeSet::new());
+        }
+    }
+
+    fn change_home_rules(
+        &mut self,
+        entry: Entry,
+        home: &mut Home,
+        remove: &BTreeSet<Rule>,
+        add: &BTreeSet<Rule>,
+    ) {
+        home.rules_changed = entry.revision;
+        for rule in remove.iter().chain(add) {
+            self.access.set_home_rule(rule, add.contains(rule));
+            Regions::save_home_rule(&mut self.shared.rows, rule, add.contains(rule));
+        }
+        for rule in remove.iter().filter(|it| !self.access.contains(it)) {
+            self.meters.forget(&mut self.shared.rows, rule);
+        }
+        if let Some(rules) = self.access.of_home() {
+            self.logins.end_logins_of(&mut self.shared, rules, remove);
+        }
+    }
+
+    fn leave_quietly(&mut self, entry: Entry) {
+        let rules = self
+            .access
+            .of_home()
+            .into_iter()
+            .flat_map(crate::Access::rules);
+        let rules = rules.cloned().collect();
+        self.change_home_rules(entry, &mut Home::default(), &rules, &BTreeSet::new());
+        self.logins.end_logins_of_home(&mut self.shared);
+        self.regions.put_home(&mut self.shared.rows, None);
+        self.follow_with_rules();
+        // No revision may go back.
+        self.access.settle(EVERY, Some(entry.revision));
+    }
+
+    /// Home's rules join this cluster's own, also those on `*`.
+    fn take_over(&mut self, entry: Entry, mut home: Home) {
+        let theirs = self.access.stop_following(true);
+        let mut by_home: BTreeMap<Scope, BTreeSet<Rule>> = BTreeMap::new();
+        for rule in theirs.rules() {
+            Regions::save_home_rule(&mut self.shared.rows, rule, false);
+            by_home
+                .entry(rule.scope.home())
+                .or_default()
+                .insert(rule.clone());
+        }
+        self.logins.take_over_key_sets(&mut self.shared, &theirs);
+        for rules in by_home.values() {
+            self.commit_rules(entry.revision, &BTreeSet::new(), rules);
+        }
+        self.access.settle(EVERY, Some(entry.revision));
+        for keyring in std::mem::take(&mut home.keyrings).keys() {
+            self.keys.take_over(&mut self.shared, entry, keyring);
+        }
+        self.keys.count_versions_without_backup(&self.custodians);
+        home.has_taken_over = true;
+        self.put_home(home);
+    }
+
+    fn record_on(&mut self, entry: Entry, operation: Op, keyring: &KeyringName) {
+        let keyring = keyring.to_string();
+        self.shared.record_event(
+            entry,
+            operation,
+            Note {
+                keyring,
+                ..Note::default()
+            },
+        );
+    }
+}
+
+/// Whether a rule of home can stand in this region.
+fn is_on(home: &Home, rule: &Rule) -> bool {
+    match rule.scope.home() {
+        Scope::Keyring(keyring) => home.keyrings.contains_key(&keyring),
+        Scope::All | Scope::Key(_) => true,
+    }
+}

@@ -1,0 +1,98 @@
+//! Hands the steps and the events of regions to their subject, and tells it what each entry has changed.
+
+use super::State;
+use crate::command::Write;
+use crate::entry::Entry;
+use crate::ids::Fingerprint;
+use crate::members::Seat;
+use crate::outcome::{Outcome, WriteResult};
+use crate::refusal::{Malformation, Refusal, RegionRefusal};
+use crate::regions::{LinkEvent, RegionStep, Reply, Request};
+use crate::rules::Actor;
+
+impl State {
+    /// At home. Call this only on a state that has the request's entry. Key material is still under this cluster's KEK.
+    pub fn reply(&self, request: &Request) -> Result<Reply, RegionRefusal> {
+        let (_, link) = self.regions.served(request.link)?;
+        let cluster = self.cluster.unwrap_or_default();
+        let subjects = (cluster, &self.access, &self.logins, &self.keys);
+        Ok(self.regions.reply(subjects, link, request))
+    }
+
+    /// In a region: what a request says of the state, and the count of changes of the copy. The node adds the rest.
+    pub fn request(&self, link: Fingerprint) -> Result<(Request, u64), RegionRefusal> {
+        let home = self.followed()?;
+        let mut members = self.members.those(Seat::has_joined).into_iter();
+        let request = Request {
+            link,
+            level: self.level(),
+            is_erased: members.all(|node| self.erasures().due(node).is_none()),
+            ..home.request()
+        };
+        Ok((request, home.count))
+    }
+
+    #[rustfmt::skip]
+    pub(super) fn step_region(&mut self, entry: Entry, actor: &Actor, step: &RegionStep) -> Result<(), Refusal> {
+        let (regions, shared) = (&mut self.regions, &mut self.shared);
+        match step {
+            RegionStep::Add { name, offer, quota_percent, has_credentials } =>
+                regions.add(shared, (entry, self.cluster.unwrap_or_default()), name, (offer, *quota_percent, *has_credentials))?,
+            RegionStep::Approve { name, link, vote } => regions.approve(shared, (entry, &self.custodians), (name, *link), (actor, vote))?,
+            RegionStep::Remove { name, force } => regions.remove(shared, entry, name, *force)?,
+            RegionStep::Share { name, link, keyring, lease_ms } => regions.share(shared, (entry, &self.keys), (name, *link), (keyring, *lease_ms))?,
+            RegionStep::Unshare { name, keyring } => regions.unshare(shared, entry, name, keyring)?,
+            RegionStep::Follow { home, web, trust } => self.follow(entry, *home, web, trust)?,
+            RegionStep::Leave => self.leave(entry)?,
+            RegionStep::TakeOver(vote) => self.vote_for_takeover(entry, (actor, vote))?,
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply_link_event(&mut self, entry: Entry, event: &LinkEvent) -> Outcome {
+        let (regions, shared) = (&mut self.regions, &mut self.shared);
+        let done = match event {
+            _ if self.members.is_removed(entry.node) => Err(Refusal::Conflict),
+            LinkEvent::Renew { request, .. } if !request.is_bounded() => {
+                Err(Refusal::Malformed(Malformation::Text))
+            }
+            LinkEvent::Renew { request, records } => {
+                regions.renew(shared, (entry, &mut self.keys), request, *records)
+            }
+            LinkEvent::Expire {
+                link,
+                keyring,
+                through,
+            } => regions.expire(shared, entry, (*link, keyring), *through),
+            LinkEvent::Receive { count, updates } => self.receive(entry, *count, updates),
+        };
+        Outcome::Written(done.map(Into::into))
+    }
+
+    /// The outcome of a write. It says so if the proposer must wait for regions.
+    pub(super) fn outcome_of(&self, write: &Write, answer: WriteResult) -> Outcome {
+        if self.regions.links().is_empty() || write.change.reach().is_none() {
+            Outcome::Written(answer)
+        } else {
+            Outcome::WrittenAtHome(answer)
+        }
+    }
+
+    /// Ends each entry. `first_row` is the first row that the entry has changed.
+    pub(super) fn tell_regions(&mut self, entry: Entry, first_row: usize, outcome: &Outcome) {
+        self.track(entry, first_row);
+        // Uses are many, and make no version ready.
+        if !matches!(outcome, Outcome::Verdicts(_)) {
+            let first_row = self.shared.rows.len();
+            let (shared, keys) = (&mut self.shared, &mut self.keys);
+            self.regions.promote(shared, entry, &self.access, keys);
+            self.track(entry, first_row);
+        }
+    }
+
+    fn track(&mut self, entry: Entry, first_row: usize) {
+        let subjects = (&self.access, &self.logins, &self.keys);
+        self.regions
+            .track(&mut self.shared, (entry.revision, first_row), subjects);
+    }
+}

@@ -1,0 +1,258 @@
+//! What a node keeps for regions beside the replicated state, because it depends on the node's own clock (docs/adr/0061).
+
+use super::NodeContext;
+use crate::callers::Caller;
+use crate::error::{Pending, ServiceError};
+use crate::limits::{PENDING_ANSWER_MAX, REGIONS_LOOK_PAUSE};
+use crate::material::Unsealed;
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
+use conclave_core::{
+    CredentialId, KeyringName, Later, PrincipalName, Refusal, RegionName, Revision, Scope, State,
+    UptimeMs, UseRecord, Written,
+};
+use conclave_crypto::credential::ServiceKey;
+use conclave_crypto::link::RegionKeys;
+use conclave_raft::Replica;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep, timeout_at};
+
+#[derive(Default)]
+pub(crate) struct Links {
+    /// In a region. Each lease is for the share of this revision.
+    pub(crate) leases: RwLock<BTreeMap<KeyringName, (Revision, Lease)>>,
+    /// In a region: why the last request has failed.
+    pub(crate) problem: Mutex<Option<String>>,
+    /// At home, by [`Share::id`].
+    pub(crate) watches: Mutex<BTreeMap<Revision, Watch>>,
+}
+
+/// What a node of home has seen of one share.
+#[derive(Default)]
+pub(crate) struct Watch {
+    pub(crate) timer: Timer,
+    /// A change that the region lacks, and since when.
+    pub(crate) behind: Option<(Revision, UptimeMs)>,
+}
+
+impl NodeContext {
+    /// In a region: how long this node may still use the keyring.
+    pub(crate) fn lease_left_ms(&self, home: &Home, keyring: &KeyringName) -> u64 {
+        let (leases, share) = (
+            self.links.leases.read(),
+            home.keyrings.get(keyring).map(|it| it.share),
+        );
+        let lease = leases.get(keyring).filter(|(of, _)| Some(*of) == share);
+        lease.map_or(0, |(_, lease)| lease.left_ms(self.env.clock.uptime()))
+    }
+
+    /// Refuses a use of home's keys without their lease. Once is enough: a change that is acknowledged later did not come before the use.
+    pub(crate) fn check_lease(
+        &self,
+        state: &State,
+        caller: &Caller,
+        record: &UseRecord,
+    ) -> Result<(), ServiceError> {
+        let Some(home) = state.regions().home() else {
+            return Ok(());
+        };
+        if record.key.is_none() && caller.call(state).is_of_home {
+            // A rule on any keyring may have allowed this use.
+            self.check_any_lease(state, caller)?;
+            return home
+                .keyrings
+                .keys()
+                .try_for_each(|it| self.check_lease_of(state, it));
+        }
+        let mut keys = record.key.iter().chain(&record.destination);
+        keys.try_for_each(|it| self.check_lease_of(state, &it.name.keyring()))
+    }
+
+    /// Refuses a keyring of home without its lease.
+    pub(crate) fn check_lease_of(
+        &self,
+        state: &State,
+        keyring: &KeyringName,
+    ) -> Result<(), ServiceError> {
+        match state.regions().home() {
+            Some(home)
+                if home.keyrings.contains_key(keyring)
+                    && self.lease_left_ms(home, keyring) == 0 =>
+            {
+                Err(lease_ended(home, format!("keyring {keyring}")))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Refuses a caller of home while nothing says that home still knows this caller.
+    pub(crate) fn check_any_lease(
+        &self,
+        state: &State,
+        caller: &Caller,
+    ) -> Result<(), ServiceError> {
+        match state.regions().home() {
+            Some(home) if caller.call(state).is_of_home && !self.has_any_lease(home) => {
+                Err(lease_ended(home, "any keyring".to_owned()))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(crate) fn has_any_lease(&self, home: &Home) -> bool {
+        home.keyrings
+            .keys()
+            .any(|it| self.lease_left_ms(home, it) > 0)
+    }
+
+    /// In a region: its offer, and the keys behind it.
+    pub(crate) fn offer(
+        &self,
+        state: &State,
+        unsealed: &Unsealed,
+    ) -> Result<(Offer, Arc<RegionKeys>), ServiceError> {
+        let home = state
+            .regions()
+            .home()
+            .ok_or(Refusal::from(RegionRefusal::NoHome))?;
+        let keys = unsealed.region_keys(home, self.config.incarnation)?;
+        let offer = Offer {
+            region: self.config.cluster,
+            home: home.cluster,
+            level: state.level(),
+            signing_key: keys.signing_key(),
+            receiving_key: keys.receiving_key(),
+            audit_key: state
+                .custody()
+                .ok_or(ServiceError::NoCustody)?
+                .audit_verifier_key
+                .clone(),
+            later: Later::default(),
+        };
+        Ok((offer, keys))
+    }
+
+    /// Verifies a credential of this cluster or of its home. Neither side's service key can prove a credential of the other side.
+    pub(crate) fn prove(
+        &self,
+        verify: impl Fn(&ServiceKey) -> Option<(PrincipalName, CredentialId)>,
+    ) -> Result<Option<(PrincipalName, CredentialId)>, ServiceError> {
+        let counts = |id, is_of_home| {
+            let look = |state: &State| {
+                let access = state.access();
+                access.of_home().is_none() || access.is_credential_of_home(id) == is_of_home
+            };
+            self.replica.any().is_some_and(|it| it.with_state(look))
+        };
+        Ok(self.unsealed()?.prove(verify, counts))
+    }
+
+    /// At home: waits until no region can miss a change of the scope that this node has applied. So it may be acknowledged (P1).
+    pub(crate) async fn await_regions(
+        &self,
+        caller: &Caller,
+        scope: &Scope,
+    ) -> Result<(), ServiceError> {
+        let replica = self.replica.get()?;
+        let through = Revision(replica.applied().borrow().0);
+        self.await_change(caller, &replica, scope, through).await
+    }
+
+    /// Like [`Self::await_regions`], but a new version is also the primary one everywhere afterwards.
+    pub(super) async fn await_written(
+        &self,
+        caller: &Caller,
+        scope: &Scope,
+        written: &mut Written,
+    ) -> Result<(), ServiceError> {
+        self.await_regions(caller, scope).await?;
+        let Written::Key(view) = written else {
+            return Ok(());
+        };
+        while let Some(number) = view.info.next_primary() {
+            let is_primary = |state: &State| {
+                state
+                    .keys()
+                    .by_id(view.info.id)
+                    .is_none_or(|it| it.info.primary >= number)
+            };
+            if self.replica.get()?.with_state(is_primary) {
+                view.info.promote();
+            } else if Instant::now() < caller.deadline {
+                sleep(REGIONS_LOOK_PAUSE).await;
+            } else {
+                return Err(ServiceError::Pending(Vec::new()));
+            }
+            self.await_regions(caller, scope).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn await_change(
+        &self,
+        caller: &Caller,
+        replica: &Replica,
+        scope: &Scope,
+        through: Revision,
+    ) -> Result<(), ServiceError> {
+        // The caller must get the reason before its own time ends.
+        let spare =
+            (caller.deadline.saturating_duration_since(Instant::now()) / 4).min(PENDING_ANSWER_MAX);
+        let has_settled =
+            |state: &State| state.regions().unsettled(scope, through).next().is_none();
+        if until(replica, caller.deadline - spare, has_settled).await {
+            return Ok(());
+        }
+        let pending =
+            |(region, keyring, share, change): (&RegionName, &KeyringName, &Share, Revision)| {
+                Pending {
+                    region: region.clone(),
+                    keyring: keyring.clone(),
+                    left_ms: self.wait_left_ms(share, change),
+                }
+            };
+        let all: Vec<_> = replica.with_state(|state| {
+            state
+                .regions()
+                .unsettled(scope, through)
+                .map(pending)
+                .collect()
+        });
+        if all.is_empty() {
+            Ok(())
+        } else {
+            Err(ServiceError::Pending(all))
+        }
+    }
+
+    /// At home: how long the change waits if the region stays silent.
+    pub(crate) fn wait_left_ms(&self, share: &Share, change: Revision) -> u64 {
+        let (watches, unseen) = (self.links.watches.lock(), Timer::default());
+        let timer = watches.get(&share.id).map_or(&unseen, |it| &it.timer);
+        timer.left_ms(&share.leases, change, self.env.clock.uptime())
+    }
+}
+
+/// Waits until the state is so. False if the deadline comes first.
+pub(crate) async fn until(
+    replica: &Replica,
+    deadline: Instant,
+    is_so: impl Fn(&State) -> bool,
+) -> bool {
+    let mut applied = replica.applied();
+    while !replica.with_state(&is_so) {
+        // A busy cluster applies thousands of entries a second.
+        let next = async { tokio::join!(applied.changed(), sleep(REGIONS_LOOK_PAUSE)).0 };
+        if !matches!(timeout_at(deadline, next).await, Ok(Ok(()))) {
+            return false;
+        }
+    }
+    true
+}
+
+fn lease_ended(home: &Home, what: String) -> ServiceError {
+    let home = home.contact.api.join(", ");
+    ServiceError::LeaseEnded { what, home }
+}

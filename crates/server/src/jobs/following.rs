@@ -1,0 +1,384 @@
+//! A node of a region asks home for leases, again and again. The leader also fetches home's changes, and commits them.
+
+use crate::commit::commit;
+use crate::context::{NodeContext, until};
+use crate::error::ServiceError;
+use crate::limits::{
+    KEYS_EXAMINED_FOR_USES, LINK_CALL_MAX, LINK_COMMIT_PATIENCE, LINK_CONNECT_MAX,
+    LINK_ENTRY_BYTES, LINK_FAILED_PAUSE, LINK_KEEPALIVE_INTERVAL, LINK_KEEPALIVE_TIMEOUT,
+    LINK_REPLY_BYTES_MAX, LINK_STALLED_AFTER, LINK_WINDOW_BYTES,
+};
+use conclave_core::limits::{TEXT_BYTES_MAX, USES_REPORTED_MAX};
+use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Reply, Request, Update};
+use conclave_core::{
+    Body, Command, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs, UptimeMs,
+    VersionNumber,
+};
+use conclave_proto::peer::v1::RenewRequest;
+use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
+use conclave_raft::{Replica, Role};
+use hyper_util::rt::TokioIo;
+use std::error::Error;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use tonic::transport::{Channel, Endpoint};
+
+#[derive(Default)]
+pub(super) struct Follower {
+    /// See [`Home::since`].
+    since: Revision,
+    connection: Option<Connection>,
+    /// Counts the connections, to try home's addresses in turn.
+    dialled: usize,
+    /// The leader fetches nothing. It may be sealed, or cut off from home.
+    is_stalled: bool,
+    uses: UseScan,
+}
+
+struct Connection {
+    client: LinkServiceClient<Channel>,
+    address: String,
+    /// The shortest so far.
+    round_trip_ms: Option<u64>,
+}
+
+/// Goes through home's keys in rounds, and finds the versions that were used since the last round began.
+#[derive(Clone, Default)]
+struct UseScan {
+    after: Option<KeyName>,
+    since: TimeMs,
+    began: TimeMs,
+}
+
+impl Follower {
+    /// Makes this node accept home's callers, or no longer.
+    pub(super) fn trust(&mut self, context: &NodeContext, home: Option<&Home>) {
+        let since = home
+            .filter(|it| !it.has_taken_over)
+            .map(|it| it.since)
+            .unwrap_or_default();
+        if self.since != since {
+            *self = Self {
+                since,
+                ..Self::default()
+            };
+            context.links.leases.write().clear();
+            context.links.problem.lock().take();
+        }
+        if let Err(error) = context
+            .env
+            .network
+            .trust_home(home.map(|it| (it.cluster, it.trust())))
+        {
+            note_problem(
+                context,
+                Some(format!("home's authorities cannot be used: {error}")),
+            );
+        }
+        if let Ok(unsealed) = context.unsealed() {
+            unsealed.follow_service_key(home);
+        }
+    }
+
+    /// Asks once, and returns how long to rest.
+    pub(super) async fn turn(
+        &mut self,
+        context: &NodeContext,
+        replica: &Replica,
+        home: &Home,
+    ) -> Duration {
+        let problem = self.renew(context, replica, home).await.err();
+        let rest = problem
+            .as_ref()
+            .map_or(Duration::ZERO, |_| LINK_FAILED_PAUSE);
+        note_problem(context, problem);
+        rest
+    }
+
+    async fn renew(
+        &mut self,
+        context: &NodeContext,
+        replica: &Replica,
+        home: &Home,
+    ) -> Result<(), String> {
+        let ours = |error: ServiceError| error.to_string();
+        context.unsealed().map_err(ours)?;
+        // After any failure, the next turn tries another node of home.
+        let mut connection = match self
+            .connection
+            .take()
+            .filter(|it| home.web.contains(&it.address))
+        {
+            Some(connection) => connection,
+            None => self.connect(context, home).await?,
+        };
+        let wants_changes = self.is_stalled || replica.status().role == Role::Leader;
+        let mut uses = self.uses.clone();
+        let fill = |state: &State, request: &mut Request| {
+            request.wants_changes = wants_changes;
+            request.round_trip_ms = connection.round_trip_ms.unwrap_or(0);
+            request.used = if wants_changes {
+                uses.next(state)
+            } else {
+                Vec::new()
+            };
+        };
+        let (request, count) = signed(context, replica, fill).await.map_err(ours)?;
+        let asked = context.env.clock.uptime();
+        let mut reply = connection.ask(request).await?;
+        let took_ms = context.env.clock.uptime().0.saturating_sub(asked.0);
+        let round_trip_ms = took_ms.saturating_sub(reply.held_ms).max(1);
+        connection.round_trip_ms = Some(
+            connection
+                .round_trip_ms
+                .map_or(round_trip_ms, |it| it.min(round_trip_ms)),
+        );
+        self.uses = uses;
+
+        let (grants, has_news) = (std::mem::take(&mut reply.grants), reply.has_news);
+        let received = receive(context, replica, home, (reply, count)).await;
+        take_leases(context, replica, home, &grants, asked);
+        if has_news {
+            // What the leader commits next may be older than these grants.
+            let has_moved =
+                |state: &State| state.regions().home().is_none_or(|it| it.count != count);
+            let is_done =
+                |state: &State| has_moved(state) && (wants_changes || !lags(state, &grants));
+            until(replica, Instant::now() + LINK_STALLED_AFTER, is_done).await;
+            take_leases(context, replica, home, &grants, asked);
+            self.is_stalled = !replica.with_state(has_moved);
+        } else {
+            self.is_stalled = false;
+        }
+        received.map_err(ours)?;
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    async fn connect(&mut self, context: &NodeContext, home: &Home) -> Result<Connection, String> {
+        self.dialled += 1;
+        // The nodes of a region begin at different nodes of home.
+        let place = self.dialled + usize::try_from(context.config.node.0 % 1_000).unwrap_or(0);
+        let address = home
+            .web
+            .get(place % home.web.len().max(1))
+            .ok_or("home has no address")?
+            .clone();
+        let (network, target) = (context.env.network.clone(), address.clone());
+        let connector = tower::service_fn(move |_: http::Uri| {
+            let (network, address) = (network.clone(), target.clone());
+            async move { network.connect_home(&address).await.map(TokioIo::new) }
+        });
+        let endpoint = Endpoint::from_static("http://home")
+            .connect_timeout(LINK_CONNECT_MAX)
+            .initial_connection_window_size(LINK_WINDOW_BYTES)
+            .initial_stream_window_size(LINK_WINDOW_BYTES)
+            .http2_keep_alive_interval(LINK_KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(LINK_KEEPALIVE_TIMEOUT);
+        let channel = endpoint.connect_with_connector(connector).await;
+        let channel = channel.map_err(|error| {
+            format!(
+                "cannot reach the web port of home at {address}: {}",
+                cause(&error)
+            )
+        })?;
+        Ok(Connection {
+            client: LinkServiceClient::new(channel).max_decoding_message_size(LINK_REPLY_BYTES_MAX),
+            address,
+            round_trip_ms: None,
+        })
+    }
+}
+
+impl Connection {
+    async fn ask(&mut self, request: RenewRequest) -> Result<Reply, String> {
+        let why = match timeout(LINK_CALL_MAX, self.client.renew(request)).await {
+            Ok(Ok(answer)) => match Reply::decode(&answer.into_inner().reply) {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error.to_string(),
+            },
+            Ok(Err(status)) => status
+                .source()
+                .map_or_else(|| status.message().to_owned(), cause),
+            Err(_) => "no answer in time".to_owned(),
+        };
+        let why: String = why
+            .chars()
+            .filter(|it| !it.is_control())
+            .take(TEXT_BYTES_MAX)
+            .collect();
+        Err(format!("home at {}: {why}", self.address))
+    }
+}
+
+impl UseScan {
+    fn next(&mut self, state: &State) -> Vec<(KeyId, VersionNumber, TimeMs)> {
+        let (mut found, after) = (Vec::new(), self.after.take());
+        if after.is_none() {
+            (self.since, self.began) = (self.began, state.time());
+        }
+        for (examined, key) in (1..).zip(state.keys().list("", after.as_ref())) {
+            let versions = key.versions.iter().filter(|_| key.info.is_of_home());
+            let uses = versions
+                .filter_map(|(number, it)| Some((key.info.id, number, it.usage.last_use()?)));
+            found.extend(
+                uses.filter(|(.., at)| *at >= self.since)
+                    .take(USES_REPORTED_MAX / 2),
+            );
+            if found.len() >= USES_REPORTED_MAX / 2 || examined >= KEYS_EXAMINED_FOR_USES {
+                self.after = Some(key.info.name.clone());
+                break;
+            }
+        }
+        found
+    }
+}
+
+/// The request, and the count of changes of the copy that it describes.
+async fn signed(
+    context: &NodeContext,
+    replica: &Replica,
+    fill: impl FnOnce(&State, &mut Request),
+) -> Result<(RenewRequest, u64), ServiceError> {
+    let unsealed = context
+        .signer(replica, Instant::now() + LINK_COMMIT_PATIENCE)
+        .await?;
+    let (mut request, keys, count, log) = replica.with_state(|state| {
+        let (offer, keys) = context.offer(state, &unsealed)?;
+        let (mut request, count) = state.request(offer.fingerprint()).map_err(Refusal::from)?;
+        fill(state, &mut request);
+        Ok::<_, ServiceError>((request, keys, count, state.audit().clone()))
+    })?;
+    request.checkpoint = unsealed.checkpoint(log.size(), &log.root());
+    let request = request.encode();
+    let signature = keys
+        .sign(&request)
+        .map_err(ServiceError::KeyNotMade)?
+        .into();
+    let request = request.into();
+    Ok((RenewRequest { request, signature }, count))
+}
+
+/// Commits what home has sent, unless another node has changed the copy since the request.
+async fn receive(
+    context: &NodeContext,
+    replica: &Replica,
+    home: &Home,
+    (mut reply, mut count): (Reply, u64),
+) -> Result<(), ServiceError> {
+    if reply.updates.is_empty() {
+        return Ok(());
+    }
+    {
+        let unsealed = context.unsealed()?;
+        let keys = unsealed.region_keys(home, context.config.incarnation)?;
+        unsealed.unwrap_reply(&*context.env.entropy, &mut reply, (&keys, home.cluster))?;
+    }
+    // If the copy has changed, `apply` refuses these updates.
+    let mut left = replica
+        .with_state(|state| state.updates_of(reply))
+        .into_iter()
+        .peekable();
+    let mut received = Ok(());
+    while let Some(first) = left.next() {
+        let (mut bytes, mut updates) = (first.encoded_bytes(), vec![first]);
+        let mut fits = |next: &Update| {
+            bytes += next.encoded_bytes();
+            bytes <= LINK_ENTRY_BYTES
+        };
+        updates.extend(std::iter::from_fn(|| left.next_if(&mut fits)));
+        let is_of_keyrings = updates
+            .iter()
+            .all(|it| it.is_item() || matches!(it, Update::Position(..)));
+        let command = Command::new(
+            context.config.node,
+            Body::Link(LinkEvent::Receive { count, updates }),
+        );
+        match commit(
+            &context.replica,
+            command,
+            false,
+            Instant::now() + LINK_COMMIT_PATIENCE,
+        )
+        .await?
+        {
+            Outcome::Written(Ok(_)) => count += 1,
+            Outcome::Written(Err(Refusal::Conflict)) => break,
+            // The keyring that has failed may go on in the next entry.
+            Outcome::Written(Err(refusal)) if is_of_keyrings => {
+                (count, received) = (count + 1, Err(refusal.into()));
+                left.find(|it| matches!(it, Update::Position(..)));
+            }
+            Outcome::Written(Err(refusal)) => return Err(refusal.into()),
+            Outcome::None
+            | Outcome::Verdicts(_)
+            | Outcome::BatchRefused
+            | Outcome::Compared(_)
+            | Outcome::EachWritten(_)
+            | Outcome::WrittenAtHome(_) => return Err(ServiceError::Outdated),
+        }
+    }
+    received
+}
+
+/// Whether a keyring whose first copy is complete lacks a change of its grant.
+fn lags(state: &State, grants: &Grants) -> bool {
+    let mut keyrings = state
+        .regions()
+        .home()
+        .into_iter()
+        .flat_map(|it| &it.keyrings);
+    keyrings.any(|(keyring, it)| {
+        it.whole > Revision(0)
+            && grants
+                .get(keyring)
+                .is_some_and(|(_, grant)| it.whole < grant.changed)
+    })
+}
+
+fn take_leases(
+    context: &NodeContext,
+    replica: &Replica,
+    asked_of: &Home,
+    grants: &Grants,
+    asked: UptimeMs,
+) {
+    replica.with_state(|state| {
+        let Some(home) = state
+            .regions()
+            .home()
+            .filter(|it| it.since == asked_of.since)
+        else {
+            return;
+        };
+        let mut leases = context.links.leases.write();
+        leases.retain(|keyring, (share, _)| {
+            home.keyrings
+                .get(keyring)
+                .is_some_and(|it| it.share == *share)
+        });
+        for (keyring, &(share, grant)) in grants {
+            if let Some(position) = home.keyrings.get(keyring).filter(|it| it.share == share) {
+                let (_, lease) = leases
+                    .entry(keyring.clone())
+                    .or_insert((share, Lease::default()));
+                lease.renew(grant, asked, position.whole);
+            }
+        }
+    });
+}
+
+/// Logs when the link fails, and when it works again.
+fn note_problem(context: &NodeContext, problem: Option<String>) {
+    let mut known = context.links.problem.lock();
+    match (&*known, &problem) {
+        (None, Some(problem)) => tracing::warn!(problem, "this node gets no lease from home"),
+        (Some(_), None) => tracing::info!("home answers this node"),
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+    *known = problem;
+}
+
+fn cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), cause)
+}

@@ -1,0 +1,185 @@
+//! Secrets on their way from home to a region. They are in clear only here, between two wraps (docs/internals/format/link.md).
+
+use super::signing::failed;
+use super::{Unsealed, keep_from_swap, locked_in};
+use crate::error::ServiceError;
+use conclave_core::keys::KeyCopy;
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::regions::{Home, Reply, Update};
+use conclave_core::{
+    ClusterId, CredentialId, KeyId, PrincipalName, Refusal, Revision, VersionNumber, Wrapped,
+};
+use conclave_crypto::credential::ServiceKey;
+use conclave_crypto::link::{self, RegionKeys};
+use conclave_crypto::wrap::{unwrap_private, wrap_private};
+use conclave_crypto::{Binding, PrivateMaterial, Secret, SoftwareKek};
+use conclave_env::Entropy;
+use parking_lot::{Mutex, RwLock};
+use std::sync::Arc;
+
+/// What an unsealed node of a region has for its link.
+#[derive(Default)]
+pub(super) struct Linked {
+    /// By [`Home::since`].
+    keys: Mutex<Option<(Revision, Arc<RegionKeys>)>>,
+    /// Home's service key, and the wrap that it came from.
+    service: RwLock<Option<(Vec<u8>, ServiceKey)>>,
+}
+
+impl Unsealed {
+    /// A restored cluster has another `incarnation`, so it never speaks for the cluster from which it was copied.
+    pub(crate) fn region_keys(
+        &self,
+        home: &Home,
+        incarnation: ClusterId,
+    ) -> Result<Arc<RegionKeys>, ServiceError> {
+        let mut known = self.linked.keys.lock();
+        if let Some((_, keys)) = known.as_ref().filter(|(since, _)| *since == home.since) {
+            return Ok(keys.clone());
+        }
+        let salt = [
+            incarnation.as_bytes().as_slice(),
+            &home.since.0.to_be_bytes(),
+        ]
+        .concat();
+        let keys = Arc::new(RegionKeys::new(&self.integrity, &salt).map_err(failed)?);
+        Ok(known.insert((home.since, keys)).1.clone())
+    }
+
+    /// At home: moves the material in a reply from the software KEK under a key for the region.
+    pub(crate) fn wrap_reply(
+        &self,
+        entropy: &dyn Entropy,
+        reply: &mut Reply,
+        receiving_key: &[u8],
+        with_service_key: bool,
+    ) -> Result<(), ServiceError> {
+        if !with_service_key && !reply.updates.iter().any(|it| matches!(it, Update::Key(_))) {
+            return Ok(());
+        }
+        let key;
+        (reply.encapsulated, key) = link::encapsulate(receiving_key).map_err(failed)?;
+        if with_service_key {
+            let secret = PrivateMaterial::from_slice(self.service.key.expose()).map_err(failed)?;
+            let wrapped =
+                wrap_private(&key, entropy.draw(), &of_service_key(self.cluster), &secret);
+            reply.updates.insert(0, Update::ServiceKey(wrapped));
+        }
+        self.each_version(reply, |binding, name, wrapped| {
+            let (binding, material) =
+                self.unwrap_either(&binding, wrapped)?
+                    .ok_or_else(|| ServiceError::Tampered {
+                        key: name.to_owned(),
+                        version: binding.version.0,
+                    })?;
+            wrapped.blob = wrap_private(&key, entropy.draw(), &binding, &material);
+            Ok(())
+        })
+    }
+
+    /// In a region: moves the material in a reply under this cluster's keys. What was locked in at home stays locked in.
+    pub(crate) fn unwrap_reply(
+        &self,
+        entropy: &dyn Entropy,
+        reply: &mut Reply,
+        (keys, home): (&RegionKeys, ClusterId),
+    ) -> Result<(), ServiceError> {
+        let has_secret = |it: &Update| matches!(it, Update::Key(_) | Update::ServiceKey(_));
+        if !reply.updates.iter().any(has_secret) {
+            return Ok(());
+        }
+        let misfit =
+            |what: &str| Refusal::from(RegionRefusal::Misfit(format!("the wrap of {what}")));
+        let key = keys
+            .decapsulate(&reply.encapsulated)
+            .map_err(|_| misfit("the reply"))?;
+        for update in &mut reply.updates {
+            if let Update::ServiceKey(wrapped) = update {
+                let secret = unwrap_private(&key, &of_service_key(home), wrapped)
+                    .map_err(|_| misfit("the service key"))?;
+                *wrapped = wrap_private(
+                    &self.storing_key(),
+                    entropy.draw(),
+                    &of_service_key(home),
+                    &secret,
+                );
+            }
+        }
+        self.each_version(reply, |ours, name, wrapped| {
+            let open = |binding: Binding<'static>| {
+                let theirs = Binding {
+                    cluster: home,
+                    ..binding
+                };
+                Some((binding, unwrap_private(&key, &theirs, &wrapped.blob).ok()?))
+            };
+            let opened = locked_in(&ours).into_iter().chain([ours]).find_map(open);
+            let (binding, material) = opened.ok_or_else(|| misfit(name))?;
+            *wrapped = self.wrap(entropy, &binding, material.expose())?;
+            Ok(())
+        })
+    }
+
+    /// Loads the key that verifies home's credentials, or wipes it.
+    pub(crate) fn follow_service_key(&self, home: Option<&Home>) {
+        let wrapped = home.and_then(|it| it.service_key.as_ref());
+        if self.linked.service.read().as_ref().map(|(it, _)| it) == wrapped {
+            return;
+        }
+        let load = |(home, wrapped): (&Home, &Vec<u8>)| {
+            let secret =
+                unwrap_private(&self.storing_key(), &of_service_key(home.cluster), wrapped).ok()?;
+            let key = ServiceKey::from_secret(Secret::from_slice(secret.expose()).ok()?);
+            keep_from_swap(key.expose());
+            Some((wrapped.clone(), key))
+        };
+        *self.linked.service.write() = home.zip(wrapped).and_then(load);
+    }
+
+    /// Tries this cluster's service key, and then home's. `counts` says whether a credential counts if it is home's, or this cluster's.
+    pub(crate) fn prove(
+        &self,
+        verify: impl Fn(&ServiceKey) -> Option<(PrincipalName, CredentialId)>,
+        counts: impl Fn(CredentialId, bool) -> bool,
+    ) -> Option<(PrincipalName, CredentialId)> {
+        let own = verify(&self.service.key);
+        let Some((_, of_home)) = &*self.linked.service.read() else {
+            return own;
+        };
+        let own = own.filter(|(_, id)| counts(*id, false));
+        own.or_else(|| verify(of_home).filter(|(_, id)| counts(*id, true)))
+    }
+
+    fn storing_key(&self) -> SoftwareKek {
+        link::storing_key(&self.integrity)
+    }
+
+    fn each_version(
+        &self,
+        reply: &mut Reply,
+        rewrap: impl Fn(Binding<'static>, &str, &mut Wrapped) -> Result<(), ServiceError>,
+    ) -> Result<(), ServiceError> {
+        for update in &mut reply.updates {
+            let Update::Key(copy) = update else { continue };
+            let KeyCopy { info, versions, .. } = &mut **copy;
+            for (number, version) in versions {
+                if let Some(wrapped) = &mut version.wrapped {
+                    let binding = self.binding(info.id, *number, info.algorithm, info.protection);
+                    rewrap(binding, info.name.as_str(), wrapped)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn of_service_key(cluster: ClusterId) -> Binding<'static> {
+    Binding {
+        cluster,
+        key: KeyId::default(),
+        version: VersionNumber(0),
+        algorithm: "",
+        protection: "",
+        purpose: "service-key",
+    }
+}

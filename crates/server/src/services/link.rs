@@ -1,0 +1,138 @@
+//! `LinkService`: home answers the nodes of its regions.
+
+use crate::commit::commit;
+use crate::context::{NodeContext, until};
+use crate::error::ServiceError;
+use crate::limits::{LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS};
+use conclave_core::members::Seat;
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::regions::{self, Contact, LinkEvent, Offer, Reply, Update};
+use conclave_core::{Body, Command, Outcome, Refusal, State};
+use conclave_crypto::{audit, link};
+use conclave_proto::peer::v1::link_service_server::LinkService;
+use conclave_proto::peer::v1::{RenewReply, RenewRequest};
+use conclave_raft::Replica;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+pub(crate) struct LinkApi(pub(crate) Arc<NodeContext>);
+
+#[tonic::async_trait]
+impl LinkService for LinkApi {
+    async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
+        let reply = self.answer(request.get_ref()).await?.encode().into();
+        Ok(Response::new(RenewReply { reply }))
+    }
+}
+
+impl LinkApi {
+    async fn answer(&self, signed: &RenewRequest) -> Result<Reply, ServiceError> {
+        let (context, deadline) = (&self.0, Instant::now() + LINK_COMMIT_PATIENCE);
+        let replica = context.replica.get()?;
+        let (request, offer) = verified(&replica, signed)?;
+        let checkpoint = audit::verify_checkpoint(&offer.audit_key, &request.checkpoint);
+        let (records, _) = checkpoint.map_err(|why| ServiceError::invalid("checkpoint", why))?;
+        context.signer(&replica, deadline).await?;
+
+        // The log has the request before the region has a lease. So every node of home knows of the lease, and the reply has all
+        // earlier changes.
+        let event = LinkEvent::Renew {
+            request: request.clone().into(),
+            records,
+        };
+        let command = Command::new(context.config.node, Body::Link(event));
+        let Outcome::Written(renewed) = commit(&context.replica, command, false, deadline).await?
+        else {
+            return Err(ServiceError::Outdated);
+        };
+        renewed?;
+        context.catch_up(&replica, deadline).await?;
+
+        let held_ms = self.hold(&replica, &request).await;
+        let (reply, api) =
+            replica.with_state(|state| (state.reply(&request), api_addresses(state)));
+        let mut reply = Reply {
+            held_ms,
+            ..reply.map_err(Refusal::from)?
+        };
+        let contact = Contact {
+            api,
+            trust: context.env.network.trust(),
+        };
+        if request.wants_changes && contact.digest() != request.contact {
+            reply.updates.push(Update::Contact(contact));
+        }
+        // A region without a keyring has no use for credentials.
+        let has_credentials = |state: &State| {
+            state
+                .regions()
+                .link(request.link)
+                .is_some_and(|(_, it)| it.has_credentials)
+        };
+        let with_service_key = request.wants_changes
+            && !request.has_service_key
+            && !reply.grants.is_empty()
+            && !request.keyrings.is_empty()
+            && replica.with_state(has_credentials);
+        let unsealed = context.unsealed()?;
+        unsealed.wrap_reply(
+            &*context.env.entropy,
+            &mut reply,
+            &offer.receiving_key,
+            with_service_key,
+        )?;
+        Ok(reply)
+    }
+
+    /// Waits for a change, so that the region gets it without another request. Returns for how long.
+    async fn hold(&self, replica: &Replica, request: &regions::Request) -> u64 {
+        let shortest_ms = replica.with_state(|state| {
+            let (_, link) = state.regions().link(request.link)?;
+            link.shares.values().map(|it| it.leases.length_ms()).min()
+        });
+        let hold = shortest_ms.map_or(LINK_HOLD_MAX, |it| {
+            Duration::from_millis(it / LINK_HOLD_PARTS).min(LINK_HOLD_MAX)
+        });
+        let has_news = |state: &State| {
+            let regions = state.regions();
+            regions
+                .link(request.link)
+                .is_none_or(|(_, it)| regions.has_news(it, request))
+        };
+        let began = self.0.env.clock.uptime();
+        // A node's first request measures the round trip, and gets its first lease.
+        if request.round_trip_ms > 0 {
+            until(replica, Instant::now() + hold, has_news).await;
+        }
+        self.0.env.clock.uptime().0.saturating_sub(began.0)
+    }
+}
+
+/// A stranger learns nothing, not even whether a link exists.
+fn verified(
+    replica: &Replica,
+    signed: &RenewRequest,
+) -> Result<(regions::Request, Offer), ServiceError> {
+    let request = regions::Request::decode(&signed.request)
+        .ok()
+        .filter(regions::Request::is_bounded);
+    let request = request.ok_or_else(|| {
+        ServiceError::invalid("request", "this node cannot read it: upgrade home")
+    })?;
+    let offer =
+        replica.with_state(|state| Some(state.regions().link(request.link)?.1.offer.clone()));
+    let offer = offer
+        .filter(|it| link::verify(&it.signing_key, &signed.request, &signed.signature).is_ok());
+    let offer = offer.ok_or(Refusal::from(RegionRefusal::UnknownLink))?;
+    let served = replica.with_state(|state| state.regions().served(request.link).map(drop));
+    served.map_err(Refusal::from)?;
+    Ok((request, offer))
+}
+
+fn api_addresses(state: &State) -> Vec<String> {
+    let serves = |it: &&Seat| it.has_joined() && !it.member.is_tiebreaker;
+    let seats = state.members().seats().values().filter(serves);
+    seats.map(|it| it.member.api.clone()).collect()
+}

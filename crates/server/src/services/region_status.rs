@@ -1,0 +1,189 @@
+//! How the regions and the home of this cluster are, for `GetRegions`, for a node's status, and for metrics.
+
+use crate::context::NodeContext;
+use crate::time::timestamp;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_core::regions::{Link, LinkState, Position, Share, ShareState, Votes};
+use conclave_core::{KeyringName, RegionName, Revision, State};
+use conclave_proto::v1::{self as wire, RegionState, SharedKeyringState};
+
+/// Begins the text of an offer. Base64 follows.
+pub(super) const OFFER_PREFIX: &str = "conclave-region-offer:";
+
+impl NodeContext {
+    pub(super) fn regions(&self, state: &State) -> wire::GetRegionsResponse {
+        let links = state.regions().links().iter();
+        wire::GetRegionsResponse {
+            regions: links
+                .map(|(name, link)| region_status(self, state, name, link))
+                .collect(),
+            home: home_status(self, state),
+        }
+    }
+
+    /// Everybody may see a node's status, so these name no keyring.
+    pub(super) fn region_warnings(&self, state: &State) -> Vec<String> {
+        let wire::GetRegionsResponse { regions, home } = self.regions(state);
+        let lacks_lease = |it: &wire::SharedKeyring| {
+            it.state() == SharedKeyringState::Shared && it.lease_left_ms == 0
+        };
+        let of_regions = regions.iter().filter_map(|it| {
+            let what = match it.state() {
+                RegionState::Broken => "lost its link when this cluster was restored",
+                RegionState::Removed => "is removed, but has not said that it has erased its keys",
+                RegionState::Linked if it.keyrings.iter().any(lacks_lease) => "has no lease",
+                RegionState::Linked | RegionState::Proposed | RegionState::Unspecified => {
+                    return None;
+                }
+            };
+            Some(format!(
+                "region {} {what}: see `conclave region status`",
+                it.name
+            ))
+        });
+        let is_cut_off =
+            home.is_some_and(|it| !it.problem.is_empty() || it.keyrings.iter().any(lacks_lease));
+        let of_home = is_cut_off.then(|| {
+            "this region does not get its leases from home: see `conclave region status`".to_owned()
+        });
+        of_regions.chain(of_home).collect()
+    }
+}
+
+pub(super) fn region_status(
+    context: &NodeContext,
+    state: &State,
+    name: &RegionName,
+    link: &Link,
+) -> wire::Region {
+    let (shown, approvals_missing) = match &link.state {
+        LinkState::Proposed(votes) => (RegionState::Proposed, missing(state, votes)),
+        LinkState::Linked => (RegionState::Linked, 0),
+        LinkState::Removed => (RegionState::Removed, 0),
+        LinkState::Broken => (RegionState::Broken, 0),
+    };
+    let shares = link.shares.iter();
+    wire::Region {
+        name: name.to_string(),
+        cluster_id: link.offer.region.as_bytes().to_vec(),
+        fingerprint: link.id.to_string(),
+        state: shown.into(),
+        approvals_missing,
+        quota_percent: link.quota_percent.into(),
+        heard_at: link.heard_at.map(timestamp),
+        round_trip_ms: link.round_trip_ms,
+        audit_verifier_key: link.offer.audit_key.clone(),
+        audit_checkpoint: link.root.1.clone(),
+        audit_records: link.recorded.0,
+        without_credentials: !link.has_credentials,
+        keyrings: shares
+            .map(|(keyring, share)| share_status(context, state, keyring, share))
+            .collect(),
+    }
+}
+
+fn share_status(
+    context: &NodeContext,
+    state: &State,
+    keyring: &KeyringName,
+    share: &Share,
+) -> wire::SharedKeyring {
+    let (leases, changed) = (&share.leases, state.regions().changed(keyring, share));
+    let shown = match share.state {
+        ShareState::Open if leases.confirmed() < share.id => SharedKeyringState::Copying,
+        ShareState::Open => SharedKeyringState::Shared,
+        ShareState::Ended(_) => SharedKeyringState::Unshared,
+        ShareState::Refused => SharedKeyringState::Refused,
+    };
+    // At least 1 until the log has the end.
+    let left_ms = |is_running: bool, change| {
+        if is_running {
+            context.wait_left_ms(share, change).max(1)
+        } else {
+            0
+        }
+    };
+    let behind = context
+        .links
+        .watches
+        .lock()
+        .get(&share.id)
+        .and_then(|it| it.behind);
+    wire::SharedKeyring {
+        name: keyring.to_string(),
+        state: shown.into(),
+        lease_ms: leases.length_ms(),
+        lease_left_ms: left_ms(
+            share.is_running() && !leases.have_ended(),
+            Revision(u64::MAX),
+        ),
+        lag_ms: behind.map_or(0, |(_, since)| {
+            context.env.clock.uptime().0.saturating_sub(since.0)
+        }),
+        wait_left_ms: left_ms(!leases.has_settled(changed), changed),
+    }
+}
+
+pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::Home> {
+    let home = state.regions().home()?;
+    let offer = context
+        .unsealed()
+        .and_then(|it| context.offer(state, &it))
+        .ok();
+    let offer = offer
+        .map(|(offer, _)| offer)
+        .filter(|_| !home.has_taken_over);
+    let keyring = |name: &KeyringName, state: SharedKeyringState| wire::SharedKeyring {
+        name: name.to_string(),
+        state: state.into(),
+        lease_left_ms: context.lease_left_ms(home, name),
+        ..wire::SharedKeyring::default()
+    };
+    let state_of = |it: &Position| {
+        if it.whole == Revision(0) {
+            SharedKeyringState::Copying
+        } else {
+            SharedKeyringState::Shared
+        }
+    };
+    let accepted = home
+        .keyrings
+        .iter()
+        .map(|(name, it)| keyring(name, state_of(it)));
+    let mut keyrings: Vec<_> = accepted
+        .chain(
+            home.refused
+                .iter()
+                .map(|it| keyring(it, SharedKeyringState::Refused)),
+        )
+        .collect();
+    keyrings.sort_by(|one, other| one.name.cmp(&other.name));
+    Some(wire::Home {
+        cluster_id: home.cluster.as_bytes().to_vec(),
+        web_addresses: home.web.clone(),
+        api_addresses: home.contact.api.clone(),
+        fingerprint: offer
+            .as_ref()
+            .map(|it| it.fingerprint().to_string())
+            .unwrap_or_default(),
+        offer: offer
+            .map(|it| format!("{OFFER_PREFIX}{}", STANDARD.encode(it.encode())))
+            .unwrap_or_default(),
+        problem: context.links.problem.lock().clone().unwrap_or_default(),
+        keyrings,
+        taken_over: home.has_taken_over,
+        approvals_missing: if home.has_taken_over {
+            0
+        } else {
+            missing(state, &home.takeover)
+        },
+    })
+}
+
+fn missing(state: &State, votes: &Votes) -> u32 {
+    let missing = state
+        .custody()
+        .map_or(0, |it| votes.missing(it, state.time()));
+    missing.try_into().unwrap_or(u32::MAX)
+}

@@ -1,0 +1,355 @@
+//! `RegionService`: links regions, and shares keyrings with them.
+
+use super::region_status::{OFFER_PREFIX, home_status, region_status};
+use crate::callers::Caller;
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{LEASE_DEFAULT_MS, QUOTA_PERCENT_DEFAULT};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_core::limits::{LEASE_MS, MEMBERS_MAX, QUOTA_PERCENT};
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::regions::{Offer, RegionStep, ShareState, Trust, Vote};
+use conclave_core::{
+    Act, Change, ClusterId, Fingerprint, KeyringName, Refusal, RegionName, SetId, Standing, State,
+    Target,
+};
+use conclave_proto::v1::ReadConsistency::Linearizable;
+use conclave_proto::v1::{self as wire, region_service_server::RegionService};
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response, Status};
+
+pub(crate) struct RegionApi(pub(crate) Arc<NodeContext>);
+
+/// Each row is a call, and the method of [`RegionApi`] that answers an admitted caller.
+macro_rules! calls {
+    ($($call:ident($Request:ident) -> $Response:ident = $work:ident;)+) => {
+        #[tonic::async_trait]
+        impl RegionService for RegionApi {
+            $(async fn $call(&self, request: Request<wire::$Request>) -> Result<Response<wire::$Response>, Status> {
+                let caller = self.0.admit(&request)?;
+                Ok(Response::new(self.$work(&caller, request.into_inner()).await?))
+            })+
+        }
+    };
+}
+
+calls! {
+    get_regions(GetRegionsRequest)         -> GetRegionsResponse     = get;
+    follow_home(FollowHomeRequest)         -> Home                   = follow;
+    add_region(AddRegionRequest)           -> Region                 = add;
+    approve_region(ApproveRegionRequest)   -> Region                 = approve;
+    share_keyring(ShareKeyringRequest)     -> Region                 = share;
+    unshare_keyring(UnshareKeyringRequest) -> UnshareKeyringResponse = unshare;
+    remove_region(RemoveRegionRequest)     -> RemoveRegionResponse   = remove;
+    leave_home(LeaveHomeRequest)           -> LeaveHomeResponse      = leave;
+    take_over(TakeOverRequest)             -> Home                   = vote_for_takeover;
+}
+
+impl RegionApi {
+    async fn get(
+        &self,
+        caller: &Caller,
+        _: wire::GetRegionsRequest,
+    ) -> Result<wire::GetRegionsResponse, ServiceError> {
+        self.0
+            .read(caller, Linearizable)
+            .await?
+            .with_state(|state| {
+                let is_custodian = state.custodians().is_custodian(&caller.principal)
+                    && caller.reads(state).standing == Standing::Certified;
+                if !is_custodian {
+                    caller.may(state, Act::ReadAudit, Target::CLUSTER)?;
+                }
+                Ok(self.0.regions(state))
+            })
+    }
+
+    async fn follow(
+        &self,
+        caller: &Caller,
+        asked: wire::FollowHomeRequest,
+    ) -> Result<wire::Home, ServiceError> {
+        let step = |home, web, trust| RegionStep::Follow { home, web, trust };
+        self.authorise(
+            caller,
+            step(ClusterId::default(), Vec::new(), Trust::default()),
+        )
+        .await?;
+        let home = ClusterId::from_slice(&asked.cluster_id)
+            .ok_or_else(|| ServiceError::invalid("cluster_id", "must have 16 bytes"))?;
+        let (web, authorities) = (asked.web_addresses, asked.authorities);
+        if !(1..=MEMBERS_MAX).contains(&web.len()) || !web.iter().all(|it| is_address(it)) {
+            return Err(ServiceError::invalid(
+                "web_addresses",
+                format!("give 1 to {MEMBERS_MAX} addresses, each `host:port`"),
+            ));
+        }
+        if authorities.is_empty() || !authorities.iter().all(|it| conclave_tls::is_authority(it)) {
+            return Err(ServiceError::invalid(
+                "authorities",
+                "give the certificates of home's authorities, in DER",
+            ));
+        }
+        // Only an unsealed node can make the offer.
+        self.0.unsealed()?;
+        let trust = Trust {
+            authorities,
+            ..Trust::default()
+        };
+        self.take(caller, step(home, web, trust)).await?;
+        self.home()
+    }
+
+    async fn add(
+        &self,
+        caller: &Caller,
+        asked: wire::AddRegionRequest,
+    ) -> Result<wire::Region, ServiceError> {
+        let name = region(&asked.region)?;
+        let step = |offer, quota_percent| RegionStep::Add {
+            name: name.clone(),
+            offer,
+            quota_percent,
+            has_credentials: !asked.without_credentials,
+        };
+        self.authorise(caller, step(Offer::default(), QUOTA_PERCENT_DEFAULT))
+            .await?;
+        let percent = if asked.quota_percent == 0 {
+            Some(QUOTA_PERCENT_DEFAULT)
+        } else {
+            asked.quota_percent.try_into().ok()
+        };
+        let percent = percent.filter(|it| QUOTA_PERCENT.contains(it));
+        let percent = percent.ok_or_else(|| {
+            ServiceError::invalid(
+                "quota_percent",
+                format!("may be at most {}", QUOTA_PERCENT.end()),
+            )
+        })?;
+        self.take(caller, step(offer(&asked.offer)?, percent))
+            .await?;
+        self.region(&name, None)
+    }
+
+    async fn approve(
+        &self,
+        caller: &Caller,
+        asked: wire::ApproveRegionRequest,
+    ) -> Result<wire::Region, ServiceError> {
+        let (name, vote) = (region(&asked.region)?, vote(&asked.set_id, &asked.proof)?);
+        let step = |link, vote| RegionStep::Approve {
+            name: name.clone(),
+            link,
+            vote,
+        };
+        self.authorise(caller, step(Fingerprint::default(), Vote::default()))
+            .await?;
+        let link = hex::decode(asked.fingerprint.trim())
+            .ok()
+            .and_then(|it| Fingerprint::from_slice(&it));
+        let link = link.ok_or_else(|| {
+            ServiceError::invalid("fingerprint", "must have 32 hexadecimal digits")
+        })?;
+        self.take(caller, step(link, vote)).await?;
+        self.region(&name, None)
+    }
+
+    async fn share(
+        &self,
+        caller: &Caller,
+        asked: wire::ShareKeyringRequest,
+    ) -> Result<wire::Region, ServiceError> {
+        let (name, keyring) = (region(&asked.region)?, keyring(&asked.keyring)?);
+        let (link, present_ms) = self
+            .0
+            .read(caller, Linearizable)
+            .await?
+            .with_state(|state| {
+                let link = state.regions().links().get(&name);
+                let share = link.and_then(|it| it.shares.get(&keyring));
+                (
+                    link.map(|it| it.id).unwrap_or_default(),
+                    share.map(|it| it.leases.length_ms()),
+                )
+            });
+        let lease_ms = asked
+            .lease
+            .map(lease_ms)
+            .transpose()?
+            .or(present_ms)
+            .unwrap_or(LEASE_DEFAULT_MS);
+        self.take(
+            caller,
+            RegionStep::Share {
+                name: name.clone(),
+                link,
+                keyring: keyring.clone(),
+                lease_ms,
+            },
+        )
+        .await?;
+        self.region(&name, Some(&keyring))
+    }
+
+    async fn unshare(
+        &self,
+        caller: &Caller,
+        asked: wire::UnshareKeyringRequest,
+    ) -> Result<wire::UnshareKeyringResponse, ServiceError> {
+        let (name, keyring) = (region(&asked.region)?, keyring(&asked.keyring)?);
+        self.take(caller, RegionStep::Unshare { name, keyring })
+            .await?;
+        Ok(wire::UnshareKeyringResponse {})
+    }
+
+    async fn remove(
+        &self,
+        caller: &Caller,
+        asked: wire::RemoveRegionRequest,
+    ) -> Result<wire::RemoveRegionResponse, ServiceError> {
+        let (name, force) = (region(&asked.region)?, asked.force);
+        self.take(caller, RegionStep::Remove { name, force })
+            .await?;
+        Ok(wire::RemoveRegionResponse {})
+    }
+
+    async fn leave(
+        &self,
+        caller: &Caller,
+        _: wire::LeaveHomeRequest,
+    ) -> Result<wire::LeaveHomeResponse, ServiceError> {
+        self.take(caller, RegionStep::Leave).await?;
+        Ok(wire::LeaveHomeResponse {})
+    }
+
+    async fn vote_for_takeover(
+        &self,
+        caller: &Caller,
+        asked: wire::TakeOverRequest,
+    ) -> Result<wire::Home, ServiceError> {
+        let vote = vote(&asked.set_id, &asked.proof)?;
+        self.authorise(caller, RegionStep::TakeOver(Vote::default()))
+            .await?;
+        // A sealed node has no lease, whatever has become of home.
+        self.0.unsealed()?;
+        let is_leased = |state: &State| {
+            state
+                .regions()
+                .home()
+                .is_some_and(|it| self.0.has_any_lease(it))
+        };
+        if self.0.replica.get()?.with_state(is_leased) {
+            return Err(Refusal::from(RegionRefusal::HomeAnswers).into());
+        }
+        self.take(caller, RegionStep::TakeOver(vote)).await?;
+        self.home()
+    }
+
+    /// A refusal takes its step into the log. So the step has nothing large yet, and no proof.
+    async fn authorise(&self, caller: &Caller, step: RegionStep) -> Result<(), ServiceError> {
+        self.0
+            .authorise(caller, &Change::Region(step.into()))
+            .await
+            .map(drop)
+    }
+
+    async fn take(&self, caller: &Caller, step: RegionStep) -> Result<(), ServiceError> {
+        self.0
+            .write_here(caller, Change::Region(step.into()))
+            .await
+            .map(drop)
+    }
+
+    fn home(&self) -> Result<wire::Home, ServiceError> {
+        let home = self
+            .0
+            .replica
+            .get()?
+            .with_state(|state| home_status(&self.0, state));
+        Ok(home.ok_or(Refusal::from(RegionRefusal::NoHome))?)
+    }
+
+    /// With `only`, without the other keyrings: the caller may have no right to know them.
+    fn region(
+        &self,
+        name: &RegionName,
+        only: Option<&KeyringName>,
+    ) -> Result<wire::Region, ServiceError> {
+        let shown = self.0.replica.get()?.with_state(|state| {
+            let link = state
+                .regions()
+                .links()
+                .get(name)
+                .ok_or_else(|| RegionRefusal::NotFound(name.clone()))?;
+            if let Some(keyring) = only.filter(|it| {
+                link.shares
+                    .get(*it)
+                    .is_some_and(|it| it.state == ShareState::Refused)
+            }) {
+                return Err(RegionRefusal::OnBothSides(name.clone(), keyring.clone()));
+            }
+            let mut shown = region_status(&self.0, state, name, link);
+            shown
+                .keyrings
+                .retain(|it| only.is_none_or(|only| only.as_str() == it.name));
+            Ok(shown)
+        });
+        Ok(shown.map_err(Refusal::from)?)
+    }
+}
+
+fn region(text: &str) -> Result<RegionName, ServiceError> {
+    RegionName::new(text).map_err(|why| ServiceError::invalid("region", why))
+}
+
+fn keyring(text: &str) -> Result<KeyringName, ServiceError> {
+    KeyringName::new(text).map_err(|why| ServiceError::invalid("keyring", why))
+}
+
+fn vote(set: &[u8], proof: &[u8]) -> Result<Vote, ServiceError> {
+    Ok(Vote {
+        set: SetId::from_slice(set)
+            .ok_or_else(|| ServiceError::invalid("set_id", "must have 16 bytes"))?,
+        proof: proof
+            .try_into()
+            .map_err(|_| ServiceError::invalid("proof", "must have 32 bytes"))?,
+    })
+}
+
+fn lease_ms(lease: prost_types::Duration) -> Result<u64, ServiceError> {
+    let lease_ms = Duration::try_from(lease)
+        .ok()
+        .and_then(|it| it.as_millis().try_into().ok());
+    lease_ms
+        .filter(|it| LEASE_MS.contains(it))
+        .ok_or_else(|| ServiceError::invalid("lease", "must be one second to one day"))
+}
+
+/// Mail programs and editors break long lines.
+fn offer(text: &str) -> Result<Offer, ServiceError> {
+    let text: String = text.split_whitespace().collect();
+    let bytes = text
+        .strip_prefix(OFFER_PREFIX)
+        .and_then(|it| STANDARD.decode(it).ok());
+    let offer = bytes
+        .and_then(|it| Offer::decode(&it).ok())
+        .filter(Offer::is_bounded);
+    let is_usable = |it: &Offer| {
+        conclave_crypto::link::encapsulate(&it.receiving_key).is_ok()
+            && conclave_crypto::audit::check_verifier_key(&it.audit_key).is_ok()
+    };
+    offer.filter(is_usable).ok_or_else(|| {
+        ServiceError::invalid(
+            "offer",
+            "is not the whole output of `conclave region follow`",
+        )
+    })
+}
+
+fn is_address(text: &str) -> bool {
+    let authority = text.parse::<http::uri::Authority>();
+    !text.contains('@')
+        && authority.is_ok_and(|it| !it.host().is_empty() && it.port_u16().is_some())
+}

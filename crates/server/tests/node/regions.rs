@@ -1,0 +1,168 @@
+//! A home and its regions. Leases end only when a test advances a clock. The simulator has the races.
+
+mod leases;
+mod linking;
+mod parting;
+mod sharing;
+
+use crate::world::{World, eventually, reason};
+use conclave_proto::v1 as wire;
+use conclave_proto::v1::region_service_client::RegionServiceClient;
+use std::time::Duration;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+const LEASE_MS: u64 = 60_000;
+/// A lease and its margin.
+const WAIT_MS: u64 = LEASE_MS + LEASE_MS / 16;
+const KEY: &str = "demo/first";
+const APP: &str = "app@home";
+
+/// Home has shared `demo` with the region `eu`, which serves it.
+async fn home_and_region() -> (World, World) {
+    let home = World::unsealed().await;
+    let region = home.neighbour(1).await;
+    home.link("eu", &region).await;
+    home.share("demo", "eu").await.unwrap();
+    region.serves(KEY).await;
+    (home, region)
+}
+
+/// For a call that must wait for a region.
+fn impatient<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(Duration::from_secs(2));
+    request
+}
+
+impl World {
+    fn regions(&self, principal: &str) -> RegionServiceClient<Channel> {
+        RegionServiceClient::new(self.channel(principal))
+    }
+
+    async fn region_status(&self) -> wire::GetRegionsResponse {
+        let status = self
+            .regions("admin")
+            .get_regions(wire::GetRegionsRequest {})
+            .await;
+        status.unwrap().into_inner()
+    }
+
+    async fn follow(&self, home: &Self, web: &str) -> Result<wire::Home, Status> {
+        let authority = rcgen::generate_simple_self_signed([]).unwrap();
+        let request = wire::FollowHomeRequest {
+            request_id: vec![],
+            cluster_id: home.cluster_id().as_bytes().to_vec(),
+            web_addresses: vec![web.to_owned()],
+            authorities: vec![authority.cert.der().to_vec()],
+        };
+        Ok(self
+            .regions("admin")
+            .follow_home(request)
+            .await?
+            .into_inner())
+    }
+
+    async fn add_region(&self, name: &str, offer: &str) -> Result<wire::Region, Status> {
+        let request = wire::AddRegionRequest {
+            region: name.to_owned(),
+            offer: offer.to_owned(),
+            ..Default::default()
+        };
+        Ok(self
+            .regions("admin")
+            .add_region(request)
+            .await?
+            .into_inner())
+    }
+
+    fn approval(
+        &self,
+        custodian: usize,
+        name: &str,
+        fingerprint: &str,
+    ) -> wire::ApproveRegionRequest {
+        let file = &self.shares[custodian];
+        wire::ApproveRegionRequest {
+            request_id: vec![],
+            region: name.to_owned(),
+            fingerprint: fingerprint.to_owned(),
+            set_id: file.set.set_id.as_bytes().to_vec(),
+            proof: file.share.proof().to_vec(),
+        }
+    }
+
+    async fn approve(
+        &self,
+        custodian: usize,
+        request: wire::ApproveRegionRequest,
+    ) -> Result<wire::Region, Status> {
+        let mut custodian = self.regions(self.shares[custodian].custodian.as_str());
+        Ok(custodian.approve_region(request).await?.into_inner())
+    }
+
+    async fn link(&self, name: &str, region: &Self) {
+        let followed = region.follow(self, "web:1").await.unwrap();
+        self.add_region(name, &followed.offer).await.unwrap();
+        for custodian in 0..2 {
+            let approval = self.approval(custodian, name, &followed.fingerprint);
+            self.approve(custodian, approval).await.unwrap();
+        }
+        let is_heard = |it: &wire::Region| it.round_trip_ms > 0;
+        eventually("home hears the region", async || {
+            self.region_status().await.regions.iter().all(is_heard)
+        })
+        .await;
+    }
+
+    async fn share(&self, keyring: &str, region: &str) -> Result<wire::Region, Status> {
+        let request = wire::ShareKeyringRequest {
+            keyring: keyring.to_owned(),
+            region: region.to_owned(),
+            ..Default::default()
+        };
+        Ok(self
+            .regions("admin")
+            .share_keyring(request)
+            .await?
+            .into_inner())
+    }
+
+    /// The region keeps its lease, and gets no more answers.
+    async fn cut_off(&self, home: &Self) {
+        self.follow(home, "nowhere:1").await.unwrap();
+        eventually("the region has no connection", async || {
+            self.problem().await.contains("nowhere:1")
+        })
+        .await;
+    }
+
+    async fn problem(&self) -> String {
+        self.region_status().await.home.unwrap().problem
+    }
+
+    async fn serves(&self, key: &str) {
+        eventually("the region serves the key", async || {
+            self.encrypt(APP, key, b"x").await.is_ok()
+        })
+        .await;
+    }
+
+    async fn refusal(&self, key: &str) -> String {
+        reason(&self.encrypt(APP, key, b"x").await.unwrap_err())
+    }
+
+    async fn operations(&self) -> Vec<String> {
+        self.log()
+            .await
+            .into_iter()
+            .map(|it| it.operation)
+            .collect()
+    }
+
+    /// Lets the node see the last grant first.
+    async fn outwait_leases(&self) {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        self.clock.advance_uptime_ms(WAIT_MS);
+    }
+}
