@@ -151,6 +151,14 @@ groups:
           summary: '{{ $value | humanizePercentage }} of the uses in cluster {{ $labels.job }} fail.'
           runbook: docs/operate/runbooks/uses-fail.md
 
+      - alert: ConclaveRegionCutOff
+        expr: max by (job, region) (conclave_region_lease_left_seconds == 0 or conclave_region_lag_seconds > 60)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A region of cluster {{ $labels.job }}, or this cluster as a region, has no lease or lacks a change.
+          runbook: docs/operate/runbooks/region-cut-off.md
+
       # With `unless`, the alert also fires if there were no refusals before.
       - alert: ConclaveRefusalsRise
         expr: |

@@ -151,3 +151,21 @@ tests:
         eval_time: 31m
         exp_samples:
           - {labels: '{alertname="ConclaveCustodiansLockedOut", severity="warning"}', value: 1}
+
+  - name: one region loses its lease, one lags under a long lease, and one is well
+    interval: 1m
+    input_series:
+      - {series: 'conclave_region_lease_left_seconds{job="conclave", instance="a", region="eu"}', values: 55x2 0x5 55x5}
+      - {series: 'conclave_region_lease_left_seconds{job="conclave", instance="a", region="us"}', values: 3000x13}
+      - {series: 'conclave_region_lag_seconds{job="conclave", instance="a", region="us"}', values: 0+60x8 0x4}
+      - {series: 'conclave_region_lag_seconds{job="conclave", instance="a", region="asia"}', values: 1x13}
+    promql_expr_test:
+      - expr: &CutOff 'sum without (alertstate, job) (ALERTS{alertname="ConclaveRegionCutOff", alertstate="firing"})'
+        eval_time: 3m
+        exp_samples: []
+      - expr: *CutOff
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="ConclaveRegionCutOff", region="eu", severity="warning"}', value: 1}
+          - {labels: '{alertname="ConclaveRegionCutOff", region="us", severity="warning"}', value: 1}
+      - {expr: *CutOff, eval_time: 12m, exp_samples: []}

@@ -237,7 +237,9 @@ def main():
             scenes[name](drill)
             drill.calm()
             print(f"  Repaired, and all alerts have ended ({time.monotonic() - began:.0f} s).", flush=True)
-        assert arguments.scenes or drill.fired == ALERTS, f"no scene fires {ALERTS - drill.fired}"
+        # The drill has one cluster.
+        expected = ALERTS - {"ConclaveRegionCutOff"}
+        assert arguments.scenes or drill.fired == expected, f"no scene fires {expected - drill.fired}"
 
 
 if __name__ == "__main__":

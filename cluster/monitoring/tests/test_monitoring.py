@@ -85,7 +85,8 @@ class HealthyCluster(unittest.TestCase):
 
     def test_the_nodes_have_each_series_that_the_rules_read(self):
         selectors = set(re.findall(r"(?<!:)\bconclave_\w+(?:\{.*?\})?", RULES))
-        # The development cluster has no revocation list and no archive.
+        # The development cluster has no revocation list, no archive and no regions.
+        selectors -= {"conclave_region_lease_left_seconds", "conclave_region_lag_seconds"}
         selectors -= {'conclave_certificate_left_seconds{kind="crl"}', "conclave_audit_archived_records"}
         until(lambda: self.without_data(selectors))
 
