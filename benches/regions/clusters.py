@@ -1,0 +1,93 @@
+"""Clusters of `conclaved dev`, which the command line links as an operator would."""
+
+import http.client
+import json
+import os
+import shlex
+import ssl
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from conclave import Client
+from far import FarLink
+
+BODY = '{"plaintext":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="}'
+
+
+def until(what: str, holds: Callable[[], bool]) -> None:
+    """Waits for a minute at most."""
+    end = time.monotonic() + 60
+    while not holds():
+        if time.monotonic() > end:
+            raise TimeoutError(what)
+        time.sleep(0.05)
+
+
+class Cluster:
+    """Three nodes in one process."""
+
+    def __init__(self, stack: ExitStack, binaries: Path, folder: Path) -> None:
+        self.folder, self._binaries = folder, binaries
+        command = [str(binaries / "conclaved"), "dev", "--nodes", "3", "--port", "0", "--data", str(folder)]
+        self._process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+        stack.callback(self._process.terminate)
+        self.variables: dict[str, str] = {}
+        for line in self._process.stdout or []:
+            if line.startswith("export CONCLAVE_"):
+                name, value = shlex.split(line)[1].split("=", 1)
+                self.variables[name] = value
+            elif line.startswith("# Ready"):
+                break
+        self.web = self.variables["CONCLAVE_WEB"].split(",")
+
+    def run(self, *words: str, who: str = "admin") -> Any:
+        """Runs `conclave`, and returns its JSON."""
+        identity = {"CONCLAVE_CERT": f"{who}.pem", "CONCLAVE_CERT_KEY": f"{who}.key"}
+        command = [str(self._binaries / "conclave"), "--output", "json", *words]
+        env = os.environ | self.variables | identity
+        return json.loads(subprocess.check_output(command, env=env, cwd=self.folder))
+
+    def admin(self) -> Client:
+        """The Python client."""
+        ca, cert, key = (self.variables[f"CONCLAVE_{it}"] for it in ("CA", "CERT", "CERT_KEY"))
+        return Client(self.variables["CONCLAVE_ENDPOINTS"], ca=ca, cert=cert, cert_key=key, deadline_s=30)
+
+    def link(self, name: str, region: "Cluster", round_trip_s: float) -> FarLink:
+        """Makes `region` a region of this cluster."""
+        link = FarLink(self.web, round_trip_s)
+        home = self.run("audit", "root")["origin"].rpartition("/")[2]
+        options = ["--web", ",".join(link.addresses), "--home-ca", self.variables["CONCLAVE_CA"]]
+        followed = region.run("region", "follow", home, *options)
+        (self.folder / "offer").write_text(followed["offer"])
+        self.run("region", "add", name, "offer")
+        for who in ("alice", "bob"):
+            share = ["--share", f"{who}.share", "--identity", f"{who}.identity"]
+            self.run("region", "approve", name, followed["fingerprint"], *share, who=who)
+        until("home hears the region", lambda: all(it["round_trip_ms"] for it in self.run("region", "status")["regions"]))
+        return link
+
+    def cpu_s(self) -> float:
+        """The CPU time of all nodes so far."""
+        fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+class Caller:
+    """One connection to Vault's API of one node. It never repeats a call."""
+
+    def __init__(self, cluster: Cluster, node: int, token: str) -> None:
+        context = ssl.create_default_context(cafile=cluster.variables["CONCLAVE_CA"])
+        self._connection = http.client.HTTPSConnection(cluster.web[node % 3], context=context, timeout=30)
+        self._token = token
+
+    def encrypts(self, key: str) -> bool:
+        """Whether the node has encrypted."""
+        keyring, name = key.split("/")
+        self._connection.request("POST", f"/v1/{keyring}/encrypt/{name}", BODY, {"X-Vault-Token": self._token})
+        answer = self._connection.getresponse()
+        answer.read()
+        return answer.status == 200

@@ -1,0 +1,58 @@
+"""A distant link on one machine, without root: a TCP relay that delays all bytes, and can drop them."""
+
+import asyncio
+import contextlib
+import threading
+import time
+
+
+class FarLink:
+    """`addresses` lead to `targets`."""
+
+    def __init__(self, targets: list[str], round_trip_s: float) -> None:
+        self._delay_s = round_trip_s / 2
+        self._is_cut = False
+        self._loop = asyncio.new_event_loop()
+        self.addresses = [self._loop.run_until_complete(self._listen(it)) for it in targets]
+        threading.Thread(target=self._loop.run_forever, daemon=True).start()
+
+    def cut(self) -> None:
+        """From now on, no byte arrives, and neither side is told."""
+        self._is_cut = True
+
+    def heal(self) -> None:
+        """Connections that have lost bytes end at their next byte."""
+        self._is_cut = False
+
+    async def _listen(self, target: str) -> str:
+        host, port = target.rsplit(":", 1)
+
+        async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            far_reader, far_writer = await asyncio.open_connection(host, int(port))
+            await asyncio.gather(self._carry(reader, far_writer), self._carry(far_reader, writer))
+
+        server = await asyncio.start_server(connect, host, 0)
+        return f"{host}:{server.sockets[0].getsockname()[1]}"
+
+    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        pieces: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+
+        async def read() -> None:
+            with contextlib.suppress(OSError):
+                while piece := await reader.read(65536):
+                    pieces.put_nowait((time.monotonic() + self._delay_s, piece))
+            pieces.put_nowait((time.monotonic() + self._delay_s, b""))
+
+        async def write() -> None:
+            has_lost = False
+            with contextlib.closing(writer):
+                while True:
+                    due, piece = await pieces.get()
+                    await asyncio.sleep(due - time.monotonic())
+                    if not piece or (has_lost and not self._is_cut):
+                        return
+                    has_lost = self._is_cut
+                    if not has_lost:
+                        writer.write(piece)
+
+        await asyncio.gather(read(), write())
