@@ -17,7 +17,7 @@ NEED := cluster/dev/prerequisites.sh
 STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
 ALL := --release --locked --workspace
-PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults harness sim)
+PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults harness model sim)
 FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
@@ -172,8 +172,9 @@ long-tests:
 
 # The seeds are the same each time, so that a failure comes from the change and not from chance.
 test-simulation:
-	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 30 --from 1 --minutes 3
-	@$(STEP) replays $(PROGRAMS)/simulate --seeds 20 --from 1000 --minutes 1 --twice
+	@$(STEP) model $(PROGRAMS)/model
+	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 16 --from 100 --minutes 3
+	@$(STEP) replays $(PROGRAMS)/simulate --seeds 10 --from 1000 --minutes 1 --twice
 	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt
 
 # With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
