@@ -2,7 +2,7 @@
 //! (docs/adr/0061).
 
 use crate::identity::subject_of;
-use crate::provider::provider;
+use crate::provider::{ALPN, provider};
 use conclave_core::ClusterId;
 use conclave_core::regions::Trust;
 use rustls::client::{Resumption, WebPkiServerVerifier};
@@ -43,7 +43,7 @@ impl Home {
             .expect("ring speaks TLS 1.3")
             .with_webpki_verifier(servers.build().map_err(io::Error::other)?)
             .with_no_client_auth();
-        dialing.alpn_protocols = vec![crate::tls::ALPN.to_vec()];
+        dialing.alpn_protocols = vec![ALPN.to_vec()];
         dialing.resumption = Resumption::disabled();
         Ok(Self {
             cluster,

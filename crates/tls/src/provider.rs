@@ -5,6 +5,9 @@ use rustls::server::ClientHello;
 use rustls::{CipherSuite, CommonState, NamedGroup};
 use std::sync::Arc;
 
+/// HTTP/2 is the only protocol.
+pub(crate) const ALPN: &[u8] = b"h2";
+
 const HYBRID: NamedGroup = NamedGroup::X25519MLKEM768;
 
 /// Prefers the hybrid group.

@@ -12,7 +12,7 @@ use crate::files::is_for_clients;
 use crate::files::read_chain;
 use crate::files::validity;
 use crate::home::Home;
-use crate::provider::provider;
+use crate::provider::{ALPN, provider};
 use conclave_env::network::LoginAuthority;
 use conclave_env::os::OsClock;
 use conclave_env::{Audience, Clock, Credential, CredentialKind, RemoteIdentity};
@@ -31,9 +31,6 @@ use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime}
 use std::iter;
 use std::sync::Arc;
 use zeroize::Zeroizing;
-
-/// HTTP/2 is the only protocol.
-pub(crate) const ALPN: &[u8] = b"h2";
 
 /// The role of the other end.
 #[derive(Clone, Debug)]
