@@ -342,9 +342,14 @@ fn log(tally: &Tally) -> Finding {
             tally.tampered.count,
         ),
     ];
+    let mut exceptions = tally.tampered.clone();
+    for gap in &tally.regions.gaps.named {
+        exceptions.add(gap.record, || gap.what.clone());
+    }
+    exceptions.count = tally.tampered.count + tally.regions.gaps.count;
     found(
         figures(&counts) + " The records are numbered without a gap, in one tree of hashes.",
-        &tally.tampered,
+        &exceptions,
     )
 }
 

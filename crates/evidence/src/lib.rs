@@ -9,6 +9,7 @@ mod html;
 mod keys;
 mod limits;
 mod population;
+mod regions;
 mod report;
 mod scope;
 mod tally;

@@ -239,5 +239,6 @@ fn basis(tally: &Tally, framework: &Framework) -> Vec<String> {
             words::count(tally.skipped[0], "earlier record")
         ));
     }
+    basis.extend(tally.regions.basis());
     basis
 }

@@ -4,6 +4,7 @@ use crate::custody::Custody;
 use crate::exceptions::Exceptions;
 use crate::keys::Keys;
 use crate::population::{Drawing, Population};
+use crate::regions::Regions;
 use crate::scope::{Scope, Side};
 use crate::words;
 use conclave_record::Reason;
@@ -42,6 +43,7 @@ pub struct Tally {
     /// By node: the record since which it is a member. The first nodes have none.
     pub(crate) joined: BTreeMap<u64, u64>,
     pub(crate) custody: Custody,
+    pub(crate) regions: Regions,
     pub(crate) confirmers: BTreeSet<String>,
     /// The proposals that somebody has signed.
     signed: BTreeSet<u64>,
@@ -66,7 +68,7 @@ pub fn is_needed(record: &AuditRecord) -> bool {
         && record.data_key_id.is_empty()
         && (matches!(
             record.known_operation(),
-            Ok(Op::CorrectTime | Op::JoinCluster) | Err(_)
+            Ok(Op::CorrectTime | Op::JoinCluster | Op::ReceiveKeyring) | Err(_)
         ) || matches!(
             Population::of(record),
             Keys | Rotations | States | Destructions | Custody | Approvals | Backups
@@ -127,6 +129,12 @@ impl Tally {
         if population != Population::Uses && is_needed(record) {
             self.remember(record, side)?;
         }
+        if population != Population::Uses
+            && side != Side::After
+            && record.outcome() == Outcome::Allowed
+        {
+            self.regions.read(record, side == Side::Inside)?;
+        }
         Ok(())
     }
 
@@ -158,7 +166,9 @@ impl Tally {
         }
         let operation = record.known_operation()?;
         if matches!(population, Population::Uses | Population::Exports) {
-            self.keys.check_use(record, operation);
+            if !self.regions.is_of_home(&record.key) {
+                self.keys.check_use(record, operation);
+            }
             if who.is_empty() || record.credential_id.is_empty() {
                 self.nameless.add(number, || {
                     format!(

@@ -381,3 +381,37 @@ fn a_record_that_cannot_be_read_proves_nothing() {
         "{found:?}"
     );
 }
+
+#[test]
+fn a_report_names_the_logs_of_regions_and_their_gaps() {
+    let of_keyring = |day, operation, detail| AuditRecord {
+        keyring: "a".to_owned(),
+        ..on(day, operation, 0, detail)
+    };
+    let gap = of_keyring(120, "LeaseEnded", "region eu has no lease any more");
+    assert_eq!(
+        exceptions(Query::Log, &[gap]),
+        ["keyring a: region eu has no lease any more"]
+    );
+
+    let root = conclave_record::details::RegionRoot {
+        region: "eu".to_owned(),
+        records: 17,
+        ..Default::default()
+    };
+    let mut tally = Tally::new(SCOPE);
+    tally.push(&of_keyring(10, "ReceiveKeyring", ""));
+    tally.push(&on(110, "Encrypt", 1, ""));
+    tally.push(&AuditRecord {
+        details: Some(root.into()),
+        ..on(120, "RegionRoot", 0, "")
+    });
+    assert_eq!(tally.keys.misused.count, 0);
+    let basis = Vec::from_iter(tally.regions.basis()).join(" ");
+    assert!(
+        basis.contains("region eu")
+            && basis.contains("17 records")
+            && basis.contains("the keys in a,"),
+        "{basis}"
+    );
+}

@@ -40,6 +40,7 @@ impl Call<'_> {
             .into_iter()
             .chain(&clock)
             .chain(&node.certificate_warnings)
+            .chain(&node.region_warnings)
             .filter(|it| !it.is_empty());
         let main = html! {
             div #headline data-live aria-live="polite" { h1 { (health(&custody.members)) " " em { (waiting) } } }

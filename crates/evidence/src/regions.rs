@@ -1,0 +1,63 @@
+//! What a log says of the other clusters that use the same keys. Their records are in their own logs.
+
+use crate::exceptions::Exceptions;
+use crate::words;
+use conclave_record::details::RegionRoot;
+use conclave_record::{AuditOperation as Op, AuditRecord, UnreadableRecord};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(crate) struct Regions {
+    /// By region: the last record of the period with its checkpoint, and how many records this covers.
+    roots: BTreeMap<String, (u64, u64)>,
+    /// Leases that have ended in the period.
+    pub(crate) gaps: Exceptions,
+    /// In a region: the keyrings of home.
+    of_home: BTreeSet<String>,
+}
+
+impl Regions {
+    /// Takes an allowed record that is not after the period.
+    pub(crate) fn read(
+        &mut self,
+        record: &AuditRecord,
+        is_inside: bool,
+    ) -> Result<(), UnreadableRecord> {
+        let (operation, keyring) = (record.known_operation()?, &record.keyring);
+        if operation == Op::RegionRoot && is_inside {
+            let root: RegionRoot = record.read()?;
+            self.roots
+                .insert(root.region, (record.sequence, root.records));
+        } else if operation == Op::LeaseEnded && is_inside {
+            self.gaps.add(record.sequence, || {
+                format!("keyring {keyring}: {}", record.detail)
+            });
+        } else if operation == Op::ReceiveKeyring {
+            self.of_home.insert(keyring.clone());
+        } else if operation == Op::DropKeyring {
+            self.of_home.remove(keyring);
+        } else if operation == Op::TakeOver {
+            self.of_home.clear();
+        }
+        Ok(())
+    }
+
+    /// Whether only home's log has the life of this key.
+    pub(crate) fn is_of_home(&self, key: &str) -> bool {
+        key.split_once('/')
+            .is_some_and(|(keyring, _)| self.of_home.contains(keyring))
+    }
+
+    /// What the report lacks.
+    pub(crate) fn basis(&self) -> impl Iterator<Item = String> {
+        let regions = self.roots.iter().map(|(name, (record, records))| {
+            let (record, records) = (words::number(*record), words::count(*records, "record"));
+            format!("The uses in region {name} are in its own log, so make a pack there, too. Record {record} has its checkpoint of {records}.")
+        });
+        let home = (!self.of_home.is_empty()).then(|| {
+            let keyrings = words::list(self.of_home.iter().cloned());
+            format!("This cluster is a region. Only home's log has the life of the keys in {keyrings}, so no line compares their uses with their states.")
+        });
+        regions.chain(home)
+    }
+}
