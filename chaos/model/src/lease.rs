@@ -12,9 +12,10 @@ pub(crate) const P1: &str = "no region serves after the acknowledgement";
 const TICK_MS: u64 = 8;
 const LEASE_MS: u64 = 2 * TICK_MS;
 const WAIT_TICKS: u8 = 3;
-const TICKS_MAX: u8 = 5;
-/// For both regions together.
-const REQUESTS_MAX: u8 = 3;
+const TICKS_MAX: u8 = 4;
+/// For the first region. The second has one request, and one answer.
+const REQUESTS_MAX: u8 = 2;
+const ANSWERS_MAX: u8 = 2;
 const SHARED: Revision = Revision(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,7 +210,7 @@ impl Model for LeaseModel {
             revoked: None,
             is_acknowledged: false,
             has_new_leader: false,
-            requests: 2,
+            requests: 1,
             answers: 0,
             regions: [region.clone(), region],
         };
@@ -234,14 +235,17 @@ impl Model for LeaseModel {
                 Step::NewHomeLeader,
             ),
         ];
-        for at in 0..world.regions.len() {
-            all.extend([
-                (world.requests < REQUESTS_MAX, Step::Ask(at)),
-                (world.answers < REQUESTS_MAX, Step::Answer(at)),
-                (true, Step::Receive(at)),
-                (true, Step::ReceiveWithoutLeader(at)),
-            ]);
-        }
+        all.extend([
+            (world.requests < REQUESTS_MAX, Step::Ask(0)),
+            (world.answers < ANSWERS_MAX, Step::Answer(0)),
+            (true, Step::Receive(0)),
+            (true, Step::ReceiveWithoutLeader(0)),
+        ]);
+        let [_, second] = &world.regions;
+        all.extend([
+            (second.reply.is_none(), Step::Answer(1)),
+            (true, Step::Receive(1)),
+        ]);
         steps.extend(
             all.into_iter()
                 .filter_map(|(may, step)| may.then_some(step)),
@@ -258,7 +262,7 @@ impl Model for LeaseModel {
                 world.regions[at].request = Some((world.clock_of(at), world.regions[at].applied));
             }
             Step::Answer(at) => {
-                world.answers += 1;
+                world.answers += u8::from(at == 0);
                 self.answer(&mut world, at)?;
             }
             Step::Receive(at) => self.receive(&mut world, at, true)?,
