@@ -59,8 +59,8 @@ class Cluster:
     def link(self, name: str, region: "Cluster", round_trip_s: float) -> FarLink:
         """Makes `region` a region of this cluster."""
         link = FarLink(self.web, round_trip_s)
-        home = self.run("audit", "root")["origin"].rpartition("/")[2]
-        options = ["--web", ",".join(link.addresses), "--home-ca", self.variables["CONCLAVE_CA"]]
+        home = self.run("region", "status")["cluster_id"]
+        options = [*(f"--web={it}" for it in link.addresses), "--home-ca", self.variables["CONCLAVE_CA"]]
         followed = region.run("region", "follow", home, *options)
         (self.folder / "offer").write_text(followed["offer"])
         self.run("region", "add", name, "offer")

@@ -2,6 +2,7 @@
 
 mod archive;
 mod export;
+mod regions;
 mod watching;
 
 use anyhow::{Context as _, Result, ensure};

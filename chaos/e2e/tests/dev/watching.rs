@@ -14,13 +14,13 @@ use tokio::sync::mpsc;
 
 impl Dev {
     /// The whole answer of the port for metrics.
-    async fn get(&self, path: &str) -> Result<String> {
+    pub(crate) async fn get(&self, path: &str) -> Result<String> {
         self.run(&format!("exec 3<>/dev/tcp/${{CONCLAVE_METRICS/://}}; printf 'GET {path} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3")).await
     }
 }
 
 /// The sum of the series whose lines have all these words.
-fn sum(metrics: &str, words: &[&str]) -> u64 {
+pub(crate) fn sum(metrics: &str, words: &[&str]) -> u64 {
     let lines = metrics
         .lines()
         .filter(|line| words.iter().all(|it| line.contains(it)));

@@ -31,11 +31,11 @@ pub(crate) enum RegionCommand {
     Status,
     /// Make this cluster a region, and print the offer for its home
     Follow {
-        /// The id of home's cluster, as `conclave status` shows it there
+        /// The id of home's cluster, as `conclave region status` shows it there
         #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
         home: Identifier,
-        /// The web port of a node of home; repeat the option for each node
-        #[arg(long, required = true, value_name = "HOST:PORT", value_parser = parse::endpoints)]
+        /// The web ports of home's nodes, with commas between them
+        #[arg(long, required = true, value_name = "HOST:PORT", value_delimiter = ',')]
         web: Vec<String>,
         /// Home's certificate authority
         #[arg(long, value_name = "FILE")]
@@ -233,10 +233,14 @@ fn done(session: &Session, text: &str) -> Result<(), CliError> {
 }
 
 async fn status(session: &Session) -> Result<(), CliError> {
-    let all = session
-        .client()?
-        .get_regions(v1::GetRegionsRequest {})
-        .await?;
+    let client = session.client()?;
+    let all = client.get_regions(v1::GetRegionsRequest {}).await?;
+    let id = hex::encode(
+        client
+            .cluster_status(v1::ClusterStatusRequest::default())
+            .await?
+            .cluster_id,
+    );
     let text = || match (&all.home, all.regions.as_slice()) {
         (None, []) => "This cluster has no regions, and follows no home.".to_owned(),
         (Some(home), []) => home_text(home),
@@ -245,8 +249,8 @@ async fn status(session: &Session) -> Result<(), CliError> {
     };
     let regions = || all.regions.iter().map(region_json).collect::<Value>();
     session.output.print(
-        text,
-        || json!({ "regions": regions(), "home": all.home.as_ref().map(home_json) }),
+        || format!("{}\n\nThe id of this cluster is {id}.", text()),
+        || json!({ "cluster_id": id, "regions": regions(), "home": all.home.as_ref().map(home_json) }),
     )
 }
 
@@ -259,11 +263,7 @@ async fn follow(
     let authorities = Input::read(ca, Kind::CERTIFICATES).and_then(|it| it.certificates());
     let request = v1::FollowHomeRequest {
         cluster_id: home.0,
-        web_addresses: web
-            .iter()
-            .flat_map(|it| it.split(','))
-            .map(|it| it.trim().to_owned())
-            .collect(),
+        web_addresses: web.iter().map(|it| it.trim().to_owned()).collect(),
         authorities: authorities.map_err(CliError::input("BAD_CREDENTIALS"))?,
         ..Default::default()
     };
