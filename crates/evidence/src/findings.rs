@@ -128,7 +128,9 @@ fn storage(tally: &Tally) -> Finding {
 }
 
 fn exports(tally: &Tally) -> Finding {
+    let shared = tally.regions.shared();
     let says = match tally.done(Op::ExportKey) {
+        0 if !shared.is_empty() => "No single key was exported.".to_owned(),
         0 => "No key was exported.".to_owned(),
         all => format!(
             "{}, wrapped under {}.",
@@ -137,7 +139,7 @@ fn exports(tally: &Tally) -> Finding {
         ),
     };
     found(
-        says + " Data keys are not counted: callers get them in clear.",
+        says + &shared + " Data keys are not counted: callers get them in clear.",
         &tally.bad_exports,
     )
 }

@@ -12,6 +12,10 @@ pub(crate) struct Regions {
     roots: BTreeMap<String, (u64, u64)>,
     /// Leases that have ended in the period.
     pub(crate) gaps: Exceptions,
+    /// Keyrings that a region has got, in the period or before it.
+    shared: BTreeSet<String>,
+    /// The record of a takeover.
+    takeover: Option<u64>,
     /// In a region: the keyrings of home.
     of_home: BTreeSet<String>,
 }
@@ -32,14 +36,28 @@ impl Regions {
             self.gaps.add(record.sequence, || {
                 format!("keyring {keyring}: {}", record.detail)
             });
+        } else if operation == Op::ShareKeyring {
+            self.shared.insert(keyring.clone());
         } else if operation == Op::ReceiveKeyring {
             self.of_home.insert(keyring.clone());
         } else if operation == Op::DropKeyring {
             self.of_home.remove(keyring);
         } else if operation == Op::TakeOver {
+            self.takeover = Some(record.sequence);
             self.of_home.clear();
         }
         Ok(())
+    }
+
+    /// A sentence to append. Empty if nothing was shared.
+    pub(crate) fn shared(&self) -> String {
+        if self.shared.is_empty() {
+            return String::new();
+        }
+        format!(
+            " Regions have got all keys of these keyrings: {}.",
+            words::list(&self.shared)
+        )
     }
 
     /// Whether only home's log has the life of this key.
@@ -58,6 +76,9 @@ impl Regions {
             let keyrings = words::list(self.of_home.iter().cloned());
             format!("This cluster is a region. Only home's log has the life of the keys in {keyrings}, so no line compares their uses with their states.")
         });
-        regions.chain(home)
+        let takeover = self.takeover.map(|it| {
+            format!("With record {}, this cluster took over keys of its home. No line counts them, because only home's log has their creation.", words::number(it))
+        });
+        regions.chain(home).chain(takeover)
     }
 }

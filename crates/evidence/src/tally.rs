@@ -68,7 +68,7 @@ pub fn is_needed(record: &AuditRecord) -> bool {
         && record.data_key_id.is_empty()
         && (matches!(
             record.known_operation(),
-            Ok(Op::CorrectTime | Op::JoinCluster | Op::ReceiveKeyring) | Err(_)
+            Ok(Op::CorrectTime | Op::JoinCluster | Op::ShareKeyring | Op::ReceiveKeyring) | Err(_)
         ) || matches!(
             Population::of(record),
             Keys | Rotations | States | Destructions | Custody | Approvals | Backups

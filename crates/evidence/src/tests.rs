@@ -407,6 +407,11 @@ fn a_report_names_the_logs_of_regions_and_their_gaps() {
         ..on(120, "RegionRoot", 0, "")
     });
     assert_eq!(tally.keys.misused.count, 0);
+    tally.push(&of_keyring(130, "ShareKeyring", ""));
+    assert_eq!(
+        tally.regions.shared(),
+        " Regions have got all keys of these keyrings: a."
+    );
     let basis = Vec::from_iter(tally.regions.basis()).join(" ");
     assert!(
         basis.contains("region eu")

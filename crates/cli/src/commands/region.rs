@@ -23,6 +23,8 @@ Examples:
 
 The lease is both how long a region serves without home, and how long a change at home may wait (manual: Regions).";
 
+const FIRST_REQUEST_LOOKS: usize = 20;
+const FIRST_REQUEST_PAUSE: Duration = Duration::from_millis(250);
 const OFFER: Kind = Kind::new("the offer of a region", 64 * 1024);
 
 #[derive(Debug, Subcommand)]
@@ -166,13 +168,41 @@ async fn share(
     region: String,
     lease: Option<prost_types::Duration>,
 ) -> Result<(), CliError> {
+    let client = session.client()?;
+    // Home needs the round trip of a region that was linked a moment ago. The call itself says if the region stays away.
+    for _ in 0..FIRST_REQUEST_LOOKS {
+        let is_new = |it: &v1::Region| {
+            it.name == region && it.state() == v1::RegionState::Linked && it.round_trip_ms == 0
+        };
+        if !client
+            .get_regions(v1::GetRegionsRequest {})
+            .await
+            .is_ok_and(|it| it.regions.iter().any(is_new))
+        {
+            break;
+        }
+        tokio::time::sleep(FIRST_REQUEST_PAUSE).await;
+    }
+    let keys = v1::ListKeysRequest {
+        prefix: format!("{keyring}/"),
+        page_size: 1,
+        ..Default::default()
+    };
+    let warning = format!("keyring {keyring} has no key that you can see: check its name");
     let request = v1::ShareKeyringRequest {
         region,
         keyring,
         lease,
         ..Default::default()
     };
-    let region = session.client()?.share_keyring(request).await?;
+    let region = client.share_keyring(request).await?;
+    if client
+        .list_keys(keys)
+        .await
+        .is_ok_and(|it| it.keys.is_empty())
+    {
+        session.output.warning(&warning);
+    }
     session.output.print(
         || regions_text(std::slice::from_ref(&region)),
         || region_json(&region),
@@ -209,8 +239,12 @@ async fn take_over(session: &Session, share: &ShareArgs) -> Result<(), CliError>
         set_id,
         proof,
     } = confirmation(&share.open(session)?);
-    let home = session
-        .client()?
+    let client = session.client()?;
+    let followed = client.get_regions(v1::GetRegionsRequest {}).await?.home;
+    if let Some(home) = followed.filter(|it| !it.taken_over) {
+        check_takeover(session, &home)?;
+    }
+    let home = client
         .take_over(v1::TakeOverRequest {
             request_id,
             set_id,
@@ -224,6 +258,33 @@ async fn take_over(session: &Session, share: &ShareArgs) -> Result<(), CliError>
     }
     };
     session.output.print(text, || home_json(&home))
+}
+
+/// A takeover cannot be undone, so the custodian sees what it saves.
+fn check_takeover(session: &Session, home: &v1::Home) -> Result<(), CliError> {
+    let keyrings = || {
+        home.keyrings
+            .iter()
+            .filter(|it| it.state() != v1::SharedKeyringState::Refused)
+    };
+    let (problem, remedy) = match keyrings().map(|it| it.lease_left_ms).max() {
+        None => (
+            "this region has no keyring of its home".to_owned(),
+            "take over in another region, or run `conclave region leave`",
+        ),
+        Some(0) => {
+            session.output.note(&home_text(home));
+            return Ok(());
+        }
+        Some(left_ms) => (
+            format!(
+                "this region has a lease for {} s more",
+                left_ms.div_ceil(1_000)
+            ),
+            "make sure that home stays off, and wait until the lease has ended",
+        ),
+    };
+    Err(CliError::NothingDone { problem, remedy })
 }
 
 fn done(session: &Session, text: &str) -> Result<(), CliError> {

@@ -142,7 +142,11 @@ impl NodeContext {
         let counts = |id, is_of_home| {
             let look = |state: &State| {
                 let access = state.access();
-                access.of_home().is_none() || access.is_credential_of_home(id) == is_of_home
+                // The node wipes the key of a home that it has left only a moment later.
+                let has_left = is_of_home && state.regions().home().is_none();
+                !has_left
+                    && (access.of_home().is_none()
+                        || access.is_credential_of_home(id) == is_of_home)
             };
             self.replica.any().is_some_and(|it| it.with_state(look))
         };

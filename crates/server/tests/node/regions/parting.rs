@@ -2,6 +2,7 @@
 
 use super::{APP, KEY, LEASE_MS, home_and_region, impatient};
 use crate::keys::{DAY_MS, Step};
+use crate::web_doors;
 use crate::world::{World, assert_reason, assert_says, eventually};
 use conclave_proto::v1 as wire;
 use tonic::Status;
@@ -124,6 +125,7 @@ async fn a_lost_region_is_forgotten_only_after_its_lease() {
 async fn custodians_take_over_from_a_lost_home_which_never_counts_again() {
     let (mut home, mut region) = home_and_region().await;
     let blob = home.encrypt("app", KEY, b"canary").await.unwrap();
+    let token = web_doors::credential(&home, "demo").await.credential;
     assert_says(take_over(&region, 0).await, "REGION_STATE", "not lost");
     home.stop().await;
     region.cut_off(&home).await;
@@ -142,4 +144,15 @@ async fn custodians_take_over_from_a_lost_home_which_never_counts_again() {
     for caller in [APP, "app"] {
         assert_eq!(region.decrypt(caller, &blob).await.unwrap(), b"canary");
     }
+    eventually("home's credential works", async || {
+        web_doors::encrypt(&region, &token).await.0 == 200
+    })
+    .await;
+    region
+        .regions("admin")
+        .leave_home(wire::LeaveHomeRequest::default())
+        .await
+        .unwrap();
+    assert_eq!(web_doors::encrypt(&region, &token).await.0, 403);
+    assert_eq!(region.decrypt("app", &blob).await.unwrap(), b"canary");
 }
