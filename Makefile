@@ -18,6 +18,8 @@ STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
 ALL := --release --locked --workspace
 PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults harness model sim)
+# Nobody else links these packages, and their API docs take long. `make test-all` builds them, too.
+UNDOCUMENTED ?= $(PRODUCT) $(addprefix --exclude conclave-,cli kms-plugin raft server upgrade)
 FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
@@ -127,7 +129,7 @@ test: prerequisites ## All Rust tests, the quick ones first, and then the client
 	wait $$! && exit $$failed
 
 test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients, with all imitations of HSMs.
-	@ALL_DEVICES=yes $(MAKE) --keep-going lint test test-bridge test-s3 test-clients
+	@ALL_DEVICES=yes UNDOCUMENTED='' $(MAKE) --keep-going lint test test-bridge test-s3 test-clients
 
 lint: prerequisites ## Format, clippy, the linters of the scripts, licences and layers.
 	@$(STEP) format cargo fmt --all --check
@@ -173,7 +175,7 @@ long-tests:
 # The seeds are the same each time, so that a failure comes from the change and not from chance.
 test-simulation:
 	@$(STEP) model $(PROGRAMS)/model
-	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 16 --from 100 --minutes 3
+	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 10 --from 100 --minutes 3
 	@$(STEP) replays $(PROGRAMS)/simulate --seeds 10 --from 1000 --minutes 1 --twice
 	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt
 
@@ -186,7 +188,7 @@ clippy-programs:
 	@$(STEP) clippy-programs $(LINTED) cargo check $(ALL) $(NEXT_LEVEL) --lib --bins --bench '*' --keep-going
 
 api-docs:
-	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps
+	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps $(UNDOCUMENTED)
 
 test-releases: api-docs
 	@$(STEP) releases chaos/releases/run

@@ -412,7 +412,7 @@ fn a_report_names_the_logs_of_regions_and_their_gaps() {
         tally.regions.shared(),
         " Regions have got all keys of these keyrings: a."
     );
-    let basis = Vec::from_iter(tally.regions.basis()).join(" ");
+    let basis = tally.regions.basis().collect::<Vec<_>>().join(" ");
     assert!(
         basis.contains("region eu")
             && basis.contains("17 records")

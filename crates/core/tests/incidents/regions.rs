@@ -182,14 +182,16 @@ fn a_key_that_does_not_fit_holds_up_only_its_own_keyring() {
         pair.home
             .must("root", transition(name, Transition::Suspend));
     }
-    let damage = |update: &mut Update| match update {
-        Update::Key(copy) if copy.info.name == key("a/k") => {
-            copy.versions
+    let damage = |update: &mut Update| {
+        if let Update::Key(copy) = update
+            && copy.info.name == key("a/k")
+        {
+            let wrapped = copy
+                .versions
                 .iter_mut()
-                .filter_map(|(_, it)| it.wrapped.as_mut())
-                .for_each(|it| it.kek = KekNumber(9));
+                .filter_map(|(_, it)| it.wrapped.as_mut());
+            wrapped.for_each(|it| it.kek = KekNumber(9));
         }
-        _ => {}
     };
     for _ in 0..2 {
         assert!(matches!(pair.ask(damage), Outcome::Written(Err(_))));
