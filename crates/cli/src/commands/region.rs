@@ -30,8 +30,12 @@ const OFFER: Kind = Kind::new("the offer of a region", 64 * 1024);
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
     /// At home, show each region with its leases and its lag. In a region, show its home
+    #[command(after_help = "Example:\n  conclave region status")]
     Status,
     /// Make this cluster a region, and print the offer for its home
+    #[command(
+        after_help = "Example:\n  conclave region follow c588d73d240d1eea8ade158c04da3f0b --web kms1.example.net:7301 --home-ca home-ca.pem > eu.offer"
+    )]
     Follow {
         /// The id of home's cluster, as `conclave region status` shows it there
         #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
@@ -44,6 +48,7 @@ pub(crate) enum RegionCommand {
         home_ca: PathBuf,
     },
     /// At home, propose a region to the custodians
+    #[command(after_help = "Example:\n  conclave region add eu eu.offer --quota 25")]
     Add {
         /// A name for the region
         region: String,
@@ -57,6 +62,7 @@ pub(crate) enum RegionCommand {
         without_credentials: bool,
     },
     /// At home, approve a region as a custodian. It can then get keys in clear
+    #[command(after_help = "Example:\n  conclave region approve eu FINGERPRINT")]
     Approve {
         /// Its name
         region: String,
@@ -66,6 +72,7 @@ pub(crate) enum RegionCommand {
         share: ShareArgs,
     },
     /// At home, give a region the keys and the rules of a keyring, or change their lease
+    #[command(after_help = "Example:\n  conclave region share payments eu --lease 5m")]
     Share {
         /// The keyring
         keyring: String,
@@ -76,6 +83,7 @@ pub(crate) enum RegionCommand {
         lease: Option<prost_types::Duration>,
     },
     /// At home, take a keyring away from a region, which then erases it
+    #[command(after_help = "Example:\n  conclave region unshare payments eu")]
     Unshare {
         /// The keyring
         keyring: String,
@@ -83,8 +91,10 @@ pub(crate) enum RegionCommand {
         region: String,
     },
     /// At home, wait until no change waits for a region any more
+    #[command(after_help = "Example:\n  conclave region wait")]
     Wait,
     /// At home, take all keyrings away from a region, and end its link
+    #[command(after_help = "Example:\n  conclave region remove eu")]
     Remove {
         /// Its name
         region: String,
@@ -93,12 +103,14 @@ pub(crate) enum RegionCommand {
         force: bool,
     },
     /// In a region, erase home's keyrings, and stop trusting home's callers
+    #[command(after_help = "Example:\n  conclave region leave c588d73d240d1eea8ade158c04da3f0b")]
     Leave {
         /// The id of home's cluster. If home is lost, this erases what may be the last copy of its keys
         #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
         home: Identifier,
     },
     /// In a region whose home is lost for good, decide as a custodian that the region keeps home's keyrings
+    #[command(after_help = "Example:\n  conclave region take-over")]
     TakeOver {
         #[command(flatten)]
         share: ShareArgs,

@@ -6,8 +6,8 @@ use crate::rules::{add, remove};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{LinkEvent, LinkState, Offer, RegionStep, Timer, Trust, Update, Vote};
 use conclave_core::{
-    Act, Body, Change, ClusterId, KekNumber, KeyState, KeyringName, Level, Outcome, Refusal,
-    RegionName, Revision, Transition, UptimeMs,
+    Act, Body, Change, ClusterId, KeyState, KeyringName, Level, Outcome, Refusal, RegionName,
+    Revision, Transition, UptimeMs,
 };
 
 fn offer() -> Offer {
@@ -186,11 +186,7 @@ fn a_key_that_does_not_fit_holds_up_only_its_own_keyring() {
         if let Update::Key(copy) = update
             && copy.info.name == key("a/k")
         {
-            let wrapped = copy
-                .versions
-                .iter_mut()
-                .filter_map(|(_, it)| it.wrapped.as_mut());
-            wrapped.for_each(|it| it.kek = KekNumber(9));
+            copy.versions.clear();
         }
     };
     for _ in 0..2 {
