@@ -18,8 +18,6 @@ STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
 ALL := --release --locked --workspace
 PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults harness model sim)
-# Nobody else links these packages, and their API docs take long. `make test-all` builds them, too.
-UNDOCUMENTED ?= $(PRODUCT) $(addprefix --exclude conclave-,cli kms-plugin raft server upgrade)
 FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
@@ -129,7 +127,7 @@ test: prerequisites ## All Rust tests, the quick ones first, and then the client
 	wait $$! && exit $$failed
 
 test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients, with all imitations of HSMs.
-	@ALL_DEVICES=yes UNDOCUMENTED='' $(MAKE) --keep-going lint test test-bridge test-s3 test-clients
+	@ALL_DEVICES=yes $(MAKE) --keep-going lint test test-bridge test-s3 test-clients
 
 lint: prerequisites ## Format, clippy, the linters of the scripts, licences and layers.
 	@$(STEP) format cargo fmt --all --check
@@ -188,7 +186,7 @@ clippy-programs:
 	@$(STEP) clippy-programs $(LINTED) cargo check $(ALL) $(NEXT_LEVEL) --lib --bins --bench '*' --keep-going
 
 api-docs:
-	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps $(UNDOCUMENTED)
+	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps
 
 test-releases: api-docs
 	@$(STEP) releases chaos/releases/run
