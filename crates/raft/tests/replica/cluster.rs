@@ -41,7 +41,7 @@ async fn any_node_proposes_and_all_agree() {
     assert_eq!(cluster.converge().await.0, size);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn many_proposals_share_one_stream() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];
