@@ -139,7 +139,8 @@ fn run(
 impl World {
     fn draw(wish: &Wish, trace: Trace) -> Self {
         let plan = Plan::draw(wish).for_regions();
-        let (mut rng, wires) = (rng(plan.seed, Stream::Regions), Wires::new(&plan, true));
+        // No seed decides the randomness of ML-KEM.
+        let (mut rng, wires) = (rng(plan.seed, Stream::Regions), Wires::new(&plan, false));
         let site = |(name, number): (&'static str, u8)| {
             let (cluster, first) = (ClusterId([number + 1; 16]), u64::from(number) * 3 + 1);
             let ids = first..=first + if rng.random_ratio(2, 3) { 2 } else { 0 };
