@@ -47,7 +47,7 @@ from uses import (
     wrap,
     wrapped_key,
 )
-from world import ISSUER, NEW_NODE, NODE_FILES, UNLOCK, World
+from world import ISSUER, NEW_NODE, NODE_FILES, UNLOCK, Refused, World
 
 
 @dataclass(frozen=True)
@@ -87,6 +87,34 @@ def custodian(command: str, stage: str = "", unsteady: tuple[str, ...] = ()) -> 
         Place(f"{name} --share", "share", file(f"{ALICE}.share"), at_stage(stage, share) if stage else share),
         Place(f"{name} --identity", "age identity", file(f"{ALICE}.identity"), at_stage(stage, identity) if stage else identity),
     ]
+
+
+def until_refused(use: Use, refusal: str) -> Use:
+    """For a command that would change the shared cluster. The node gives this refusal only after the file has been read."""
+
+    def refused(world: World, path: str) -> object:
+        try:
+            return use(world, path)
+        except Refused as error:
+            if refusal in str(error):
+                return refusal
+            raise
+
+    return refused
+
+
+def vote(command: str, refusal: str) -> list[Place]:
+    name, line = f"conclave region {command.split()[0]}", f"conclave region {command} --profile alice"
+    share, identity = runs(f"{line} --share {{}} --identity {ALICE}.identity"), runs(f"{line} --share {ALICE}.share --identity {{}}")
+    return [
+        Place(f"{name} --share", "share", file(f"{ALICE}.share"), until_refused(share, refusal)),
+        Place(f"{name} --identity", "age identity", file(f"{ALICE}.identity"), until_refused(identity, refusal)),
+    ]
+
+
+def follow_itself(world: World, path: str) -> object:
+    own = world.verifier.split("/")[2].split("+")[0]
+    return runs(f"conclave region follow {own} --web {world.cli.address('WEB')} --home-ca {{}}")(world, path)
 
 
 ALICE = "cluster/alice"
@@ -137,6 +165,9 @@ PLACES = [
         at_stage("join", runs("conclave custody join --profile alice --identity {}")),
     ),
     *custodian("approve {digest}", "approve"),
+    *vote(f"approve eu {'0' * 32}", "there is no region eu"),
+    *vote("take-over", "follows no home"),
+    Place("conclave region follow --home-ca", "authorities", AUTHORITY, until_refused(follow_itself, "cannot follow itself")),
     Place(
         "conclave custody accept --identity",
         "age identity",
