@@ -158,6 +158,21 @@ def custody(cli: Cluster) -> None:
     cli("custody status")
 
 
+def regions(cli: Cluster) -> None:
+    """There is no second cluster, so the commands of a home are refused."""
+    home = "ab" * 16
+    cli("region status")
+    cli("region wait")
+    followed = cli(f"region follow {home} --web {cli.address('WEB')} --home-ca cluster/ca.pem")
+    cli("region status")
+    cli.attempt(f"region take-over {share('alice')}")
+    cli(f"region leave {home}")
+    cli.attempt("region add eu " + cli.write("eu.offer", followed["offer"]))
+    cli.attempt(f"region approve eu {followed['fingerprint']} {share('alice')}")
+    for line in ("share tour eu", "unshare tour eu", "remove eu"):
+        cli.attempt(f"region {line}")
+
+
 def members(cli: Cluster) -> None:
     def settled(answer: Any) -> bool:
         return len(answer["members"]) == 3
@@ -174,5 +189,5 @@ def members(cli: Cluster) -> None:
 
 def make(cli: Cluster) -> None:
     """Needs three nodes with the population."""
-    for part in (keys, access, audit, authority, failures, custody, members):
+    for part in (keys, access, audit, authority, failures, regions, custody, members):
         part(cli)
