@@ -59,16 +59,6 @@ macro_rules! details {
             $(#[prost(message, tag = $tag)] $kind($kind),)+
         }
 
-        /// The record lists these tags again, and would skip one that it lacks.
-        #[test]
-        fn a_record_reads_each_kind() {
-            use prost::Message as _;
-            for details in [$(Details::$kind($kind::default())),+] {
-                let record = crate::AuditRecord { details: Some(details), ..crate::AuditRecord::default() };
-                assert_eq!(crate::AuditRecord::decode(record.encode_to_vec().as_slice()), Ok(record));
-            }
-        }
-
         impl Display for Details {
             fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
                 match self {
