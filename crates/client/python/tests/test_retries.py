@@ -25,6 +25,8 @@ STOPPING = Failure(StatusCode.UNAVAILABLE, "NODE_STOPPING", "stopping")
 BAD_TLS = Failure(StatusCode.UNAVAILABLE, "", "failed to connect to all addresses; last error: TSI_PROTOCOL_FAILURE")
 NO_QUORUM = Failure(StatusCode.UNAVAILABLE, "NO_QUORUM", "no quorum")
 UNKNOWN = Failure(StatusCode.UNAVAILABLE, "OUTCOME_UNKNOWN", "unknown")
+NO_LEASE = Failure(StatusCode.UNAVAILABLE, "LEASE_ENDED", "no lease")
+PENDING = Failure(StatusCode.UNAVAILABLE, "REGIONS_PENDING", "region eu")
 OVERLOADED = Failure(StatusCode.RESOURCE_EXHAUSTED, "OVERLOADED", "later")
 QUOTA = Failure(StatusCode.RESOURCE_EXHAUSTED, "QUOTA_EXCEEDED", "one\nline" + "x" * 2000)
 ENDED = Failure(StatusCode.UNAUTHENTICATED, "AUTHENTICATION_ENDED", "ended")
@@ -85,7 +87,7 @@ class Decisions(Case):
         self.assertEqual((len(self.sent), self.now), (3, 0))
 
     def test_one_endpoint_gets_eight_connections_without_a_pause(self) -> None:
-        for failure in SEALED, DIFFERS:
+        for failure in SEALED, DIFFERS, NO_LEASE:
             with self.refused(errors.Unavailable, failure.reason):
                 self.rotate(failure, nodes=1)
             self.assertEqual((len(self.sent), self.connections, self.now), (8, 8, 0))
@@ -106,8 +108,12 @@ class Decisions(Case):
             self.rotate(UNKNOWN, QUOTA, None)
         self.assertRegex(caught.exception.message, "^one\ufffdlinex{992}…$")
 
+    def test_a_silent_last_attempt_does_not_hide_which_region_a_change_waits_for(self) -> None:
+        with self.refused(errors.Unavailable, "REGIONS_PENDING"):
+            self.rotate(PENDING, SILENT)
+
     def test_a_later_failure_does_not_hide_that_the_call_may_have_taken_effect(self) -> None:
-        for later in NO_QUORUM, ENDED:
+        for later in NO_QUORUM, NO_LEASE, ENDED:
             with self.refused(errors.Unavailable, "OUTCOME_UNKNOWN"):
                 self.rotate(UNKNOWN, later)
         with self.refused(errors.LoginError, "NO_PROOF"):

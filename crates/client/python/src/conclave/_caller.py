@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from time import monotonic, sleep
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -64,6 +64,9 @@ class Caller:
         finally:
             call.cancel()
 
+    def close(self) -> None:
+        self.pool.close()
+
     def _try_nodes(self, ask: Callable[[Connection, Headers, float], Result], attempt_s: float = ATTEMPT_MAX_S) -> Result:
         """Tries until an attempt succeeds, the cluster finally refuses, or the time is up."""
         end = monotonic() + self.deadline_s
@@ -114,13 +117,18 @@ class Caller:
             raise
 
 
-def _encode(request: Message, request_type: type[Message]) -> bytes:
-    """All attempts send these bytes. The id goes into a copy, so that the caller can use the request again."""
-    copy: Any = request_type()
+def with_request_id(request: Message, request_type: type[Message]) -> Message:
+    """The id goes into a copy, so that the caller can use the request again."""
+    copy = request_type()
     copy.CopyFrom(request)
     if getattr(copy, "request_id", None) == b"":
-        copy.request_id = os.urandom(REQUEST_ID_BYTES)
-    return bytes(copy.SerializeToString())
+        cast(Any, copy).request_id = os.urandom(REQUEST_ID_BYTES)
+    return copy
+
+
+def _encode(request: Message, request_type: type[Message]) -> bytes:
+    """All attempts send these bytes."""
+    return with_request_id(request, request_type).SerializeToString()
 
 
 def _pause(attempts: int, nodes: int, end: float) -> bool:
@@ -138,7 +146,8 @@ def _pause(attempts: int, nodes: int, end: float) -> bool:
 def _most_telling(failures: list[Failure]) -> CallError:
     """The last attempt may say "nothing was done", but an earlier attempt may have done something.
 
-    And the answer of a node tells more than a node that cannot be reached.
+    And the answer of a node tells more than a node that cannot be reached. The last attempt is short, so its silence
+    tells less than which region a change waits for.
     """
     last = failures[-1]
     left_open = [it for it in failures if it.leaves_open]
@@ -147,5 +156,6 @@ def _most_telling(failures: list[Failure]) -> CallError:
     elif last.verdict == Verdict.FINAL:
         chosen = failures
     else:
-        chosen = left_open or [it for it in failures if it.reason] or failures
+        pending = [it for it in failures if it.reason == "REGIONS_PENDING"]
+        chosen = pending or left_open or [it for it in failures if it.reason] or failures
     return chosen[-1].error(len(failures))

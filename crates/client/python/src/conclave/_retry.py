@@ -16,9 +16,17 @@ from conclave import errors
 from conclave._limits import ERROR_TEXT_CHARS_MAX, PAUSE_FIRST_S, PAUSE_MAX_S
 
 # Reasons of nodes that have certainly done nothing.
-NOTHING_DONE = {"CLUSTER_NOT_FORMED", "NODE_SEALED", "NODE_STOPPING", "NO_QUORUM", "OVERLOADED", "STATE_DIFFERS"}
+NOTHING_DONE = {
+    "CLUSTER_NOT_FORMED",
+    "LEASE_ENDED",
+    "NODE_SEALED",
+    "NODE_STOPPING",
+    "NO_QUORUM",
+    "OVERLOADED",
+    "STATE_DIFFERS",
+}
 # Reasons of nodes that will not serve again while a call lasts.
-OUT_OF_SERVICE = {"NODE_SEALED", "STATE_DIFFERS"}
+OUT_OF_SERVICE = {"LEASE_ENDED", "NODE_SEALED", "STATE_DIFFERS"}
 # Reasons to ask a load balancer for another node.
 NEEDS_OTHER_NODE = OUT_OF_SERVICE | {"NODE_STOPPING", "NO_QUORUM"}
 
