@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 import unittest
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -69,8 +69,10 @@ def variables() -> dict[str, str]:
     return start_cluster(atexit.register)
 
 
-def start_cluster(add_cleanup: Callable[[Callable[[], object]], object]) -> dict[str, str]:
-    command = [str(PROGRAMS / "conclaved"), "dev", "--nodes", "3", "--port", "0"]
+def start_cluster(
+    add_cleanup: Callable[[Callable[[], object]], object], options: Sequence[str] = ("--nodes", "3")
+) -> dict[str, str]:
+    command = [str(PROGRAMS / "conclaved"), "dev", "--port", "0", *options]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     add_cleanup(process.communicate)
     add_cleanup(process.terminate)

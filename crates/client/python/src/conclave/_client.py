@@ -14,6 +14,7 @@ from conclave._config import File
 from conclave._envelope import Pairs, StreamSummary, Writer
 from conclave._limits import DEADLINE_DEFAULT_S
 from conclave._pool import Pool
+from conclave._regions import Clusters, RegionalCaller
 from conclave._retry import Failure
 from conclave._stream import MAGIC, Reader
 from conclave.errors import CallError
@@ -69,13 +70,22 @@ class Client:
         """Returns this client with another deadline. Both clients share their connections and their login."""
         return copy.copy(self)._use(replace(self._caller, deadline_s=deadline_s))
 
+    def with_regions(self, *regions: "Client") -> "Client":
+        """Returns this client of a home, with clients of its regions. It shares their connections and their logins.
+
+        A use of a key goes to the cluster that answers first, and to the others if that cluster has no lease, is down,
+        or lacks the key. All other calls go to home. The deadline of this client counts for all clusters together.
+        """
+        home, clusters = self._caller, Clusters([it._caller for it in (self, *regions)])
+        return copy.copy(self)._use(RegionalCaller(home.pool, home.identity, home.deadline_s, clusters))
+
     def node(self, endpoint: str) -> "Client":
         """Returns a client that calls only one node: for example, to seal this node or to get its status."""
-        return copy.copy(self)._use(replace(self._caller, pool=Pool([endpoint])))
+        return copy.copy(self)._use(Caller(Pool([endpoint]), self._caller.identity, self._caller.deadline_s))
 
     def close(self) -> None:
         """Closes the connections, when their calls have ended. A later call connects again."""
-        self._caller.pool.close()
+        self._caller.close()
 
     def __enter__(self) -> "Client":
         return self

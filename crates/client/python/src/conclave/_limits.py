@@ -10,6 +10,8 @@ BALANCER_CONNECTIONS_MAX = 8
 # The first pause after all endpoints were tried. Each later pause is twice as long.
 PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
+# After this long, a client with regions finds out again which cluster is nearest.
+NEAREST_KNOWN_FOR_S = 30.0
 
 CONNECT_MAX_MS = 1_000
 KEEPALIVE_INTERVAL_MS = 10_000
