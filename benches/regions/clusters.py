@@ -1,5 +1,6 @@
 """Clusters of `conclaved dev`, which the command line links as an operator would."""
 
+import ctypes
 import http.client
 import json
 import os
@@ -13,27 +14,30 @@ from pathlib import Path
 from typing import Any
 
 from conclave import Client
-from far import FarLink
+from far import Relay
+from namespaces import Namespace
 
 BODY = '{"plaintext":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="}'
 
 
-def until(what: str, holds: Callable[[], bool]) -> None:
+def until(what: str, holds: Callable[[], bool], pause_s: float = 0.05) -> None:
     """Waits for a minute at most."""
     end = time.monotonic() + 60
     while not holds():
         if time.monotonic() > end:
             raise TimeoutError(what)
-        time.sleep(0.05)
+        time.sleep(pause_s)
 
 
 class Cluster:
-    """Three nodes in one process."""
+    """Three nodes in one process, in a network namespace of their own."""
 
     def __init__(self, stack: ExitStack, binaries: Path, folder: Path) -> None:
         self.folder, self._binaries = folder, binaries
+        self.namespace = Namespace(stack, folder.name)
         command = [str(binaries / "conclaved"), "dev", "--nodes", "3", "--port", "0", "--data", str(folder)]
-        self._process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+        with self.namespace.entered():
+            self._process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
         stack.callback(self._process.terminate)
         self.variables: dict[str, str] = {}
         for line in self._process.stdout or []:
@@ -43,24 +47,33 @@ class Cluster:
             elif line.startswith("# Ready"):
                 break
         self.web = self.variables["CONCLAVE_WEB"].split(",")
+        self.tls = ssl.create_default_context(cafile=self.variables["CONCLAVE_CA"])
 
     def run(self, *words: str, who: str = "admin") -> Any:
         """Runs `conclave`, and returns its JSON."""
         identity = {"CONCLAVE_CERT": f"{who}.pem", "CONCLAVE_CERT_KEY": f"{who}.key"}
         command = [str(self._binaries / "conclave"), "--output", "json", *words]
         env = os.environ | self.variables | identity
-        return json.loads(subprocess.check_output(command, env=env, cwd=self.folder))
+        with self.namespace.entered():
+            return json.loads(subprocess.check_output(command, env=env, cwd=self.folder))
 
     def admin(self) -> Client:
-        """The Python client."""
+        """The Python client. gRPC connects from threads of its own, so all calls must come from this cluster's namespace."""
         ca, cert, key = (self.variables[f"CONCLAVE_{it}"] for it in ("CA", "CERT", "CERT_KEY"))
         return Client(self.variables["CONCLAVE_ENDPOINTS"], ca=ca, cert=cert, cert_key=key, deadline_s=30)
 
-    def link(self, name: str, region: "Cluster", round_trip_s: float) -> FarLink:
-        """Makes `region` a region of this cluster."""
-        link = FarLink(self.web, round_trip_s)
+    def link(self, region: "Cluster", number: int, round_trip_s: float) -> Relay:
+        """Makes `region` a region of this cluster, and returns the relay that delays the link.
+
+        `conclaved dev` listens only on loopback, and its certificates name only loopback. So each end of the veth pair has a relay.
+        """
+        name, host = region.folder.name, self.namespace.join(region.namespace, number)
+        with self.namespace.entered():
+            link = Relay(host, self.web, round_trip_s)
+        with region.namespace.entered():
+            entrance = Relay("127.0.0.1", link.addresses, 0)
         home = self.run("region", "status")["cluster_id"]
-        options = [*(f"--web={it}" for it in link.addresses), "--home-ca", self.variables["CONCLAVE_CA"]]
+        options = [*(f"--web={it}" for it in entrance.addresses), "--home-ca", self.variables["CONCLAVE_CA"]]
         followed = region.run("region", "follow", home, *options)
         (self.folder / "offer").write_text(followed["offer"])
         self.run("region", "add", name, "offer")
@@ -72,16 +85,21 @@ class Cluster:
 
     def cpu_s(self) -> float:
         """The CPU time of all nodes so far."""
-        fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        clock = ctypes.c_int()
+        if error := ctypes.CDLL(None).clock_getcpuclockid(self._process.pid, ctypes.byref(clock)):
+            raise OSError(error, f"the cluster {self.folder.name} has no CPU clock")
+        return time.clock_gettime(clock.value)
 
 
 class Caller:
     """One connection to Vault's API of one node. It never repeats a call."""
 
     def __init__(self, cluster: Cluster, node: int, token: str) -> None:
-        context = ssl.create_default_context(cafile=cluster.variables["CONCLAVE_CA"])
-        self._connection = http.client.HTTPSConnection(cluster.web[node % 3], context=context, timeout=30)
+        self._connection = http.client.HTTPSConnection(cluster.web[node % 3], context=cluster.tls, timeout=30)
+        # A second connection would begin in the wrong namespace.
+        self._connection.auto_open = 0
+        with cluster.namespace.entered():
+            self._connection.connect()
         self._token = token
 
     def encrypts(self, key: str) -> bool:

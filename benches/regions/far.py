@@ -1,4 +1,4 @@
-"""A distant link on one machine, without root: a TCP relay that delays all bytes, and can drop them."""
+"""A distant link without netem: a TCP relay that delays all bytes, and can hold them back."""
 
 import asyncio
 import contextlib
@@ -6,14 +6,14 @@ import threading
 import time
 
 
-class FarLink:
-    """`addresses` lead to `targets`."""
+class Relay:
+    """`addresses`, on `host`, lead to `targets`. Both sides are in the network namespace in which the relay was made."""
 
-    def __init__(self, targets: list[str], round_trip_s: float) -> None:
+    def __init__(self, host: str, targets: list[str], round_trip_s: float) -> None:
         self._delay_s = round_trip_s / 2
         self._is_cut = False
         self._loop = asyncio.new_event_loop()
-        self.addresses = [self._loop.run_until_complete(self._listen(it)) for it in targets]
+        self.addresses = [self._loop.run_until_complete(self._listen(host, it)) for it in targets]
         threading.Thread(target=self._loop.run_forever, daemon=True).start()
 
     def cut(self) -> None:
@@ -21,14 +21,14 @@ class FarLink:
         self._is_cut = True
 
     def heal(self) -> None:
-        """Connections that have lost bytes end at their next byte."""
+        """The bytes that were held back arrive late, as after TCP's retransmissions."""
         self._is_cut = False
 
-    async def _listen(self, target: str) -> str:
-        host, port = target.rsplit(":", 1)
+    async def _listen(self, host: str, target: str) -> str:
+        far_host, port = target.rsplit(":", 1)
 
         async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            far_reader, far_writer = await asyncio.open_connection(host, int(port))
+            far_reader, far_writer = await asyncio.open_connection(far_host, int(port))
             await asyncio.gather(self._carry(reader, far_writer), self._carry(far_reader, writer))
 
         server = await asyncio.start_server(connect, host, 0)
@@ -44,15 +44,14 @@ class FarLink:
             pieces.put_nowait((time.monotonic() + self._delay_s, b""))
 
         async def write() -> None:
-            has_lost = False
             with contextlib.closing(writer):
                 while True:
                     due, piece = await pieces.get()
                     await asyncio.sleep(due - time.monotonic())
-                    if not piece or (has_lost and not self._is_cut):
+                    while self._is_cut:
+                        await asyncio.sleep(0.05)
+                    if not piece or writer.is_closing():
                         return
-                    has_lost = self._is_cut
-                    if not has_lost:
-                        writer.write(piece)
+                    writer.write(piece)
 
         await asyncio.gather(read(), write())
