@@ -4,10 +4,11 @@ use crate::limits::{
     CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, LINE_SPARE_TASKS_MAX,
     MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES,
 };
+use crate::roster::Roster;
 use conclave_core::{ClusterId, NodeId};
 use conclave_env::{Expect, Io, Network};
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select_ok};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -22,6 +23,7 @@ use tower::Service;
 /// Connects to the other nodes. A connection to a wrong node fails.
 pub(crate) struct Dialer {
     network: Arc<dyn Network>,
+    roster: Arc<Roster>,
     pub(crate) cluster: ClusterId,
     pub(crate) local: NodeId,
     channels: Mutex<BTreeMap<NodeId, Known>>,
@@ -80,9 +82,15 @@ impl Line {
 }
 
 impl Dialer {
-    pub(crate) fn new(network: Arc<dyn Network>, cluster: ClusterId, local: NodeId) -> Self {
+    pub(crate) fn new(
+        network: Arc<dyn Network>,
+        roster: Arc<Roster>,
+        cluster: ClusterId,
+        local: NodeId,
+    ) -> Self {
         Self {
             network,
+            roster,
             cluster,
             local,
             channels: Mutex::default(),
@@ -147,7 +155,7 @@ impl Dialer {
 
     /// Whether the node's machine says that nothing listens on the peer port.
     pub(crate) async fn is_refused_by(&self, target: NodeId, address: &str) -> bool {
-        let connecting = self.network.connect(address, Expect::Node(target));
+        let connecting = connect(&*self.network, &self.roster, target, address);
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
@@ -163,17 +171,32 @@ impl Dialer {
         address: String,
     ) -> impl Service<http::Uri, Response = TokioIo<Io>, Error = io::Error, Future: Send> + Send + 'static
     {
-        let network = Arc::clone(&self.network);
+        let (network, roster) = (Arc::clone(&self.network), Arc::clone(&self.roster));
         tower::service_fn(move |_: http::Uri| {
-            let (network, address) = (Arc::clone(&network), address.clone());
+            let (network, roster, address) = (network.clone(), roster.clone(), address.clone());
             async move {
-                network
-                    .connect(&address, Expect::Node(target))
+                connect(&*network, &roster, target, &address)
                     .await
                     .map(TokioIo::new)
             }
         })
     }
+}
+
+/// A move can stop halfway. So until it is confirmed, the node may be at either of its addresses.
+async fn connect(
+    network: &dyn Network,
+    roster: &Roster,
+    target: NodeId,
+    address: &str,
+) -> io::Result<Io> {
+    let confirmed = roster
+        .confirmed(target)
+        .map(|it| it.peer)
+        .filter(|it| it != address);
+    let addresses = std::iter::once(address).chain(confirmed.as_deref());
+    let connected = select_ok(addresses.map(|it| network.connect(it, Expect::Node(target))));
+    connected.await.map(|(io, _)| io)
 }
 
 fn client_on(channel: Channel) -> PeerServiceClient<Channel> {

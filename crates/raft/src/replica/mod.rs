@@ -199,12 +199,13 @@ impl Replica {
         let machine = StateMachine::load(state, config.level, config.verify, env.archive.clone())?;
         machine.check_reaches(log_store.purged())?;
         let on_disk = log_store.last();
+        let roster = Arc::new(Roster::new(&config, machine.members()));
         let dialer = Arc::new(Dialer::new(
             Arc::clone(&env.network),
+            Arc::clone(&roster),
             config.cluster,
             config.node,
         ));
-        let roster = Arc::new(Roster::new(&config, machine.members()));
         let time = Arc::new(AgreedTime::new(
             Arc::clone(&env.clock),
             roster.others().is_empty(),

@@ -2,7 +2,7 @@
 
 use crate::peer_port::client;
 use crate::support::{CLUSTER, Cluster, grant, write_with};
-use conclave_core::members::{Member, MemberChange};
+use conclave_core::members::{Addresses, Member, MemberChange};
 use conclave_core::{Change, NodeId, TimeMs};
 use conclave_mem::{MemClock, MemStorage};
 use conclave_proto::peer::v1::ReadIndexRequest;
@@ -81,4 +81,28 @@ async fn the_only_member_is_replaced() {
     let new = replace(&mut cluster, 1).await;
     cluster.stop(1).await;
     cluster.must(new, grant(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_stops_halfway_cuts_nobody_off() {
+    let mut cluster = Cluster::start(3).await;
+    let unopened = |id| {
+        let (api, peer) = (format!("new-api:{id}"), format!("new-peer:{id}"));
+        (NodeId(id), Addresses { api, peer })
+    };
+    for id in 1..=3 {
+        let others = (1..=3).filter(|it| *it != id).map(unopened);
+        cluster
+            .replica(id)
+            .expect_at(others.collect())
+            .await
+            .unwrap();
+        cluster.stop(id).await;
+    }
+    for id in 1..=3 {
+        cluster.run(id).await;
+    }
+    cluster.leader().await;
+    cluster.must(3, grant(1)).await;
+    cluster.converge().await;
 }
