@@ -8,8 +8,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use conclave_checker::answers::context_of;
 use conclave_checker::history::Message;
 use conclave_client::Client;
-use conclave_client::v1::{DecryptRequest, ListKeysRequest, NodeStatus, RaftRole, ReadConsistency};
-use conclave_harness::{Cluster, NODES, requests, until_in};
+use conclave_client::v1::{
+    DecryptRequest, Key, ListKeysRequest, NodeStatus, RaftRole, ReadConsistency,
+};
+use conclave_harness::{Cluster, NODES, requests, until, until_in};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a node may take to refuse, to take itself out, or to take part.
@@ -125,16 +128,33 @@ async fn serves(cluster: &mut Cluster, image: &Image, draws: &mut Draws) -> Resu
             ));
         }
     }
-    let there = keys(&cluster.client_at("admin", image.away)?).await?;
+    let keys = until("all nodes at the same entry", async || {
+        keys_at_one_entry(cluster).await.transpose()
+    });
+    let keys = keys.await??;
     for id in [victim, image.lagging] {
-        if keys(&cluster.client_at("admin", id)?).await? != there {
+        let (here, there) = (&keys[&id], &keys[&image.away]);
+        if here != there {
+            let first = here.iter().zip(there).find(|(a, b)| a != b);
             broken.push(format!(
-                "the keys on node {id} are not those on node {}",
+                "the keys on node {id} are not those on node {}: {first:?}",
                 image.away
             ));
         }
     }
     Ok(broken)
+}
+
+/// The keys of each node, unless an entry came between. An unsealed node rotates and re-wraps by itself.
+async fn keys_at_one_entry(cluster: &Cluster) -> Result<Option<BTreeMap<u64, Vec<Key>>>> {
+    let (mut all, mut entries) = (BTreeMap::new(), BTreeSet::new());
+    for id in NODES {
+        entries.insert(cluster.status(id).await?.applied_index);
+        all.insert(id, keys(&cluster.client_at("admin", id)?).await?);
+        let after = cluster.status(id).await?;
+        entries.extend([after.applied_index, after.committed_index]);
+    }
+    Ok((entries.len() == 1).then_some(all))
 }
 
 /// Each message must open as what it was, or be refused because of the key's state or a missing role.
@@ -170,7 +190,7 @@ async fn opens(cluster: &Cluster, image: &Image, draws: &mut Draws) -> Result<Ve
 }
 
 /// All keys in the node's own state. The node does not ask the others.
-async fn keys(admin: &Client) -> Result<Vec<conclave_client::v1::Key>> {
+async fn keys(admin: &Client) -> Result<Vec<Key>> {
     let mut keys = Vec::new();
     let mut request = ListKeysRequest {
         page_size: 1_000,
