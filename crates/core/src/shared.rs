@@ -28,18 +28,26 @@ pub(crate) struct Shared {
 impl Shared {
     /// Records something that `apply` has done without a request.
     pub(crate) fn record_event(&mut self, entry: Entry, operation: AuditOperation, note: Note) {
+        self.record_by_node(
+            entry,
+            operation,
+            Note {
+                is_in_history: true,
+                ..note
+            },
+        );
+    }
+
+    /// Like [`Self::record_event`], but the note says whether the record belongs to its key's history.
+    pub(crate) fn record_by_node(&mut self, entry: Entry, operation: AuditOperation, note: Note) {
         let cause = AuditRecord {
             authentication: "node".to_owned(),
             outcome: AuditOutcome::Allowed.into(),
             count: 1,
             ..AuditRecord::default()
         };
-        let note = Note {
-            operation: Some(operation),
-            is_in_history: true,
-            ..note
-        };
-        self.record(entry, note, cause);
+        let operation = Some(operation);
+        self.record(entry, Note { operation, ..note }, cause);
     }
 
     /// `cause` has the caller, the request and the outcome.

@@ -14,7 +14,7 @@ pub(crate) const MINUTE_MS: u64 = 60_000;
 
 const HOUR_MS: u64 = 3_600_000;
 
-const DAY_MS: u64 = 86_400_000;
+pub(crate) const DAY_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Meter {

@@ -23,7 +23,7 @@ pub use approval::{ApprovalStep, Export, ExportedTo};
 pub use change::RulesChange;
 pub use login_step::{KeySet, LoginStep, Verified};
 pub use logins::Logins;
-pub(crate) use meter::{Allowance, Full, MINUTE_MS, window};
+pub(crate) use meter::{Allowance, DAY_MS, Full, MINUTE_MS, window};
 pub(crate) use passkeys::LostPasskeys;
 pub use powers::Power;
 pub(crate) use quotas::{Charged, Meters};

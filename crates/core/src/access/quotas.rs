@@ -4,6 +4,7 @@ use super::meter::{Allowance, Meter};
 use crate::audit::Note;
 use crate::codec;
 use crate::entry::Entry;
+use crate::ids::TimeMs;
 use crate::names::PrincipalName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::Rule;
@@ -23,6 +24,12 @@ impl Meters {
             .and_then(|meters| meters.get(principal))
             .copied()
             .unwrap_or_default()
+    }
+
+    /// The most that any principal has used today.
+    pub(crate) fn most_today(&self, rule: &Rule, now: TimeMs) -> u64 {
+        let meters = self.0.get(rule).into_iter().flat_map(BTreeMap::values);
+        meters.map(|it| it.at(now).day).max().unwrap_or(0)
     }
 
     /// Counts an allowed use. Counts nothing, and returns false, if the use does not fit into all its quotas.

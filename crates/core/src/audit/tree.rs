@@ -1,6 +1,6 @@
 //! The Merkle tree over the audit log: RFC 6962 section 2.1, SHA-256.
 
-use super::proof::Subtree;
+use super::proof::{Subtree, inclusion_path};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -47,6 +47,20 @@ impl AuditTree {
             None => Sha256::digest([]).into(),
             Some(last) => from_the_right.fold(*last, |right, left| node_hash(left, &right)),
         }
+    }
+
+    /// The path of a leaf in this log, from its path in a longer log. `None` if this log lacks the leaf, or the path is too short.
+    pub fn path_from(&self, sequence: u64, longer: &[Hash]) -> Option<Vec<Hash>> {
+        let root_of = |Subtree { level, index }| {
+            let whole = self.size >> level;
+            let (hashes, place) = if whole % 2 == 1 && index == whole.saturating_sub(1) {
+                (&self.edge[..], (whole >> 1).count_ones())
+            } else {
+                (longer, level)
+            };
+            hashes.get(place as usize).copied().ok_or(())
+        };
+        (sequence < self.size).then(|| inclusion_path(sequence, self.size, root_of).ok())?
     }
 
     /// Adds a leaf. Returns the completed subtrees whose roots the caller must store, with these roots.
@@ -109,6 +123,32 @@ impl AuditTree {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_in_a_longer_log_gives_the_path_in_each_shorter_one() {
+        let leaves: Vec<_> = (0..21_u8).map(|it| vec![it]).collect();
+        let path = |sequence: u64, size: u64| {
+            inclusion_path(sequence, size, |Subtree { level, index }| {
+                let mut subtrees = leaves.chunks(1 << level);
+                subtrees
+                    .nth(index.try_into().unwrap())
+                    .map(by_definition)
+                    .ok_or(())
+            })
+        };
+        let mut tree = AuditTree::default();
+        for leaf in &leaves {
+            tree.append(leaf);
+            for sequence in 0..tree.size() {
+                let longer = path(sequence, 21).unwrap();
+                assert_eq!(
+                    tree.path_from(sequence, &longer),
+                    path(sequence, tree.size()).ok()
+                );
+            }
+            assert_eq!(tree.path_from(tree.size(), &[]), None);
+        }
+    }
 
     /// The definition of RFC 6962 section 2.1, word for word.
     fn by_definition(leaves: &[Vec<u8>]) -> Hash {

@@ -10,7 +10,7 @@ use crate::access::Access;
 use crate::audit::{Note, Replayed};
 use crate::custody::Custodians;
 use crate::entry::Entry;
-use crate::ids::{AuditSequence, DataKeyId, KeyId, VersionNumber};
+use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::{KeyState, Life};
 use crate::limits::{ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS};
 use crate::names::{KeyName, KeyringName};
@@ -73,6 +73,7 @@ impl Keys {
     pub(crate) fn receive_data_key(
         &mut self,
         shared: &mut Shared,
+        access: &Access,
         entry: Entry,
         id: DataKeyId,
         new: Option<&DataKey>,
@@ -96,6 +97,13 @@ impl Keys {
             shared
                 .capacity
                 .check_share(SharedThing::DataKeys, &keyring)?;
+        }
+        if let Some((operation, due)) = earlier.and_then(|it| revocation(it, new)) {
+            let note = Note {
+                due_ms: due.0,
+                ..self.data_key_note(access, id)
+            };
+            shared.record_by_node(entry, operation, note);
         }
         self.remove_data_key(shared, id);
         if let Some(new) = new {
@@ -312,6 +320,21 @@ fn state_changes(earlier: Option<&Key>, key: &Key) -> Vec<(Option<VersionNumber>
     });
     let whole = (None, StateChange::new(from, key.info.state));
     std::iter::once(whole).chain(versions).collect()
+}
+
+/// How home has stopped a data key, and from when. A restore of the region makes this again from its record.
+fn revocation(earlier: &DataKey, new: Option<&DataKey>) -> Option<(Op, TimeMs)> {
+    let Some(new) = new else {
+        return Some((Op::DeleteDataKey, TimeMs(0)));
+    };
+    let (from, to) = earlier.life().zip(new.life())?;
+    if from.compromised_at != to.compromised_at {
+        return Some((Op::MarkDataKeyCompromised, TimeMs(0)));
+    }
+    let at = to
+        .deactivate_at
+        .filter(|it| Some(*it) != from.deactivate_at);
+    at.map(|it| (Op::DeactivateDataKey, it))
 }
 
 /// A record has no date of a destruction, so a key that waits for one comes back DISABLED.

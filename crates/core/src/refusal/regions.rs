@@ -86,6 +86,10 @@ pub enum RegionRefusal {
     HomeAnswers,
     #[error("home has sent something that does not fit the region's copy: {0}")]
     Misfit(String),
+    #[error(
+        "the quota of `{1}` has no room left today for region {0}: share after 00:00 UTC, or change the limit"
+    )]
+    QuotaUsed(RegionName, String),
 }
 
 impl RegionRefusal {

@@ -6,7 +6,7 @@ use super::votes::Votes;
 use crate::audit::Note;
 use crate::codec::Later;
 use crate::entry::Entry;
-use crate::ids::{Fingerprint, Revision, TimeMs};
+use crate::ids::{AuditSequence, Fingerprint, Revision, TimeMs};
 use crate::names::{KeyringName, RegionName};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
@@ -35,6 +35,8 @@ pub struct Link {
     pub root: (u64, String),
     /// How many of these records home's own audit log covers, and since when.
     pub recorded: (u64, TimeMs),
+    /// The record of home that covers them.
+    pub root_record: Option<AuditSequence>,
     pub(super) later: Later<()>,
 }
 
@@ -116,6 +118,7 @@ impl Link {
             round_trip_ms: 0,
             root: Default::default(),
             recorded: Default::default(),
+            root_record: None,
             later: Later::default(),
         }
     }
@@ -141,6 +144,7 @@ impl Link {
                 records: *records,
                 checkpoint: checkpoint.clone(),
             };
+            self.root_record = Some(shared.audit.next());
             shared.record_event(entry, Op::RegionRoot, Note::of(root));
             self.recorded = (*records, entry.time);
         }

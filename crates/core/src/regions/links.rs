@@ -100,7 +100,7 @@ impl Regions {
         }
         link.record_root(shared, entry, name);
         let stays = !force && !link.shares.is_empty();
-        self.put_link(shared, name, stays.then_some(link));
+        self.put_link_at(shared, entry.time, name, stays.then_some(link));
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl Regions {
             return Err(RegionRefusal::NotShared(name.clone(), keyring.clone()));
         }
         link.end_shares(entry.revision, |it| it == keyring);
-        self.put_link(shared, name, Some(link));
+        self.put_link_at(shared, entry.time, name, Some(link));
         Ok(())
     }
 

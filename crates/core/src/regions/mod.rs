@@ -7,6 +7,7 @@ mod lease;
 mod link;
 mod links;
 mod messages;
+mod quotas;
 mod renewals;
 mod reply;
 mod rows;
@@ -24,13 +25,13 @@ pub(crate) use rows::{REGION_ROW, RegionsLoader};
 pub use step::{LinkEvent, RegionStep};
 pub use votes::{Vote, Votes};
 
-use crate::access::Allowance;
 use crate::ids::{Fingerprint, Revision};
 use crate::limits::FEED_ITEMS_MAX;
 use crate::names::{KeyringName, RegionName};
 use crate::refusal::RegionRefusal;
-use crate::rules::{Quota, Rule, Scope};
+use crate::rules::Scope;
 use feed::Feed;
+use quotas::Reserved;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +40,7 @@ pub struct Regions {
     /// One for each keyring with an open share.
     feeds: BTreeMap<KeyringName, Feed>,
     home: Option<Home>,
+    reserved: Option<Reserved>,
 }
 
 impl Regions {
@@ -95,28 +97,6 @@ impl Regions {
         let shares = self.shares().filter(|(_, it, _)| it.as_str() == keyring);
         let left = shares.filter(|(.., it)| it.id < destroyed && it.erased < destroyed);
         left.map(|(name, ..)| name.clone()).collect()
-    }
-
-    /// This cluster's part of a quota. Regions round down, and home gets the rest.
-    pub(crate) fn allowance(&self, rule: &Rule, quota: Quota, is_of_home: bool) -> Allowance {
-        let part = |max: u64, percent: u8| {
-            let hundreds = (max / 100).saturating_mul(percent.into());
-            hundreds.saturating_add((max % 100).saturating_mul(percent.into()) / 100)
-        };
-        if let Some(home) = self.home.as_ref().filter(|_| is_of_home) {
-            return Allowance::of(quota, |max| part(max, home.quota_percent));
-        }
-        let is_counted = |(keyring, share): (&KeyringName, &Share)| {
-            share.is_running()
-                && (rule.scope == Scope::All || rule.scope.keyring() == keyring.as_str())
-        };
-        Allowance::of(quota, |max| {
-            let links = self.links.values();
-            let links = links.filter(|link| link.shares.iter().any(is_counted));
-            links.fold(max, |left, it| {
-                left.saturating_sub(part(max, it.quota_percent))
-            })
-        })
     }
 
     /// Deleted data keys stay in the feed until all regions know of it. So this bounds the feed.

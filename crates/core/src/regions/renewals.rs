@@ -59,7 +59,7 @@ impl Regions {
             }
         }
         let stays = link.state == LinkState::Linked || !link.shares.is_empty();
-        self.put_link(shared, &name, stays.then_some(link));
+        self.put_link_at(shared, entry.time, &name, stays.then_some(link));
         Ok(())
     }
 
@@ -122,7 +122,7 @@ impl Regions {
             );
             shared.record_event(entry, Op::LeaseEnded, note_on(keyring, words));
         }
-        self.put_link(shared, &name, Some(link));
+        self.put_link_at(shared, entry.time, &name, Some(link));
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use super::link::Link;
 use super::messages::Contact;
 use crate::access::Access;
 use crate::codec::{self, Later};
-use crate::ids::Revision;
+use crate::ids::{Revision, TimeMs};
 use crate::limits::TICK_WORK_MAX;
 use crate::names::{KeyringName, RegionName};
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
@@ -27,6 +27,7 @@ enum Row {
     Home,
     Contact,
     HomeRule(Rule),
+    Reserved,
 }
 
 impl Row {
@@ -60,6 +61,21 @@ impl Regions {
         for keyring in keyrings.collect::<std::collections::BTreeSet<_>>() {
             self.trim_feed(shared, keyring);
         }
+    }
+
+    /// Like [`Self::put_link`], for a change that can end a share.
+    pub(super) fn put_link_at(
+        &mut self,
+        shared: &mut Shared,
+        now: TimeMs,
+        name: &RegionName,
+        link: Option<Link>,
+    ) {
+        if let Some(reserved) = self.reserved_after(name, link.as_ref(), now) {
+            Row::Reserved.put(&mut shared.rows, Some(&reserved));
+            self.reserved = Some(reserved);
+        }
+        self.put_link(shared, name, link);
     }
 
     fn trim_feed(&mut self, shared: &mut Shared, keyring: KeyringName) {
@@ -135,6 +151,9 @@ impl Regions {
             add(Row::Home, encode(home));
             add(Row::Contact, encode(&home.contact));
         }
+        if let Some(reserved) = &self.reserved {
+            add(Row::Reserved, encode(reserved));
+        }
         for rule in access.of_home().into_iter().flat_map(Access::rules) {
             add(Row::HomeRule(rule.clone()), encode(()));
         }
@@ -154,7 +173,12 @@ pub(crate) struct RegionsLoader {
 
 impl RegionsLoader {
     pub(crate) fn load_row(&mut self, row: StoredRow<'_>) -> Result<(), CorruptRow> {
-        let Regions { links, feeds, home } = &mut self.regions;
+        let Regions {
+            links,
+            feeds,
+            home,
+            reserved,
+        } = &mut self.regions;
         match row.name(|it| codec::decode(it.strip_prefix(REGION_ROW)?).ok())? {
             Row::Link(name) => drop(links.insert(name, row.only_field()?)),
             Row::Feed(keyring) => feeds.entry(keyring).or_default().marks = row.only_field()?,
@@ -165,6 +189,7 @@ impl RegionsLoader {
             Row::Home => *home = Some(row.only_field()?),
             Row::Contact => self.contact = Some(row.only_field()?),
             Row::HomeRule(rule) => self.rules.push(rule),
+            Row::Reserved => *reserved = Some(row.only_field()?),
         }
         Ok(())
     }

@@ -176,7 +176,7 @@ impl State {
                     let is_of_home = self.access.is_of_home(key.name.keyring_str());
                     limits.push((
                         rule.clone(),
-                        self.regions.allowance(rule, quota, is_of_home),
+                        self.regions.allowance(rule, quota, is_of_home, self.time),
                     ));
                 }
             }

@@ -256,8 +256,13 @@ impl State {
                 )?;
             }
             Update::DataKey(id, new) => {
-                self.keys
-                    .receive_data_key(&mut self.shared, entry, *id, new.as_deref())?;
+                self.keys.receive_data_key(
+                    &mut self.shared,
+                    &self.access,
+                    entry,
+                    *id,
+                    new.as_deref(),
+                )?;
             }
             Update::Position(keyring, position) => match home.keyrings.get_mut(keyring) {
                 Some(ours) if ours.share == position.share => ours.clone_from(position),

@@ -40,7 +40,10 @@ impl State {
                 regions.add(shared, (entry, self.cluster.unwrap_or_default()), name, (offer, *quota_percent, *has_credentials))?,
             RegionStep::Approve { name, link, vote } => regions.approve(shared, (entry, &self.custodians), (name, *link), (actor, vote))?,
             RegionStep::Remove { name, force } => regions.remove(shared, entry, name, *force)?,
-            RegionStep::Share { name, link, keyring, lease_ms } => regions.share(shared, (entry, &self.keys), (name, *link), (keyring, *lease_ms))?,
+            RegionStep::Share { name, link, keyring, lease_ms } => {
+                regions.check_quotas((&self.access, &self.meters), (name, keyring), entry.time)?;
+                regions.share(shared, (entry, &self.keys), (name, *link), (keyring, *lease_ms))?;
+            }
             RegionStep::Unshare { name, keyring } => regions.unshare(shared, entry, name, keyring)?,
             RegionStep::Follow { home, web, trust } => self.follow(entry, *home, web, trust)?,
             RegionStep::Leave => self.leave(entry)?,

@@ -1,13 +1,15 @@
 //! What a region must not miss while it is away, and what a restored home must not forget. The tests play the nodes between the states.
 
 use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, custody, key, ring, transition};
+use crate::data_key_lives::change;
 use crate::logins::{BINDING, LOGIN};
+use crate::restore::DATA_KEY;
 use crate::rules::{add, remove};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{LinkEvent, LinkState, Offer, RegionStep, Timer, Trust, Update, Vote};
 use conclave_core::{
-    Act, Body, Change, ClusterId, KeyState, KeyringName, Level, Outcome, Refusal, RegionName,
-    Revision, Transition, UptimeMs,
+    Act, Body, Change, ClusterId, KeyState, KeyringName, Level, LifeStep, Outcome, Refusal,
+    RegionName, Revision, Transition, UptimeMs,
 };
 
 fn offer() -> Offer {
@@ -228,5 +230,27 @@ fn a_restored_home_waits_for_the_leases_that_only_its_later_records_know() {
             170_000
         );
         assert_eq!(regions.unerased("a", through), [eu()]);
+    }
+}
+
+#[test]
+fn a_restored_region_revives_no_data_key() {
+    for step in [LifeStep::Deactivate(None), LifeStep::MarkCompromised] {
+        let mut pair = Pair::linked(Cluster::with_data_key(Level::NEWEST));
+        pair.share("a");
+        let state = |it: &Cluster| Some(it.state.keys().data_key(DATA_KEY)?.life()?.reached);
+        for change in [
+            Change::DataKey(change(DATA_KEY, Some(step)).into()),
+            Change::DeleteDataKey { id: DATA_KEY },
+        ] {
+            pair.region.time = pair.home.time + 1_000;
+            let mut restored = pair.region.backup();
+            pair.home.must("root", change);
+            pair.catch_up();
+            assert_ne!(state(&restored), state(&pair.home));
+            restored.time = pair.region.time;
+            restored.restore(&mut pair.region, None);
+            assert_eq!(state(&restored), state(&pair.home));
+        }
     }
 }

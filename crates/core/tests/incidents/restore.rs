@@ -12,7 +12,7 @@ use conclave_core::{
     Transition, VersionNumber,
 };
 
-const DATA_KEY: DataKeyId = DataKeyId([1; 16]);
+pub(crate) const DATA_KEY: DataKeyId = DataKeyId([1; 16]);
 const NEW_LOG: u64 = 1 << 20;
 
 /// Replays one record, as if it were the only one.
@@ -43,7 +43,7 @@ fn finish(state: &mut State, restoration: &Restoration) {
 
 impl Cluster {
     /// With the key `a/k`, whose version 1 wraps [`DATA_KEY`].
-    fn with_data_key(level: Level) -> Self {
+    pub(crate) fn with_data_key(level: Level) -> Self {
         let mut it = Self::at(level).joined().initialised();
         it.must("root", create("a/k", 1, None));
         it.must("root", add("allow ann user on a"));
