@@ -53,7 +53,12 @@ impl Peer {
             subject.authentication = Authentication::HomeCertificate(key);
         } else if !credentials.is_same_cluster(own, &subject) {
             let ours = credentials.cluster_of(own).unwrap_or_default();
-            return Err(format!("{subject}, but our cluster is {ours}"));
+            let hint = if matches!(own.identity, RemoteIdentity::Principal(_)) {
+                " (to call a region of it, set CONCLAVE_REGION to the region's id)"
+            } else {
+                ""
+            };
+            return Err(format!("{subject}, but our cluster is {ours}{hint}"));
         }
         let chain = chain.iter().cloned().map(CertificateDer::into_owned);
         let proof = Arc::new(Proof {

@@ -4,7 +4,7 @@ use super::web::Port;
 use crate::admission::Door;
 use crate::context::NodeContext;
 use crate::login::Passkeys;
-use crate::services::{AccessApi, AuditApi, CloudApi, ClusterApi, CustodyApi, KeyApi};
+use crate::services::{AccessApi, AuditApi, CloudApi, ClusterApi, CustodyApi, KeyApi, RegionApi};
 use conclave_console::{Services, Site};
 use conclave_env::Incoming;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ pub(crate) async fn console(
         ClusterApi(node()),
         CustodyApi(node()),
         KeyApi(node()),
+        RegionApi(node()),
     );
     let passkeys = Passkeys::new(node(), host.clone(), domain.clone());
     let protocol = Box::new(conclave_console::Door::new(

@@ -11,7 +11,7 @@ use crate::limits::DATA_KEYS_SEEN_PER_PAGE;
 use conclave_core::Keys;
 use conclave_core::{
     Act, Change, DataKey, DataKeyChange, DataKeyId, Denial, KeyName, Labels, Later, LifeStep,
-    Revision, State, TimeMs, VersionNumber,
+    Revision, Scope, State, TimeMs, VersionNumber,
 };
 use conclave_proto::v1 as wire;
 
@@ -128,13 +128,31 @@ impl KeyApi {
         let id = convert::data_key_id(&asked.data_key_id)?;
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;
-        replica.with_state(|state| {
+        let found = replica.with_state(|state| {
             let found = state.keys().data_key(id);
             let found = found.and_then(|it| Some((it, &state.keys().by_id(it.key)?.info.name)));
             let (found, name) = found.ok_or(ServiceError::UnknownDataKey(id))?;
             caller.may(state, Act::ReadKey, state.keys().target(name))?;
-            Ok(convert::data_key(name, id, found, self.now(state)))
-        })
+            let is_stopped = found
+                .life()
+                .is_some_and(|it| it.compromised_at.or(it.deactivate_at).is_some());
+            let stopped = is_stopped.then(|| (Scope::Keyring(name.keyring()), found.revision));
+            Ok((convert::data_key(name, id, found, self.now(state)), stopped))
+        });
+        // Who sees that a data key is stopped or gone takes this for an acknowledgement.
+        match &found {
+            _ if consistency != wire::ReadConsistency::Linearizable => {}
+            Ok((_, Some((scope, revision)))) => {
+                self.0
+                    .await_change(caller, &replica, scope, *revision)
+                    .await?;
+            }
+            Err(ServiceError::UnknownDataKey(_)) => {
+                self.0.await_regions(caller, &Scope::All).await?;
+            }
+            Ok(_) | Err(_) => {}
+        }
+        found.map(|(it, _)| it)
     }
 
     pub(super) async fn list_data_keys(
@@ -157,7 +175,12 @@ impl KeyApi {
             wanted.page(state, self.now(state))
         };
         if !wanted.unique_label.is_empty() {
-            return replica.with_state(page);
+            let found = replica.with_state(page)?;
+            if found.data_keys.is_empty() && consistency == wire::ReadConsistency::Linearizable {
+                let scope = Scope::Keyring(wanted.key.keyring());
+                self.0.await_regions(caller, &scope).await?;
+            }
+            return Ok(found);
         }
         parallel::long(&caller.asker(), || replica.with_state(page)).await?
     }

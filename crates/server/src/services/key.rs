@@ -8,8 +8,8 @@ use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use crate::material::VersionPlace;
 use conclave_core::{
-    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Scope, Transition, Wrapped,
-    Written,
+    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, Scope, Transition,
+    Wrapped, Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -214,8 +214,9 @@ impl KeyApi {
         let (shown, stopped) = replica.with_state(|state| {
             caller.may(state, Act::ReadKey, state.keys().target(&name))?;
             self.0.check_lease_of(state, &name.keyring())?;
-            let missing = || Denial::KeyNotFound(name.clone());
-            let (key, _) = state.keys().named(&name).ok_or_else(missing)?;
+            let Some((key, _)) = state.keys().named(&name) else {
+                return Ok((None, Some(Revision(replica.applied().borrow().0))));
+            };
             let mut states = key
                 .versions
                 .iter()
@@ -224,9 +225,9 @@ impl KeyApi {
             let stopped = states
                 .any(|it| it != KeyState::Active)
                 .then_some(key.info.revision);
-            Ok::<_, ServiceError>((Self::shown(state, key), stopped))
+            Ok::<_, ServiceError>((Some(Self::shown(state, key)), stopped))
         })?;
-        // Who sees that a key is stopped takes this for an acknowledgement.
+        // Who sees that a key is stopped, or that a name is gone, takes this for an acknowledgement.
         if let Some(revision) =
             stopped.filter(|_| consistency == wire::ReadConsistency::Linearizable)
         {
@@ -234,7 +235,7 @@ impl KeyApi {
                 .await_change(caller, &replica, &Scope::Keyring(name.keyring()), revision)
                 .await?;
         }
-        Ok(shown)
+        Ok(shown.ok_or(Denial::KeyNotFound(name))?)
     }
 }
 

@@ -76,6 +76,7 @@ pub(super) fn region_status(
         audit_verifier_key: link.offer.audit_key.clone(),
         audit_checkpoint: link.root.1.clone(),
         audit_records: link.recorded.0,
+        audit_root_record: link.root_record.map_or(0, |it| it.0),
         without_credentials: !link.has_credentials,
         keyrings: shares
             .map(|(keyring, share)| share_status(context, state, keyring, share))

@@ -27,7 +27,7 @@ async fn draw(
     Ok(answer.into_inner())
 }
 
-async fn register(world: &World, key: &str) -> wire::GenerateDataKeyResponse {
+pub(crate) async fn register(world: &World, key: &str) -> wire::GenerateDataKeyResponse {
     let request = wire::GenerateDataKeyRequest {
         request_id: Vec::new(),
         key: key.to_owned(),

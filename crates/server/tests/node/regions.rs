@@ -3,6 +3,7 @@
 mod leases;
 mod linking;
 mod parting;
+mod quotas;
 mod sharing;
 
 use crate::world::{World, eventually, reason};

@@ -1,6 +1,7 @@
 //! A change is acknowledged only when no region can miss it (P1).
 
 use super::{APP, KEY, LEASE_MS, WAIT_MS, home_and_region, impatient};
+use crate::data_keys::register;
 use crate::keys::{Step, transition};
 use crate::world::{assert_reason, assert_refused};
 use conclave_proto::v1 as wire;
@@ -134,4 +135,32 @@ async fn a_new_version_protects_nothing_that_a_region_with_a_lease_could_not_ope
     home.outwait_leases().await;
     let rotated = home.keys("admin").rotate_key(rotate).await.unwrap();
     assert_eq!(rotated.into_inner().primary_version, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_data_key_is_not_called_gone_while_a_region_may_open_it() {
+    let (home, region) = home_and_region().await;
+    let data_key_id = register(&home, KEY).await.data_key_id;
+    region.cut_off(&home).await;
+    let (delete, get) = (
+        wire::DeleteDataKeyRequest {
+            data_key_id: data_key_id.clone(),
+            ..Default::default()
+        },
+        wire::GetDataKeyRequest {
+            data_key_id,
+            ..Default::default()
+        },
+    );
+    let mut keys = home.keys("admin");
+    assert_reason(
+        keys.delete_data_key(impatient(delete)).await,
+        "REGIONS_PENDING",
+    );
+    assert_reason(
+        keys.get_data_key(impatient(get.clone())).await,
+        "REGIONS_PENDING",
+    );
+    home.outwait_leases().await;
+    assert_reason(keys.get_data_key(get).await, "DATA_KEY_NOT_FOUND");
 }
