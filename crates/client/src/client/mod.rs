@@ -421,7 +421,7 @@ fn silence(address: &str, time: Duration) -> Status {
 
 /// A use of keys. It can go through a session, or as a single call.
 pub(crate) trait Use: ApiRequest + prost::Message {
-    type Answer;
+    type Answer: zeroize::Zeroize + 'static;
 
     /// The request for a session.
     fn into_use(self) -> use_request::Use;

@@ -7,12 +7,14 @@ use crate::v1;
 use conclave_proto::Reason;
 use futures::future::select_ok;
 use parking_lot::Mutex;
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Code;
+use zeroize::Zeroize as _;
 
 const HOME: usize = 0;
 /// A region lacks keys that are not shared, and for a moment those that are new.
@@ -73,7 +75,15 @@ impl Clusters {
                 traceparent: caller.traceparent.clone(),
                 ..self.all[place].clone()
             };
-            let answer = client.use_key_here(message.clone()).await;
+            let mut answer = client.use_key_here(message.clone()).await;
+            if let Some(batch) = answer
+                .as_mut()
+                .ok()
+                .filter(|it| place != HOME && lacks_item(&**it))
+            {
+                batch.zeroize();
+                continue;
+            }
             let is_out = answer.as_ref().is_err_and(is_out_of_service);
             let lacks_key = place != HOME
                 && answer
@@ -95,7 +105,7 @@ impl Clusters {
             };
         }
         message.zeroize();
-        Err(failure.expect("there is a cluster"))
+        Err(failure.expect("home was asked"))
     }
 
     /// Only a call starts a race, so an idle client sends nothing.
@@ -121,6 +131,30 @@ impl Clusters {
         if let Ok((place, _)) = select_ok(calls).await {
             self.nearest.store(place, Ordering::Relaxed);
         }
+    }
+}
+
+/// A batch succeeds as a call, even if the region can serve none of its items.
+fn lacks_item(answer: &dyn Any) -> bool {
+    let is_elsewhere = |error: &v1::ItemError| {
+        let mut reasons = ONLY_AT_HOME.iter().chain(&[Reason::LeaseEnded]);
+        reasons.any(|it| error.reason.as_str() == *it)
+    };
+    macro_rules! any_of {
+        ($($batch:ident in $module:ident),+) => {
+            $(answer.downcast_ref::<v1::$batch>().is_some_and(|batch| batch.results.iter().any(|it| {
+                matches!(&it.result, Some(v1::$module::result::Result::Error(error)) if is_elsewhere(error))
+            })))||+
+        };
+    }
+    any_of! {
+        BatchEncryptResponse in batch_encrypt_response,
+        BatchDecryptResponse in batch_decrypt_response,
+        BatchReEncryptResponse in batch_re_encrypt_response,
+        BatchSignResponse in batch_sign_response,
+        BatchVerifyResponse in batch_verify_response,
+        BatchGenerateMacResponse in batch_generate_mac_response,
+        BatchVerifyMacResponse in batch_verify_mac_response
     }
 }
 
