@@ -245,6 +245,12 @@ PLACES = [
     ),
     Place("conclave evidence verify <PACK>", "backup or pack", file("pack.tar"), runs("conclave evidence verify {}")),
     Place("conclave evidence verify --checkpoint", "proof", file("checkpoint"), runs("conclave evidence verify pack.tar --checkpoint {}")),
+    Place(
+        "conclave evidence verify --region",
+        "backup or pack",
+        file("pack.tar"),
+        until_refused(runs("conclave evidence verify pack.tar --region {}"), "no root of this log"),
+    ),
     Place("conclave evidence records <PACK>", "backup or pack", file("pack.tar"), runs("conclave evidence records {}")),
     Place("conclave cluster drill <PLACE>", "backup or pack", file("plain.backup"), runs("conclave cluster drill {}", DRILL)),
     Place(

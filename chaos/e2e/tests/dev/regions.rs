@@ -3,8 +3,10 @@
 use crate::Dev;
 use crate::watching::sum;
 use anyhow::{Context as _, Result, ensure};
+use conclave_client::v1::batch_encrypt_response::result::Result as Item;
 use conclave_client::{Client, ClientConfig, v1};
 use std::path::Path;
+use std::time::Duration;
 
 async fn encrypt(client: &Client, key: &str) -> Result<()> {
     let request = v1::EncryptRequest {
@@ -51,11 +53,104 @@ async fn a_client_asks_home_for_what_is_not_shared_and_the_region_while_home_is_
     ensure!(encrypt(&region, "swiss/accounts").await.is_err());
     encrypt(&both, "swiss/accounts").await?;
 
+    let batch = v1::BatchEncryptRequest {
+        key: "swiss/accounts".to_owned(),
+        items: vec![v1::batch_encrypt_request::Item::default()],
+        ..Default::default()
+    };
+    let first = async |client: &Client| {
+        anyhow::Ok(
+            client
+                .batch_encrypt(batch.clone())
+                .await?
+                .results
+                .remove(0)
+                .result,
+        )
+    };
+    ensure!(matches!(first(&region).await?, Some(Item::Error(_))));
+    ensure!(matches!(first(&both).await?, Some(Item::Ok(_))));
+
     dev.run("conclave region share demo region1 --lease 1h")
         .await?;
     // The change comes with the longer lease.
     dev.run("conclave key rotate demo/first").await?;
     dev.run("conclave custody seal --all").await?;
     ensure!(encrypt(&home, "demo/first").await.is_err());
-    encrypt(&both, "demo/first").await
+    encrypt(&both, "demo/first").await?;
+    // Now the region is the nearest. Its refusal of an item is not the last word.
+    ensure!(
+        first(&both.with_deadline(Duration::from_secs(2)))
+            .await
+            .is_err()
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
+    let dev = Dev::start(&["--regions", "2"]).await?;
+    let json = async |script: &str| {
+        anyhow::Ok(serde_json::from_str::<serde_json::Value>(
+            &dev.run(script).await?,
+        )?)
+    };
+    dev.run("echo x | conclave --profile region1 encrypt demo/first >sealed")
+        .await?;
+    let list = "conclave audit list --region region1-admin";
+    let used = json(&format!("{list} --output json | grep '\"Encrypt\"'")).await?;
+    ensure!(used["region"] == "region1", "{used}");
+    ensure!(
+        dev.run(&format!("{list} 2>&1"))
+            .await?
+            .contains("lacks region region2")
+    );
+    dev.must_fail(
+        "conclave --profile region2-admin audit list --region region1-admin",
+        "calls no region",
+    )
+    .await?;
+    dev.must_fail(
+        "conclave audit prove 99999 --region region1-admin",
+        "not record 99999",
+    )
+    .await?;
+
+    let prove = format!(
+        "conclave audit prove {} 0 --region region1-admin --out proof",
+        used["sequence"]
+    );
+    dev.run(&format!("until {prove}; do sleep 0.5; done"))
+        .await?;
+    let key = json("conclave audit root --output json").await?["verifier_key"].clone();
+    let proved = json(&format!(
+        "conclave audit verify proof --verifier-key {key} --output json"
+    ))
+    .await?;
+    ensure!(
+        proved["records"][1]["region"] == "region1"
+            && proved["records"][1]["record"]["operation"] == "Encrypt",
+        "{proved}"
+    );
+    let without_root = "awk '/^c2sp.org.tlog-proof/ { n++ } n > 1' proof >alone";
+    dev.must_fail(
+        &format!("{without_root}; conclave audit verify alone --verifier-key {key}"),
+        "record",
+    )
+    .await?;
+
+    let pack = "evidence --framework soc2 --from 2020-01-01 --to";
+    dev.run(&format!("conclave {pack} 2099-01-01 --out home.tar; conclave --profile region1-admin {pack} 2099-01-01 --out one.tar")).await?;
+    let verify = format!("conclave evidence verify home.tar --verifier-key {key} --region");
+    let text = dev.run(&format!("{verify} one.tar")).await?;
+    ensure!(
+        text.contains("region1, verified") && text.contains("gap:       region region2"),
+        "{text}"
+    );
+    dev.run(&format!(
+        "conclave --profile region2-admin {pack} 2098-01-01 --out two.tar"
+    ))
+    .await?;
+    dev.must_fail(&format!("{verify} two.tar"), "another period")
+        .await
 }

@@ -400,16 +400,9 @@ async fn leave(session: &Session, named: &Identifier) -> Result<(), CliError> {
 }
 
 fn lease(text: &str) -> Result<prost_types::Duration, String> {
-    let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400)];
-    let seconds = units.into_iter().find_map(|(unit, seconds)| {
-        text.strip_suffix(unit)?
-            .parse::<u32>()
-            .ok()?
-            .checked_mul(seconds)
-    });
-    let seconds = seconds.filter(|it| LEASE_MS.contains(&(u64::from(*it) * 1_000)));
-    let seconds = seconds
-        .ok_or("write one second to one day, as in 30s, 5m or 2h")?
-        .into();
-    Ok(prost_types::Duration { seconds, nanos: 0 })
+    let length = parse::interval(text).ok();
+    let length =
+        length.filter(|it| u64::try_from(it.as_millis()).is_ok_and(|ms| LEASE_MS.contains(&ms)));
+    let length = length.and_then(|it| it.try_into().ok());
+    Ok(length.ok_or("write one second to one day, as in 30s, 5m or 2h")?)
 }

@@ -121,6 +121,7 @@ pub(crate) fn region_json(it: &v1::Region) -> Value {
         "audit_verifier_key": it.audit_verifier_key,
         "audit_checkpoint": it.audit_checkpoint,
         "audit_records": it.audit_records,
+        "audit_root_record": it.audit_root_record,
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
     })
 }

@@ -3,15 +3,16 @@
 pub(super) mod archive;
 pub(super) mod cosign;
 mod export;
+mod list;
 mod ocsf;
 pub(crate) mod proof;
+pub(super) mod regions;
 mod witness;
 
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
-use crate::limits::RECORDS_PER_PAGE;
 use crate::session::Session;
-use crate::{show, table};
+use crate::table;
 use clap::Subcommand;
 use conclave_client::{Client, v1};
 use serde_json::{Value, json};
@@ -19,25 +20,8 @@ use serde_json::{Value, json};
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
     /// Show records, oldest first
-    #[command(after_help = "\
-Examples:
-  conclave audit list --limit 20               the newest 20
-  conclave audit list --start 0 --limit 5000   from the beginning
-  conclave audit list --output json            with the bytes that are hashed")]
-    List {
-        /// The first record's number [default: show the newest records]
-        #[arg(long)]
-        start: Option<u64>,
-        /// How many at most
-        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
-        limit: u32,
-        /// Read what the node itself has, even if it has no quorum
-        #[arg(long)]
-        local: bool,
-        /// Only the records about this keyring, from the beginning or from --start
-        #[arg(long, value_parser = crate::parse::keyring)]
-        keyring: Option<String>,
-    },
+    #[command(after_help = list::HELP)]
+    List(list::ListArgs),
     /// Show each record as it is committed, until interrupted
     #[command(after_help = "\
 Examples:
@@ -74,7 +58,8 @@ without a cluster, and so do other tools.
 
 Examples:
   conclave audit prove 4711 4712 --out records.tlog-proof
-  conclave audit prove 4711 --archive /srv/audit --verifier-key KEY --out record.tlog-proof")]
+  conclave audit prove 4711 --archive /srv/audit --verifier-key KEY --out record.tlog-proof
+  conclave audit prove 815 --region eu-auditor --out record.tlog-proof")]
     Prove(proof::ProveArgs),
     /// Verify proofs, certificates of destruction or a whole archive, without a cluster
     #[command(after_help = "\
@@ -112,21 +97,7 @@ impl AuditCommand {
 
 pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), CliError> {
     match command {
-        AuditCommand::List {
-            start,
-            limit,
-            local,
-            keyring,
-        } => {
-            list(
-                start.or(keyring.is_some().then_some(0)),
-                &keyring.unwrap_or_default(),
-                limit,
-                local,
-                session,
-            )
-            .await
-        }
+        AuditCommand::List(args) => list::run(&args, session).await,
         AuditCommand::Tail { start } => tail(start, session).await,
         AuditCommand::Export(args) => export::run(&args, session).await,
         AuditCommand::Archive(args) => archive::run(&args, session).await,
@@ -139,75 +110,11 @@ pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), 
     }
 }
 
-/// Prints page by page, so that a long list needs no more memory than a short one; as JSON, one
-/// object a line.
-async fn list(
-    start: Option<u64>,
-    keyring: &str,
-    limit: u32,
-    local: bool,
-    session: &Session,
-) -> Result<(), CliError> {
-    let client = session.client()?;
-    let consistency = if local {
-        v1::ReadConsistency::Local
-    } else {
-        v1::ReadConsistency::Linearizable
-    }
-    .into();
-    let mut next = if let Some(start) = start {
-        start
-    } else {
-        let size = client
-            .audit_root(v1::AuditRootRequest { consistency })
-            .await?
-            .size;
-        if size > limit.into() {
-            let text = format!("note: the newest {limit} of {size} records; see --limit");
-            session.output.note(&text);
-        }
-        size.saturating_sub(limit.into())
-    };
-    let mut left = limit;
-    while left > 0 {
-        let page_size = left.min(RECORDS_PER_PAGE);
-        let request = v1::ListAuditRequest {
-            start: next,
-            keyring: keyring.to_owned(),
-            page_size,
-            consistency,
-            ..Default::default()
-        };
-        let page = client.list_audit(request).await?;
-        for entry in &page.entries {
-            show_entry(entry, session)?;
-        }
-        let count = u32::try_from(page.entries.len()).unwrap_or(u32::MAX);
-        left = left.saturating_sub(count);
-        if page.next <= next || page.next >= page.size {
-            break;
-        }
-        next = page.next;
-        if left == 0 && !keyring.is_empty() {
-            session.output.note(&format!(
-                "note: there may be more records; go on with --start {next}"
-            ));
-        }
-    }
-    Ok(())
-}
-
 async fn tail(start: Option<u64>, session: &Session) -> Result<(), CliError> {
     let mut tail = session.client()?.audit_tail(start).await?;
     loop {
-        show_entry(&tail.next().await?, session)?;
+        list::show_entry(&tail.next().await?, session)?;
     }
-}
-
-fn show_entry(entry: &v1::AuditEntry, session: &Session) -> Result<(), CliError> {
-    session
-        .output
-        .print(|| show::audit_text(entry), || show::audit_json(entry))
 }
 
 async fn root(session: &Session) -> Result<(), CliError> {

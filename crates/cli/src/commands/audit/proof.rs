@@ -1,6 +1,7 @@
 //! `conclave audit prove`, `conclave audit verify` and `conclave key certificate`.
 
 use super::cosign::{QuorumArgs, Witnessed};
+use super::regions::{self, Region, root_in};
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{key_name, verifier_key};
@@ -10,8 +11,12 @@ use clap::Args;
 use conclave_backup::{Archive, read_checkpoint};
 use conclave_client::proof::{Certified, ProofError, RecordProof};
 use conclave_client::{ClientError, v1};
+use conclave_core::AuditRecord;
+use conclave_core::audit::details::RegionRoot;
 use conclave_crypto::CryptoError;
+use conclave_crypto::audit::verify_checkpoint;
 use conclave_input::{Input, Kind};
+use prost::Message as _;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,6 +32,9 @@ pub(crate) struct ProveArgs {
     /// The cluster's verifier key
     #[arg(long, value_name = "KEY", requires = "archive", value_parser = verifier_key)]
     verifier_key: Option<String>,
+    /// The records are of the region that this profile calls. Run this at home: then home's verifier key proves them
+    #[arg(long, value_name = "PROFILE", conflicts_with = "archive")]
+    region: Option<String>,
     /// Where to write it [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -63,7 +71,17 @@ pub(crate) struct CertificateArgs {
 pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliError> {
     if let Some((place, key)) = args.archive.zip(args.verifier_key) {
         return write(
-            Archive::open(&place, &key)?.prove(&args.records)?,
+            [Archive::open(&place, &key)?.prove(&args.records)?],
+            args.out.as_deref(),
+        )
+        .await;
+    }
+    let client = session.client()?;
+    if let Some(profile) = args.region {
+        let links = regions::links(&client).await?;
+        let region = Region::open(session, &profile, &links).await?;
+        return write(
+            region.prove(&client, args.records).await?,
             args.out.as_deref(),
         )
         .await;
@@ -72,8 +90,8 @@ pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliE
         sequences: args.records,
         ..v1::ProveRecordsRequest::default()
     };
-    let proofs = session.client()?.prove_records(request).await?;
-    write(proofs, args.out.as_deref()).await
+    let proofs = client.prove_records(request).await?;
+    write([proofs], args.out.as_deref()).await
 }
 
 pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Result<(), CliError> {
@@ -85,7 +103,11 @@ pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Res
     let client = session.client()?;
     let certificate = client.get_destruction_certificate(request).await?;
     let destruction = certificate.destruction.unwrap_or_default();
-    write(certificate.proofs.unwrap_or_default(), args.out.as_deref()).await?;
+    write(
+        [certificate.proofs.unwrap_or_default()],
+        args.out.as_deref(),
+    )
+    .await?;
     let (erased, nodes) = (destruction.erased_by_nodes.len(), destruction.nodes);
     if u32::try_from(erased).is_ok_and(|erased| erased < nodes) {
         session.output.note(&format!(
@@ -119,12 +141,20 @@ format!("set {id}: {gone} of {} custodians say that their share is destroyed; {}
     )
 }
 
-async fn write(proofs: v1::RecordProofs, to: Option<&Path>) -> Result<(), CliError> {
+async fn write(
+    proofs: impl IntoIterator<Item = v1::RecordProofs>,
+    to: Option<&Path>,
+) -> Result<(), CliError> {
     let nonsense = ClientError::BadAnswer {
         what: "a proof of the audit log is not valid",
     };
-    let proofs = RecordProof::of(proofs).ok_or(nonsense)?;
-    let texts: Vec<_> = proofs.iter().map(ToString::to_string).collect();
+    let proofs: Option<Vec<_>> = proofs.into_iter().map(RecordProof::of).collect();
+    let texts: Vec<_> = proofs
+        .ok_or(nonsense)?
+        .iter()
+        .flatten()
+        .map(ToString::to_string)
+        .collect();
     let out = Destination::open(to, false)?;
     out.put(texts.join("\n").as_bytes()).await
 }
@@ -148,21 +178,50 @@ pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliErro
     let refused = |why| refused(&args.file, why);
     let proofs =
         RecordProof::parse(&file.map_err(CliError::input("PROOF_INVALID"))?).map_err(refused)?;
-    let proved: Result<Proved, _> = proofs
-        .iter()
-        .map(|it| it.verify(&args.verifier_key))
-        .collect();
-    let (proved, mut witnessed) = (proved.map_err(refused)?, BTreeSet::new());
-    for proof in &proofs {
+    let (proved, mut witnessed) = (
+        verify_all(&proofs, &args.verifier_key).map_err(refused)?,
+        BTreeSet::new(),
+    );
+    let own = || {
+        proofs
+            .iter()
+            .zip(&proved)
+            .filter(|(_, it)| it.region.is_none())
+    };
+    for (proof, _) in own() {
         witnessed.extend(args.quorum.check(proof.checkpoint())?);
     }
-    let records = proved.iter().filter_map(|(entry, _)| entry.record.clone());
+    let records = own().filter_map(|(_, it)| it.entry.record.clone());
     let records: Vec<_> = records.collect();
     let certified = Certified::by(&records).ok();
     session.output.print(
         || text(&proved, certified.as_ref()) + &witnesses_text(&witnessed),
         || with_witnesses(json(&proved, certified.as_ref()), &witnessed),
     )
+}
+
+/// A proved record with the root of a region's log vouches for the later proofs under this root.
+fn verify_all(proofs: &[RecordProof], key: &str) -> Result<Vec<Proved>, ProofError> {
+    let (mut all, mut roots) = (Vec::new(), Vec::<RegionRoot>::new());
+    for proof in proofs {
+        let is_under = |it: &&RegionRoot| {
+            let signed = |checkpoint| verify_checkpoint(&it.verifier_key, checkpoint).ok();
+            signed(&it.checkpoint).is_some_and(|root| Some(root) == signed(proof.checkpoint()))
+        };
+        let root = roots.iter().find(is_under);
+        let (entry, size) = proof.verify(root.map_or(key, |it| &it.verifier_key))?;
+        let region = root.map(|it| it.region.clone());
+        if region.is_none() {
+            let record = AuditRecord::decode(entry.leaf.as_slice()).ok();
+            roots.extend(record.as_ref().and_then(root_in));
+        }
+        all.push(Proved {
+            entry,
+            size,
+            region,
+        });
+    }
+    Ok(all)
 }
 
 fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
@@ -234,14 +293,29 @@ fn refused(path: &Path, why: ProofError) -> CliError {
     }
 }
 
-/// Records, each with the size of the log.
-type Proved = Vec<(v1::AuditEntry, u64)>;
+struct Proved {
+    entry: v1::AuditEntry,
+    /// Of the log that has the record.
+    size: u64,
+    region: Option<String>,
+}
 
-fn text(proved: &Proved, certified: Option<&Certified>) -> String {
-    let records = proved.iter().map(|(entry, size)| {
-        let shown = show::audit_text(entry);
-        format!("{shown}\n          proved: in the cluster's log of {size} records")
-    });
+fn text(proved: &[Proved], certified: Option<&Certified>) -> String {
+    let records = proved.iter().map(
+        |Proved {
+             entry,
+             size,
+             region,
+         }| {
+            let log = match region {
+                None => format!("the cluster's log of {size} records"),
+                Some(name) => format!(
+                    "the first {size} records of region {name}, whose root is in the cluster's log"
+                ),
+            };
+            format!("{}\n          proved: in {log}", show::audit_text(entry))
+        },
+    );
     let mut lines: Vec<_> = records.collect();
     if let Some(it) = certified {
         lines.push(String::new());
@@ -255,8 +329,8 @@ fn text(proved: &Proved, certified: Option<&Certified>) -> String {
     lines.join("\n")
 }
 
-fn json(proved: &Proved, certified: Option<&Certified>) -> Value {
-    let record = |(entry, size): &(v1::AuditEntry, u64)| json!({ "record": show::audit_record_json(entry), "size": size });
+fn json(proved: &[Proved], certified: Option<&Certified>) -> Value {
+    let record = |it: &Proved| json!({ "record": show::audit_record_json(&it.entry), "size": it.size, "region": it.region });
     let erased = |it: &Certified| {
         let nodes = it.erased_ms.iter();
         nodes

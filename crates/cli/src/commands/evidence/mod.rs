@@ -3,6 +3,7 @@
 mod log;
 mod make;
 mod pack;
+mod regions;
 
 use super::audit::cosign::QuorumArgs;
 use super::audit::proof::{with_witnesses, witnesses_text};
@@ -46,7 +47,8 @@ Get the verifier key from somebody whom you trust, and not from the person who g
 
 Examples:
   conclave evidence verify pack.tar --verifier-key 'conclave.example/…+c74f20a3+ARpc…'
-  conclave evidence verify pack.tar --verifier-key KEY --witnesses 2 --witness-key A --witness-key B")]
+  conclave evidence verify pack.tar --verifier-key KEY --witnesses 2 --witness-key A --witness-key B
+  conclave evidence verify home.tar --verifier-key KEY --region eu.tar --region us.tar")]
     Verify(VerifyArgs),
     /// Show records of a pack, without a cluster
     #[command(after_help = "\
@@ -68,6 +70,9 @@ struct VerifyArgs {
     /// A signed checkpoint that you got during the period. The pack must continue its log
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
+    /// A region's pack of the same period. It must continue the root that PACK has of this region; repeat the option for several
+    #[arg(long = "region", value_name = "FILE")]
+    regions: Vec<PathBuf>,
     #[command(flatten)]
     quorum: QuorumArgs,
 }
@@ -103,24 +108,33 @@ fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
         .as_deref()
         .map(read_checkpoint)
         .transpose()?;
+    let mut regions = regions::Regions::default();
     let (head, report) = pack::read(
         &args.pack,
         args.verifier_key.as_deref(),
         earlier.as_deref(),
-        |_, _, _| Ok(()),
+        |_, record, side| {
+            regions.read(record, side);
+            Ok(())
+        },
     )?;
+    for path in &args.regions {
+        regions.verify(path, &head)?;
+    }
     let witnessed = args.quorum.check(&head.checkpoint)?;
     let text = || {
         let (pack, key) = (args.pack.display(), &head.verifier_key);
         format!(
-            "verified:  {pack}\nkey:       {key}{}\n{}",
+            "verified:  {pack}\nkey:       {key}{}\n{}{}",
             witnesses_text(&witnessed),
-            summary_text(&report)
+            summary_text(&report),
+            regions.text(summary_text)
         )
     };
     let json = || {
         let mut shown = with_witnesses(summary_json(&report), &witnessed);
         shown["verified"] = json!(true);
+        shown["regions"] = regions.json(summary_json);
         shown["verifier_key"] = json!(head.verifier_key);
         shown["verifier_key_is_yours"] = json!(args.verifier_key.is_some());
         shown["framework_is_built_in"] = json!(report.framework_is_built_in);
