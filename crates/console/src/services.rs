@@ -7,6 +7,7 @@ use conclave_proto::v1::cloud_service_server::CloudService;
 use conclave_proto::v1::cluster_service_server::ClusterService;
 use conclave_proto::v1::custody_service_server::CustodyService;
 use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::v1::region_service_server::RegionService;
 use tonic::{Request, Response, Status};
 
 pub struct Services {
@@ -16,6 +17,7 @@ pub struct Services {
     pub(crate) cluster: Box<dyn Cluster>,
     pub(crate) custody: Box<dyn CustodyService>,
     pub(crate) keys: Box<dyn KeyService>,
+    pub(crate) regions: Box<dyn RegionService>,
 }
 
 impl Services {
@@ -26,6 +28,7 @@ impl Services {
         cluster: impl ClusterService,
         custody: impl CustodyService,
         keys: impl KeyService,
+        regions: impl RegionService,
     ) -> Self {
         Self {
             access: Box::new(access),
@@ -34,6 +37,7 @@ impl Services {
             cluster: Box::new(cluster),
             custody: Box::new(custody),
             keys: Box::new(keys),
+            regions: Box::new(regions),
         }
     }
 }

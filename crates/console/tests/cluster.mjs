@@ -23,9 +23,9 @@ export class Cluster {
   dir = mkdtempSync(join(tmpdir(), "conclave-console-"));
   variables = {};
 
-  static async start() {
+  static async start(options = ["--nodes", "3"]) {
     const it = new Cluster();
-    const words = ["dev", "--nodes", "3", "--port", "0", "--data", it.path("")];
+    const words = ["dev", ...options, "--port", "0", "--data", it.path("")];
     it.process = spawn(join(PROGRAMS, "conclaved"), words, { stdio: ["ignore", "pipe", "inherit"] });
     process.on("exit", () => it.process.kill());
     for await (const line of createInterface(it.process.stdout)) {

@@ -116,8 +116,9 @@ impl Call<'_> {
                 .map(|it| (it, self.fields.get(it)))
                 .chain([("before", older.as_str())]),
         );
+        let others = self.other_logs(&self.regions().await?);
         let main = html! {
-            div #headline data-live[is_live] { h1 { "The log has " (count(log.size, "record")) ". " em { "Each can be proved." } } }
+            div #headline data-live[is_live] { h1 { "The log has " (count(log.size, "record")) ". " em { "Each can be proved." } } (others) }
             (form)
             @if is_live { (frame::live_switch()) }
             div #records data-live[is_live] {

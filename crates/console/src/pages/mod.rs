@@ -12,3 +12,4 @@ mod key;
 mod keys;
 mod now;
 mod record;
+mod regions;

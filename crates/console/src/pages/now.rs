@@ -42,6 +42,7 @@ impl Call<'_> {
             .chain(&node.certificate_warnings)
             .chain(&node.region_warnings)
             .filter(|it| !it.is_empty());
+        let regions = self.regions().await?;
         let main = html! {
             div #headline data-live aria-live="polite" { h1 { (health(&custody.members)) " " em { (waiting) } } }
             div #waiting data-live {
@@ -53,6 +54,7 @@ impl Call<'_> {
             }
             section #uses data-live { h2 { "Uses" } (uses(&custody.members, node.audit_size)) }
             section #nodes data-live { h2 { "Nodes" } (nodes(&custody)) }
+            div #regions data-live { (super::regions::leases(&regions)) }
             (frame::live_switch())
         };
         self.page("Now", "/", &main)
