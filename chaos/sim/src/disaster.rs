@@ -52,17 +52,18 @@ pub(super) async fn take_backups(shared: Shared) {
     }
 }
 
-async fn take_backup(shared: &Shared, client: Client) -> Option<()> {
-    let (mut stream, mut pieces) = (
-        client
-            .take_backup(v1::TakeBackupRequest::default())
-            .await
-            .ok()?,
-        Vec::new(),
-    );
+/// `None` if the stream breaks.
+pub(super) async fn read_backup(client: &Client) -> Option<Vec<v1::BackupPiece>> {
+    let stream = client.take_backup(v1::TakeBackupRequest::default()).await;
+    let (mut stream, mut pieces) = (stream.ok()?, Vec::new());
     while let Some(piece) = stream.next().await.ok()? {
         pieces.push(piece);
     }
+    Some(pieces)
+}
+
+async fn take_backup(shared: &Shared, client: Client) -> Option<()> {
+    let pieces = read_backup(&client).await?;
     let manifest = Some(pieces.last()?.checkpoint.clone()).filter(|it| !it.is_empty())?;
     shared.backups.lock().push(pieces);
     client
@@ -75,7 +76,7 @@ async fn take_backup(shared: &Shared, client: Client) -> Option<()> {
         .map(drop)
 }
 
-fn pieces(all: &[v1::BackupPiece]) -> Pieces {
+pub(super) fn pieces(all: &[v1::BackupPiece]) -> Pieces {
     Box::new(Vec::from(all).into_iter().map(Ok))
 }
 
@@ -91,10 +92,7 @@ impl Run {
             sim.host(host(machine.id), move || {
                 let machine = machine.clone();
                 async move {
-                    while !machine.is_in_use() {
-                        sleep(PAUSE).await;
-                    }
-                    machine.live().await;
+                    machine.live_when_used().await;
                     Ok(())
                 }
             });
@@ -227,7 +225,7 @@ impl Run {
     }
 }
 
-fn switch_off(sim: &mut Sim<'_>, machine: &Machine, seed: u64) {
+pub(super) fn switch_off(sim: &mut Sim<'_>, machine: &Machine, seed: u64) {
     machine.forget_node();
     sim.crash(host(machine.id));
     machine.disk.crash(seed);

@@ -34,6 +34,7 @@ pub const EPOCH_MS: u64 = 1_000_000_000_000;
 
 /// How soon an ended process is started again, as in `cluster/deploy/conclaved.service`.
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
+const SPARE_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
@@ -109,11 +110,7 @@ pub(crate) fn peer(id: u64) -> String {
     format!("{}:{PEER_PORT}", host(id))
 }
 
-fn config(plan: &Plan, id: u64, joining: Option<JoinFile>) -> Config {
-    config_in(plan, id, (CLUSTER, 1..=plan.founders), joining)
-}
-
-fn config_in(
+fn config(
     plan: &Plan,
     id: u64,
     (cluster, founders): (ClusterId, RangeInclusive<u64>),
@@ -179,7 +176,8 @@ impl Machine {
             hsm,
             clock: MemClock::new(TimeMs(EPOCH_MS)),
             inner: Arc::new(Mutex::new(Inner {
-                config: (id <= plan.founders).then(|| config(plan, id, None)),
+                config: (id <= plan.founders)
+                    .then(|| config(plan, id, (CLUSTER, 1..=plan.founders), None)),
                 ..Inner::default()
             })),
             seed: plan.seed,
@@ -199,14 +197,15 @@ impl Machine {
     ) -> Self {
         let machine = Self::new(plan, id, wires, None);
         machine.hsm.keep_keks();
-        machine.inner.lock().config = Some(config_in(plan, id, cluster, None));
+        machine.inner.lock().config = Some(config(plan, id, cluster, None));
         machine
     }
 
     /// The nemesis switches the machine on at its next step.
     pub(crate) fn join(&self, plan: &Plan, join_file: &str) {
         let file = JoinFile::parse(join_file, Path::new("join file")).expect("a node wrote it");
-        self.inner.lock().config = Some(config(plan, self.id, Some(file)));
+        let cluster = (file.cluster, 1..=plan.founders);
+        self.inner.lock().config = Some(config(plan, self.id, cluster, Some(file)));
     }
 
     pub(crate) fn node(&self) -> Option<NodeId> {
@@ -224,6 +223,14 @@ impl Machine {
 
     pub(crate) fn is_dismissed(&self) -> bool {
         self.inner.lock().is_dismissed
+    }
+
+    /// Like [`Self::live`], for a machine that gets its node later.
+    pub(crate) async fn live_when_used(self) {
+        while !self.is_in_use() {
+            sleep(SPARE_PAUSE).await;
+        }
+        self.live().await;
     }
 
     /// Runs the node from power-on to power failure. If the node refuses to start, it is started again after a pause.

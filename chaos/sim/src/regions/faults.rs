@@ -1,6 +1,7 @@
 //! The faults of a run with regions: cut and stalled links, paused and crashed nodes, new leaders, and clocks with different rates.
 
 use super::{CALLERS, HOME, World};
+use crate::disaster::switch_off;
 use crate::machine::{Machine, Order, host};
 use crate::plan::{Stream, rng};
 use conclave_env::Clock as _;
@@ -69,7 +70,8 @@ impl Faults {
             (true, false) => RATES[0],
             (false, _) => RATES[rng.random_range(0..RATES.len())],
         };
-        let rates = (0..world.machines().count()).map(rate).collect();
+        // The spare machine is like one of home.
+        let rates = (0..world.machines().count()).chain([0]).map(rate).collect();
         let (next, active, counts) = Default::default();
         Self {
             rng,
@@ -83,7 +85,7 @@ impl Faults {
     /// Without `is_on`, all faults end.
     pub(super) fn step(&mut self, world: &World, sim: &mut Sim<'_>, is_on: bool) {
         let at = sim.elapsed();
-        for (machine, rate) in world.machines().zip(&self.rates) {
+        for (machine, rate) in world.machines_and_spare().zip(&self.rates) {
             let uptime_ms = u64::try_from(at.as_millis()).unwrap_or(0) * rate / 1_000;
             machine
                 .clock
@@ -99,6 +101,10 @@ impl Faults {
             }
             lasts
         });
+        let lost = world.notes.lock().lost.take();
+        for machine in lost.iter().flat_map(|it| &world.sites[*it].machines) {
+            switch_off(sim, machine, self.rng.next_u64());
+        }
         if is_on && at >= self.next {
             self.next = at + Duration::from_millis(self.rng.random_range(500..=4_000));
             self.begin(world, sim);
@@ -138,7 +144,10 @@ impl Faults {
                 let others = others.map(|it| host(it.id)).chain([CALLERS.to_owned()]);
                 hold(sim, others.map(|it| (host(machine.id), it)).collect())
             }
-            Kind::CrashNode => self.crash(sim, machine),
+            Kind::CrashNode => {
+                switch_off(sim, machine, self.rng.next_u64());
+                Undo::Start(machine.id)
+            }
             Kind::NewLeader => {
                 for machine in &world.sites[site].machines {
                     machine.order(Order::Transfer);
@@ -159,13 +168,6 @@ impl Faults {
         );
         *self.counts.entry(format!("{kind:?}")).or_default() += 1;
         self.active.insert((site, is_link), (at + length, undo));
-    }
-
-    fn crash(&mut self, sim: &mut Sim<'_>, machine: &Machine) -> Undo {
-        machine.forget_node();
-        sim.crash(host(machine.id));
-        machine.disk.crash(self.rng.next_u64());
-        Undo::Start(machine.id)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
 
-use super::workload::{KEYRINGS, KEYS, PORTAL_RULE};
+use super::keys::{KEYRINGS, KEYS, PORTAL_RULE};
 use super::{HOME, World};
-use crate::machine::web;
+use crate::machine::{Machine, web};
 use crate::shared::elapsed;
 use conclave_checker::shares::{confirmation, submission};
 use conclave_client::{Client, ClientError, v1};
@@ -17,7 +17,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Any certificate of an authority: the simulated network verifies none.
 const AUTHORITY: &[u8] = include_bytes!("authority.der");
 
-pub(super) async fn found(world: &World) {
+/// Returns the shares of each site.
+pub(super) async fn found(world: &World) -> Vec<Vec<ShareFile>> {
     let shares = join_all((0..world.sites.len()).map(|site| hold_ceremony(world, site))).await;
     let admin = world.caller("admin", HOME);
     for rule in ["allow app user on *", PORTAL_RULE] {
@@ -35,8 +36,17 @@ pub(super) async fn found(world: &World) {
         };
         until_done(world, || admin.create_key(request.clone())).await;
     }
-    join_all((1..world.sites.len()).map(|site| link(world, site, &admin, &shares[HOME]))).await;
+    join_all((1..world.sites.len()).map(|site| {
+        link(
+            world,
+            (site, &world.sites[site].machines),
+            &admin,
+            &shares[HOME],
+        )
+    }))
+    .await;
     world.notes.lock().is_founded = true;
+    shares
 }
 
 pub(super) async fn share(
@@ -115,8 +125,13 @@ async fn hold_ceremony(world: &World, site: usize) -> Vec<ShareFile> {
         until_done(world, || client.custody_confirm(confirmation(file))).await;
     }
     // The tokens keep the KEKs, so a node is unsealed once.
+    unseal(world, machines, &files).await;
+    files
+}
+
+pub(super) async fn unseal(world: &World, machines: &[Machine], files: &[ShareFile]) {
     while let Some(machine) = machines.iter().find(|it| !it.is_unsealed()) {
-        for file in &files {
+        for file in files {
             let client = world.client(
                 file.custodian.as_str(),
                 std::slice::from_ref(machine),
@@ -126,19 +141,28 @@ async fn hold_ceremony(world: &World, site: usize) -> Vec<ShareFile> {
         }
         sleep(PAUSE).await;
     }
-    files
 }
 
-async fn link(world: &World, site: usize, admin: &Client, custodians: &[ShareFile]) {
-    let (home, region) = (&world.sites[HOME], &world.sites[site]);
-    let own_admin = world.client("admin", &region.machines, false);
+/// Makes the cluster of `region` call home at these machines.
+pub(super) async fn follow(world: &World, region: &[Machine], home: &[Machine]) -> v1::Home {
+    let own_admin = world.client("admin", region, false);
     let request = v1::FollowHomeRequest {
         request_id: Vec::new(),
-        cluster_id: home.cluster.as_bytes().to_vec(),
-        web_addresses: home.machines.iter().map(|it| web(it.id)).collect(),
+        cluster_id: world.sites[HOME].cluster.as_bytes().to_vec(),
+        web_addresses: home.iter().map(|it| web(it.id)).collect(),
         authorities: vec![AUTHORITY.to_vec()],
     };
-    let offer = until_done(world, || own_admin.follow_home(request.clone()))
+    until_done(world, || own_admin.follow_home(request.clone())).await
+}
+
+pub(super) async fn link(
+    world: &World,
+    (site, machines): (usize, &[Machine]),
+    admin: &Client,
+    custodians: &[ShareFile],
+) {
+    let region = &world.sites[site];
+    let offer = follow(world, machines, &world.sites[HOME].machines)
         .await
         .offer;
     let request = v1::AddRegionRequest {

@@ -1,7 +1,9 @@
 //! A run with a home and two regions. Callers use keys everywhere, while an admin at home takes rights away, and links and nodes fail.
 
+mod disaster;
 mod faults;
 mod founding;
+mod keys;
 mod verdict;
 mod workload;
 
@@ -30,8 +32,10 @@ pub const WITH_REGIONS: &str = "run with regions";
 
 const CALLERS: &str = "callers";
 const HOME: usize = 0;
-/// After the last fault, all changes must be acknowledged and a key must be destroyed in this time.
-const ENDING_MAX: Duration = Duration::from_secs(90);
+/// The machine after those of the three clusters.
+const SPARE: u64 = 10;
+/// After the last fault, all changes must be acknowledged, a key must be destroyed, and a lost cluster must be restored in this time.
+const ENDING_MAX: Duration = Duration::from_secs(150);
 
 /// One cluster.
 struct Site {
@@ -45,6 +49,8 @@ struct World {
     plan: Plan,
     /// Home first.
     sites: Vec<Site>,
+    /// A lost cluster is restored on it.
+    spare: Machine,
     lease: Duration,
     wires: Wires,
     trace: Trace,
@@ -56,6 +62,8 @@ struct Notes {
     is_founded: bool,
     is_healed: bool,
     is_done: bool,
+    /// The site whose machines fail for good at the next step.
+    lost: Option<usize>,
     /// How far all clocks of the day have leapt.
     leap: Duration,
     clients: u64,
@@ -71,11 +79,9 @@ pub(crate) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Repo
     let mut sim = build(&world.plan);
     add_hosts(&world, &mut sim);
     let mut faults = Faults::new(&world, &sim);
-    let violation = run(&world, &mut sim, &mut faults, freeze)
-        .and_then(|()| verdict::check_logs(&world))
-        .err();
+    let violation = run(&world, &mut sim, &mut faults, freeze).err();
     let report = world.report(sim.elapsed(), faults.counts, violation);
-    for machine in world.machines() {
+    for machine in world.machines_and_spare() {
         machine.forget_node();
         sim.crash(host(machine.id));
     }
@@ -84,11 +90,11 @@ pub(crate) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Repo
 }
 
 fn add_hosts(world: &Arc<World>, sim: &mut Sim<'_>) {
-    for machine in world.machines().cloned() {
+    for machine in world.machines_and_spare().cloned() {
         sim.host(host(machine.id), move || {
             let machine = machine.clone();
             async move {
-                machine.live().await;
+                machine.live_when_used().await;
                 Ok(())
             }
         });
@@ -124,10 +130,11 @@ fn run(
         };
         if at > healing_from + ENDING_MAX {
             let detail =
-                "a change, a use or a destruction did not end after the last fault".to_owned();
+                "a change, a use, a destruction or a restore did not end after the last fault"
+                    .to_owned();
             return Err(broken("regions_serve_again", "P8", detail));
         }
-        for machine in world.machines() {
+        for machine in world.machines_and_spare() {
             machine.set_clock(right_time(at + leap));
         }
         faults.step(world, sim, is_founded && at < healing_from);
@@ -166,10 +173,11 @@ impl World {
                 plan.raft
             ),
         );
-        let notes = Mutex::default();
+        let (spare, notes) = (Machine::new(&plan, SPARE, &wires, None), Mutex::default());
         Self {
             plan,
             sites,
+            spare,
             lease,
             wires,
             trace,
@@ -179,6 +187,10 @@ impl World {
 
     fn machines(&self) -> impl Iterator<Item = &Machine> {
         self.sites.iter().flat_map(|it| &it.machines)
+    }
+
+    fn machines_and_spare(&self) -> impl Iterator<Item = &Machine> {
+        self.machines().chain([&self.spare])
     }
 
     /// With a certificate of home.

@@ -1,6 +1,6 @@
 //! Judges the logs, the states and the disks at the end of a run with regions.
 
-use super::workload::DESTROYED;
+use super::keys::DESTROYED;
 use super::{HOME, Site, World};
 use crate::invariants::broken;
 use crate::machine::{Machine, state_rows};
@@ -121,7 +121,7 @@ pub(super) fn check_logs(world: &World) -> Result<(), Violation> {
     world.machines().try_for_each(check_rows)
 }
 
-fn leaves(site: &Site) -> Vec<Vec<u8>> {
+pub(super) fn leaves(site: &Site) -> Vec<Vec<u8>> {
     let replicas = site.machines.iter().filter_map(Machine::replica);
     let logs = replicas.filter_map(|it| it.audit_records(AuditSequence(0), usize::MAX).ok());
     let longest = logs.max_by_key(Vec::len).unwrap_or_default();

@@ -1,24 +1,19 @@
 //! What callers and the admin do in a run with regions, and what callers must never see.
 
+use super::disaster::Disaster;
 use super::founding::{found, share, until_done};
+use super::keys::{DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt};
 use super::{HOME, World, verdict};
 use crate::leap::A_DAY;
 use crate::plan::{Stream, rng};
 use crate::shared::elapsed;
-use conclave_client::{Client, ClientError, v1};
-use futures::future::{join, join_all};
+use conclave_client::{Client, v1};
+use futures::future::{join_all, join5};
 use rand::Rng as _;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub(super) const KEYRINGS: [&str; 2] = ["cards", "mail"];
-pub(super) const KEYS: [&str; 4] = [SUSPENDED, ROTATED, DESTROYED, UNSHARED];
-pub(super) const PORTAL_RULE: &str = "allow portal user on cards";
-pub(super) const DESTROYED: &str = "cards/destroyed";
-const SUSPENDED: &str = "cards/suspended";
-const ROTATED: &str = "cards/rotated";
-const UNSHARED: &str = "mail/first";
 /// The region that loses `mail` from time to time.
 const LOSER: usize = 2;
 const PAUSE: Duration = Duration::from_millis(100);
@@ -37,7 +32,7 @@ enum Right {
 type Taken = Cell<Option<u64>>;
 
 pub(super) async fn run(world: &World) {
-    found(world).await;
+    let shares = found(world).await;
     let rights = [Right::Key, Right::Rule, Right::Share].map(|it| (it, Taken::default()));
     let admins = join_all(
         rights
@@ -51,9 +46,12 @@ pub(super) async fn run(world: &World) {
             .map(move |(right, taken)| race(world, site, *right, taken))
     });
     let travellers = join_all(sites().map(|site| travel(world, site)));
-    join(
-        join(admins, rotate(world)),
-        join(join_all(racers), travellers),
+    let (disaster, ..) = join5(
+        Disaster::prepare(world, shares),
+        admins,
+        rotate(world),
+        join_all(racers),
+        travellers,
     )
     .await;
     for site in sites() {
@@ -62,10 +60,16 @@ pub(super) async fn run(world: &World) {
             until_done(world, || encrypt(world, &app, site, key)).await;
         }
     }
+    let blobs = verdict::blobs(world);
     destroy(world).await;
+    verdict::check_erased(world, &blobs);
     // Home's log takes a region's root at intervals.
     while !verdict::are_roots_current(world) {
         sleep(PAUSE).await;
+    }
+    match verdict::check_logs(world) {
+        Ok(()) => Box::pin(disaster.strike(&blobs)).await,
+        Err(violation) => world.notes.lock().violation = Some(violation),
     }
     world.notes.lock().is_done = true;
 }
@@ -241,7 +245,6 @@ async fn rotate(world: &World) {
 /// P6: when home certifies a destruction, no disk of a region has the material.
 async fn destroy(world: &World) {
     let (admin, name) = (world.caller("admin", HOME), DESTROYED.to_owned());
-    let blobs = verdict::blobs(world);
     let request = v1::ScheduleKeyDestructionRequest {
         request_id: admin.request_id().into(),
         name: name.clone(),
@@ -257,28 +260,4 @@ async fn destroy(world: &World) {
     };
     until_done(world, || admin.get_destruction_certificate(request.clone())).await;
     world.count("destruction certified for regions");
-    verdict::check_erased(world, &blobs);
-}
-
-async fn encrypt(
-    world: &World,
-    client: &Client,
-    site: usize,
-    key: &str,
-) -> Result<Vec<u8>, ClientError> {
-    let id = client.request_id();
-    world.notes.lock().calls += 1;
-    let request = v1::EncryptRequest {
-        request_id: id.into(),
-        key: key.to_owned(),
-        plaintext: key.into(),
-        ..Default::default()
-    };
-    let answer = client.encrypt(request).await;
-    match &answer {
-        Ok(_) => world.notes.lock().uses.push((site, id)),
-        Err(error) if error.reason() == "LEASE_ENDED" => world.count("use refused without a lease"),
-        Err(_) => {}
-    }
-    Ok(answer?.ciphertext)
 }

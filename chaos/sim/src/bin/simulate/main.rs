@@ -12,6 +12,9 @@ use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::prelude::*;
 
 /// The allocator of real nodes. Seeds are faster with it, too.
 #[global_allocator]
@@ -46,6 +49,9 @@ struct Options {
     /// Writes the trace to standard output, with --seed.
     #[arg(long, requires = "seed")]
     trace: bool,
+    /// Writes the nodes' logs to standard error, with --seed. FILTER is like `info` or `warn,openraft=debug`.
+    #[arg(long, requires = "seed", value_name = "FILTER")]
+    log: Option<Targets>,
     /// Runs each seed in two processes, which must agree to the byte.
     #[arg(long, conflicts_with = "seed")]
     twice: bool,
@@ -145,6 +151,9 @@ fn one(options: &Options, seed: u64) -> ExitCode {
     let out: Option<Box<dyn Write + Send>> = options
         .trace
         .then(|| Box::new(BufWriter::new(std::io::stdout())) as _);
+    if let Some(filter) = &options.log {
+        log(filter.clone());
+    }
     frozen::seed(seed);
     let report = simulate(&wish, out, frozen::freeze);
     if options.json {
@@ -158,6 +167,22 @@ fn one(options: &Options, seed: u64) -> ExitCode {
     } else {
         ExitCode::FAILURE
     }
+}
+
+/// Each line has the trace's time, and the host from turmoil's span.
+fn log(filter: Targets) {
+    let time: fn(&mut Writer<'_>) -> std::fmt::Result = |line| {
+        let elapsed = turmoil::sim_elapsed().unwrap_or_default();
+        write!(line, "{:>8}", elapsed.as_millis())
+    };
+    let lines = tracing_subscriber::fmt::layer().with_ansi(false);
+    tracing_subscriber::registry()
+        .with(lines.with_timer(time).with_writer(std::io::stderr))
+        .with(filter.with_target(
+            "turmoil::sim",
+            tracing_subscriber::filter::LevelFilter::INFO,
+        ))
+        .init();
 }
 
 fn print_line(line: &str) {
