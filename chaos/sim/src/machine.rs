@@ -208,6 +208,13 @@ impl Machine {
         self.inner.lock().config = Some(config(plan, self.id, cluster, Some(file)));
     }
 
+    /// For a restored cluster that does not grow. Its node must not have started.
+    pub(crate) fn let_be_alone(&self) {
+        if let Some(config) = &mut self.inner.lock().config {
+            config.may_be_alone = true;
+        }
+    }
+
     pub(crate) fn node(&self) -> Option<NodeId> {
         self.inner.lock().config.as_ref().map(|it| it.node)
     }

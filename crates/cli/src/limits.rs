@@ -103,3 +103,6 @@ pub(crate) const RENEWAL_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const VAULT_KEYS_AHEAD: usize = 16;
 pub(crate) const VAULT_DEADLINE: Duration = Duration::from_secs(60);
 pub(crate) const VAULT_ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// The most that a node proves at once.
+pub(crate) const PROOFS_PER_CALL: usize = 100;

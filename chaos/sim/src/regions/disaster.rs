@@ -166,6 +166,7 @@ impl<'a> Disaster<'a> {
             .run(&spare.disk, &MemEntropy::new(world.plan.seed))
             .await?;
         spare.join(&world.plan, &place.to_text());
+        spare.let_be_alone();
         unseal(world, slice::from_ref(spare), &self.shares[self.site]).await;
         let log = spare
             .replica()

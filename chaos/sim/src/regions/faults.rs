@@ -15,11 +15,13 @@ use turmoil::Sim;
 /// In thousandths. The slowest clock is almost 5 % slower than the fastest, which is all that a lease allows.
 const RATES: [u64; 3] = [976, 1_000, 1_024];
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     CutRegion,
     /// Requests reach home, and its replies are lost.
     CutReplies,
+    /// The region gets the last lease that home grants, so home has the least time to spare.
+    CutRequests,
     /// Messages between a region and home arrive when the fault ends.
     StallLink,
     /// The same for all messages of one node. Its clock goes on.
@@ -28,9 +30,10 @@ enum Kind {
     NewLeader,
 }
 
-const KINDS: [Kind; 7] = [
+const KINDS: [Kind; 8] = [
     Kind::CutRegion,
-    Kind::CutRegion,
+    Kind::CutRequests,
+    Kind::CutRequests,
     Kind::CutReplies,
     Kind::StallLink,
     Kind::PauseNode,
@@ -113,7 +116,7 @@ impl Faults {
 
     fn begin(&mut self, world: &World, sim: &mut Sim<'_>) {
         let kind = *KINDS.choose(&mut self.rng).expect("there are some");
-        let is_link = matches!(kind, Kind::CutRegion | Kind::CutReplies | Kind::StallLink);
+        let is_link = !matches!(kind, Kind::PauseNode | Kind::CrashNode | Kind::NewLeader);
         let site = self
             .rng
             .random_range(usize::from(is_link)..world.sites.len());
@@ -125,12 +128,13 @@ impl Faults {
             .choose(&mut self.rng)
             .expect("a site has nodes");
         let undo = match kind {
-            Kind::CutRegion | Kind::CutReplies => {
+            Kind::CutRegion | Kind::CutReplies | Kind::CutRequests => {
                 for (home, there) in links(world, site) {
-                    if matches!(kind, Kind::CutRegion) {
-                        sim.partition(home, there);
-                    } else {
-                        sim.partition_oneway(home, there);
+                    if kind != Kind::CutRequests {
+                        sim.partition_oneway(home.as_str(), there.as_str());
+                    }
+                    if kind != Kind::CutReplies {
+                        sim.partition_oneway(there, home);
                     }
                 }
                 Undo::Repair(links(world, site))

@@ -8,8 +8,8 @@ use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
 use conclave_core::{
-    CredentialId, KeyringName, Later, PrincipalName, Refusal, RegionName, Revision, Scope, State,
-    UptimeMs, UseRecord, Written,
+    Act, CredentialId, KeyringName, Later, PrincipalName, Refusal, RegionName, Revision, Scope,
+    State, Target, UptimeMs, UseRecord, Written,
 };
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::link::RegionKeys;
@@ -217,18 +217,21 @@ impl NodeContext {
                     left_ms: self.wait_left_ms(share, change),
                 }
             };
-        let all: Vec<_> = replica.with_state(|state| {
-            state
+        replica.with_state(|state| {
+            let mut all: Vec<_> = state
                 .regions()
                 .unsettled(scope, through)
                 .map(pending)
-                .collect()
-        });
-        if all.is_empty() {
-            Ok(())
-        } else {
+                .collect();
+            if all.is_empty() {
+                return Ok(());
+            }
+            // Anybody can ask for a data key that does not exist.
+            if *scope == Scope::All && caller.may(state, Act::ReadAudit, Target::CLUSTER).is_err() {
+                all.clear();
+            }
             Err(ServiceError::Pending(all))
-        }
+        })
     }
 
     /// At home: how long the change waits if the region stays silent.

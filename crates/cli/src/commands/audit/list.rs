@@ -6,7 +6,7 @@ use crate::limits::RECORDS_PER_PAGE;
 use crate::session::Session;
 use crate::show;
 use clap::Args;
-use conclave_client::{Client, v1};
+use conclave_client::{Client, ClientError, v1};
 use serde_json::json;
 
 pub(super) const HELP: &str = "\
@@ -67,24 +67,17 @@ pub(super) fn show_entry(entry: &v1::AuditEntry, session: &Session) -> Result<()
 /// A region that cannot be read does not hide the others, but the command then fails.
 async fn with_regions(args: &ListArgs, home: &Client, session: &Session) -> Result<(), CliError> {
     let links = regions::links(home).await?;
-    let (mut all, mut unread, mut failure) = (Vec::new(), Vec::from_iter(&links), None);
-    let mut has_more = args
-        .read(home, |it| {
-            all.push((None, it));
-            Ok(())
-        })
-        .await?
-        .is_some();
+    let (mut unread, mut failure) = (Vec::from_iter(&links), None);
+    let (entries, mut has_more) = args.read_all(home).await?;
+    let mut all: Vec<_> = entries.into_iter().map(|it| (None, it)).collect();
     for profile in &args.regions {
         let read = async {
             let region = Region::open(session, profile, &links).await?;
             if unread.contains(&region.link) {
-                region.check_root().await?;
-                let add = |it| {
-                    all.push((Some(region.link), it));
-                    Ok(())
-                };
-                has_more |= args.read(&region.client, add).await?.is_some();
+                let (entries, is_cut) = args.read_all(&region.client).await?;
+                region.check(&entries).await?;
+                all.extend(entries.into_iter().map(|it| (Some(region.link), it)));
+                has_more |= is_cut;
                 unread.retain(|it| *it != region.link);
             }
             Ok::<_, CliError>(())
@@ -149,6 +142,25 @@ fn show_with_cluster(
 }
 
 impl ListArgs {
+    /// Also says whether the limit has cut the list.
+    async fn read_all(&self, client: &Client) -> Result<(Vec<v1::AuditEntry>, bool), CliError> {
+        let mut all: Vec<v1::AuditEntry> = Vec::new();
+        let take = |entry: v1::AuditEntry| {
+            if self.keyring.is_none()
+                && all
+                    .last()
+                    .is_some_and(|it| it.sequence.checked_add(1) != Some(entry.sequence))
+            {
+                let what = "a list of audit records skips a record";
+                return Err(ClientError::BadAnswer { what }.into());
+            }
+            all.push(entry);
+            Ok(())
+        };
+        let more = self.read(client, take).await?;
+        Ok((all, more.is_some()))
+    }
+
     /// Reads page by page, so that a long list needs no more memory than a short one. Returns a note if the limit has cut the list.
     async fn read(
         &self,

@@ -2,6 +2,7 @@
 
 use crate::commands::backup::checkpoint::log_at;
 use crate::error::CliError;
+use crate::limits::PROOFS_PER_CALL;
 use crate::session::Session;
 use conclave_backup::Trust;
 use conclave_client::{Client, ClientError, v1};
@@ -9,7 +10,7 @@ use conclave_core::audit::details::RegionRoot;
 use conclave_core::audit::{AuditTree, Hash, root_by_path};
 use conclave_core::{AuditOperation, AuditRecord};
 use conclave_crypto::audit::verify_checkpoint;
-use prost::Message as _;
+use prost::Message;
 
 const BAD_PROOF: ClientError = ClientError::BadAnswer {
     what: "a proof of the audit log is not valid",
@@ -58,10 +59,34 @@ impl<'a> Region<'a> {
         })
     }
 
-    /// Fails unless the region's log begins with what the region has last shown to home.
-    pub(super) async fn check_root(&self) -> Result<(), CliError> {
-        if !self.link.audit_checkpoint.is_empty() {
-            self.log_of(&self.link.audit_checkpoint).await?;
+    /// Fails unless the records are those of the log that the region has last shown to home, as far as this log goes.
+    pub(super) async fn check(&self, entries: &[v1::AuditEntry]) -> Result<(), CliError> {
+        if self.link.audit_checkpoint.is_empty() {
+            return Ok(());
+        }
+        let log = self.log_of(&self.link.audit_checkpoint).await?;
+        let covered: Vec<_> = entries
+            .iter()
+            .filter(|it| it.sequence < log.size())
+            .collect();
+        for listed in covered.chunks(PROOFS_PER_CALL) {
+            let proofs = self
+                .client
+                .prove_records(request(listed.iter().map(|it| it.sequence).collect()))
+                .await?;
+            let is_proved = |entry: &&v1::AuditEntry| {
+                let is_it =
+                    |it: &v1::AuditEntry| (it.sequence, &it.leaf) == (entry.sequence, &entry.leaf);
+                let proof = proofs
+                    .records
+                    .iter()
+                    .find(|it| it.entry.as_ref().is_some_and(is_it));
+                proof.is_some_and(|it| path_in(&log, it).is_some())
+                    && entry.record == Message::decode(entry.leaf.as_slice()).ok()
+            };
+            if !listed.iter().all(is_proved) {
+                return Err(BAD_PROOF.into());
+            }
         }
         Ok(())
     }
@@ -86,10 +111,6 @@ impl<'a> Region<'a> {
                 remedy: "home records a new root within about fifteen seconds, unless the region is cut off",
             });
         }
-        let request = |sequences| v1::ProveRecordsRequest {
-            sequences,
-            ..Default::default()
-        };
         let of_home = home
             .prove_records(request(vec![*audit_root_record]))
             .await?;
@@ -129,6 +150,13 @@ impl<'a> Region<'a> {
             ),
             remedy: "unless a restore of the region has lost these records, call the security officer",
         })
+    }
+}
+
+fn request(sequences: Vec<u64>) -> v1::ProveRecordsRequest {
+    v1::ProveRecordsRequest {
+        sequences,
+        ..Default::default()
     }
 }
 

@@ -70,7 +70,7 @@ struct VerifyArgs {
     /// A signed checkpoint that you got during the period. The pack must continue its log
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
-    /// A region's pack of the same period. It must continue the root that PACK has of this region; repeat the option for several
+    /// A region's pack of the same period. It must agree with the roots that PACK has of this region; repeat the option for several
     #[arg(long = "region", value_name = "FILE")]
     regions: Vec<PathBuf>,
     #[command(flatten)]
@@ -108,13 +108,13 @@ fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
         .as_deref()
         .map(read_checkpoint)
         .transpose()?;
-    let mut regions = regions::Regions::default();
+    let mut regions = regions::Regions::new(!args.regions.is_empty());
     let (head, report) = pack::read(
         &args.pack,
         args.verifier_key.as_deref(),
         earlier.as_deref(),
-        |_, record, side| {
-            regions.read(record, side);
+        |leaf| {
+            regions.read(leaf.record, leaf.side);
             Ok(())
         },
     )?;
@@ -157,36 +157,46 @@ fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
 
 fn records(args: &RecordsArgs, session: &Session) -> Result<(), CliError> {
     // First the whole check, so that no forged record is printed.
-    pack::read(&args.pack, None, None, |_, _, _| Ok(()))?;
+    pack::read(&args.pack, None, None, |_| Ok(()))?;
     let mut missing = args.records.clone();
-    pack::read(&args.pack, None, None, |leaf, record, side| {
-        missing.retain(|it| *it != record.sequence);
-        let is_wanted = if args.records.is_empty() {
-            side == Side::Inside
-                && args
-                    .population
-                    .as_ref()
-                    .is_none_or(|it| it == Population::of(record).name())
-        } else {
-            args.records.contains(&record.sequence)
-        };
-        if !is_wanted {
-            return Ok(());
-        }
-        let entry = v1::AuditEntry {
-            sequence: record.sequence,
-            leaf: leaf.to_vec(),
-            // A pack has no personal data, so none is missing.
-            record: Some(AuditRecord {
-                personal_data_hash: Vec::new(),
-                ..AuditRecord::decode(leaf).unwrap_or_default()
-            }),
-            ..v1::AuditEntry::default()
-        };
-        session
-            .output
-            .print(|| show::audit_text(&entry), || show::audit_json(&entry))
-    })?;
+    pack::read(
+        &args.pack,
+        None,
+        None,
+        |pack::Leaf {
+             bytes: leaf,
+             record,
+             side,
+             ..
+         }| {
+            missing.retain(|it| *it != record.sequence);
+            let is_wanted = if args.records.is_empty() {
+                side == Side::Inside
+                    && args
+                        .population
+                        .as_ref()
+                        .is_none_or(|it| it == Population::of(record).name())
+            } else {
+                args.records.contains(&record.sequence)
+            };
+            if !is_wanted {
+                return Ok(());
+            }
+            let entry = v1::AuditEntry {
+                sequence: record.sequence,
+                leaf: leaf.to_vec(),
+                // A pack has no personal data, so none is missing.
+                record: Some(AuditRecord {
+                    personal_data_hash: Vec::new(),
+                    ..AuditRecord::decode(leaf).unwrap_or_default()
+                }),
+                ..v1::AuditEntry::default()
+            };
+            session
+                .output
+                .print(|| show::audit_text(&entry), || show::audit_json(&entry))
+        },
+    )?;
     missing.first().map_or(Ok(()), |it| {
         let problem = format!("the pack does not have record {it}");
         Err(CliError::Usage {

@@ -3,7 +3,7 @@
 use super::log::{Item, Reader, wrong};
 use crate::error::CliError;
 use crate::limits::WRITE_BYTES;
-use conclave_core::AuditRecord;
+use conclave_core::{AuditRecord, AuditTree};
 use conclave_crypto::audit::verify_checkpoint;
 use conclave_evidence::{FRAMEWORK_BYTES_MAX, Framework, Report, Scope, Side, Tally};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,14 @@ pub(super) struct Head {
     pub(super) framework: String,
     pub(super) verifier_key: String,
     pub(super) checkpoint: String,
+}
+
+pub(super) struct Leaf<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) record: &'a AuditRecord,
+    pub(super) side: Side,
+    /// Ends with this leaf.
+    pub(super) log: &'a AuditTree,
 }
 
 /// `pack.json`
@@ -115,7 +123,7 @@ pub(super) fn read(
     path: &Path,
     verifier_key: Option<&str>,
     earlier: Option<&str>,
-    mut look: impl FnMut(&[u8], &AuditRecord, Side) -> Result<(), CliError>,
+    mut look: impl FnMut(Leaf<'_>) -> Result<(), CliError>,
 ) -> Result<(Head, Report), CliError> {
     let invalid = |why: String| CliError::Pack {
         path: path.to_owned(),
@@ -153,7 +161,12 @@ pub(super) fn read(
     );
     while let Some(item) = log.next().map_err(failed)? {
         if let Item::Leaf(side) = item {
-            look(&log.leaf, &log.record, side)?;
+            look(Leaf {
+                bytes: &log.leaf,
+                record: &log.record,
+                side,
+                log: &log.tree,
+            })?;
         }
         if let Some((size, root)) = earlier.take_if(|(size, _)| *size == log.tree.size())
             && root != log.tree.root()

@@ -1,61 +1,129 @@
 //! Checks the packs of regions against the roots in their home's pack.
 
-use super::pack::{self, Head};
+use super::pack::{self, Head, Leaf};
 use crate::commands::audit::regions::root_in;
 use crate::error::CliError;
-use conclave_core::AuditRecord;
-use conclave_core::audit::details::RegionRoot;
+use conclave_core::audit::Hash;
+use conclave_core::audit::details::Sharing;
+use conclave_core::{AuditOperation, AuditOutcome, AuditRecord};
+use conclave_crypto::audit::verify_checkpoint;
 use conclave_evidence::{Report, Side};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// By verifier key: the last root of each region in the period, and the report of its pack once this is verified.
+pub(super) struct Regions {
+    /// The roots take memory, and only packs need them.
+    keeps_roots: bool,
+    /// The regions that have got keys, in the period or before it.
+    names: BTreeSet<String>,
+    /// By verifier key.
+    logs: BTreeMap<String, Log>,
+}
+
+/// What the period says of one region's log.
 #[derive(Default)]
-pub(super) struct Regions(BTreeMap<String, (RegionRoot, Option<Report>)>);
+struct Log {
+    region: String,
+    records: u64,
+    /// By the number of records.
+    roots: BTreeMap<u64, Hash>,
+    /// With the number of records up to which the pack agrees with home's roots.
+    verified: Option<(Report, u64)>,
+}
 
 impl Regions {
-    pub(super) fn read(&mut self, record: &AuditRecord, side: Side) {
-        if let Some(root) = root_in(record).filter(|_| side == Side::Inside) {
-            self.0.insert(root.verifier_key.clone(), (root, None));
+    pub(super) fn new(keeps_roots: bool) -> Self {
+        Self {
+            keeps_roots,
+            names: BTreeSet::new(),
+            logs: BTreeMap::new(),
         }
     }
 
+    pub(super) fn read(&mut self, record: &AuditRecord, side: Side) {
+        let is_share = record.known_operation() == Ok(AuditOperation::ShareKeyring)
+            && record.outcome() == AuditOutcome::Allowed;
+        if is_share && side != Side::After {
+            self.names
+                .extend(record.read().map(|it: Sharing| it.region));
+        }
+        if let Some(root) = root_in(record).filter(|_| side == Side::Inside) {
+            let signed = self
+                .keeps_roots
+                .then(|| verify_checkpoint(&root.verifier_key, &root.checkpoint).ok());
+            let log = self.logs.entry(root.verifier_key).or_default();
+            log.roots.extend(signed.flatten());
+            (log.region, log.records) = (root.region, root.records);
+        }
+    }
+
+    /// Compares each root, because home does not check that a root continues the one before. The clocks differ, so the pack may not
+    /// reach the first and the last ones.
     pub(super) fn verify(&mut self, path: &Path, home: &Head) -> Result<(), CliError> {
         let invalid = |why: &str| CliError::Pack {
             path: path.to_owned(),
             why: why.to_owned(),
         };
-        let (head, _) = pack::read(path, None, None, |_, _, _| Ok(()))?;
-        let (root, report) = self
-            .0
-            .get_mut(&head.verifier_key)
-            .ok_or_else(|| invalid("home's pack has no root of this log in its period"))?;
+        let (head, _) = pack::read(path, None, None, |_| Ok(()))?;
+        let known = self.logs.get_mut(&head.verifier_key);
+        let known =
+            known.ok_or_else(|| invalid("home's pack has no root of this log in its period"))?;
         let period = |it: &Head| it.scope.from_ms..it.scope.until_ms;
         if period(&head) != period(home) {
             return Err(invalid("it has another period than home's pack"));
         }
-        let (_, verified) = pack::read(
-            path,
-            Some(&root.verifier_key),
-            Some(&root.checkpoint),
-            |_, _, _| Ok(()),
-        )?;
-        *report = Some(verified);
+        let mut agreed = None;
+        let compare = |Leaf { log, .. }: Leaf<'_>| match known.roots.get(&log.size()) {
+            Some(root) if *root != log.root() => Err(invalid(&format!(
+                "its first {} records are not those that the region has shown to home",
+                log.size()
+            ))),
+            root => {
+                agreed = root.map(|_| log.size()).or(agreed);
+                Ok(())
+            }
+        };
+        let (_, report) = pack::read(path, Some(&head.verifier_key), None, compare)?;
+        let agreed = agreed.ok_or_else(|| {
+            invalid("it has no record at which a root in home's pack ends: choose a longer period")
+        })?;
+        known.verified = Some((report, agreed));
         Ok(())
     }
 
     /// Each line begins with a line break.
     pub(super) fn text(&self, summary: fn(&Report) -> String) -> String {
-        let lines = self.0.values().map(|(RegionRoot { region, records, .. }, report)| match report {
-            Some(report) => format!("\n\nregion:    {region}, verified; home's pack has the root of its first {records} records\n{}", summary(report)),
-            None => format!("\n\ngap:       region {region} has at least {records} records in its own log; add its pack with --region"),
+        let logs = self.logs.values().map(|Log { region, records, verified, .. }| match verified {
+            Some((report, agreed)) => format!(
+                "\n\nregion:    {region}, verified: home's roots cover {records} of its records, and the pack agrees with them up to {agreed}\n{}",
+                summary(report)
+            ),
+            None => format!("\n\ngap:       region {region} has at least {records} records in its own log: add its pack with --region"),
         });
-        lines.collect::<Vec<_>>().concat()
+        let silent = self.silent().map(|it| {
+            format!(
+                "\n\ngap:       region {it} has got keys, and the period has no root of its log"
+            )
+        });
+        logs.chain(silent).collect::<Vec<_>>().concat()
     }
 
     pub(super) fn json(&self, summary: fn(&Report) -> Value) -> Value {
-        let region = |(root, report): &(RegionRoot, Option<Report>)| json!({ "name": root.region, "records": root.records, "verified": report.is_some(), "report": report.as_ref().map(summary) });
-        self.0.values().map(region).collect()
+        let logs = self.logs.values().map(|it| {
+            let (report, agreed) = it.verified.as_ref().map(|(report, agreed)| (summary(report), agreed)).unzip();
+            json!({ "name": it.region, "records": it.records, "verified": report.is_some(), "verified_records": agreed, "report": report })
+        });
+        logs.chain(
+            self.silent()
+                .map(|it| json!({ "name": it, "verified": false })),
+        )
+        .collect()
+    }
+
+    fn silent(&self) -> impl Iterator<Item = &String> {
+        self.names
+            .iter()
+            .filter(|name| self.logs.values().all(|it| it.region != **name))
     }
 }

@@ -161,6 +161,11 @@ async fn a_deleted_data_key_is_not_called_gone_while_a_region_may_open_it() {
         keys.get_data_key(impatient(get.clone())).await,
         "REGIONS_PENDING",
     );
+    let refused = home
+        .keys("stranger")
+        .get_data_key(impatient(get.clone()))
+        .await;
+    assert!(!assert_refused(refused, Code::Unavailable, "REGIONS_PENDING").contains("demo"));
     home.outwait_leases().await;
     assert_reason(keys.get_data_key(get).await, "DATA_KEY_NOT_FOUND");
 }
