@@ -10,7 +10,8 @@ use conclave_core::audit::details::RegionRoot;
 use conclave_core::audit::{AuditTree, Hash, root_by_path};
 use conclave_core::{AuditOperation, AuditRecord};
 use conclave_crypto::audit::verify_checkpoint;
-use prost::Message;
+use conclave_proto::store;
+use prost::Message as _;
 
 const BAD_PROOF: ClientError = ClientError::BadAnswer {
     what: "a proof of the audit log is not valid",
@@ -81,8 +82,7 @@ impl<'a> Region<'a> {
                     .records
                     .iter()
                     .find(|it| it.entry.as_ref().is_some_and(is_it));
-                proof.is_some_and(|it| path_in(&log, it).is_some())
-                    && entry.record == Message::decode(entry.leaf.as_slice()).ok()
+                proof.is_some_and(|it| path_in(&log, it).is_some()) && shows_its_leaf(entry)
             };
             if !listed.iter().all(is_proved) {
                 return Err(BAD_PROOF.into());
@@ -151,6 +151,17 @@ impl<'a> Region<'a> {
             remedy: "unless a restore of the region has lost these records, call the security officer",
         })
     }
+}
+
+/// A node adds the personal data to the decoded record.
+fn shows_its_leaf(entry: &v1::AuditEntry) -> bool {
+    let bare = |mut record: store::v1::AuditRecord| {
+        record.source_address.clear();
+        record.context.clear();
+        record
+    };
+    let leaf = store::v1::AuditRecord::decode(entry.leaf.as_slice()).ok();
+    leaf.map(bare) == entry.record.clone().map(bare)
 }
 
 fn request(sequences: Vec<u64>) -> v1::ProveRecordsRequest {
