@@ -113,8 +113,12 @@ class Life(KmipCase):
 
     def test_rekey_with_an_offset_gives_an_expired_key_its_whole_life_again(self):
         old = self.kmip.create(T.ACTIVATION_DATE(1_000), T.PROTECT_STOP_DATE(4_600), T.DEACTIVATION_DATE(8_200))
+        asked = int(time.time())
         new = self.kmip.attributes(self.kmip("REKEY", old, T.OFFSET(0, kind=INTERVAL)).UNIQUE_IDENTIFIER)
-        self.assertEqual((new.PROTECT_STOP_DATE, new.DEACTIVATION_DATE), (new.ACTIVATION_DATE + 3_600, new.ACTIVATION_DATE + 7_200))
+        # The life counts from the request, and the activation from its commit, which can be in the next second.
+        lives = [(begins + 3_600, begins + 7_200) for begins in range(asked, new.ACTIVATION_DATE + 1)]
+        self.assertIn((new.PROTECT_STOP_DATE, new.DEACTIVATION_DATE), lives)
+        self.assertLessEqual(new.ACTIVATION_DATE, time.time())
 
     def test_rekey_happens_once(self):
         clients = [self.connect(node=it) for it in range(3)]

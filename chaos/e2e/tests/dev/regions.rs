@@ -95,6 +95,11 @@ async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
             &dev.run(script).await?,
         )?)
     };
+    let pack = "evidence --framework soc2 --from 2020-01-01 --to";
+    dev.run(&format!(
+        "conclave --profile region1-admin {pack} 2099-01-01 --out early.tar"
+    ))
+    .await?;
     dev.run("echo x | conclave --profile region1 encrypt demo/first >sealed")
         .await?;
     let list = "conclave audit list --region region1-admin";
@@ -107,7 +112,12 @@ async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
     );
     dev.must_fail(
         "conclave --profile region2-admin audit list --region region1-admin",
-        "calls no region",
+        "has no regions",
+    )
+    .await?;
+    dev.must_fail(
+        "conclave audit list --region region1",
+        "is a caller of home",
     )
     .await?;
     dev.must_fail(
@@ -139,9 +149,13 @@ async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
     )
     .await?;
 
-    let pack = "evidence --framework soc2 --from 2020-01-01 --to";
     dev.run(&format!("conclave {pack} 2099-01-01 --out home.tar; conclave --profile region1-admin {pack} 2099-01-01 --out one.tar")).await?;
     let verify = format!("conclave evidence verify home.tar --verifier-key {key} --region");
+    dev.must_fail(
+        &format!("{verify} early.tar"),
+        "make the region's pack again",
+    )
+    .await?;
     let text = dev.run(&format!("{verify} one.tar")).await?;
     ensure!(
         text.contains("region1, verified") && text.contains("gap:       region region2"),

@@ -30,7 +30,7 @@ pub(crate) struct ListArgs {
     /// Only the records about this keyring, from the beginning or from --start
     #[arg(long, value_parser = crate::parse::keyring)]
     keyring: Option<String>,
-    /// Also the log of the region that this profile calls, in the order of time; repeat the option for several
+    /// Also the log of the region that this profile calls, in the order of time; repeat the option for several. Not with --start
     #[arg(long = "region", value_name = "PROFILE", conflicts_with_all = ["start", "local"])]
     regions: Vec<String>,
 }
@@ -67,6 +67,12 @@ pub(super) fn show_entry(entry: &v1::AuditEntry, session: &Session) -> Result<()
 /// A region that cannot be read does not hide the others, but the command then fails.
 async fn with_regions(args: &ListArgs, home: &Client, session: &Session) -> Result<(), CliError> {
     let links = regions::links(home).await?;
+    if links.is_empty() {
+        return Err(CliError::Usage {
+            problem: "this cluster has no regions".to_owned(),
+            remedy: "run the command at home, or leave out --region",
+        });
+    }
     let (mut unread, mut failure) = (Vec::from_iter(&links), None);
     let (entries, mut has_more) = args.read_all(home).await?;
     let mut all: Vec<_> = entries.into_iter().map(|it| (None, it)).collect();
@@ -83,6 +89,9 @@ async fn with_regions(args: &ListArgs, home: &Client, session: &Session) -> Resu
             Ok::<_, CliError>(())
         };
         if let Err(error) = read.await {
+            session.output.warning(&format!(
+                "the profile '{profile}' cannot read a region's log"
+            ));
             failure
                 .replace(error)
                 .inspect(|earlier| session.output.error(earlier));

@@ -10,7 +10,7 @@ use conclave_core::audit::details::RegionRoot;
 use conclave_core::audit::{AuditTree, Hash, root_by_path};
 use conclave_core::{AuditOperation, AuditRecord};
 use conclave_crypto::audit::verify_checkpoint;
-use conclave_proto::store;
+use conclave_proto::{Reason, store};
 use prost::Message as _;
 
 const BAD_PROOF: ClientError = ClientError::BadAnswer {
@@ -45,7 +45,17 @@ impl<'a> Region<'a> {
         links: &'a [v1::Region],
     ) -> Result<Self, CliError> {
         let client = session.with_profile(Some(profile)).client()?;
-        let root = client.audit_root(v1::AuditRootRequest::default()).await?;
+        let root = match client.audit_root(v1::AuditRootRequest::default()).await {
+            Err(error) if error.reason() == Reason::AskHome => {
+                return Err(CliError::Usage {
+                    problem: format!(
+                        "the profile '{profile}' is a caller of home, who cannot read a region's log"
+                    ),
+                    remedy: "name the profile of an auditor of the region itself",
+                });
+            }
+            root => root?,
+        };
         let link = links
             .iter()
             .find(|it| it.audit_verifier_key == root.verifier_key);

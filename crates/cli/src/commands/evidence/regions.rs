@@ -66,12 +66,32 @@ impl Regions {
             why: why.to_owned(),
         };
         let (head, _) = pack::read(path, None, None, |_| Ok(()))?;
-        let known = self.logs.get_mut(&head.verifier_key);
-        let known =
-            known.ok_or_else(|| invalid("home's pack has no root of this log in its period"))?;
+        let misfit = |problem: &str, remedy| CliError::Usage {
+            problem: format!("{}: {problem}", conclave_input::shown(path)),
+            remedy,
+        };
+        let known = self.logs.get_mut(&head.verifier_key).ok_or_else(|| {
+            misfit(
+                "the first pack has no root of this log in its period",
+                "name home's pack first, and the packs of its regions with --region",
+            )
+        })?;
         let period = |it: &Head| it.scope.from_ms..it.scope.until_ms;
         if period(&head) != period(home) {
-            return Err(invalid("it has another period than home's pack"));
+            return Err(misfit(
+                "it has another period than home's pack",
+                "make both packs with the same --from and --to",
+            ));
+        }
+        let (size, _) = verify_checkpoint(&head.verifier_key, &head.checkpoint).unwrap_or_default();
+        if size < known.records {
+            return Err(misfit(
+                &format!(
+                    "it ends after {size} records, and home's pack has a root of {}",
+                    known.records
+                ),
+                "make the region's pack again. If it stays shorter, the region has lost records",
+            ));
         }
         let mut agreed = None;
         let compare = |Leaf { log, .. }: Leaf<'_>| match known.roots.get(&log.size()) {
@@ -86,7 +106,10 @@ impl Regions {
         };
         let (_, report) = pack::read(path, Some(&head.verifier_key), None, compare)?;
         let agreed = agreed.ok_or_else(|| {
-            invalid("it has no record at which a root in home's pack ends: choose a longer period")
+            misfit(
+                "it has no record at which a root in home's pack ends",
+                "choose a longer period",
+            )
         })?;
         known.verified = Some((report, agreed));
         Ok(())
@@ -96,7 +119,7 @@ impl Regions {
     pub(super) fn text(&self, summary: fn(&Report) -> String) -> String {
         let logs = self.logs.values().map(|Log { region, records, verified, .. }| match verified {
             Some((report, agreed)) => format!(
-                "\n\nregion:    {region}, verified: home's roots cover {records} of its records, and the pack agrees with them up to {agreed}\n{}",
+                "\n\nregion:    {region}, verified: home's roots cover {records} records, and prove the pack's first {agreed}. Only the region vouches for later records\n{}",
                 summary(report)
             ),
             None => format!("\n\ngap:       region {region} has at least {records} records in its own log: add its pack with --region"),
