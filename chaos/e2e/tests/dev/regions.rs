@@ -8,6 +8,8 @@ use conclave_client::{Client, ClientConfig, v1};
 use std::path::Path;
 use std::time::Duration;
 
+const PACK: &str = "evidence --framework soc2 --from 2020-01-01 --to";
+
 async fn encrypt(client: &Client, key: &str) -> Result<()> {
     let request = v1::EncryptRequest {
         key: key.to_owned(),
@@ -95,9 +97,8 @@ async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
             &dev.run(script).await?,
         )?)
     };
-    let pack = "evidence --framework soc2 --from 2020-01-01 --to";
     dev.run(&format!(
-        "conclave --profile region1-admin {pack} 2099-01-01 --out early.tar"
+        "conclave --profile region1-admin {PACK} 2099-01-01 --out early.tar"
     ))
     .await?;
     dev.run("echo x | conclave --profile region1 encrypt demo/first >sealed")
@@ -148,8 +149,12 @@ async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
         "record",
     )
     .await?;
+    check_packs(&dev, &key.to_string()).await
+}
 
-    dev.run(&format!("conclave {pack} 2099-01-01 --out home.tar; conclave --profile region1-admin {pack} 2099-01-01 --out one.tar")).await?;
+/// `early.tar` is a pack of the first region from before its use.
+async fn check_packs(dev: &Dev, key: &str) -> Result<()> {
+    dev.run(&format!("conclave {PACK} 2099-01-01 --out home.tar; conclave --profile region1-admin {PACK} 2099-01-01 --out one.tar")).await?;
     let verify = format!("conclave evidence verify home.tar --verifier-key {key} --region");
     dev.must_fail(
         &format!("{verify} early.tar"),
@@ -162,7 +167,7 @@ async fn homes_verifier_key_covers_the_log_of_a_region() -> Result<()> {
         "{text}"
     );
     dev.run(&format!(
-        "conclave --profile region2-admin {pack} 2098-01-01 --out two.tar"
+        "conclave --profile region2-admin {PACK} 2098-01-01 --out two.tar"
     ))
     .await?;
     dev.must_fail(&format!("{verify} two.tar"), "another period")
