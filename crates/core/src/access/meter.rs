@@ -35,12 +35,19 @@ pub(crate) struct Meter {
 pub(crate) struct Allowance {
     second: Option<u64>,
     day: Option<u64>,
+    /// Other clusters have the rest.
+    is_part: bool,
 }
 
 impl Allowance {
     pub(crate) fn of(quota: Quota, part: impl Fn(u64) -> u64) -> Self {
         let [second, day] = [quota.second, quota.day].map(|max| max.map(|it| part(it.get())));
-        Self { second, day }
+        let is_part = [second, day] != [quota.second, quota.day].map(|max| max.map(u64::from));
+        Self {
+            second,
+            day,
+            is_part,
+        }
     }
 }
 
@@ -82,8 +89,19 @@ impl Meter {
     pub(crate) fn check(self, quota: Allowance, items: u64) -> Result<(), Full> {
         let exceeds =
             |max: Option<u64>, used: u64| max.is_some_and(|max| used.saturating_add(items) > max);
-        let (length_ms, advice) = if exceeds(quota.second, 0) || exceeds(quota.day, 0) {
+        let is_too_large = exceeds(quota.second, 0) || exceeds(quota.day, 0);
+        let (length_ms, advice) = if is_too_large && quota.is_part {
+            (
+                DAY_MS,
+                "this cluster's part of it is too small for this call, so raise the limit or call another cluster",
+            )
+        } else if is_too_large {
             (DAY_MS, "send fewer items in one call")
+        } else if exceeds(quota.day, self.day) && quota.is_part {
+            (
+                DAY_MS,
+                "this cluster has used its part of it, and the count begins again at 00:00 UTC",
+            )
         } else if exceeds(quota.day, self.day) {
             (DAY_MS, "the count begins again at 00:00 UTC")
         } else if exceeds(quota.second, self.second) {

@@ -87,7 +87,7 @@ pub enum RegionRefusal {
     #[error("home has sent something that does not fit the region's copy: {0}")]
     Misfit(String),
     #[error(
-        "the quota of `{1}` has no room left today for region {0}: share after 00:00 UTC, or change the limit"
+        "the quota of `{1}` has no room left today for region {0}, or the region has had its part already: share after 00:00 UTC, or remove the limit, share, and add it again"
     )]
     QuotaUsed(RegionName, String),
 }
