@@ -42,7 +42,7 @@ pub(super) struct Disaster<'a> {
     /// The site that is lost.
     site: usize,
     backup: Vec<v1::BackupPiece>,
-    /// Of each site.
+    /// The custodians' shares, by site.
     shares: Vec<Vec<ShareFile>>,
 }
 

@@ -295,7 +295,7 @@ fn refused(path: &Path, why: ProofError) -> CliError {
 
 struct Proved {
     entry: v1::AuditEntry,
-    /// Of the log that has the record.
+    /// The number of records in the log that has this one.
     size: u64,
     region: Option<String>,
 }

@@ -21,7 +21,7 @@ const BAD_PROOF: ClientError = ClientError::BadAnswer {
 pub(super) struct Region<'a> {
     pub(super) link: &'a v1::Region,
     pub(super) client: Client,
-    /// Of its log.
+    /// The number of records in its log.
     size: u64,
 }
 
