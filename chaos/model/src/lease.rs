@@ -2,15 +2,17 @@
 //! nodes around them. Each Raft group is a log that loses nothing. A message stays in the network until a newer one replaces it, so it can
 //! come late, twice or never. Home looks at its timers after every step, because a later look only delays an acknowledgement.
 
+use conclave_core::limits::LEASE_MARGIN_PARTS;
 use conclave_core::regions::{Grant, Lease, Leases, Timer};
 use conclave_core::{Revision, UptimeMs};
 use stateright::{Model, Property};
 
 pub(crate) const P1: &str = "no region serves after the acknowledgement";
 
-/// With this length, the margin lasts until the next tick. So a region's clock may lose one tick.
 const TICK_MS: u64 = 8;
-const LEASE_MS: u64 = 2 * TICK_MS;
+/// With these lengths, the margin ends a lease one tick before home does. So a region's clock may lose one tick.
+const LEASE_MS: u64 = 2 * TICK_MS + 1;
+const SHORT_LEASE_MS: u64 = TICK_MS + 1;
 const WAIT_TICKS: u8 = 3;
 const TICKS_MAX: u8 = 4;
 /// For the first region. The second has one request, and one answer.
@@ -22,7 +24,7 @@ const SHARED: Revision = Revision(1);
 pub(crate) enum Rule {
     CountFromTheRequest,
     ApplyBeforeTheLease,
-    AddAMargin,
+    KeepAMargin,
     NewLeaderWaits,
     CommitEachGrant,
     ConfirmOnlyWhatIsCommitted,
@@ -33,7 +35,7 @@ impl Rule {
     pub(crate) const ALL: [Self; 7] = [
         Self::CountFromTheRequest,
         Self::ApplyBeforeTheLease,
-        Self::AddAMargin,
+        Self::KeepAMargin,
         Self::NewLeaderWaits,
         Self::CommitEachGrant,
         Self::ConfirmOnlyWhatIsCommitted,
@@ -64,7 +66,6 @@ struct Region {
     /// At home.
     leases: Leases,
     timer: Timer,
-    length_ms: u64,
     /// When the node asked, and what the region had then.
     request: Option<(UptimeMs, Revision)>,
     reply: Option<(UptimeMs, Grant)>,
@@ -126,11 +127,6 @@ impl LeaseModel {
         self.without != Some(rule)
     }
 
-    /// The length that home waits for. With its margin, one millisecond less is the bare lease.
-    fn waited(&self, length_ms: u64) -> u64 {
-        length_ms - u64::from(!self.keeps(Rule::AddAMargin))
-    }
-
     fn answer(&self, world: &mut World, at: usize) -> Option<()> {
         let (now, changed) = (world.append(), world.changed());
         let region = &mut world.regions[at];
@@ -140,7 +136,10 @@ impl LeaseModel {
         }
         let has_all = applied >= changed || !self.keeps(Rule::ConfirmOnlyWhatIsCommitted);
         region.leases.confirm(if has_all { now } else { applied });
-        let length_ms = region.length_ms;
+        let mut length_ms = region.leases.length_ms();
+        if !self.keeps(Rule::KeepAMargin) {
+            length_ms += length_ms.div_ceil(LEASE_MARGIN_PARTS);
+        }
         region.reply = Some((asked, Grant { length_ms, changed }));
         Some(())
     }
@@ -169,11 +168,10 @@ impl LeaseModel {
     fn shorten(&self, world: &mut World, at: usize) {
         let now = world.append();
         let region = &mut world.regions[at];
-        region.length_ms = TICK_MS;
         if self.keeps(Rule::OutwaitLongerLeases) {
-            region.leases.set_length(self.waited(TICK_MS), now);
+            region.leases.set_length(SHORT_LEASE_MS, now);
         } else {
-            region.leases = Leases::new(TICK_MS, now);
+            region.leases = Leases::new(SHORT_LEASE_MS, now);
         }
     }
 
@@ -195,9 +193,8 @@ impl Model for LeaseModel {
 
     fn init_states(&self) -> Vec<World> {
         let region = Region {
-            leases: Leases::new(self.waited(LEASE_MS), SHARED),
+            leases: Leases::new(LEASE_MS, SHARED),
             timer: Timer::default(),
-            length_ms: LEASE_MS,
             request: Some((UptimeMs(0), SHARED)),
             reply: None,
             applied: SHARED,
@@ -221,19 +218,14 @@ impl Model for LeaseModel {
     fn actions(&self, world: &World, steps: &mut Vec<Step>) {
         let has_time = world.tick < TICKS_MAX;
         let [first, _] = &world.regions;
+        let is_undisturbed = first.leases.length_ms() == LEASE_MS && !world.has_new_leader;
         // The regions are alike, so one of them has the faults that cost many states.
         let mut all = vec![
             (has_time, Step::Tick),
             (has_time && !first.is_slow, Step::Drift(0)),
             (world.revoked.is_none(), Step::Revoke),
-            (
-                first.length_ms == LEASE_MS && !world.has_new_leader,
-                Step::Shorten(0),
-            ),
-            (
-                first.length_ms == LEASE_MS && !world.has_new_leader,
-                Step::NewHomeLeader,
-            ),
+            (is_undisturbed, Step::Shorten(0)),
+            (is_undisturbed, Step::NewHomeLeader),
         ];
         all.extend([
             (world.requests < REQUESTS_MAX, Step::Ask(0)),
@@ -282,7 +274,7 @@ impl Model for LeaseModel {
                     || !(0..world.regions.len()).any(|it| world.serves_unrevoked(it))
             }),
             Property::always(
-                "a revocation waits for at most one lease and its margin",
+                "a revocation waits for at most one lease",
                 |_, world: &World| {
                     world.is_acknowledged
                         || world

@@ -199,7 +199,7 @@ pub const REGIONS_MAX: usize = 16;
 pub const SHARES_MAX: usize = 128;
 /// One second to one day.
 pub const LEASE_MS: RangeInclusive<u64> = 1_000..=86_400_000;
-/// Home waits for a lease and one such part of it. So a region's clock may be 5 % slower than home's.
+/// A region ends its lease one such part early. So its clock may be 5 % slower than home's.
 pub const LEASE_MARGIN_PARTS: u64 = 16;
 /// A lease must last for this many round trips between a region and its home.
 pub const LEASE_ROUND_TRIPS_MIN: u64 = 8;

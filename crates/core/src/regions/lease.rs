@@ -24,10 +24,11 @@ pub struct Lease {
 
 impl Lease {
     /// The lease counts from the request, because nobody knows how long the answer was under way. It counts only if the node has
-    /// applied all changes of the grant.
+    /// applied all changes of the grant. It ends early by a margin, because this node's clock may be slower than home's.
     pub fn renew(&mut self, grant: Grant, asked: UptimeMs, applied: Revision) {
         if applied >= grant.changed {
-            self.until = UptimeMs(asked.0.saturating_add(grant.length_ms));
+            let margin_ms = grant.length_ms.div_ceil(LEASE_MARGIN_PARTS);
+            self.until = UptimeMs(asked.0.saturating_add(grant.length_ms - margin_ms));
         }
     }
 
@@ -119,12 +120,6 @@ impl Leases {
     fn longest_ms(&self) -> u64 {
         self.longer.map_or(self.length_ms, |(length, _)| length)
     }
-
-    /// A lease, and a margin for the rates of clocks.
-    fn wait_ms(&self) -> u64 {
-        let length_ms = self.longest_ms();
-        length_ms.saturating_add(length_ms.div_ceil(LEASE_MARGIN_PARTS))
-    }
 }
 
 /// When a node of home first saw the recent grants and changes of one shared keyring. It is never stored. So a node that starts waits a
@@ -135,7 +130,7 @@ pub struct Timer(VecDeque<(Revision, UptimeMs)>);
 impl Timer {
     /// Returns the revision up to which all grants have ended. Read the state first, and then the clock.
     pub fn observe(&mut self, leases: &Leases, changed: Revision, now: UptimeMs) -> Revision {
-        let (seen, wait_ms) = (leases.granted.max(changed), leases.wait_ms());
+        let (seen, wait_ms) = (leases.granted.max(changed), leases.longest_ms());
         let age_ms = |(_, at): &(Revision, UptimeMs)| now.0.saturating_sub(at.0);
         if self.0.back().is_none_or(|(last, _)| *last < seen) {
             // A later time only lengthens the wait, and the queue stays short.
@@ -157,7 +152,7 @@ impl Timer {
         let last = leases.last_without(change);
         let seen = self.0.iter().find(|(revision, _)| *revision >= last);
         let age_ms = seen.map_or(0, |(_, at)| now.0.saturating_sub(at.0));
-        leases.wait_ms().saturating_sub(age_ms)
+        leases.longest_ms().saturating_sub(age_ms)
     }
 }
 
@@ -167,7 +162,7 @@ mod tests {
     use crate::limits::LEASE_MS;
 
     #[test]
-    fn a_change_waits_one_lease_and_its_margin_also_while_the_region_goes_on_asking() {
+    fn a_change_waits_one_lease_also_while_the_region_goes_on_asking() {
         let length_ms = *LEASE_MS.end();
         let (mut leases, mut timer) = (Leases::new(length_ms, Revision(1)), Timer::default());
         let change = Revision(10_000);
@@ -180,8 +175,7 @@ mod tests {
             revision >= change && leases.has_settled(change)
         });
         let waited_ms = (settled.unwrap() - change.0) * 1_000;
-        let least_ms = length_ms + length_ms / 16;
-        assert!((least_ms..least_ms + least_ms / 200).contains(&waited_ms));
+        assert!((length_ms..length_ms + length_ms / 200).contains(&waited_ms));
     }
 
     #[test]
@@ -190,11 +184,11 @@ mod tests {
         leases.set_length(1_600, Revision(2));
         let mut expired = |leases: &Leases, now| timer.observe(leases, Revision(3), UptimeMs(now));
         assert_eq!(expired(&leases, 0), Revision(0));
-        assert_eq!(expired(&leases, 16_999), Revision(0));
-        assert_eq!(expired(&leases, 17_000), Revision(3));
+        assert_eq!(expired(&leases, 15_999), Revision(0));
+        assert_eq!(expired(&leases, 16_000), Revision(3));
         leases.expire(Revision(3));
         leases.grant(Revision(4));
         assert_eq!(expired(&leases, 20_000), Revision(3));
-        assert_eq!(expired(&leases, 21_700), Revision(4));
+        assert_eq!(expired(&leases, 21_600), Revision(4));
     }
 }

@@ -227,7 +227,7 @@ fn a_restored_home_waits_for_the_leases_that_only_its_later_records_know() {
             .expect("a change waits");
         assert_eq!(
             Timer::default().left_ms(&share.leases, change, UptimeMs(0)),
-            170_000
+            160_000
         );
         assert_eq!(regions.unerased("a", through), [eu()]);
     }

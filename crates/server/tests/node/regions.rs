@@ -14,8 +14,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 const LEASE_MS: u64 = 60_000;
-/// A lease and its margin.
-const WAIT_MS: u64 = LEASE_MS + LEASE_MS / 16;
 const KEY: &str = "demo/first";
 const APP: &str = "app@home";
 
@@ -164,6 +162,6 @@ impl World {
     /// Lets the node see the last grant first.
     async fn outwait_leases(&self) {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        self.clock.advance_uptime_ms(WAIT_MS);
+        self.clock.advance_uptime_ms(LEASE_MS);
     }
 }

@@ -1,6 +1,6 @@
 //! A change is acknowledged only when no region can miss it (P1).
 
-use super::{APP, KEY, LEASE_MS, WAIT_MS, home_and_region, impatient};
+use super::{APP, KEY, LEASE_MS, home_and_region, impatient};
 use crate::data_keys::register;
 use crate::keys::{Step, transition};
 use crate::world::{assert_reason, assert_refused};
@@ -25,7 +25,8 @@ async fn no_use_follows_an_acknowledged_change() {
 async fn a_region_that_is_cut_off_serves_until_its_lease_ends_and_again_with_home() {
     let (home, region) = home_and_region().await;
     region.cut_off(&home).await;
-    region.clock.advance_uptime_ms(LEASE_MS - 1);
+    let margin_ms = LEASE_MS / 16;
+    region.clock.advance_uptime_ms(LEASE_MS - margin_ms - 1);
     region.encrypt(APP, KEY, b"x").await.unwrap();
     region.clock.advance_uptime_ms(1);
     assert_refused(
@@ -48,7 +49,7 @@ async fn a_node_starts_without_a_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_is_pending_however_it_is_asked_until_the_lease_and_its_margin_have_passed() {
+async fn a_change_is_pending_however_it_is_asked_until_the_lease_has_passed() {
     let (home, region) = home_and_region().await;
     region.cut_off(&home).await;
     let suspend = async |id: u8| {
@@ -60,12 +61,12 @@ async fn a_change_is_pending_however_it_is_asked_until_the_lease_and_its_margin_
     };
     let text = assert_refused(suspend(1).await, Code::Unavailable, "REGIONS_PENDING");
     assert!(
-        text.contains("region eu may use keyring demo without it for 64 s more"),
+        text.contains("region eu may use keyring demo without it for 60 s more"),
         "{text}"
     );
     assert_reason(home.encrypt("app", KEY, b"x").await, "KEY_STATE");
 
-    home.clock.advance_uptime_ms(WAIT_MS - 1);
+    home.clock.advance_uptime_ms(LEASE_MS - 1);
     for id in [1, 2] {
         assert_reason(suspend(id).await, "REGIONS_PENDING");
     }
@@ -96,7 +97,7 @@ async fn a_node_of_home_that_starts_waits_a_whole_lease() {
     let (mut home, region) = home_and_region().await;
     region.cut_off(&home).await;
     home.stop().await;
-    home.clock.advance_ms(10 * WAIT_MS);
+    home.clock.advance_ms(10 * LEASE_MS);
     home.run_unsealed().await;
     let suspended = home
         .keys("admin")
