@@ -98,7 +98,9 @@ impl Cluster {
 
     /// Writes large records until a node with a full disk reports a fault. A database has room in reserve.
     pub async fn use_up_disk(&self, id: u64, key: &str) -> Result<()> {
-        let app = self.client("app")?;
+        // The node itself soon refuses callers who fill its disk.
+        let other = Self::others(id).next().context("another node")?;
+        let app = self.client_from("app", other)?;
         let context = BTreeMap::from([("k".to_owned(), "x".repeat(CONTEXT_BYTES))]);
         until(&format!("the storage of node {id} fails"), async || {
             let request = || EncryptRequest {

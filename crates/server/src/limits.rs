@@ -194,6 +194,14 @@ pub const NEW_KEY_BYTES_MIN: usize = 2 * 1024;
 pub const LARGE_BYTES: usize = 2 * 1024;
 /// See [`LARGE_BYTES`].
 pub const LARGE_WEIGHT: usize = 8;
+/// A disk is nearly full when less than one such part is free. The alert `ConclaveDiskFills` has the same number.
+pub(crate) const DISK_RESERVE_PARTS: u64 = 10;
+/// When a nearly full disk has lost no room for this long, all tenants begin again.
+pub(crate) const DISK_STEADY_AFTER: Duration = Duration::from_secs(3_600);
+/// Changes that each principal can still make then. A suspension has about 200 bytes.
+pub(crate) const EMERGENCY_BYTES: usize = 64 * 1024;
+/// On a nearly full disk, a byte of the log counts this many times: it is stored more than once, and the other nodes add theirs.
+pub(crate) const DISK_WEIGHT: u64 = 8;
 /// Records that wait for a batch. As many new keys may wait.
 pub const RECORDS_WAITING_MAX: usize = 16 * 1024;
 /// Pause before a command whose answer was lost is proposed again. The pause doubles each time, up to
@@ -340,7 +348,7 @@ pub const JWKS_KEYS_MAX: usize = 256;
 
 pub(crate) const LEASE_DEFAULT_MS: u64 = 60_000;
 pub(crate) const QUOTA_PERCENT_DEFAULT: u8 = 10;
-/// How often a node of home looks at the leases. A change may wait for twice this much longer than a lease and its margin.
+/// How often a node of home looks at the leases. A change may wait for twice this much longer than a lease.
 pub(crate) const LEASE_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// Who waits for a region looks at the state at most this often.
 pub(crate) const REGIONS_LOOK_PAUSE: Duration = Duration::from_millis(5);
@@ -349,6 +357,9 @@ pub(crate) const PENDING_ANSWER_MAX: Duration = Duration::from_millis(500);
 /// Home keeps a request waiting for a change for this long, and for at most one such part of the shortest lease.
 pub(crate) const LINK_HOLD_MAX: Duration = Duration::from_secs(4);
 pub(crate) const LINK_HOLD_PARTS: u64 = 8;
+/// A node of home commits one request of a region in this time, after a burst of [`LINK_BURST`].
+pub(crate) const LINK_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const LINK_BURST: u32 = 100;
 pub(crate) const LINK_REQUEST_BYTES_MAX: usize = 96 * 1024;
 pub(crate) const LINK_REPLY_BYTES_MAX: usize = 32 << 20;
 pub(crate) const LINK_WINDOW_BYTES: u32 = 4 << 20;

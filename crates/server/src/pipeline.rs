@@ -5,7 +5,7 @@ mod filling;
 mod new_keys;
 mod refusals;
 
-use crate::callers::{Asker, Slot, Turn, Turns};
+use crate::callers::{Asker, DiskShares, Slot, Tenant, Turn, Turns};
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::{
@@ -47,6 +47,7 @@ pub struct UsePipeline {
     batches: Arc<Mutex<(u64, u64)>>,
     /// Bytes on their way into the log.
     log: Arc<Turns>,
+    pub(crate) disk: Arc<DiskShares>,
 }
 
 impl UsePipeline {
@@ -76,6 +77,7 @@ impl UsePipeline {
                 new_keys,
                 recorded: Arc::default(),
                 batches,
+                disk: Arc::default(),
                 log: Arc::new(Turns::new(
                     "earlier requests of this caller were not committed in time",
                     LOG_BYTES_EACH,
@@ -129,6 +131,12 @@ impl UsePipeline {
         };
         // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
         let (bytes, credential) = (record.encoded_bytes(), record.authentication.id().len());
+        let tenant = || match &record.key {
+            // Anybody can be refused in the name of any keyring.
+            Some(key) if record.refusal.is_none() => Tenant::Keyring(key.name.keyring()),
+            Some(_) | None => Tenant::Principal(record.principal.clone()),
+        };
+        self.disk.take(tenant, bytes)?;
         let turn = self.log.take(&asker, weighed(bytes - credential)).await?;
         let (verdict, answer) = oneshot::channel();
         let queued = Queued {

@@ -7,7 +7,7 @@ use super::handle::{Handle, path_of};
 use super::store::MemStore;
 use conclave_env::Entropy;
 use conclave_env::power::Beneath;
-use conclave_env::store::{Batch, Database, Storage, Store, StoreError, Tables};
+use conclave_env::store::{Batch, Database, Space, Storage, Store, StoreError, Tables};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ pub(crate) struct State {
     pub(crate) life: u64,
     pub(crate) failing: Option<StoreError>,
     condemned: Option<String>,
+    space: Option<Space>,
     /// `None`: a sync takes no time.
     pub(crate) sync_delay: Option<Duration>,
     pub(crate) disks: BTreeMap<&'static str, Disk>,
@@ -184,6 +185,11 @@ impl MemStorage {
     /// on failing until the database is opened again, as with a real database.
     pub fn fail_writes(&self, error: Option<StoreError>) {
         self.machine.state.lock().failing = error;
+    }
+
+    /// What the disk says of its room from now on. Writes do not change it.
+    pub fn set_space(&self, space: Space) {
+        self.machine.state.lock().space = Some(space);
     }
 
     /// The power will fail at this point: later changes do not happen, and every handle gives errors. The test then
@@ -366,5 +372,9 @@ impl Storage for MemStorage {
 
     fn location(&self) -> String {
         "memory".to_owned()
+    }
+
+    fn space(&self) -> Option<Space> {
+        self.machine.state.lock().space
     }
 }

@@ -1,14 +1,16 @@
 //! The ways in which services and jobs change the replicated state.
 
 use super::NodeContext;
-use crate::callers::{Asker, Caller};
+use crate::callers::{Asker, Caller, Tenant};
 use crate::commit::{commit, to_its_end};
 use crate::error::ServiceError;
 use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
+use conclave_core::clouds::{CloudStep, Order, Report};
 use conclave_core::{
-    Actor, Body, Change, Command, Later, Level, Outcome, Refusal, RequestId, Scope, Write, Written,
+    Actor, Body, Change, Command, KeyringName, Keys, Later, Level, Outcome, Refusal, RequestId,
+    Scope, Write, Written,
 };
 use conclave_raft::Replica;
 use tokio::time::Instant;
@@ -135,6 +137,36 @@ impl NodeContext {
         self.propose_write(write, deadline).await
     }
 
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the reach of the others has their keyring"
+    )]
+    fn keyring_of(&self, change: &Change) -> Option<KeyringName> {
+        let of_data_key = |id| {
+            let keyring =
+                |keys: &Keys| Some(keys.by_id(keys.data_key(id)?.key)?.info.name.keyring());
+            self.replica
+                .any()?
+                .with_state(|state| keyring(state.keys()))
+        };
+        match change {
+            Change::DataKey(it) => of_data_key(it.id),
+            Change::DeleteDataKey { id } => of_data_key(*id),
+            Change::CreateImportJob(job) => Some(job.keyring.clone()),
+            Change::Cloud(step) => Some(match &**step {
+                CloudStep::AddTarget(target, _)
+                | CloudStep::RemoveTarget { target, .. }
+                | CloudStep::Order(Order { target, .. })
+                | CloudStep::Report(Report { target, .. }) => target.keyring(),
+            }),
+            _ => match change.reach()? {
+                Scope::Keyring(keyring) => Some(keyring),
+                Scope::Key(key) => Some(key.keyring()),
+                Scope::All => None,
+            },
+        }
+    }
+
     async fn propose_write(
         &self,
         write: Write,
@@ -146,6 +178,15 @@ impl NodeContext {
             Actor::Principal(principal, _) => Some(principal.clone()),
             Actor::Node => None,
         };
+        if let Some(principal) = &principal {
+            let tenant = || {
+                self.keyring_of(&write.change)
+                    .map_or_else(|| Tenant::Principal(principal.clone()), Tenant::Keyring)
+            };
+            self.pipeline
+                .disk
+                .take_for_change(principal, tenant, write.encoded_bytes())?;
+        }
         let asker = Asker {
             principal,
             deadline,

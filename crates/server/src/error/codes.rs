@@ -72,6 +72,7 @@ impl ServiceError {
             Self::Hsm(_)                   => (Unavailable,        Reason::HsmFailed,             None),
             Self::Deadline { .. }          => (DeadlineExceeded,   Reason::DeadlineExceeded,      None),
             Self::Overloaded { .. }        => (ResourceExhausted,  Reason::Overloaded,            None),
+            Self::DiskShareUsed { .. }     => (ResourceExhausted,  Reason::Overloaded,            None),
             Self::KeyNotMade(_)            => (Unavailable,        Reason::CryptoFailed,          None),
             Self::Contended                => (Aborted,            Reason::Contended,             None),
             Self::NotOffered { .. }        => (FailedPrecondition, Reason::HsmNotOffered,         None),

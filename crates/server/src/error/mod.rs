@@ -169,6 +169,10 @@ pub enum ServiceError {
     Deadline { why: String },
     #[error("the node has too many {what}: wait a moment, then try again")]
     Overloaded { what: &'static str },
+    #[error(
+        "this node's disk is nearly full, and {tenant} has used its share of the rest: ask an operator to make room"
+    )]
+    DiskShareUsed { tenant: String },
     /// The cryptographic library could not make a key: it lacks memory or randomness.
     #[error("this node made no key ({0}): try another node")]
     KeyNotMade(CryptoError),
@@ -252,6 +256,7 @@ impl ServiceError {
                 | Self::Stopping
                 | Self::LeaseEnded { .. }
                 | Self::Overloaded { .. }
+                | Self::DiskShareUsed { .. }
                 | Self::Refused(Refusal::NotFormed)
         )
     }
@@ -269,7 +274,7 @@ impl ServiceError {
 
     /// Whether the request may succeed on another node, or later.
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self, Self::Overloaded { .. })
+        matches!(self, Self::Overloaded { .. } | Self::DiskShareUsed { .. })
             || matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
     }
 }

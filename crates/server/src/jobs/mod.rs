@@ -101,10 +101,13 @@ fn first_command(context: &NodeContext, replica: &Replica) -> Body {
     }
 }
 
-/// When storage fails: says so, takes the replica out (so that others lead and elect), and starts it again once the
+/// Notes the free room. When storage fails: says so, takes the replica out (so that others lead and elect), and starts it again once the
 /// disk takes writes. A replica whose data is damaged stays out for good, and one that is too old until it is upgraded.
 async fn watch_storage(context: Arc<NodeContext>, mut stopping: watch::Receiver<bool>) {
     while pause(&mut stopping, STORAGE_PROBE_INTERVAL).await {
+        if let Some(space) = context.env.storage.space() {
+            context.pipeline.disk.observe(space);
+        }
         if let Slot::Running(replica) = context.replica.peek() {
             let Some(fault) = replica.status().fault else {
                 continue;

@@ -1,7 +1,7 @@
 //! Issues, renews and revokes the tokens of Vault's clients (docs/adr/0058). A token is `cvt1.SECRET.PRINCIPAL`.
 
 use super::{Login, Proof};
-use crate::callers::{Asker, Party};
+use crate::callers::{Asker, Party, Rate};
 use crate::context::NodeContext;
 use crate::error::{LoginProblem, ServiceError};
 use crate::limits::{LOGIN_DEADLINE, TOKEN_BURST, TOKEN_INTERVAL};
@@ -16,8 +16,6 @@ use conclave_crypto::Secret;
 use conclave_door_kit::tokens::{Evidence, Life, Terms, Tokens};
 use conclave_door_kit::{Holder, Visit};
 use conclave_env::{Remote, RemoteIdentity};
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -28,8 +26,7 @@ const PREFIX: &str = "cvt1.";
 
 pub(crate) struct TokenApi {
     context: Arc<NodeContext>,
-    /// For each principal who has used some of its quota: when all of it is back.
-    spent: Mutex<BTreeMap<PrincipalName, Instant>>,
+    rate: Rate<PrincipalName>,
 }
 
 /// The principal and the id of a token. `None` if the text has another form.
@@ -90,22 +87,16 @@ impl TokenApi {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self {
             context,
-            spent: Mutex::default(),
+            rate: Rate::new(TOKEN_INTERVAL, TOKEN_BURST),
         }
     }
 
     /// Each login is a write, and stays in the audit log for ever.
     fn take_quota(&self, principal: &PrincipalName) -> Result<(), ServiceError> {
-        let (mut spent, now) = (self.spent.lock(), Instant::now());
-        spent.retain(|_, until| *until > now);
-        let until = spent.entry(principal.clone()).or_insert(now);
-        if *until - now >= TOKEN_INTERVAL * TOKEN_BURST {
-            return Err(ServiceError::Overloaded {
-                what: "logins of this principal, who should keep its token",
-            });
-        }
-        *until += TOKEN_INTERVAL;
-        Ok(())
+        let has_room = self.rate.take(principal.clone());
+        has_room.then_some(()).ok_or(ServiceError::Overloaded {
+            what: "logins of this principal, who should keep its token",
+        })
     }
 
     /// Returns the principal of the new token.

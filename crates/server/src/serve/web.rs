@@ -59,7 +59,7 @@ pub(crate) async fn web(
     })
     .add_service(Strangers {
         context: context.clone(),
-        inner: LinkServiceServer::new(LinkApi(context.clone()))
+        inner: LinkServiceServer::new(LinkApi::new(context.clone()))
             .max_decoding_message_size(LINK_REQUEST_BYTES_MAX),
     })
     .add_service(Intake {

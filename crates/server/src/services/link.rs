@@ -1,13 +1,16 @@
 //! `LinkService`: home answers the nodes of its regions.
 
+use crate::callers::Rate;
 use crate::commit::commit;
 use crate::context::{NodeContext, until};
 use crate::error::ServiceError;
-use crate::limits::{LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS};
+use crate::limits::{
+    LINK_BURST, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS, LINK_INTERVAL,
+};
 use conclave_core::members::Seat;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{self, Contact, LinkEvent, Offer, Reply, Update};
-use conclave_core::{Body, Command, Outcome, Refusal, State};
+use conclave_core::{Body, Command, Fingerprint, Outcome, Refusal, State};
 use conclave_crypto::{audit, link};
 use conclave_proto::peer::v1::link_service_server::LinkService;
 use conclave_proto::peer::v1::{RenewReply, RenewRequest};
@@ -17,7 +20,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-pub(crate) struct LinkApi(pub(crate) Arc<NodeContext>);
+pub(crate) struct LinkApi {
+    context: Arc<NodeContext>,
+    rate: Rate<Fingerprint>,
+}
 
 #[tonic::async_trait]
 impl LinkService for LinkApi {
@@ -28,12 +34,20 @@ impl LinkService for LinkApi {
 }
 
 impl LinkApi {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Self {
+        let rate = Rate::new(LINK_INTERVAL, LINK_BURST);
+        Self { context, rate }
+    }
+
     async fn answer(&self, signed: &RenewRequest) -> Result<Reply, ServiceError> {
-        let (context, deadline) = (&self.0, Instant::now() + LINK_COMMIT_PATIENCE);
+        let context = &self.context;
         let replica = context.replica.get()?;
         let (request, offer) = verified(&replica, signed)?;
         let checkpoint = audit::verify_checkpoint(&offer.audit_key, &request.checkpoint);
         let (records, _) = checkpoint.map_err(|why| ServiceError::invalid("checkpoint", why))?;
+        // A region that asks too often must not fill the log. A refusal would cost a busy region its connection.
+        self.rate.wait(request.link).await;
+        let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         context.signer(&replica, deadline).await?;
 
         // The log has the request before the region has a lease. So every node of home knows of the lease, and the reply has all
@@ -101,12 +115,12 @@ impl LinkApi {
                 .link(request.link)
                 .is_none_or(|(_, it)| regions.has_news(it, request))
         };
-        let began = self.0.env.clock.uptime();
+        let began = self.context.env.clock.uptime();
         // A node's first request measures the round trip, and gets its first lease.
         if request.round_trip_ms > 0 {
             until(replica, Instant::now() + hold, has_news).await;
         }
-        self.0.env.clock.uptime().0.saturating_sub(began.0)
+        self.context.env.clock.uptime().0.saturating_sub(began.0)
     }
 }
 

@@ -144,7 +144,10 @@ impl Counters {
         let is_ours = matches!(
             error.code(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::DataLoss
-        ) || matches!(error, ServiceError::Overloaded { .. });
+        ) || matches!(
+            error,
+            ServiceError::Overloaded { .. } | ServiceError::DiskShareUsed { .. }
+        );
         self.count(
             operation,
             keyring,
