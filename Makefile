@@ -175,7 +175,7 @@ test-simulation:
 	@$(STEP) model $(PROGRAMS)/model
 	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 10 --from 100 --minutes 3
 	@$(STEP) replays $(PROGRAMS)/simulate --seeds 10 --from 1000 --minutes 1 --twice
-	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt
+	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt --every-operation
 
 # With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
 tested-bridge:

@@ -18,6 +18,22 @@ pub enum Attack {
     SilentPeers,
     /// The same on the web port.
     SilentWeb,
+    /// The same on the port for KMIP.
+    SilentKmip,
+    /// At the port for metrics: half a request, and then silence.
+    SilentMetrics,
+    /// At the port for KMIP: another tenant's longest requests, without their last byte.
+    HalfKmipRequests,
+    /// Scrapes of the metrics, without a pause.
+    HeavyScrapes,
+    /// Logins with tokens whose signature is wrong.
+    ForgedLogins,
+    /// Another tenant's bridge, which reports new keys without end.
+    HeavyReports,
+    /// Requests for leases, in the name of a region and with a wrong signature.
+    ForgedRenewals,
+    /// A linked region that asks for leases without a pause.
+    EndlessRenewals,
     /// Half a TLS greeting, and then silence.
     HalfTls,
     /// A valid certificate, half an HTTP/2 header, and then silence.
@@ -101,9 +117,17 @@ impl Attack {
             Self::SilentConnections
             | Self::SilentPeers
             | Self::SilentWeb
+            | Self::SilentKmip
+            | Self::SilentMetrics
             | Self::HalfTls
             | Self::HalfHttp2
             | Self::HalfHttp1 => (300, OPEN, 300),
+            Self::HalfKmipRequests => (80, OPEN, 80),
+            Self::HeavyScrapes => (256, DONE, 256),
+            Self::ForgedLogins => (72, "TOKEN_INVALID", 72),
+            Self::HeavyReports => (128, DONE, 32),
+            Self::ForgedRenewals => (32, "REGION_NOT_FOUND", 32),
+            Self::EndlessRenewals => (220, DONE, 220),
             Self::HalfSignedBodies => (300, OPEN, 32),
             Self::ForgedProofs => (1_000, NOT_PROVED, 1_000),
             Self::ForgedSignIns => (96, NOT_PROVED, 96),

@@ -1,7 +1,9 @@
 //! The attacker's process, which attacks and counts the outcomes.
 
 use super::budget::Budget;
-use super::{Attack, Target, calls, certificates, frames, heavy, peers, streams, web};
+use super::{
+    Attack, Target, calls, certificates, frames, heavy, peers, ports, region, streams, web,
+};
 use anyhow::Result;
 use conclave_harness::Refusal;
 use serde::{Deserialize, Serialize};
@@ -83,6 +85,10 @@ impl Attacker<'_> {
         usize::try_from(self.tally.attempts()).unwrap_or(usize::MAX)
     }
 
+    pub(super) fn times(&self, outcome: &str) -> u64 {
+        self.tally.outcomes.get(outcome).copied().unwrap_or(0)
+    }
+
     pub(super) fn note(&mut self, outcome: impl Into<String>) {
         *self.tally.outcomes.entry(outcome.into()).or_default() += 1;
     }
@@ -115,6 +121,14 @@ pub async fn attack(target: &Target, attack: Attack, length: Duration) -> Result
         Attack::SilentConnections => frames::hold(it, &target.api, b"").await?,
         Attack::SilentPeers => frames::hold(it, &target.peer, b"").await?,
         Attack::SilentWeb => frames::hold(it, &target.web, b"").await?,
+        Attack::SilentKmip => frames::hold(it, &target.kmip[..1], b"").await?,
+        Attack::SilentMetrics => frames::hold(it, &target.metrics[..1], b"GET /metrics").await?,
+        Attack::HalfKmipRequests => ports::half_kmip_requests(it).await?,
+        Attack::HeavyScrapes => ports::scrapes(it).await?,
+        Attack::ForgedLogins => ports::forged_logins(it).await?,
+        Attack::HeavyReports => ports::reports(it).await?,
+        Attack::ForgedRenewals => region::forged_renewals(it).await?,
+        Attack::EndlessRenewals => region::endless_renewals(it).await?,
         Attack::HalfTls => frames::hold(it, &target.api, frames::HALF_GREETING).await?,
         Attack::HalfHttp2 => frames::half_header(it).await?,
         Attack::HalfHttp1 => web::half_headers(it).await?,

@@ -3,14 +3,12 @@
 use super::attacker::{Attacker, DONE, NO_ANSWER};
 use super::frames::STEP_MAX;
 use super::web::NOT_PROVED;
-use anyhow::{Context as _, Result};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use anyhow::Result;
 use conclave_checker::approver::Token;
 use conclave_client::v1;
 use conclave_core::sha256;
 use conclave_harness::pki::CONSOLE_DOMAIN;
-use conclave_harness::{Cluster, Layout, NODES, WebConnection, free_address};
+use conclave_harness::{Browser, Cluster, Layout, NODES, WebConnection, free_address};
 use futures::future::join_all;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -45,22 +43,9 @@ pub(super) async fn sign_in(cluster: &Cluster, address: &str, name: &str) -> Res
         WebConnection::open(&cluster.layout().pki().ca(), address).await?,
         Token::of(name),
     );
-    let key = token.sign_on_page("", "").passkey;
-    node.ask(&post(
-        0,
-        "/enrol",
-        &format!("step=passkey&code={name}:{SECRET}"),
-        &[("id", b"1"), ("key", &key)],
-    ))
-    .await?;
-    let challenge = node.ask(&get(0, "/challenge", "")).await?.body;
-    let (time, bytes) = challenge.split_once(' ').context("a challenge")?;
-    let answer = node
-        .ask(&signing_in(0, name, &token, time, &STANDARD.decode(bytes)?))
+    node.ask(&browser(0).enrolling(name, SECRET, &token))
         .await?;
-    answer
-        .cookie
-        .with_context(|| format!("no session: {}", answer.body))
+    browser(0).sign_in(&mut node, name, &token).await
 }
 
 /// Sends wrong codes, invented cookies, and signatures of a key that is not the tenant's.
@@ -70,9 +55,9 @@ pub(super) async fn forged_sign_ins(attacker: &mut Attacker<'_>) -> Result<()> {
         // With the present time, the node must verify the signature.
         let now = std::time::UNIX_EPOCH.elapsed()?.as_millis().to_string();
         let request = |place: usize, node| match place % 3 {
-            0 => post(node, "/enrol", &format!("code=eve:{SECRET}"), &[]),
-            1 => get(node, "/keys", &format!("__Host-conclave=app:{SECRET}")),
-            _ => signing_in(node, "eve", &token, &now, &[0; 32]),
+            0 => browser(node).post("/enrol", &format!("code=eve:{SECRET}"), &[]),
+            1 => browser(node).get("/keys", &format!("__Host-conclave=app:{SECRET}")),
+            _ => browser(node).signing_in("eve", &token, &now, &[0; 32]),
         };
         for status in round(attacker, &mut connections, request).await {
             match status {
@@ -105,7 +90,7 @@ pub(super) async fn heavy_pages(attacker: &mut Attacker<'_>) -> Result<()> {
     };
     while attacker.goes_on().await? {
         let statuses = round(attacker, &mut connections, |place, node| {
-            get(node, path(place), &cookie)
+            browser(node).get(path(place), &cookie)
         })
         .await;
         for (place, status) in statuses.into_iter().enumerate() {
@@ -154,39 +139,6 @@ async fn round(
     })
 }
 
-fn signing_in(node: usize, name: &str, token: &Token, time: &str, challenge: &[u8]) -> String {
-    let it = token.answer(challenge, &host(node), CONSOLE_DOMAIN);
-    let fields: [(_, &[u8]); 5] = [
-        ("id", b"1"),
-        ("principal", name.as_bytes()),
-        ("client_data", &it.client_data),
-        ("authenticator_data", &it.authenticator_data),
-        ("assertion", &it.assertion),
-    ];
-    post(node, "/session", &format!("challenge={time}"), &fields)
-}
-
-fn host(node: usize) -> String {
-    format!("node{}.{CONSOLE_DOMAIN}", node + 1)
-}
-
-fn get(node: usize, path: &str, cookie: &str) -> String {
-    format!(
-        "GET {path} HTTP/1.1\r\nhost: {}\r\ncookie: {cookie}\r\n\r\n",
-        host(node)
-    )
-}
-
-fn post(node: usize, path: &str, plain: &str, fields: &[(&str, &[u8])]) -> String {
-    let fields = fields
-        .iter()
-        .map(|(name, bytes)| format!("&{name}={}", STANDARD.encode(bytes).replace('+', "%2B")));
-    let (body, host) = (
-        plain.to_owned() + &fields.collect::<Vec<_>>().concat(),
-        host(node),
-    );
-    format!(
-        "POST {path} HTTP/1.1\r\nhost: {host}\r\nsec-fetch-site: same-origin\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    )
+fn browser(node: usize) -> Browser {
+    Browser::at(format!("node{}.{CONSOLE_DOMAIN}", node + 1))
 }

@@ -1,10 +1,13 @@
 //! The good client. It encrypts at a steady pace, even if earlier answers have not come. Meanwhile, newcomers open new
-//! connections: to the port for clients, and to each door.
+//! connections: to the ports for clients, KMIP and metrics, and to each door.
 
+use super::ports::{knock_kmip, scrape};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::Client;
 use conclave_client::v1::crypto_service_client::CryptoServiceClient;
-use conclave_harness::{BareTls, Bearer, Cluster, Door, WebConnection, channel, requests};
+use conclave_harness::{
+    BareTls, Bearer, Cluster, Credentials, Door, WebConnection, channel, requests,
+};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
@@ -53,7 +56,11 @@ pub(super) struct GoodClient {
 }
 
 impl GoodClient {
-    pub(super) fn start(cluster: &Cluster, bearer: &Bearer) -> Result<Self> {
+    pub(super) fn start(
+        cluster: &Cluster,
+        bearer: &Bearer,
+        [kmip, metrics]: [&str; 2],
+    ) -> Result<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let client = cluster.client("app")?;
         let layout = cluster.layout();
@@ -64,6 +71,9 @@ impl GoodClient {
             ca,
             web: layout.web(1).to_owned(),
             bearer: bearer.clone(),
+            credentials,
+            kmip: kmip.to_owned(),
+            metrics: metrics.to_owned(),
         };
         Ok(Self {
             begun: Instant::now(),
@@ -131,6 +141,9 @@ struct Newcomer {
     ca: PathBuf,
     web: String,
     bearer: Bearer,
+    credentials: Credentials,
+    kmip: String,
+    metrics: String,
 }
 
 impl Newcomer {
@@ -138,7 +151,13 @@ impl Newcomer {
         let (mut came_in, mut turned_away) = (0, BTreeMap::new());
         while !is_over.load(Ordering::Relaxed) {
             let attempt = async {
-                tokio::try_join!(self.call(), self.pass(Door::Aws), self.pass(Door::Vault))
+                tokio::try_join!(
+                    self.call(),
+                    self.pass(Door::Aws),
+                    self.pass(Door::Vault),
+                    knock_kmip(&self.ca, &self.credentials, &self.kmip),
+                    scrape(&self.metrics)
+                )
             };
             match timeout(NEWCOMER_PATIENCE, attempt).await {
                 Ok(Ok(_)) => came_in += 1,

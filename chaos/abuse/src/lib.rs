@@ -16,6 +16,8 @@ mod good;
 mod heavy;
 mod nodes;
 mod peers;
+mod ports;
+mod region;
 mod report;
 mod streams;
 mod target;
@@ -78,7 +80,11 @@ async fn measure(
     length: Duration,
 ) -> Result<Measured> {
     let watch = Watch::begin(cluster)?;
-    let good = GoodClient::start(cluster, &target.good_bearer)?;
+    let good = GoodClient::start(
+        cluster,
+        &target.good_bearer,
+        [&target.kmip[0], &target.metrics[0]],
+    )?;
     let mut broken = Vec::new();
     let tally = run_attacker(target, attack, length).await;
     let tally = tally.unwrap_or_else(|error| {

@@ -2,7 +2,7 @@
 
 use super::certificates::Bad;
 use super::peers::THIEF;
-use super::{console, good, heavy};
+use super::{console, good, heavy, ports, region};
 use anyhow::Result;
 use conclave_harness::{Bearer, Cluster, Credentials, NODES, Options, every_call};
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,8 @@ pub struct Target {
     pub web: Vec<String>,
     /// The nodes' addresses for browsers.
     pub console: Vec<String>,
+    pub kmip: Vec<String>,
+    pub metrics: Vec<String>,
     pub cluster_id: [u8; 16],
     /// The authority's certificate.
     pub ca: PathBuf,
@@ -51,12 +53,18 @@ impl Target {
             layout.edit_config(id, "[raft]", &crl)?;
         }
         let console = console::configure(layout)?;
+        let (kmip, metrics) = (
+            ports::configure(layout, "kmip")?,
+            ports::configure(layout, "metrics")?,
+        );
         cluster.boot_all().await?;
         cluster.found().await?;
         cluster.create_key(good::KEY).await?;
         cluster.grant("eve", "eve", "admin").await?;
         cluster.grant("eve", "eve", "user").await?;
         heavy::prepare(&cluster).await?;
+        ports::prepare(&cluster).await?;
+        region::link(&cluster).await?;
         let of_others = every_call::prepare(&cluster, good::KEY).await?.0;
         let layout = cluster.layout();
         let node = layout.dir().join("pki").join(format!("node{THIEF}.pem"));
@@ -71,6 +79,8 @@ impl Target {
             tenants_bearer: Bearer::draw(&cluster, "eve", "eve").await?,
             tenants_cookie: console::sign_in(&cluster, &console[0], "eve").await?,
             console,
+            kmip,
+            metrics,
             good_bearer: Bearer::draw(&cluster, "app", "demo").await?,
             node: Credentials {
                 key: node.with_extension("key"),

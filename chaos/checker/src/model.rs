@@ -13,6 +13,7 @@ mod changes;
 mod kept;
 mod logins;
 
+pub use kept::KEY_OF_LIVES;
 pub use logins::{ISSUER, THIEF};
 
 use crate::calls::plain::PlainUse;
@@ -132,7 +133,9 @@ impl Model {
             "GenerateDataKey" if leaf.is_allowed() && !record.data_key_id.is_empty() => {
                 self.judge_registration(record)
             }
-            "DecryptDataKey" if leaf.is_allowed() => self.judge_opening(record),
+            "DecryptDataKey" if leaf.is_allowed() || record.key == KEY_OF_LIVES => {
+                self.judge_opening(record)
+            }
             "Encrypt" | "GenerateDataKey" | "GenerateDataKeyPair" | "GenerateMac" | "Sign" => {
                 self.judge_choice(record, history, true)
             }

@@ -8,7 +8,7 @@ use conclave_checker::evidence::Evidence;
 use conclave_checker::history::{Answer, Asked, History, MessageId};
 use conclave_checker::invariants::judge_evidence;
 use conclave_client::v1::{NodeStatus, SealState};
-use conclave_harness::{Cluster, NODES, Options, until};
+use conclave_harness::{Cluster, LoopDisk, NODES, Options, until};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 
@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 const TOLD_MAX: usize = 10;
 
 pub(super) struct Arena {
+    /// They come first, because the cluster cannot delete its files while they are mounted.
+    pub(super) disks: Vec<LoopDisk>,
     pub(super) cluster: Cluster,
     /// The clients rest between trials.
     pub(super) work: Workload,
@@ -37,6 +39,7 @@ impl Arena {
     pub(super) async fn with(cluster: Cluster, seed: u64) -> Result<Self> {
         let (work, rest) = Workload::begin(&cluster, seed).await?;
         Ok(Self {
+            disks: Vec::new(),
             cluster,
             work,
             rest: Some(rest),
@@ -215,6 +218,7 @@ impl Arena {
     pub(super) async fn close(mut self, all_well: bool) -> Result<()> {
         self.rest = None;
         self.work.end().await?;
+        self.disks.clear();
         if all_well {
             self.cluster.finish()?;
         }

@@ -20,6 +20,10 @@ impl Draws {
         Self::of_stream(seed, (0xFF << 32) | worker)
     }
 
+    pub(super) fn of_racer(seed: u64, racer: u64) -> Self {
+        Self::of_stream(seed, (0xFE << 32) | racer)
+    }
+
     fn of_stream(seed: u64, stream: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         rng.set_stream(stream);

@@ -10,7 +10,7 @@ use rand::seq::SliceRandom as _;
 use tokio::time::sleep;
 
 /// Frequent snapshots, so that trials interrupt checkpoints and purges.
-const SNAPSHOT: (u64, u64) = (400, 100);
+pub(super) const SNAPSHOT: (u64, u64) = (400, 100);
 
 pub(super) async fn run(settings: Settings) -> Result<Report> {
     let options = Options {

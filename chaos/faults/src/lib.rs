@@ -1,4 +1,4 @@
-//! Trials with real nodes: they are killed, frozen, cut off, damaged, and given full disks and wrong clocks while
+//! Trials with real nodes: they are killed, frozen, switched off, cut off, damaged, and given full disks and wrong clocks while
 //! clients work. After each trial, everything that was promised must still hold. The program `havoc` runs them.
 //!
 //! The random choices of a trial (victims, instants, files, bits) repeat from a seed. What the machine's scheduler
@@ -14,6 +14,8 @@ mod kill;
 mod ledger;
 mod namespaces;
 mod partition;
+mod power;
+mod race;
 mod report;
 mod workload;
 
@@ -23,8 +25,10 @@ pub use report::Report;
 use anyhow::Result;
 use arena::Arena;
 use draws::Draws;
+use race::Race;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -43,16 +47,19 @@ pub enum Kind {
     Partition,
     /// A node's wall clock jumps.
     Clock,
+    /// All nodes lose their power, and with it their unsynced writes. This needs loop devices.
+    Power,
 }
 
 impl Kind {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Kill,
         Self::Freeze,
         Self::Damage,
         Self::DiskFull,
         Self::Partition,
         Self::Clock,
+        Self::Power,
     ];
 
     /// The name on the command line.
@@ -64,6 +71,7 @@ impl Kind {
             Self::DiskFull => "disk-full",
             Self::Partition => "partition",
             Self::Clock => "clock",
+            Self::Power => "power",
         }
     }
 
@@ -76,6 +84,7 @@ impl Kind {
             Self::DiskFull => 4,
             Self::Partition => 5,
             Self::Clock => 6,
+            Self::Power => 7,
         }
     }
 }
@@ -95,6 +104,10 @@ pub struct Settings {
     pub trials: u64,
     /// For [`Kind::Damage`]: damages only files whose kind contains this text.
     pub file: String,
+    /// Callers who race for a few keys, beside the usual clients.
+    pub racers: u64,
+    /// The racers' calls are appended to this file.
+    pub history: Option<PathBuf>,
 }
 
 /// After this many trials, all invariants are applied to the whole run.
@@ -110,6 +123,7 @@ pub async fn run(kind: Kind, settings: Settings) -> Result<Report> {
         Kind::DiskFull => disk_full::run(settings).await,
         Kind::Partition => partition::run(settings).await,
         Kind::Clock => clock::run(settings).await,
+        Kind::Power => power::run(settings).await,
     }?;
     report.took(begun.elapsed());
     Ok(report)
@@ -125,13 +139,18 @@ async fn trials(
     let mut report = Report::new(kind, settings.seed);
     let end = settings.first + settings.trials;
     let mut leader = None;
+    arena.rest().await;
+    let race = Race::begin(&arena.cluster, &settings, arena.work.gate()).await?;
     for trial in settings.first..end {
         let begun = Instant::now();
         let mut draws = Draws::of_trial(settings.seed, kind, trial);
+        race.make_keys(&arena.cluster, trial).await?;
         let mut broken = settle(one(&mut arena, &mut draws, &mut report).await);
         if broken.is_empty() {
             broken = settle(arena.check(&mut draws).await);
         }
+        arena.rest().await;
+        broken.extend(race.judge(&mut report)?);
         if broken.is_empty() {
             note_leader(&mut arena, &mut report, &mut leader).await;
         }
@@ -149,6 +168,7 @@ async fn trials(
     report.count_many("calls", u64::try_from(calls)?);
     report.count_many("calls acknowledged", u64::try_from(acknowledged)?);
     report.count_many("audit records", arena.records());
+    race.end(&mut report);
     arena.close(report.is_well()).await?;
     Ok(report)
 }

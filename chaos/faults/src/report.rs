@@ -58,6 +58,16 @@ impl Report {
         }
     }
 
+    /// For what is wrong with the trials together.
+    pub fn blame_all(&mut self, text: &str) {
+        eprintln!("VIOLATION: {}: {text}", self.kind);
+        self.violations.push(text.to_owned());
+    }
+
+    pub fn times(&self, name: &str) -> u64 {
+        self.counts.get(name).copied().unwrap_or(0)
+    }
+
     pub fn is_well(&self) -> bool {
         self.violations.is_empty()
     }

@@ -100,6 +100,11 @@ impl Workload {
         Rest(self.shared.gate.clone().write_owned().await)
     }
 
+    /// Other callers rest with the workers if each of their calls holds a share of this lock.
+    pub(super) fn gate(&self) -> &Arc<RwLock<()>> {
+        &self.shared.gate
+    }
+
     pub(super) fn recorder(&self) -> &Recorder {
         &self.shared.recorder
     }

@@ -1,6 +1,7 @@
 //! Disks that tests can make fail. The process needs the right to mount.
 
 use anyhow::{Context as _, Result, ensure};
+use rustix::fs::FallocateFlags;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+const MOUNT_OPTIONS: &str = "loop,errors=remount-ro";
 const REFILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Writes until nothing more fits.
@@ -96,6 +98,18 @@ impl MemoryDisk {
         Ok(())
     }
 
+    /// Takes all room but this much, until [`MemoryDisk::make_room`].
+    pub fn leave(&self, free_bytes: u64) -> Result<()> {
+        let disk = rustix::fs::statvfs(&self.path)?;
+        let length = (disk.f_bavail * disk.f_frsize).saturating_sub(free_bytes);
+        Ok(rustix::fs::fallocate(
+            File::create(self.filling())?,
+            FallocateFlags::empty(),
+            0,
+            length,
+        )?)
+    }
+
     pub async fn make_room(&mut self) -> Result<()> {
         if let Some(filler) = self.filler.take() {
             filler.abort();
@@ -137,13 +151,24 @@ impl LoopDisk {
             File::create(&image)?.set_len(size_mib << 20)?;
             run("mkfs.ext4", &["-q", "-E", "nodiscard", utf8(&image)?])?;
         }
-        run(
-            "mount",
-            &["-o", "loop,errors=remount-ro", utf8(&image)?, utf8(path)?],
-        )?;
+        run("mount", &["-o", MOUNT_OPTIONS, utf8(&image)?, utf8(path)?])?;
         Ok(Self {
             path: path.to_owned(),
         })
+    }
+
+    /// Drops all writes that were not synced, and lets ext4 recover as after a power failure. No file may be open. Returns whether a
+    /// write that was made just before, and not synced, is really lost.
+    pub fn lose_power(&self) -> Result<bool> {
+        let (path, image) = (utf8(&self.path)?, self.path.with_extension("image"));
+        let canary = self.path.join("unsynced");
+        fs::write(&canary, "x")?;
+        self.fail()?;
+        run("umount", &[path])?;
+        run("mount", &["-o", MOUNT_OPTIONS, utf8(&image)?, path])?;
+        let is_lost = !canary.try_exists()? || fs::read(&canary)?.is_empty();
+        drop(fs::remove_file(canary));
+        Ok(is_lost)
     }
 
     /// Makes the file system read-only at once, as the kernel does when a disk reports errors.

@@ -67,7 +67,7 @@ impl Bearer {
         let (keyring, name) = key.split_once('/').expect("a key has a keyring");
         let plaintext = STANDARD.encode(plaintext);
         match door {
-            Door::Aws => self.aws(
+            Door::Aws => self.aws_at(
                 "Encrypt",
                 &json!({ "KeyId": format!("alias/{name}"), "Plaintext": plaintext }),
                 now,
@@ -83,14 +83,22 @@ impl Bearer {
         with_body(&self.vault_head(path), &body.to_string())
     }
 
+    pub fn vault_get(&self, path: &str) -> String {
+        self.vault_head(path).replacen("POST", "GET", 1) + "\r\n"
+    }
+
     /// The headers, without the length of the body and without the empty line.
     pub fn vault_head(&self, path: &str) -> String {
         let token = &self.0;
         format!("POST /v1/{path} HTTP/1.1\r\nhost: node\r\nx-vault-token: {token}\r\n")
     }
 
+    pub fn aws(&self, operation: &str, body: &Value) -> String {
+        self.aws_at(operation, body, in_seconds(0))
+    }
+
     /// Signs with Signature Version 4.
-    fn aws(&self, operation: &str, body: &Value, now: Timestamp) -> String {
+    fn aws_at(&self, operation: &str, body: &Value, now: Timestamp) -> String {
         let (access_key, secret) = access_keys(&self.0).expect("a node drew it");
         let (body, time) = (body.to_string(), now.to_string());
         let time = time.replace(['-', ':'], "");

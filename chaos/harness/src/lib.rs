@@ -2,6 +2,7 @@
 
 mod audit;
 mod binaries;
+mod browser;
 mod canary;
 mod ceremony;
 mod cli;
@@ -25,6 +26,7 @@ mod token;
 
 pub use audit::{audit_log, merkle_root, records_of};
 pub use binaries::binary;
+pub use browser::Browser;
 pub use canary::Canary;
 pub use ceremony::{Ceremony, Hand};
 pub use cli::{Cli, Ran};

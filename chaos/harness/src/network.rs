@@ -45,6 +45,13 @@ impl BareTls {
         })
     }
 
+    /// Names no protocol, like the clients of KMIP.
+    #[must_use]
+    pub fn without_protocol(mut self) -> Self {
+        Arc::make_mut(&mut self.config).alpn_protocols.clear();
+        self
+    }
+
     /// Asks for this protocol instead of HTTP/2.
     #[must_use]
     pub fn with_protocol(mut self, name: &[u8]) -> Self {

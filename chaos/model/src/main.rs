@@ -1,46 +1,71 @@
-//! The program `model` checks the lease of regions in every order of a few events (docs/internals/simulation.md). It also leaves out each
-//! rule of the lease in turn, and fails unless this breaks P1.
+//! The program `model` checks our own protocols in every order of a few events (docs/internals/simulation.md). It also leaves out each
+//! rule in turn, and fails unless this breaks the promise.
 
 #![expect(clippy::print_stdout, reason = "a program's report")]
 
 mod lease;
+mod worlds;
 
-use lease::{LeaseModel, P1, Rule};
-use stateright::{Checker as _, HasDiscoveries, Model as _};
+use conclave_checker::specs::custody::Custody;
+use conclave_checker::specs::gated_use::GatedUse;
+use conclave_checker::specs::restore::Restore;
+use lease::{LeaseModel, P1};
+use stateright::{Checker as _, HasDiscoveries, Model};
+use std::fmt::Debug;
+use std::hash::Hash;
 use std::process::ExitCode;
+use worlds::{Checked, World};
 
 fn main() -> ExitCode {
-    let checker = LeaseModel { without: None }.checker().spawn_dfs().join();
+    let results = [
+        check_world::<GatedUse>(),
+        check_world::<Custody>(),
+        check_world::<Restore>(),
+        check(P1, &lease::Rule::ALL, |without| LeaseModel { without }),
+    ];
+    ExitCode::from(u8::from(results.contains(&false)))
+}
+
+fn check_world<W: World<Rule: Send + Sync, Event: Send + Sync>>() -> bool {
+    check(W::PROMISE, W::RULES, |without| Checked::<W> { without })
+}
+
+/// `model` makes the model without a rule.
+fn check<R: Copy + Debug, M>(
+    promise: &'static str,
+    rules: &[R],
+    model: impl Fn(Option<R>) -> M,
+) -> bool
+where
+    M: Model<
+            State: Clone + Debug + Hash + PartialEq + Send + Sync,
+            Action: Clone + Debug + PartialEq,
+        > + Send
+        + Sync
+        + 'static,
+{
+    let checker = model(None).checker().spawn_dfs().join();
     checker.assert_properties();
     println!(
-        "with all rules: P1 holds in all {} states",
+        "{promise}: holds in all {} states",
         checker.unique_state_count()
     );
-    let mut is_good = true;
-    for rule in Rule::ALL {
-        let search = LeaseModel {
-            without: Some(rule),
-        }
-        .checker();
-        let checker = search
-            .finish_when(HasDiscoveries::AnyOf([P1].into()))
+    let is_needed = |rule: &&R| {
+        let search = model(Some(**rule))
+            .checker()
+            .finish_when(HasDiscoveries::AnyOf([promise].into()));
+        let path = search
             .spawn_bfs()
-            .join();
-        if let Some(path) = checker.discovery(P1) {
-            println!(
-                "without {rule:?}: P1 breaks after {:?}",
-                path.into_actions()
-            );
-        } else {
-            println!(
-                "without {rule:?}: P1 still holds, so the rule is needless or the model is too small"
-            );
-            is_good = false;
+            .join()
+            .discovery(promise)
+            .map(stateright::Path::into_actions);
+        match &path {
+            Some(events) => println!("  without {rule:?}, it breaks after {events:?}"),
+            None => println!(
+                "  without {rule:?}, it still holds: the rule is needless, or the model is too small"
+            ),
         }
-    }
-    if is_good {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+        path.is_some()
+    };
+    rules.iter().filter(is_needed).count() == rules.len()
 }

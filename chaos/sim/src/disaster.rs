@@ -7,6 +7,8 @@ use super::plan::{Stream, rng};
 use super::run::{CLIENT_HOSTS, Run, client_host, right_time};
 use super::shared::{Shared, elapsed};
 use crate::invariants::{broken, restores_keep_what_ended, restores_keep_what_opened};
+use crate::report::operations;
+use crate::traces::Restores;
 use anyhow::{Context as _, Result, ensure};
 use conclave_backup::{Pieces, Trust, Verified, pieces_of_entries};
 use conclave_checker::answers::context_of;
@@ -162,6 +164,7 @@ impl Run {
                 break;
             }
         }
+        self.operations.extend(operations(machines));
         let (old, materials) = (self.watch.ledger.committed(), &self.watch.ledger.materials);
         let new = State::load(super::machine::state_rows(&machines[0]))?;
         machines.iter().try_for_each(|it| {
@@ -188,11 +191,11 @@ impl Run {
         let mut trust = Trust::new(&custody.audit_verifier_key)?;
         trust.add_checkpoint(&checkpoint)?;
         let backups = self.shared.backups.lock();
+        let mut indexed = Vec::new();
         for backup in backups.iter() {
-            restores_keep_what_ended::check_backup(
-                &Verified::backup(pieces(backup), &trust, &mut |_| Ok(()))?,
-                &self.watch.ledger,
-            )?;
+            let verified = Verified::backup(pieces(backup), &trust, &mut |_| Ok(()))?;
+            restores_keep_what_ended::check_backup(&verified, &self.watch.ledger)?;
+            indexed.push((verified.index.0, backup));
         }
         let survivor = self
             .members()
@@ -208,14 +211,16 @@ impl Run {
             leaf,
             ..Default::default()
         });
+        let backup = indexed.choose(rng).filter(|_| rng.random_ratio(3, 4));
+        let trace = &self.watch.ledger.traces.restore;
         Ok(Some(Recovery {
             shared: self.shared.clone(),
             desk: self.desk.clone(),
             machines: machines.clone(),
-            backup: backups
-                .choose(rng)
-                .filter(|_| rng.random_ratio(3, 4))
-                .cloned(),
+            backup: backup.map(|(_, it)| Vec::clone(it)),
+            specs: backup
+                .map(|(index, _)| trace.with_backup_at(*index))
+                .unwrap_or_default(),
             survivor: survivor.disk.clone(),
             records: pieces_of_entries(entries.collect()),
             rng: rng.clone(),
@@ -238,6 +243,7 @@ struct Recovery {
     machines: [Machine; 3],
     /// Without a backup, the survivor is restored.
     backup: Option<Vec<v1::BackupPiece>>,
+    specs: Restores,
     survivor: MemStorage,
     records: [v1::BackupPiece; 2],
     trust: Trust,
@@ -269,6 +275,7 @@ impl Recovery {
         self.old
             .postpone_destructions(&Restoration::default(), self.old.time());
         restores_keep_what_ended::check_state(&self.old, &new, report.has_loss())?;
+        std::mem::take(&mut self.specs).check(&self.old, &new)?;
         first.join(&self.shared.plan, &place.to_text());
 
         self.grow().await;

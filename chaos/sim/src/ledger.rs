@@ -2,6 +2,7 @@
 //! both.
 
 use crate::invariants::destroyed_is_erased::{Forgotten, Material};
+use crate::traces::Traces;
 use bytes::Bytes;
 use conclave_core::audit::forgotten_by;
 use conclave_core::custody::HandoverStep;
@@ -42,6 +43,7 @@ pub struct Ledger {
     /// Wrapped key material that the cluster accepted.
     pub materials: Vec<Material>,
     pub forgotten: Vec<Forgotten>,
+    pub(crate) traces: Traces,
     /// Personal data by the row of its record, with the seed of the command that brought it in.
     personal: BTreeMap<Vec<u8>, [Vec<u8>; 2]>,
     /// The same for the material that a key has now, by the key's id.
@@ -163,6 +165,9 @@ impl Ledger {
             .map(|leaf| AuditRecord::decode(leaf.as_slice()).map_err(|error| error.to_string()))
             .collect::<Result<Vec<_>, _>>()?;
         self.count_records(&records);
+        let is_batch = matches!(outcome, Some(Outcome::Verdicts(_)));
+        self.traces
+            .note((index, applied), &self.reference, &records, is_batch);
         if let Some(Outcome::Verdicts(verdicts)) = &outcome
             && verdicts.contains(&Verdict::Retry)
         {

@@ -11,6 +11,7 @@ compile_error!(
     "build with --cfg tokio_unstable: .cargo/config.toml says so, and an exported RUSTFLAGS overrides it silently"
 );
 
+mod clerk;
 mod custodians;
 mod disaster;
 pub mod faults;
@@ -36,6 +37,7 @@ mod run;
 mod scratch;
 mod shared;
 mod trace;
+mod traces;
 mod upgrade;
 mod verdict;
 mod visitors;

@@ -147,6 +147,7 @@ fn config(
     let config = Config::parse_with(&text, Path::new("simulated.toml"), joining);
     Config {
         raise_level_after: plan.raise_level_after,
+        console: plan.has_clerk().then(super::clerk::console),
         ..config.expect("a plan draws a valid configuration")
     }
 }

@@ -56,6 +56,7 @@ pub enum Stream {
     Lender,
     /// The sizes of a home and its regions, and their lease.
     Regions,
+    Clerk,
 }
 
 pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
@@ -77,6 +78,7 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Visitors => 14,
         Stream::Lender => 15,
         Stream::Regions => 16,
+        Stream::Clerk => 17,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -277,6 +279,11 @@ impl Plan {
     /// Whether a node stops hearing the others while it cancels an unseal attempt.
     pub fn has_deaf_cancels(&self) -> bool {
         self.seed % 10 == 5 && !self.faults.is_empty()
+    }
+
+    /// Whether nodes have a console, and somebody works with passkeys, clouds and the lives of data keys.
+    pub fn has_clerk(&self) -> bool {
+        self.seed % 8 == 5
     }
 
     /// Whether a cut link refuses connections, as some firewalls do. Followers then end the lease of a leader that still runs.

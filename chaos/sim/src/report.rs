@@ -1,8 +1,11 @@
 //! The result of a simulated run, as `simulate` prints it.
 
+use crate::machine::Machine;
 use conclave_checker::invariants::Violation;
+use conclave_core::{AuditOutcome, AuditRecord, AuditSequence};
+use prost::Message as _;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
@@ -21,6 +24,8 @@ pub struct Report {
     pub faults: BTreeMap<String, u64>,
     /// How often each rare state was reached, and how often each kind of call was acknowledged.
     pub seen: BTreeMap<String, u64>,
+    /// All that the audit logs show as done.
+    pub operations: BTreeSet<String>,
     /// Simulated time from the end of the last fault until a write and a use that began later were both answered.
     pub healed_ms: u64,
     /// Hash of the trace, in hexadecimal.
@@ -48,6 +53,22 @@ impl From<Violation> for Broken {
             detail: it.detail,
         }
     }
+}
+
+/// For [`Report::operations`].
+pub(crate) fn operations<'a>(machines: impl IntoIterator<Item = &'a Machine>) -> BTreeSet<String> {
+    let logs = machines.into_iter().filter_map(|it| {
+        it.replica()?
+            .audit_records(AuditSequence(0), usize::MAX)
+            .ok()
+    });
+    let records = logs
+        .flatten()
+        .filter_map(|(_, leaf)| AuditRecord::decode(leaf.as_slice()).ok());
+    records
+        .filter(|it| it.outcome() == AuditOutcome::Allowed)
+        .map(|it| it.operation)
+        .collect()
 }
 
 impl Report {

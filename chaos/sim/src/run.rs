@@ -19,7 +19,7 @@ use conclave_checker::invariants::Violation;
 use conclave_core::TimeMs;
 use futures::future::join_all;
 use rand::RngCore as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
@@ -51,6 +51,7 @@ pub(super) struct Run {
     pub(super) trace: Trace,
     pub(super) healing_since: Option<Duration>,
     pub(super) has_epilogue: bool,
+    pub(super) operations: BTreeSet<String>,
     /// The last field, so that it is dropped last.
     pub(super) scratch: Option<Scratch>,
 }
@@ -131,6 +132,7 @@ impl Run {
             members: Arc::default(),
             backups: Arc::default(),
             unserved: Arc::default(),
+            disk_refusals: Arc::default(),
         };
         let clients: Vec<String> = (0..CLIENT_HOSTS).map(client_host).collect();
         Self {
@@ -149,6 +151,7 @@ impl Run {
             trace: trace.clone(),
             healing_since: None,
             has_epilogue: false,
+            operations: BTreeSet::new(),
             scratch,
         }
     }
@@ -320,6 +323,7 @@ impl Run {
                 .map(|(kind, count)| (format!("{kind:?}"), *count))
                 .collect(),
             seen: self.seen(by_kind),
+            operations: self.operations.clone(),
             healed_ms: self
                 .healed_after()
                 .map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX)),
@@ -355,6 +359,10 @@ impl Run {
                 .map(|it| u64::from(it.is_dismissed()))
                 .sum(),
         );
+        let in_traces = self.watch.ledger.traces.seen();
+        seen.extend(in_traces.map(|(what, count)| (what.to_owned(), count)));
+        let refusals = self.shared.disk_refusals.load(Ordering::Relaxed);
+        seen.insert("call refused for a nearly full disk".to_owned(), refusals);
         seen.insert("leap of all clocks".to_owned(), leaps);
         let on_wires = self.shared.wires.seen();
         seen.extend(on_wires.map(|(what, count)| (what.to_owned(), count)));

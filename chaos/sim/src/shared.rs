@@ -38,6 +38,8 @@ pub(crate) struct Shared {
     pub(crate) backups: Arc<Mutex<Vec<Vec<BackupPiece>>>>,
     /// The machines whose nodes have not answered the prober's use yet.
     pub(crate) unserved: Arc<Mutex<BTreeSet<u64>>>,
+    /// Calls that a node has refused because its disk was nearly full.
+    pub(crate) disk_refusals: Arc<AtomicU64>,
 }
 
 /// Simulated time since the run began.

@@ -2,6 +2,7 @@
 
 use super::machine::Machine;
 use super::plan::SERVICE_WITHIN;
+use super::report::operations;
 use super::run::{Run, right_time};
 use super::{lender, scratch};
 use crate::invariants::{
@@ -40,8 +41,12 @@ impl Run {
         if self.has_epilogue {
             violations.extend(rewraps_come_to_an_end::check(committed).err());
         }
+        self.operations = operations(self.members());
         match self.evidence() {
-            Ok(evidence) => violations.extend(judge_evidence(&evidence)),
+            Ok(evidence) => {
+                violations.extend(judge_evidence(&evidence));
+                violations.extend(self.watch.ledger.traces.check(&evidence.history));
+            }
             Err(error) => violations.push(broken("log_is_in_order", "P5", error.to_string())),
         }
         violations

@@ -9,7 +9,7 @@ use super::plan::{Stream, rng};
 use super::run::CLIENT_HOSTS;
 use super::shared::{Shared, elapsed};
 use super::upgrade::raise_level;
-use super::{lender, officers, prober, visitors};
+use super::{clerk, lender, officers, prober, visitors};
 use conclave_checker::calls::worker::{Now, PRINCIPALS, Worker};
 use conclave_checker::calls::{Caller, Stopwatch};
 use futures::FutureExt as _;
@@ -48,6 +48,7 @@ pub(super) fn people(
                 .run()
                 .boxed_local(),
             lender::run(shared(), machines.to_vec()).boxed_local(),
+            clerk::run(shared(), machines.to_vec()).boxed_local(),
         ]
     };
     workers.chain(others).collect()

@@ -1,31 +1,26 @@
 //! A second opinion, from the clients' histories: the calls on each key have an order that respects real time and in
 //! which every answer is right (P1). The audit log counts only for what the cluster did by itself.
 //!
-//! Source: Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), with the cache of Lowe, "Testing for
-//! Linearizability" (2017). Each key is an object of its own, because linearizability is local (Herlihy and Wing 1990).
-//! The search is exponential in the worst case. So long histories are cut and the search is bounded. If the search for
-//! a key is given up, this proves nothing.
+//! Each key is an object of its own, because linearizability is local (Herlihy and Wing 1990). If the search for a key is given
+//! up, only the first half of its calls is judged, and so on.
 
 mod rules;
 
 use super::Invariant;
 use crate::evidence::{Evidence, Leaf};
 use crate::history::{Answer, Asked, Call, History, KeySeen};
+use crate::linearizability::{self, Verdict, judge};
 use crate::named::is_alias;
 use conclave_core::{AuditRecord, KeyState, Transition};
 use rules::outcomes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 pub(super) const INVARIANT: Invariant = Invariant {
     name: "histories_linearize",
     promise: "P1",
     check,
 };
-
-/// Later calls of a key are ignored.
-const CALLS_MAX: usize = 256;
-/// The search for a key is given up after this many places.
-const PLACES_MAX: usize = 60_000;
 
 /// `None`: the key does not exist.
 type Object = Option<(KeySeen, Earlier)>;
@@ -46,9 +41,14 @@ struct Step<'a> {
 fn check(evidence: &Evidence) -> Vec<String> {
     let mut broken = Vec::new();
     let own = done_by_the_cluster(evidence);
-    for (key, steps) in steps_by_key(&evidence.history, &own) {
-        if let Some(Outcome::None { deepest }) = search(&steps) {
-            let stuck = &steps[deepest].call;
+    for (key, mut steps) in steps_by_key(&evidence.history, &own) {
+        let mut verdict = judge(&steps);
+        while verdict == Verdict::Unknown {
+            halve(&mut steps);
+            verdict = judge(&steps);
+        }
+        if let Verdict::Violated { stuck } = verdict {
+            let stuck = &steps[stuck].call;
             broken.push(format!(
                 "no order of the calls on {key} explains their answers; the search gets no further than {:?} by {} \
                  from {} ms, answered {:?}",
@@ -137,17 +137,14 @@ fn steps_by_key<'a>(history: &'a History, own: &'a [Call]) -> BTreeMap<&'a str, 
             steps.remove(key.as_str());
         }
     }
-    steps.values_mut().for_each(cut);
     steps
 }
 
-/// Cuts a long history. A call that was still under way at the cut may have seen later changes. If it is a write, its
+/// A call that was still under way at the cut may have seen later changes. If it is a write, its
 /// outcome becomes unknown; any other such call is removed.
-fn cut(steps: &mut Vec<Step<'_>>) {
-    let Some(end) = steps.get(CALLS_MAX).map(|step| step.begun) else {
-        return;
-    };
-    steps.truncate(CALLS_MAX);
+fn halve(steps: &mut Vec<Step<'_>>) {
+    let end = steps[steps.len() / 2].begun;
+    steps.truncate(steps.len() / 2);
     let is_over = |step: &Step<'_>| step.ended.is_some_and(|ended| ended < end);
     steps.retain(|step| is_over(step) || step.call.asked.is_write());
     for step in steps.iter_mut() {
@@ -220,62 +217,30 @@ fn touched<'a>(call: &'a Call, history: &'a History) -> Vec<(&'a str, Option<u32
     }
 }
 
-enum Outcome {
-    Found,
-    /// No order exists. `deepest` is the index of the furthest step that the search reached.
-    None {
-        deepest: usize,
-    },
-}
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct State(Object);
 
-/// A place of the search: the steps that are in order so far, and the key after them.
-#[derive(Clone)]
-struct Place {
-    placed: Vec<bool>,
-    count: usize,
-    object: Object,
-}
-
-/// `None`: the search was given up.
-fn search(steps: &[Step<'_>]) -> Option<Outcome> {
-    let mut seen: BTreeSet<(Vec<bool>, String)> = BTreeSet::new();
-    let start = Place {
-        placed: vec![false; steps.len()],
-        count: 0,
-        object: None,
-    };
-    let (mut stack, mut deepest) = (vec![start], 0);
-    while let Some(place) = stack.pop() {
-        let open = |index: &usize| !place.placed[*index];
-        let limit = (0..steps.len())
-            .filter(open)
-            .filter_map(|index| steps[index].ended)
-            .min();
-        let Some(limit) = limit else {
-            return Some(Outcome::Found); // What is left may never have happened.
-        };
-        let first =
-            (0..steps.len()).find(|index| open(index) && steps[*index].ended == Some(limit));
-        deepest = deepest.max(first.unwrap_or(0));
-        for index in (0..steps.len()).rev().filter(open) {
-            if steps[index].begun > limit {
-                continue;
-            }
-            if let Some(object) = outcomes(&steps[index], &place.object) {
-                let mut next = place.clone();
-                next.placed[index] = true;
-                next.count += 1;
-                next.object = object;
-                if seen.insert((next.placed.clone(), format!("{:?}", next.object))) {
-                    stack.push(next);
-                }
-            }
-        }
-        if seen.len() > PLACES_MAX {
-            return None;
-        }
+/// Tells enough states apart for the checker's cache.
+impl Hash for State {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let key = self.0.as_ref().map(|(it, _)| it);
+        key.map(|it| (it.state.as_str(), it.primary, it.versions.len()))
+            .hash(hasher);
     }
-    Some(Outcome::None { deepest })
+}
+
+impl linearizability::Call for Step<'_> {
+    type State = State;
+
+    fn times(&self) -> (u64, Option<u64>) {
+        (self.begun, self.ended)
+    }
+
+    fn after(&self, state: &State) -> Option<State> {
+        // After `halve`, a call can have an answer and no end. It may always come last.
+        let unknown = || self.ended.is_none().then(|| state.0.clone());
+        outcomes(self, &state.0).or_else(unknown).map(State)
+    }
 }
 
 #[cfg(test)]
@@ -345,6 +310,24 @@ mod tests {
         recorder.end(Duration::ZERO, call, Answer::Key(suspended));
         let call = recorder.begin(Duration::ZERO, "app", &[3], encrypt());
         recorder.end_encrypted(Duration::ZERO, call, encrypted());
+        assert_eq!(judge(&recorder).len(), 1);
+    }
+
+    #[test]
+    fn a_long_history_is_judged_to_its_end() {
+        let recorder = Recorder::default();
+        created(&recorder);
+        for _ in 0..1_000 {
+            let call = recorder.begin(Duration::ZERO, "app", &[], encrypt());
+            recorder.end_encrypted(Duration::ZERO, call, encrypted());
+        }
+        assert_eq!(judge(&recorder).len(), 0);
+        let call = recorder.begin(Duration::ZERO, "app", &[], encrypt());
+        recorder.end(
+            Duration::ZERO,
+            call,
+            Answer::Refused("KEY_STATE".to_owned()),
+        );
         assert_eq!(judge(&recorder).len(), 1);
     }
 

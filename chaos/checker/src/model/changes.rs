@@ -100,6 +100,9 @@ impl Model {
 
             "ReleaseKeyName" => self.release_name(record),
             "RefreshIssuer" => self.refresh(record),
+            "ActivateDataKey" => self.step_data_key(record, KeyState::Active),
+            "DeactivateDataKey" => self.step_data_key(record, KeyState::Deactivated),
+            "MarkDataKeyCompromised" => self.step_data_key(record, KeyState::Compromised),
             "DeleteDataKey" => self.delete_data_key(record),
             "RewrapDataKeys" => self.judge_rewrap(record),
             "CreateAlias" | "UpdateAlias" => self.set_alias(record, operation == "UpdateAlias"),

@@ -7,7 +7,11 @@ use conclave_core::{AuditRecord, KeyState, Purpose};
 pub(super) struct DataKey {
     pub(super) key: String,
     pub(super) is_deleted: bool,
+    state: KeyState,
 }
+
+/// Its data keys have a life, begin `PRE_ACTIVE`, and are opened only to protect. All other data keys are always active.
+pub const KEY_OF_LIVES: &str = "desk/objects2";
 
 impl Model {
     /// Checks that the alias in a record leads to the key in the record.
@@ -61,6 +65,11 @@ impl Model {
         let data_key = DataKey {
             key: record.key.clone(),
             is_deleted: false,
+            state: if record.key == KEY_OF_LIVES {
+                KeyState::PreActive
+            } else {
+                KeyState::Active
+            },
         };
         self.data_keys.insert(record.data_key_id.clone(), data_key);
         Ok(())
@@ -69,9 +78,37 @@ impl Model {
     pub(super) fn judge_opening(&self, record: &AuditRecord) -> Result<(), Reason> {
         let found = self.data_keys.get(&record.data_key_id);
         match found {
-            Some(it) if !it.is_deleted && it.key == record.key => self.judge_processing(record),
+            Some(it) if !it.is_deleted && it.key == record.key => {
+                self.judge_processing(record)?;
+                (it.state == KeyState::Active)
+                    .then_some(())
+                    .ok_or("KEY_STATE")
+            }
             _ => Err("DATA_KEY_NOT_FOUND"),
         }
+    }
+
+    /// A life only goes forwards.
+    pub(super) fn step_data_key(
+        &mut self,
+        record: &AuditRecord,
+        to: KeyState,
+    ) -> Result<(), Reason> {
+        use KeyState::{Active, Compromised, Deactivated, PreActive};
+        let place = |state| {
+            [PreActive, Active, Deactivated, Compromised]
+                .iter()
+                .position(|it| *it == state)
+        };
+        let found = self.data_keys.get_mut(&record.data_key_id);
+        let found = found
+            .filter(|it| !it.is_deleted)
+            .ok_or("DATA_KEY_NOT_FOUND")?;
+        if place(to) <= place(found.state) {
+            return Err("KEY_STATE");
+        }
+        found.state = to;
+        Ok(())
     }
 
     pub(super) fn delete_data_key(&mut self, record: &AuditRecord) -> Result<(), Reason> {

@@ -2,12 +2,15 @@
 
 use anyhow::{Result, ensure};
 use conclave_client::v1::{self, RaftRole};
-use conclave_harness::{Cluster, History, LoopDisk, MemoryDisk, NODES, Options, can_mount, until};
+use conclave_harness::{
+    Cluster, History, LoopDisk, MemoryDisk, NODES, Options, can_mount, requests, until,
+};
 use std::process::Command;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const DISK_MIB: u64 = 64;
+const LAST_ROOM_MIB: u64 = 96;
 /// How long the others may take until they serve.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
@@ -48,6 +51,66 @@ async fn a_full_disk_takes_its_node_out_until_there_is_room() -> Result<()> {
     // The node was not restarted, so it needs no custodians.
     let (_, plaintext, ciphertext) = done.messages.last().expect("some were encrypted");
     cluster.must_open_at(leader, ciphertext, plaintext).await?;
+    drop(disks);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_tenant_cannot_fill_the_disks_of_all() -> Result<()> {
+    if !can_mount("a tenant who fills the disks") {
+        return Ok(());
+    }
+    let mut cluster = Cluster::prepare(Options::default())?;
+    let disks =
+        NODES.map(|id| MemoryDisk::mount(&cluster.layout().data_dir(id), (16 * DISK_MIB) << 20));
+    let mut disks = disks.collect::<Result<Vec<_>>>()?;
+    cluster.boot_all().await?;
+    cluster.found().await?;
+    cluster.create_key("demo/work").await?;
+    cluster.create_key("eve/work").await?;
+    cluster.grant("eve", "eve", "admin").await?;
+    // As if the tenant had taken the rest already.
+    for disk in &disks {
+        disk.leave(LAST_ROOM_MIB << 20)?;
+    }
+
+    let fill = async |id| {
+        let eve = cluster
+            .client_at("eve", id)?
+            .with_deadline(Duration::from_secs(2));
+        for number in 0_u32.. {
+            let set = (0..31)
+                .map(|name| (format!("{name:02}"), format!("{number:0254}")))
+                .collect();
+            let request = v1::UpdateKeyLabelsRequest {
+                name: "eve/work".to_owned(),
+                set,
+                ..Default::default()
+            };
+            match eve.update_key_labels(request).await {
+                Err(error) if error.to_string().contains("keyring eve has used its share") => break,
+                Ok(_) | Err(_) => ensure!(
+                    cluster.status(id).await?.storage_fault.is_empty(),
+                    "node {id} is out of room"
+                ),
+            }
+        }
+        Ok(())
+    };
+    futures::future::try_join_all(NODES.map(fill)).await?;
+    for id in NODES {
+        cluster.encrypt_at(id, "demo/work", b"x").await?;
+    }
+    let admin = cluster.client("admin")?;
+    admin.suspend_key(requests::transition("eve/work")).await?;
+
+    for disk in &mut disks {
+        disk.make_room().await?;
+    }
+    cluster
+        .client("eve")?
+        .resume_key(requests::transition("eve/work"))
+        .await?;
     drop(disks);
     cluster.finish()
 }

@@ -17,6 +17,33 @@ fn nothing_acknowledged_is_lost_when_nodes_are_killed() -> Result<()> {
 }
 
 #[test]
+fn nothing_acknowledged_is_lost_with_the_power_and_racing_calls_are_linearizable() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let history = dir.path().join("calls.jsonl").display().to_string();
+    let counts = havoc_with("power", 2, &["--racers", "6", "--history", &history])?;
+    if counts.is_null() {
+        return Ok(());
+    }
+    ensure!(
+        counts["disks that have lost an unsynced write"].as_u64() > Some(0),
+        "{counts}"
+    );
+    let accepted = &counts["racing calls that are linearizable"];
+    ensure!(accepted.as_u64() > Some(0), "{counts}");
+    let again = Command::new(binary("havoc")?)
+        .args(["judge", &history])
+        .output()?;
+    ensure!(
+        again.status.success()
+            && again
+                .stdout
+                .starts_with(format!("{accepted} calls").as_bytes()),
+        "{again:?}"
+    );
+    Ok(())
+}
+
+#[test]
 fn a_damaged_node_says_so_or_has_all_that_it_had() -> Result<()> {
     havoc("damage", 8).map(drop)
 }
@@ -45,11 +72,16 @@ fn a_wrong_call_is_told_from_a_violation() -> Result<()> {
     Ok(())
 }
 
-/// Returns what was counted in trials that found nothing, or null if this machine cannot do them.
 fn havoc(kind: &str, trials: u64) -> Result<Value> {
+    havoc_with(kind, trials, &[])
+}
+
+/// Returns what was counted in trials that found nothing, or null if this machine cannot do them.
+fn havoc_with(kind: &str, trials: u64, options: &[&str]) -> Result<Value> {
     let trials = env::var(ROUNDS).map_or(Ok(trials), |text| text.parse())?;
     let ran = Command::new(binary("havoc")?)
         .args([kind, "--trials", &trials.to_string(), "--json"])
+        .args(options)
         .output()?;
     let said = String::from_utf8_lossy(&ran.stderr);
     ensure!(

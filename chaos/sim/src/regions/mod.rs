@@ -254,6 +254,7 @@ impl World {
                 .sum(),
             faults,
             seen: notes.seen.clone(),
+            operations: crate::report::operations(self.machines_and_spare()),
             trace: hex::encode(self.trace.digest()),
             wire: hex::encode(self.wires.digest().1),
             tail: violation.iter().flat_map(|_| self.trace.tail()).collect(),

@@ -28,7 +28,8 @@ impl Lease {
     pub fn renew(&mut self, grant: Grant, asked: UptimeMs, applied: Revision) {
         if applied >= grant.changed {
             let margin_ms = grant.length_ms.div_ceil(LEASE_MARGIN_PARTS);
-            self.until = UptimeMs(asked.0.saturating_add(grant.length_ms - margin_ms));
+            let usable_ms = grant.length_ms.saturating_sub(margin_ms);
+            self.until = UptimeMs(asked.0.saturating_add(usable_ms));
         }
     }
 

@@ -2,10 +2,13 @@
 
 #![expect(clippy::print_stdout, reason = "a program that reports")]
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Parser, Subcommand};
+use conclave_checker::key_history::{KeyCall, is_conclusive, judge_keys};
 use conclave_faults::{Kind, Report, Settings, World, run};
 use rustix::process::{Pid, Signal, kill_process};
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt as _;
@@ -33,6 +36,8 @@ Examples:
   havoc damage --trials 100 --seed 7   flip bits and cut files of nodes that are down, as seed 7 draws it
   havoc damage --seed 7 --first 31 --trials 1
                                        trial 31 of it once more
+  havoc power --racers 12 --history calls.jsonl
+                                       cut the power while callers race, and keep their calls
   havoc all --trials 5 --json          a few of each kind, for a program to read";
 
 #[derive(Subcommand)]
@@ -49,8 +54,12 @@ enum What {
     Partition(Options),
     /// Let a node's wall clock jump up to three minutes. Needs libfaketime.
     Clock(Options),
+    /// Cut the power of all nodes at once, so that they lose what they have not synced. Needs loop devices.
+    Power(Options),
     /// Each of them, one after the other; what this machine does not allow is skipped, and said to be.
     All(Options),
+    /// Judge a file from --history again.
+    Judge { history: PathBuf },
 }
 
 #[derive(Args, Clone)]
@@ -64,6 +73,12 @@ struct Options {
     /// The number of the first trial, to repeat one.
     #[arg(long, default_value_t = 0)]
     first: u64,
+    /// Add so many callers who race for a few keys through gRPC and the doors, and check that their calls are linearizable.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=256))]
+    racers: u64,
+    /// Append the racers' calls to this file, one JSON object on each line.
+    #[arg(long, requires = "racers", value_name = "FILE")]
+    history: Option<PathBuf>,
     /// Report as one line of JSON.
     #[arg(long)]
     json: bool,
@@ -90,29 +105,55 @@ fn main() -> ExitCode {
         What::DiskFull(options) => (vec![Kind::DiskFull], options),
         What::Partition(options) => (vec![Kind::Partition], options),
         What::Clock(options) => (vec![Kind::Clock], options),
+        What::Power(options) => (vec![Kind::Power], options),
         What::All(options) => (Kind::ALL.into(), options),
+        What::Judge { history } => return exit_code(judge(&history)),
     };
     let settings = Settings {
         seed: options.seed,
         first: options.first,
         trials: options.trials,
         file,
+        racers: options.racers,
+        history: options.history,
     };
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("the runtime does not start")
         .and_then(|runtime| runtime.block_on(until_told_to_stop(&kinds, settings)));
-    match done {
-        Ok(reports) => {
-            tell(&reports, options.json);
-            ExitCode::from(u8::from(!reports.iter().all(Report::is_well)))
-        }
-        Err(error) => {
-            eprintln!("havoc: {error:#}");
-            ExitCode::FAILURE
-        }
+    exit_code(done.map(|reports| {
+        tell(&reports, options.json);
+        reports.iter().all(Report::is_well)
+    }))
+}
+
+fn exit_code(is_well: Result<bool>) -> ExitCode {
+    let is_well = is_well.inspect_err(|error| eprintln!("havoc: {error:#}"));
+    ExitCode::from(u8::from(!is_well.unwrap_or(false)))
+}
+
+fn judge(path: &Path) -> Result<bool> {
+    let text =
+        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let calls = serde_json::Deserializer::from_str(&text).into_iter();
+    let calls: Vec<KeyCall> = calls
+        .collect::<Result<_, _>>()
+        .with_context(|| format!("{} is no history", path.display()))?;
+    ensure!(
+        calls.iter().all(|it| it.begun_ns <= it.ended_ns),
+        "{} has a call that ends before it begins",
+        path.display()
+    );
+    let judged = judge_keys(&calls);
+    for violation in &judged.violations {
+        println!("VIOLATION: {violation}");
     }
+    println!(
+        "{} calls are linearizable, and the checker gave up on {}",
+        judged.accepted, judged.undecided
+    );
+    Ok(judged.violations.is_empty() && is_conclusive(judged.accepted, judged.undecided))
 }
 
 fn tell(reports: &[Report], json: bool) {
@@ -167,8 +208,12 @@ async fn in_a_world(settings: Settings) -> Result<Report> {
         ("--trials", settings.trials),
         ("--seed", settings.seed),
         ("--first", settings.first),
+        ("--racers", settings.racers),
     ] {
         command.arg(name).arg(value.to_string());
+    }
+    if let Some(path) = &settings.history {
+        command.arg("--history").arg(path);
     }
     let mut inside = Inside(command.stdout(Stdio::piped()).spawn()?);
     let mut said = String::new();

@@ -2,6 +2,7 @@
 
 mod fleet;
 mod frozen;
+mod operations;
 mod summary;
 
 use clap::{Parser, ValueEnum};
@@ -58,6 +59,9 @@ struct Options {
     /// Processes at once; as many as there are processors if not given.
     #[arg(long)]
     jobs: Option<usize>,
+    /// Fails unless the seeds together draw every operation of the audit log.
+    #[arg(long, conflicts_with = "seed")]
+    every_operation: bool,
     /// Goes on after a seed that failed.
     #[arg(long)]
     keep_going: bool,

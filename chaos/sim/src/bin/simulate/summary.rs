@@ -2,7 +2,7 @@
 
 use conclave_sim::Report;
 use conclave_sim::faults::FaultKind;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// How often a line of progress is written if standard error is not a terminal.
@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 67] = [
+const RARE: [&str; 70] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -78,6 +78,9 @@ const RARE: [&str; 67] = [
     "ciphertext opened in another cluster",
     "destruction certified for regions",
     "batch refused",
+    "use in a trace",
+    "handover in a trace",
+    "call refused for a nearly full disk",
 ];
 
 pub(crate) struct Summary {
@@ -97,10 +100,12 @@ pub(crate) struct Summary {
     healed_ms: Vec<u64>,
     seeds_by_fault: BTreeMap<String, u64>,
     seen: BTreeMap<String, u64>,
+    /// `None` unless all must be drawn.
+    operations: Option<BTreeSet<String>>,
 }
 
 impl Summary {
-    pub(crate) fn new(twice: bool) -> Self {
+    pub(crate) fn new(twice: bool, every_operation: bool) -> Self {
         Self {
             twice,
             first: u64::MAX,
@@ -118,6 +123,7 @@ impl Summary {
             healed_ms: Vec::new(),
             seeds_by_fault: BTreeMap::new(),
             seen: BTreeMap::new(),
+            operations: every_operation.then(BTreeSet::new),
         }
     }
 
@@ -136,6 +142,9 @@ impl Summary {
         self.healed_ms.push(report.healed_ms);
         for kind in report.faults.keys() {
             *self.seeds_by_fault.entry(kind.clone()).or_default() += 1;
+        }
+        if let Some(operations) = &mut self.operations {
+            operations.extend(report.operations.iter().cloned());
         }
         for (what, count) in &report.seen {
             *self.seen.entry(what.clone()).or_default() += count;
@@ -173,10 +182,11 @@ impl Summary {
 
     /// The faults and rare states that should have been reached and were not.
     fn missed(&self) -> Vec<String> {
+        let operations = self.operations.iter().flat_map(crate::operations::missing);
         if self.seeds < ENOUGH_SEEDS
             || self.seen.get(conclave_sim::WITH_REGIONS) == Some(&self.seeds)
         {
-            return Vec::new();
+            return operations.collect();
         }
         let kinds = FaultKind::ALL.iter().map(|kind| format!("{kind:?}"));
         let missed_kinds = kinds.filter(|kind| !self.seeds_by_fault.contains_key(kind));
@@ -185,6 +195,7 @@ impl Summary {
             .filter(|what| self.seen.get(**what).is_none_or(|count| *count == 0));
         missed_kinds
             .chain(rare.map(|what| (*what).to_owned()))
+            .chain(operations)
             .collect()
     }
 

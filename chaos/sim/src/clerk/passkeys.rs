@@ -1,0 +1,94 @@
+//! Adds, uses, renews and revokes a passkey, each time at some node's console.
+
+use super::{Clerk, DEADLINE, NAME};
+use crate::machine::host;
+use crate::network::SimNetwork;
+use anyhow::Result;
+use conclave_checker::approver::Token;
+use conclave_client::v1;
+use conclave_core::sha256;
+use conclave_env::RemoteIdentity;
+use conclave_harness::pki::CONSOLE_DOMAIN;
+use conclave_harness::{Browser, WebConnection};
+use conclave_server::config::Console;
+use rand::{Rng as _, RngCore as _};
+use std::sync::Arc;
+use tokio::time::timeout;
+
+const CONSOLE_PORT: u16 = 7400;
+
+/// No file could say this, because the simulated hosts are not below the domain.
+pub(crate) fn console() -> Console {
+    Console {
+        listen: format!("any:{CONSOLE_PORT}"),
+        public_port: None,
+        domain: CONSOLE_DOMAIN.to_owned(),
+        cert: "unused".into(),
+        key: "unused".into(),
+    }
+}
+
+impl Clerk {
+    pub(super) async fn work_on_a_passkey(&mut self) -> Result<()> {
+        let (token, client) = (
+            Token::of(&self.rng.next_u64().to_string()),
+            self.client.clone(),
+        );
+        let secret = format!("{:032x}", self.rng.random::<u128>());
+        let code_hash = sha256(secret.as_bytes()).to_vec();
+        client
+            .invite_passkey(v1::InvitePasskeyRequest {
+                code_hash,
+                ..Default::default()
+            })
+            .await?;
+        self.browse(async |browser, node| {
+            node.ask(&browser.enrolling(NAME, &secret, &token)).await
+        })
+        .await?;
+        let cookie = self
+            .browse(async |browser, node| browser.sign_in(node, NAME, &token).await)
+            .await;
+        let [_, fingerprint] = token.fingerprints();
+        if self.rng.random() {
+            drop(
+                client
+                    .renew_passkey(v1::RenewPasskeyRequest {
+                        fingerprint,
+                        ..Default::default()
+                    })
+                    .await,
+            );
+        }
+        client
+            .revoke_passkeys(v1::RevokePasskeysRequest::default())
+            .await?;
+
+        // P1, at whichever node.
+        let cookie = cookie?;
+        let page = self
+            .browse(async |browser, node| node.ask(&browser.get("/keys", &cookie)).await)
+            .await?;
+        assert_ne!(
+            page.status, 200,
+            "a session has outlived the revocation of its passkey"
+        );
+        Ok(())
+    }
+
+    async fn browse<T>(
+        &mut self,
+        visit: impl AsyncFnOnce(&Browser, &mut WebConnection) -> Result<T>,
+    ) -> Result<T> {
+        let host = host(self.machine().id);
+        let network = SimNetwork::new(
+            RemoteIdentity::Stranger(Arc::default()),
+            self.shared.wires.clone(),
+        );
+        let visiting = async {
+            let mut node = WebConnection::over(&network, &format!("{host}:{CONSOLE_PORT}")).await?;
+            visit(&Browser::at(host), &mut node).await
+        };
+        timeout(DEADLINE, visiting).await?
+    }
+}
