@@ -140,5 +140,8 @@ async fn round(
 }
 
 fn browser(node: usize) -> Browser {
-    Browser::at(format!("node{}.{CONSOLE_DOMAIN}", node + 1))
+    Browser {
+        host: format!("node{}.{CONSOLE_DOMAIN}", node + 1),
+        domain: CONSOLE_DOMAIN.to_owned(),
+    }
 }

@@ -130,7 +130,9 @@ impl Model {
     pub fn follow(&mut self, leaf: &Leaf, history: &History) -> Result<(), String> {
         let record = &leaf.record;
         let judged = match record.operation.as_str() {
-            "GenerateDataKey" if leaf.is_allowed() && !record.data_key_id.is_empty() => {
+            "GenerateDataKey" | "RegisterDataKey"
+                if leaf.is_allowed() && !record.data_key_id.is_empty() =>
+            {
                 self.judge_registration(record)
             }
             "DecryptDataKey" if leaf.is_allowed() || record.key == KEY_OF_LIVES => {

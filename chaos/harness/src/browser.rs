@@ -1,21 +1,18 @@
 //! The requests that a browser sends to one node's console.
 
 use super::doors::WebConnection;
-use super::pki::CONSOLE_DOMAIN;
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_checker::approver::Token;
 
 pub struct Browser {
-    host: String,
+    pub host: String,
+    /// That of the passkeys.
+    pub domain: String,
 }
 
 impl Browser {
-    pub fn at(host: String) -> Self {
-        Self { host }
-    }
-
     /// Adds the token as a passkey. `secret` is that of the principal's invitation.
     pub fn enrolling(&self, name: &str, secret: &str, token: &Token) -> String {
         let key = token.sign_on_page("", "").passkey;
@@ -44,7 +41,7 @@ impl Browser {
     }
 
     pub fn signing_in(&self, name: &str, token: &Token, time: &str, challenge: &[u8]) -> String {
-        let it = token.answer(challenge, &self.host, CONSOLE_DOMAIN);
+        let it = token.answer(challenge, &self.host, &self.domain);
         let fields: [(_, &[u8]); 5] = [
             ("id", b"1"),
             ("principal", name.as_bytes()),

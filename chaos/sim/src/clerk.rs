@@ -9,7 +9,7 @@ pub(crate) use passkeys::console;
 use super::machine::Machine;
 use super::plan::{Stream, rng};
 use super::shared::{Shared, elapsed};
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use conclave_checker::model::KEY_OF_LIVES;
 use conclave_checker::requests;
 use conclave_client::{Client, v1};
@@ -33,6 +33,7 @@ struct Clerk {
     shared: Shared,
     machines: Vec<Machine>,
     rng: ChaCha8Rng,
+    admin: Client,
     client: Client,
     data_keys: Vec<Vec<u8>>,
 }
@@ -47,11 +48,13 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
     let mut rng = rng(shared.plan.seed, Stream::Clerk);
     let [admin, client] =
         ["admin", NAME].map(|it| shared.client(it, rng.next_u64(), rng.next_u64(), DEADLINE));
-    let mut roles = vec!["bridge", "user", "admin"];
+    let mut rules = vec![format!("limit {NAME} encrypt 5/day on {}", clouds::KEY)];
+    rules.extend(["bridge", "user", "admin"].map(|it| format!("allow {NAME} {it} on {KEYRING}")));
     let mut clerk = Clerk {
         shared: shared.clone(),
         machines,
         rng,
+        admin,
         client,
         data_keys: Vec::new(),
     };
@@ -59,13 +62,14 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
     while elapsed() + 2 * DEADLINE < shared.plan.healing_from() {
         let is_founded = shared.is_founded.load(Ordering::Relaxed);
         if let Some(_turn) = shared.leaps.turn().filter(|_| is_founded) {
-            if let Some(role) = roles.last() {
-                if admin
-                    .change_rules(requests::grant(NAME, KEYRING, role))
+            if let Some(rule) = rules.last() {
+                if clerk
+                    .admin
+                    .change_rules(requests::add_rule(rule))
                     .await
                     .is_ok()
                 {
-                    roles.pop();
+                    rules.pop();
                 }
             } else {
                 // The audit log says what was done.
@@ -87,8 +91,14 @@ impl Clerk {
     async fn work(&mut self) -> Result<()> {
         match self.rng.random_range(0..40) {
             0 => self.meet_a_full_disk().await,
-            1..16 => self.work_on_a_data_key().await,
-            16..30 => Box::pin(self.work_on_a_copy()).await,
+            1 => self.declare_a_custodian_lost().await,
+            2..5 => Ok(self
+                .client
+                .encrypt(requests::encrypt(clouds::KEY, b"x"))
+                .await
+                .map(drop)?),
+            5..18 => self.work_on_a_data_key().await,
+            18..32 => Box::pin(self.work_on_a_copy()).await,
             _ => Box::pin(self.work_on_a_passkey()).await,
         }
     }
@@ -101,6 +111,57 @@ impl Clerk {
             .filter(|it| seated.contains_key(&it.id))
             .collect();
         Machine::clone(seated.choose(&mut self.rng).expect("a cluster has members"))
+    }
+
+    /// This only causes a warning. The share must go on working.
+    async fn declare_a_custodian_lost(&mut self) -> Result<()> {
+        let status = self
+            .admin
+            .custody_status(v1::CustodyStatusRequest {})
+            .await?;
+        let custodian = status
+            .custodians
+            .choose(&mut self.rng)
+            .context("no custodians")?
+            .name
+            .clone();
+        self.admin
+            .declare_lost(v1::DeclareLostRequest {
+                custodian,
+                ..Default::default()
+            })
+            .await?;
+        Ok(())
+    }
+
+    async fn register_a_data_key(&mut self) -> Result<()> {
+        let (client, life) = (&self.client, Some(v1::DataKeyLife::default()));
+        drop(client.create_key(requests::create_key(KEY_OF_LIVES)).await);
+        if self.rng.random() {
+            let request = v1::GenerateDataKeyRequest {
+                register: true,
+                life,
+                ..requests::data_key(KEY_OF_LIVES)
+            };
+            self.data_keys
+                .extend(client.generate_data_key(request).await?.id);
+        } else {
+            let (key, plaintext) = (
+                KEY_OF_LIVES.to_owned(),
+                self.rng.random::<[u8; 32]>().to_vec(),
+            );
+            let request = v1::RegisterDataKeyRequest {
+                key,
+                plaintext,
+                life,
+                ..Default::default()
+            };
+            self.data_keys
+                .push(client.register_data_key(request).await?.data_key_id);
+        }
+        self.data_keys
+            .drain(..self.data_keys.len().saturating_sub(DATA_KEYS_MAX));
+        Ok(())
     }
 
     /// Meanwhile, the node refuses the other clients, too. Their histories show whether a refused call has done nothing.
@@ -134,17 +195,7 @@ impl Clerk {
             .choose(&mut self.rng)
             .filter(|_| self.rng.random_ratio(3, 4))
         else {
-            drop(client.create_key(requests::create_key(KEY_OF_LIVES)).await);
-            let request = v1::GenerateDataKeyRequest {
-                register: true,
-                life: Some(v1::DataKeyLife::default()),
-                ..requests::data_key(KEY_OF_LIVES)
-            };
-            self.data_keys
-                .extend(client.generate_data_key(request).await?.id);
-            self.data_keys
-                .drain(..self.data_keys.len().saturating_sub(DATA_KEYS_MAX));
-            return Ok(());
+            return self.register_a_data_key().await;
         };
         let state = *[
             Active,

@@ -116,6 +116,7 @@ fn config(
     (cluster, founders): (ClusterId, RangeInclusive<u64>),
     joining: Option<JoinFile>,
 ) -> Config {
+    let console = plan.has_clerk().then(|| super::clerk::console(id));
     let mut text = format!("[cluster]\nid = \"{cluster}\"\nadmins = [\"admin\"]\n");
     let id = if joining.is_none() {
         format!("id = {id}")
@@ -147,7 +148,7 @@ fn config(
     let config = Config::parse_with(&text, Path::new("simulated.toml"), joining);
     Config {
         raise_level_after: plan.raise_level_after,
-        console: plan.has_clerk().then(super::clerk::console),
+        console,
         ..config.expect("a plan draws a valid configuration")
     }
 }

@@ -15,7 +15,7 @@ const LATE_MS: u64 = 3_000;
 pub(super) fn act_of(operation: &str, protects: bool) -> &'static str {
     match operation {
         "ReEncrypt" if protects => "encrypt",
-        "Encrypt" | "GenerateDataKey" | "GenerateDataKeyPair" => "encrypt",
+        "Encrypt" | "GenerateDataKey" | "GenerateDataKeyPair" | "RegisterDataKey" => "encrypt",
         "Decrypt" | "DecryptDataKey" | "ReEncrypt" | "Decapsulate" => "decrypt",
         "Sign" => "sign",
         "GenerateMac" => "mac",

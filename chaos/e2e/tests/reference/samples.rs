@@ -156,7 +156,10 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Deadline { .. } => It::Overloaded {
             what: "calls of this caller under way",
         },
-        It::Overloaded { .. } => It::KeyNotMade(CryptoError::Library {
+        It::Overloaded { .. } => It::DiskShareUsed {
+            tenant: "keyring payments".to_owned(),
+        },
+        It::DiskShareUsed { .. } => It::KeyNotMade(CryptoError::Library {
             operation: "draw an RSA key",
         }),
         It::KeyNotMade(_) => It::Contended,

@@ -7,7 +7,7 @@ use conclave_client::v1;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
-const KEY: &str = "desk/abroad2";
+pub(super) const KEY: &str = "desk/abroad2";
 const TARGET: &str = "desk/cloud";
 
 impl Clerk {
@@ -99,6 +99,17 @@ impl Clerk {
             arrived: Vec::new(),
             order: copy.order,
         };
+        // Somebody has made another key with the copy's mark.
+        let marks: Vec<_> = keys
+            .iter()
+            .filter_map(|it| Some(it.copy.as_ref()?.mark.clone()))
+            .collect();
+        let others = marks.into_iter().map(|mark| v1::Sighting {
+            id: "another".to_owned(),
+            mark,
+            state: state.into(),
+            ..Default::default()
+        });
         let request = v1::ReportCloudRequest {
             target: target.name,
             target_revision: target.revision,
@@ -107,6 +118,7 @@ impl Clerk {
                 .filter_map(|it| it.copy)
                 .map(report)
                 .collect(),
+            others: others.collect(),
             ends_round: true,
             ..Default::default()
         };

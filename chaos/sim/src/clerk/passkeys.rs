@@ -8,7 +8,6 @@ use conclave_checker::approver::Token;
 use conclave_client::v1;
 use conclave_core::sha256;
 use conclave_env::RemoteIdentity;
-use conclave_harness::pki::CONSOLE_DOMAIN;
 use conclave_harness::{Browser, WebConnection};
 use conclave_server::config::Console;
 use rand::{Rng as _, RngCore as _};
@@ -17,12 +16,12 @@ use tokio::time::timeout;
 
 const CONSOLE_PORT: u16 = 7400;
 
-/// No file could say this, because the simulated hosts are not below the domain.
-pub(crate) fn console() -> Console {
+/// The simulated hosts have no common domain. Our token signs for any.
+pub(crate) fn console(machine: u64) -> Console {
     Console {
         listen: format!("any:{CONSOLE_PORT}"),
         public_port: None,
-        domain: CONSOLE_DOMAIN.to_owned(),
+        domain: host(machine),
         cert: "unused".into(),
         key: "unused".into(),
     }
@@ -87,7 +86,14 @@ impl Clerk {
         );
         let visiting = async {
             let mut node = WebConnection::over(&network, &format!("{host}:{CONSOLE_PORT}")).await?;
-            visit(&Browser::at(host), &mut node).await
+            visit(
+                &Browser {
+                    domain: host.clone(),
+                    host,
+                },
+                &mut node,
+            )
+            .await
         };
         timeout(DEADLINE, visiting).await?
     }
