@@ -8,7 +8,7 @@ use conclave_client::v1::batch_sign_request::{Item, item::Input};
 use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::v1::key_service_client::KeyServiceClient;
 use conclave_client::v1::use_request::Use;
-use conclave_harness::{Cluster, requests};
+use conclave_harness::{Cluster, PRIMES_DEADLINE, requests};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,7 +45,10 @@ pub(super) async fn prepare(cluster: &Cluster) -> Result<()> {
         (HSM_KEY, v1::Protection::Hsm),
     ] {
         let key = requests::create_key_as(name, v1::Algorithm::Rsa4096, protection);
-        tenant.create_key(key).await?;
+        tenant
+            .with_deadline(PRIMES_DEADLINE)
+            .create_key(key)
+            .await?;
     }
     tenant.create_key(requests::create_key(DATA_KEY)).await?;
     let registered = stream::iter(0..DATA_KEYS).map(|number| {

@@ -106,6 +106,8 @@ pub struct Settings {
     pub file: String,
     /// Callers who race for a few keys, beside the usual clients.
     pub racers: u64,
+    /// After its fault, a trial goes on until the racers have made this many calls in it.
+    pub calls: usize,
     /// The racers' calls are appended to this file.
     pub history: Option<PathBuf>,
 }
@@ -146,6 +148,10 @@ async fn trials(
         let mut draws = Draws::of_trial(settings.seed, kind, trial);
         race.make_keys(&arena.cluster, trial).await?;
         let mut broken = settle(one(&mut arena, &mut draws, &mut report).await);
+        if broken.is_empty() && settings.calls > 0 && settings.racers > 0 {
+            arena.go();
+            broken = settle(race.reaches(settings.calls).await.map(|()| Vec::new()));
+        }
         if broken.is_empty() {
             broken = settle(arena.check(&mut draws).await);
         }

@@ -8,19 +8,21 @@ use super::draws::Draws;
 use super::report::Report;
 use anyhow::{Context as _, Result};
 use conclave_checker::key_history::{Api, KeyCall, Outcome, is_conclusive, judge_keys};
-use conclave_harness::{Cluster, requests};
+use conclave_harness::{Cluster, requests, until_in};
 use parking_lot::Mutex;
 use racer::{Key, Racer};
 use rand::seq::IndexedRandom as _;
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 
 const ACCEPTED: &str = "racing calls that are linearizable";
 const UNDECIDED: &str = "racing calls on which the checker gave up";
 const KEYRING: &str = "race";
+const RACE_MAX: Duration = Duration::from_secs(120);
 const CALLERS_EACH_KEY: u64 = 3;
 
 #[derive(Default)]
@@ -84,6 +86,11 @@ impl Race {
         }
         self.board.lock().keys = keys;
         Ok(())
+    }
+
+    pub(super) async fn reaches(&self, calls: usize) -> Result<()> {
+        let has_enough = async || (self.board.lock().history.len() >= calls).then_some(());
+        until_in(RACE_MAX, &format!("{calls} racing calls"), has_enough).await
     }
 
     /// No call may be under way.

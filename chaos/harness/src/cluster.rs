@@ -31,6 +31,8 @@ const LOG_TAIL_LINES: usize = 40;
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 /// Includes retries.
 const CALL_DEADLINE: Duration = Duration::from_secs(20);
+/// For a new RSA key. The search for primes takes a random time, and sometimes very long.
+pub const PRIMES_DEADLINE: Duration = Duration::from_secs(120);
 
 /// A test must end with [`Cluster::finish`]. A cluster that is dropped before shows its logs and keeps its files.
 pub struct Cluster {

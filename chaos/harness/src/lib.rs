@@ -30,7 +30,7 @@ pub use browser::Browser;
 pub use canary::Canary;
 pub use ceremony::{Ceremony, Hand};
 pub use cli::{Cli, Ran};
-pub use cluster::{Cluster, NODES};
+pub use cluster::{Cluster, NODES, PRIMES_DEADLINE};
 pub use conclave_checker::requests;
 pub use disk::{LoopDisk, MemoryDisk, can_mount};
 pub use doors::{Bearer, Door, WebAnswer, WebConnection};

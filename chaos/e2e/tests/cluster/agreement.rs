@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::{Client, v1};
-use conclave_harness::{Cluster, Options, refusal, requests};
+use conclave_harness::{Cluster, Options, PRIMES_DEADLINE, refusal, requests};
 use std::fs;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
@@ -124,7 +124,10 @@ async fn create(
     protection: Protection,
 ) -> Result<()> {
     let request = requests::create_key_as(key, algorithm, protection);
-    client.create_key(request).await?;
+    client
+        .with_deadline(PRIMES_DEADLINE)
+        .create_key(request)
+        .await?;
     Ok(())
 }
 

@@ -121,7 +121,8 @@ async fn a_burst_of_appends_is_taken_in_order() {
     for node in [1, 3] {
         cluster.kill(node).await;
     }
-    let mut last: LogId = ((status.term, leader), status.last_log);
+    // Only now, because the leader also adds entries by itself.
+    let mut last: LogId = ((status.term, leader), cluster.replica(2).status().last_log);
     let appends = (0..2_000).map(move |_| {
         let next: LogId = ((LATER, 3), last.1 + 1);
         let before = std::mem::replace(&mut last, next);

@@ -76,6 +76,9 @@ struct Options {
     /// Add so many callers who race for a few keys through gRPC and the doors, and check that their calls are linearizable.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=256))]
     racers: u64,
+    /// After its fault, let each trial go on until the racers have made so many calls in it.
+    #[arg(long, default_value_t = 0, requires = "racers", value_parser = clap::value_parser!(u16).range(..=20_000))]
+    calls: u16,
     /// Append the racers' calls to this file, one JSON object on each line.
     #[arg(long, requires = "racers", value_name = "FILE")]
     history: Option<PathBuf>,
@@ -115,6 +118,7 @@ fn main() -> ExitCode {
         trials: options.trials,
         file,
         racers: options.racers,
+        calls: options.calls.into(),
         history: options.history,
     };
     let done = tokio::runtime::Builder::new_multi_thread()
@@ -209,6 +213,7 @@ async fn in_a_world(settings: Settings) -> Result<Report> {
         ("--seed", settings.seed),
         ("--first", settings.first),
         ("--racers", settings.racers),
+        ("--calls", settings.calls as u64),
     ] {
         command.arg(name).arg(value.to_string());
     }
