@@ -167,7 +167,11 @@ impl LoopDisk {
         run("umount", &[path])?;
         run("mount", &["-o", MOUNT_OPTIONS, utf8(&image)?, path])?;
         let is_lost = !canary.try_exists()? || fs::read(&canary)?.is_empty();
-        drop(fs::remove_file(canary));
+        // A mount namespace that began meanwhile keeps the aborted file system alive.
+        fs::write(&canary, "").with_context(|| {
+            format!("{path} has not recovered: has another program made a mount namespace?")
+        })?;
+        fs::remove_file(canary)?;
         Ok(is_lost)
     }
 
