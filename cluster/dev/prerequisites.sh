@@ -6,7 +6,7 @@
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh test-clients      for `make test-clients`
 #   prerequisites.sh packages          for making and testing Debian packages
-#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, cargo-nextest, minio, mongod, vault, tofu,
+#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, cargo-mutants, cargo-nextest, minio, mongod, vault, tofu,
 #                                      cosign, age, openssl-3.5, etcd, helm, kubectl, kube-apiserver, kube-apiserver-old or kube-controller-manager
 #   prerequisites.sh providers         prints the folders with Terraform's providers for AWS and Vault, one a line
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
@@ -108,7 +108,7 @@ make_modules() {
 
 # cargo_tool NAME VERSION [OPTION…]: compiling takes some minutes, once on each machine.
 cargo_tool() {
-    if [[ $("$tools/bin/$1" --version 2>/dev/null || true) != "$1 $2"* ]]; then
+    if [[ $("$tools/bin/$1" --version 2>/dev/null || "$tools/bin/$1" "${1#cargo-}" --version 2>/dev/null) != "$1 $2"* ]]; then
         echo "conclave: cargo will now compile $1 into $tools" >&2
         CARGO_TARGET_DIR=$tools/target cargo install --locked --root "$tools" --version "$2" "${@:3}" "$1" >&2
         rm -rf "$tools/target"
@@ -262,6 +262,7 @@ tool)
     case ${2:-} in
     cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
     cargo-deny) prebuilt_tool cargo-deny 0.19.0 ;;
+    cargo-mutants) cargo_tool cargo-mutants 27.1.0 --debug ;;
     cargo-nextest) command -v cargo-nextest || prebuilt_tool cargo-nextest "$nextest" ;;
     mongod) conda_tool mongod mongodb ;;
     minio) conda_tool minio minio-server ;;

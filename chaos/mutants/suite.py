@@ -1,0 +1,80 @@
+"""Finds out which functions each test reaches, and runs only those tests against a mutant."""
+
+import math
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import Executor
+from dataclasses import dataclass
+from pathlib import Path
+
+from schemata import Mutant
+from tree import output, prerequisite
+
+# A mutant that never ends, or takes all memory, counts as killed.
+SLOWDOWN_MAX = 10
+MEMORY_BYTES_MAX = 4 << 30
+
+
+@dataclass(frozen=True)
+class Test:
+    program: Path
+    name: str
+    cpu_seconds: float
+    reached: frozenset[str]
+
+
+class Suite:
+    def __init__(self, programs: dict[Path, Path], pattern: str, test_seconds_max: int, pool: Executor) -> None:
+        self.folders = programs
+        self.environment = {
+            "PROPTEST_CASES": "32",
+            "PROPTEST_RNG_SEED": "20260101",
+            **os.environ,
+            "PROPTEST_MAX_SHRINK_ITERS": "0",
+            "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
+            "CONCLAVE_PYTHON": prerequisite("python"),
+            "RUST_BACKTRACE": "0",
+            # A function's frame has the variables of all its mutants.
+            "RUST_MIN_STACK": str(64 << 20),
+        }
+        measured = [
+            pool.submit(self.measure, program, line.removesuffix(": test"), test_seconds_max)
+            for program in programs
+            for line in output(program, "--list", "--format=terse", pattern).splitlines()
+        ]
+        self.tests = sorted(filter(None, (test.result() for test in measured)), key=lambda test: test.cpu_seconds)
+
+    def killer(self, mutant: Mutant) -> str | None:
+        """The quickest test that fails with this mutant."""
+        for test in self.tests:
+            if mutant.function and mutant.function.name in test.reached:
+                code, _, _ = self.run(test.program, test.name, math.ceil(test.cpu_seconds * SLOWDOWN_MAX) + 2, MUTANT=str(mutant.number))
+                if code == -signal.SIGINT:
+                    raise KeyboardInterrupt
+                if code != 0:
+                    return test.name + (f" ({signal.Signals(-code).name})" if code < 0 else "")
+        return None
+
+    def measure(self, program: Path, name: str, cpu_seconds_max: int) -> Test | None:
+        """None if the test is too slow."""
+        with tempfile.NamedTemporaryFile("r") as reached:
+            code, cpu_seconds, printed = self.run(program, name, cpu_seconds_max, REACHED=reached.name)
+            if code == -signal.SIGXCPU:
+                return None
+            if code != 0:
+                sys.exit(f"{printed}\n{name} fails without a mutant: mend it first")
+            return Test(program, name, cpu_seconds, frozenset(reached.read().splitlines()))
+
+    def run(self, program: Path, name: str, cpu_seconds_max: int, **variables: str) -> tuple[int, float, str]:
+        """Returns the exit code, the CPU seconds and the output."""
+        command = ["prlimit", "--core=0", f"--cpu={cpu_seconds_max}:", f"--as={MEMORY_BYTES_MAX}", str(program), "--exact", name]
+        with subprocess.Popen(
+            command, cwd=self.folders[program], env=self.environment | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+        ) as process:
+            assert process.stdout
+            printed = process.stdout.read().decode(errors="replace")
+            _, status, usage = os.wait4(process.pid, 0)
+            return os.waitstatus_to_exitcode(status), usage.ru_utime + usage.ru_stime, printed
