@@ -14,14 +14,14 @@ use conclave_core::limits::{
 use conclave_core::refusal::ApprovalRefusal as No;
 use conclave_core::{Authentication, Change, Later, Level, Refusal, TimeMs, Written};
 
-const CODE: [u8; 32] = [200; 32];
-const REFUSED: Result<Written, Refusal> = Err(Refusal::Conflict);
+pub(crate) const CODE: [u8; 32] = [200; 32];
+pub(crate) const REFUSED: Result<Written, Refusal> = Err(Refusal::Conflict);
 
 fn session(number: u8) -> Authentication {
     Authentication::Console([number; 32])
 }
 
-fn invite() -> Change {
+pub(crate) fn invite() -> Change {
     Change::Console(ConsoleStep::Invite { code: CODE })
 }
 
@@ -31,11 +31,11 @@ fn renew(number: u8) -> Change {
     })
 }
 
-fn fingerprint(number: u8) -> String {
+pub(crate) fn fingerprint(number: u8) -> String {
     format!("SHA256:k{number}k{:0<40}", "")
 }
 
-fn passkey(number: u8) -> Change {
+pub(crate) fn passkey(number: u8) -> Change {
     let (id, key, fingerprint) = (vec![number], vec![number], fingerprint(number));
     Change::Console(ConsoleStep::AddPasskey(
         PublicPasskey {
@@ -48,7 +48,7 @@ fn passkey(number: u8) -> Change {
     ))
 }
 
-fn revoke(name: &str, passkey: Option<u8>, is_own: bool) -> Change {
+pub(crate) fn revoke(name: &str, passkey: Option<u8>, is_own: bool) -> Change {
     let (principal, passkey) = (who(name), passkey.map(fingerprint));
     Change::Console(ConsoleStep::Revoke {
         principal,
@@ -59,7 +59,7 @@ fn revoke(name: &str, passkey: Option<u8>, is_own: bool) -> Change {
 
 impl Cluster {
     /// The session has the number of the passkey.
-    fn enter(&mut self, name: &str, number: u8) {
+    pub(crate) fn enter(&mut self, name: &str, number: u8) {
         self.must(name, invite());
         self.write_by((name, Authentication::Console(CODE)), passkey(number))
             .expect("the code is right");
@@ -68,14 +68,14 @@ impl Cluster {
     }
 
     /// Ann has the passkeys and the sessions 1 and 2.
-    fn with_passkeys() -> Self {
+    pub(crate) fn with_passkeys() -> Self {
         let mut it = Self::with_rules(&[]);
         it.enter("ann", 1);
         it.enter("ann", 2);
         it
     }
 
-    fn sign_in(
+    pub(crate) fn sign_in(
         &mut self,
         name: &str,
         passkey: u8,
@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     /// Also checks that a restarted node would know the same.
-    fn sessions(&self) -> Vec<u8> {
+    pub(crate) fn sessions(&self) -> Vec<u8> {
         let mut copy = self.clone();
         assert!(copy.reloaded() == copy.state);
         let counts = |it: &u8| {

@@ -29,7 +29,7 @@ fn keyring(name: &str) -> KeyringName {
     KeyringName::new(name).expect("a name")
 }
 
-fn step(step: RegionStep) -> Change {
+pub(crate) fn step(step: RegionStep) -> Change {
     Change::Region(step.into())
 }
 
@@ -42,7 +42,7 @@ fn adding(offer: Offer) -> Change {
     })
 }
 
-fn sharing(name: &str, lease_ms: u64) -> Change {
+pub(crate) fn sharing(name: &str, lease_ms: u64) -> Change {
     step(RegionStep::Share {
         name: eu(),
         link: offer().fingerprint(),
@@ -51,14 +51,14 @@ fn sharing(name: &str, lease_ms: u64) -> Change {
     })
 }
 
-struct Pair {
-    home: Cluster,
-    region: Cluster,
+pub(crate) struct Pair {
+    pub(crate) home: Cluster,
+    pub(crate) region: Cluster,
 }
 
 impl Pair {
     /// With 150 ms between them.
-    fn linked(mut home: Cluster) -> Self {
+    pub(crate) fn linked(mut home: Cluster) -> Self {
         let mut region = Cluster::with_custody();
         region.must(
             "root",
@@ -88,12 +88,12 @@ impl Pair {
         pair
     }
 
-    fn share(&mut self, name: &str) {
+    pub(crate) fn share(&mut self, name: &str) {
         self.home.must("root", sharing(name, 2_000));
         self.catch_up();
     }
 
-    fn catch_up(&mut self) {
+    pub(crate) fn catch_up(&mut self) {
         for _ in 0..3 {
             assert!(matches!(self.ask(|_| ()), Outcome::Written(Ok(_))));
         }

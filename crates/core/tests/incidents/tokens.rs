@@ -8,16 +8,20 @@ use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
 use conclave_core::refusal::LoginRefusal;
 use conclave_core::{Act, Authentication, Change, Refusal};
 
-const CERTIFICATE: Authentication = Authentication::Certificate([1; 32]);
+pub(crate) const CERTIFICATE: Authentication = Authentication::Certificate([1; 32]);
 
 impl Cluster {
-    fn step(&mut self, proof: Authentication, step: TokenStep) -> Result<(), Refusal> {
+    pub(crate) fn step(&mut self, proof: Authentication, step: TokenStep) -> Result<(), Refusal> {
         self.write_by(("ann", proof), Change::Login(LoginStep::Token(step)))
             .map(drop)
     }
 
     /// Asks for the longest terms.
-    fn issue(&mut self, source: Authentication, id: u8) -> Result<Authentication, Refusal> {
+    pub(crate) fn issue(
+        &mut self,
+        source: Authentication,
+        id: u8,
+    ) -> Result<Authentication, Refusal> {
         let terms = TokenTerms {
             ttl_ms: u64::MAX,
             age_max_ms: u64::MAX,
@@ -35,11 +39,11 @@ impl Cluster {
         Ok(Authentication::Login(id))
     }
 
-    fn renew(&mut self, token: Authentication) -> Result<(), Refusal> {
+    pub(crate) fn renew(&mut self, token: Authentication) -> Result<(), Refusal> {
         self.step(token, TokenStep::Renew { ttl_ms: u64::MAX })
     }
 
-    fn accepts(&self, token: Authentication) -> bool {
+    pub(crate) fn accepts(&self, token: Authentication) -> bool {
         self.may(token, Act::Encrypt, "a/k")
     }
 }
