@@ -66,7 +66,7 @@ pub const STREAM_OPEN_MAX: Duration = Duration::from_secs(1);
 pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection whose ping is not answered in this time is closed.
 pub const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The leader waits at least this long for the answer to an append with entries, because the follower's disk may be slow.
+/// The leader waits at least this long for the answer to an append, because the follower or its disk may be slow.
 pub const APPEND_PATIENCE: Duration = Duration::from_secs(1);
 /// After this time without an answer, a node asks again for the leader's read index.
 pub const READ_INDEX_MAX: Duration = Duration::from_secs(1);

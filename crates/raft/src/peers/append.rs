@@ -26,9 +26,9 @@ type AppendReply = Rpc<AppendResult<Types>>;
 
 /// Returns the answers to `requests` in order, up to the first error. The first request opens the stream to the follower.
 ///
-/// Each request must be answered `within` this time, or within [`APPEND_PATIENCE`] if that is longer and the request has entries.
-/// openraft gives an append only the time of a heartbeat, but a slow disk must not look like a dead node. A slow link must not look
-/// like one either, so long requests get extra time for their bytes.
+/// Each request must be answered `within` this time, or within [`APPEND_PATIENCE`] if that is longer. openraft suggests less than a
+/// heartbeat, but a busy node must not look like a dead one, and a late answer to a heartbeat still confirms the leader. For slow links,
+/// long requests get extra time for their bytes.
 pub(super) fn answers<S>(
     peer: Peer,
     requests: S,
@@ -40,7 +40,7 @@ where
     let appends = Appends {
         peer,
         requests: requests.fuse(),
-        within,
+        within: within.max(APPEND_PATIENCE),
         outgoing: None,
         under_way: VecDeque::new(),
         held: None,
@@ -170,12 +170,6 @@ where
     fn enter(&mut self, request: &AppendEntriesRequest<Types>) -> Frame {
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        // News of a commit may have to wait behind entries.
-        let patience = if request.entries.is_empty() && self.under_way.is_empty() {
-            self.within
-        } else {
-            self.within.max(APPEND_PATIENCE)
-        };
         let payload = encode_payload(request);
         let bytes = u64::try_from(payload.len()).expect("a length fits 64 bits");
         self.under_way.push_back(UnderWay {
@@ -183,7 +177,7 @@ where
             prev,
             last,
             since: Instant::now(),
-            patience: patience + Duration::from_millis(bytes / LINK_BYTES_PER_MS_MIN),
+            patience: self.within + Duration::from_millis(bytes / LINK_BYTES_PER_MS_MIN),
         });
         let Peer { dialer, to, .. } = &self.peer;
         to.frame(dialer, Kind::AppendEntries, payload)

@@ -1,12 +1,12 @@
 //! Tests the streams on which leaders send their appends. The times here are those of a paused clock.
 
-use crate::support::{Cluster, grant, write_with};
+use crate::support::{Cluster, grant, soon, write_with};
 use conclave_core::NodeId;
 use conclave_env::{Expect, Network as _};
 use conclave_raft::limits::PEER_WINDOW_BYTES;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_with_a_slow_disk_gets_many_appends_for_one_sync() {
@@ -31,6 +31,22 @@ async fn a_follower_with_a_slow_disk_gets_many_appends_for_one_sync() {
         "{windows}: appends were repeated"
     );
     assert!(began.elapsed() < 8 * SYNC, "{:?}", began.elapsed());
+}
+
+/// As on overloaded machines.
+#[tokio::test(start_paused = true)]
+async fn followers_that_answer_later_than_a_heartbeat_still_confirm_their_leader() {
+    let cluster = Cluster::start(3).await;
+    cluster.converge().await;
+    let leader = cluster.leader().await;
+    let heartbeat = Duration::from_millis(cluster.config(leader).heartbeat_ms);
+    cluster.wires.delay(heartbeat);
+    sleep(100 * heartbeat).await;
+    for node in 1..=3 {
+        cluster.replica(node).read_index(soon()).await.unwrap();
+        cluster.must(node, grant(node)).await;
+    }
+    assert_eq!(cluster.leader().await, leader);
 }
 
 /// A leader of 0.1.0 offers a second kind of connection. Without an echo of its greeting, it goes on with gRPC.

@@ -11,8 +11,10 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
+use tokio::time::{Sleep, sleep};
 
 #[derive(Default)]
 struct Switchboard {
@@ -30,6 +32,8 @@ struct Switchboard {
     carried: BTreeMap<NodeId, u64>,
     /// How many bytes may still go to a node whose link is slow.
     allowed: BTreeMap<NodeId, u64>,
+    /// How long each write on a connection takes.
+    delay: Option<Duration>,
     waiting: Vec<Waker>,
 }
 
@@ -115,6 +119,10 @@ impl Wires {
         switchboard.wake();
     }
 
+    pub(crate) fn delay(&self, each_write: Duration) {
+        self.0.lock().delay = Some(each_write);
+    }
+
     pub(crate) fn carried(&self, node: NodeId) -> u64 {
         self.0.lock().carried.get(&node).copied().unwrap_or(0)
     }
@@ -144,6 +152,7 @@ struct Wire {
     to: NodeId,
     ends: [NodeId; 2],
     cuts: [usize; 2],
+    pause: Option<Pin<Box<Sleep>>>,
     wires: Wires,
 }
 
@@ -183,6 +192,11 @@ impl AsyncWrite for Wire {
         }
         let (wires, to) = (self.wires.clone(), self.to);
         let mut switchboard = wires.0.lock();
+        if let Some(delay) = switchboard.delay {
+            let pause = self.pause.get_or_insert_with(|| Box::pin(sleep(delay)));
+            ready!(pause.as_mut().poll(cx));
+            self.pause = None;
+        }
         let room = switchboard.room(to, buf.len());
         if room == 0 && !buf.is_empty() {
             switchboard.waiting.push(cx.waker().clone());
@@ -233,6 +247,7 @@ impl Network for TestNetwork {
             to,
             ends,
             cuts,
+            pause: None,
             wires: self.wires.clone(),
         };
         let remote =
