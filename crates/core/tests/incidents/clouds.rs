@@ -11,8 +11,8 @@ use conclave_core::{
     Call, Change, KeySpec, Later, Operation, Revision, UseFields, UseRecord, VersionNumber,
 };
 
-const KEY: &str = "a/out";
-const TARGET: &str = "a/google";
+pub(crate) const KEY: &str = "a/out";
+pub(crate) const TARGET: &str = "a/google";
 
 fn place(trust: Trust, needs_approvals: bool) -> CloudTarget {
     let [project, region, key_ring] = ["p", "r", "k"].map(str::to_owned);
@@ -30,7 +30,7 @@ fn place(trust: Trust, needs_approvals: bool) -> CloudTarget {
     }
 }
 
-fn step(it: CloudStep) -> Change {
+pub(crate) fn step(it: CloudStep) -> Change {
     Change::Cloud(it.into())
 }
 
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     /// Version 1 is in the cloud, and version 2 waits.
-    fn with_copy() -> Self {
+    pub(crate) fn with_copy() -> Self {
         let mut it = Self::with_target();
         it.must("root", it.order(KEY, Wanted::Enabled));
         it.deliver(&[1]);
@@ -87,7 +87,7 @@ impl Cluster {
     }
 
     /// The bridge fetches these versions, and says that the cloud has them.
-    fn deliver(&mut self, versions: &[u32]) {
+    pub(crate) fn deliver(&mut self, versions: &[u32]) {
         for it in versions {
             assert!(
                 self.fetch("bridge", KEY, *it)
@@ -97,7 +97,7 @@ impl Cluster {
         self.see(versions);
     }
 
-    fn copy(&self) -> &CloudCopy {
+    pub(crate) fn copy(&self) -> &CloudCopy {
         self.state
             .clouds()
             .copy(&key(TARGET), &key(KEY))
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// Builds an order, and fills in the place and the lost versions as a node does.
-    fn order(&self, name: &str, wanted: Wanted) -> Change {
+    pub(crate) fn order(&self, name: &str, wanted: Wanted) -> Change {
         let (key, target) = (key(name), key(TARGET));
         let place = self
             .state
@@ -164,7 +164,7 @@ impl Cluster {
     }
 
     /// The record of an export to the bridge, if this state allows it.
-    fn fetch(&self, by: &str, name: &str, version: u32) -> Option<UseRecord> {
+    pub(crate) fn fetch(&self, by: &str, name: &str, version: u32) -> Option<UseRecord> {
         let permit = self.state.decide_delivery(
             &Call::of(&who(by)),
             &key(name),
@@ -185,7 +185,7 @@ impl Cluster {
         })
     }
 
-    fn fetchable(&self) -> Vec<u32> {
+    pub(crate) fn fetchable(&self) -> Vec<u32> {
         (0..9)
             .filter(|it| self.fetch("bridge", KEY, *it).is_some())
             .collect()

@@ -8,18 +8,18 @@ use conclave_core::{
     VersionNumber, Wrapped,
 };
 
-const ID: SetId = SetId([9; 16]);
-const KEK: KekNumber = KekNumber(7);
-const NEW: [&str; 2] = ["dora", "fritz"];
+pub(crate) const ID: SetId = SetId([9; 16]);
+pub(crate) const KEK: KekNumber = KekNumber(7);
+pub(crate) const NEW: [&str; 2] = ["dora", "fritz"];
 
-fn confirm_share() -> Change {
+pub(crate) fn confirm_share() -> Change {
     Change::ConfirmShare {
         set: ID,
         proof: PROOF,
     }
 }
 
-fn by_node(cluster: &mut Cluster, step: HandoverStep) -> Result<(), &'static str> {
+pub(crate) fn by_node(cluster: &mut Cluster, step: HandoverStep) -> Result<(), &'static str> {
     let answer = cluster.by_node(1, Change::Handover(step));
     answer.map(drop).map_err(|it| it.reason().as_str())
 }
@@ -31,7 +31,7 @@ fn join(name: &str) -> Change {
 }
 
 /// A cluster with one key, and a rotation of the root key for which everybody has joined.
-fn proposed() -> (Cluster, Box<Drawn>) {
+pub(crate) fn proposed() -> (Cluster, Box<Drawn>) {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/one", 1, None));
     let step = HandoverStep::Propose {
@@ -79,7 +79,7 @@ fn proposed() -> (Cluster, Box<Drawn>) {
     )
 }
 
-fn drawn() -> Cluster {
+pub(crate) fn drawn() -> Cluster {
     let (mut cluster, drawn) = proposed();
     for name in CUSTODIANS {
         cluster.must(name, Change::Handover(HandoverStep::Approve { id: ID }));

@@ -9,9 +9,9 @@ use conclave_core::{
     VersionNumber, Written,
 };
 
-const JOB: ImportJobId = ImportJobId([5; 16]);
+pub(crate) const JOB: ImportJobId = ImportJobId([5; 16]);
 
-fn job(keyring: &str) -> Change {
+pub(crate) fn job(keyring: &str) -> Change {
     job_at(keyring, Protection::Software)
 }
 

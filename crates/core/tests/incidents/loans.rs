@@ -39,7 +39,7 @@ fn has_material(state: &State) -> bool {
 }
 
 impl Cluster {
-    fn with_lent_key() -> Self {
+    pub(crate) fn with_lent_key() -> Self {
         let mut it = Self::with_custody();
         it.must("root", create_lent());
         it
@@ -50,7 +50,7 @@ impl Cluster {
         self.write(by, change).err().map(|it| it.reason().as_str())
     }
 
-    fn lend(&mut self, material: u8, until: Option<u64>) -> Option<&'static str> {
+    pub(crate) fn lend(&mut self, material: u8, until: Option<u64>) -> Option<&'static str> {
         self.lend_as("root", material, until)
     }
 

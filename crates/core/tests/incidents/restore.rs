@@ -57,7 +57,7 @@ impl Cluster {
         self.clone()
     }
 
-    fn rewrap_to(&mut self, to: u32) {
+    pub(crate) fn rewrap_to(&mut self, to: u32) {
         let items = vec![Rewrapped {
             id: DATA_KEY,
             from: VersionNumber(to - 1),
@@ -97,7 +97,7 @@ impl Cluster {
     }
 }
 
-fn deactivate_old_versions(deactivate_old: bool) -> Change {
+pub(crate) fn deactivate_old_versions(deactivate_old: bool) -> Change {
     Change::SetRewrap {
         name: key("a/k"),
         policy: RewrapPolicy {
