@@ -117,3 +117,12 @@ fn two_names_one_identity() {
         }
     }
 }
+
+#[test]
+fn only_a_build_with_the_fips_module_claims_to_have_it() {
+    let suffix = if cfg!(feature = "fips") { "+fips" } else { "" };
+    assert_eq!(
+        conclave_crypto::version(),
+        [env!("CARGO_PKG_VERSION"), suffix].concat()
+    );
+}

@@ -229,3 +229,10 @@ proptest! {
         );
     }
 }
+
+#[test]
+fn a_reader_finds_the_wrapped_data_key_in_the_header() {
+    let written = StreamHeader::new(b"wrapped".to_vec(), [1; 32]).unwrap();
+    let (read, _) = StreamHeader::parse(&written.encode()).unwrap();
+    assert_eq!(read.wrapped_data_key(), b"wrapped");
+}

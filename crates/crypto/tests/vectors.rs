@@ -9,6 +9,8 @@ mod approval;
 mod message;
 #[path = "vectors/stream.rs"]
 mod stream;
+#[path = "vectors/vault.rs"]
+mod vault;
 
 use serde::Serialize;
 use std::path::PathBuf;

@@ -187,3 +187,9 @@ fn suite_4_passes_wycheproofs_tests_of_aes_gcm_siv() {
         );
     }
 }
+
+#[test]
+fn every_suite_but_the_deterministic_one_needs_a_fresh_salt() {
+    let salted = [1, 2, 3, 4].map(|byte| Suite::from_byte(byte).unwrap().is_salted());
+    assert_eq!(salted, [true, true, true, false]);
+}

@@ -22,7 +22,7 @@ pub(crate) fn rsa_material(size: RsaSize) -> PrivateMaterial {
     PrivateMaterial::from_slice(&der(pem)).ok().unwrap()
 }
 
-fn der(pem: &str) -> Vec<u8> {
+pub(crate) fn der(pem: &str) -> Vec<u8> {
     let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     base64::engine::general_purpose::STANDARD
         .decode(body)
