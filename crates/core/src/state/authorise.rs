@@ -11,7 +11,7 @@ use crate::entry::Entry;
 use crate::keys::{ImportTarget, Key};
 use crate::level::Level;
 use crate::lifecycle::Transition;
-use crate::names::PrincipalName;
+use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
 use crate::regions::RegionStep;
 use crate::rules::{
@@ -188,6 +188,11 @@ impl State {
             .chain(destroy)
             .chain((needs_state || shortens).then_some(Act::ChangeState))
             .chain(deactivates.then_some(Act::Deactivate))
+    }
+
+    /// `None` for a change of the whole cluster, or of a data key that does not exist.
+    pub fn keyring_of(&self, change: &Change) -> Option<KeyringName> {
+        KeyringName::new(self.targets(&change.describe()).first()?.keyring).ok()
     }
 
     /// Where a change needs its act. Empty for a data key that does not exist.

@@ -7,10 +7,9 @@ use crate::error::ServiceError;
 use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
-use conclave_core::clouds::{CloudStep, Order, Report};
 use conclave_core::{
-    Actor, Body, Change, Command, KeyringName, Keys, Later, Level, Outcome, Refusal, RequestId,
-    Scope, Write, Written,
+    Actor, Body, Change, Command, Later, Level, Outcome, Refusal, RequestId, Scope, State, Write,
+    Written,
 };
 use conclave_raft::Replica;
 use tokio::time::Instant;
@@ -137,36 +136,6 @@ impl NodeContext {
         self.propose_write(write, deadline).await
     }
 
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the reach of the others has their keyring"
-    )]
-    fn keyring_of(&self, change: &Change) -> Option<KeyringName> {
-        let of_data_key = |id| {
-            let keyring =
-                |keys: &Keys| Some(keys.by_id(keys.data_key(id)?.key)?.info.name.keyring());
-            self.replica
-                .any()?
-                .with_state(|state| keyring(state.keys()))
-        };
-        match change {
-            Change::DataKey(it) => of_data_key(it.id),
-            Change::DeleteDataKey { id } => of_data_key(*id),
-            Change::CreateImportJob(job) => Some(job.keyring.clone()),
-            Change::Cloud(step) => Some(match &**step {
-                CloudStep::AddTarget(target, _)
-                | CloudStep::RemoveTarget { target, .. }
-                | CloudStep::Order(Order { target, .. })
-                | CloudStep::Report(Report { target, .. }) => target.keyring(),
-            }),
-            _ => match change.reach()? {
-                Scope::Keyring(keyring) => Some(keyring),
-                Scope::Key(key) => Some(key.keyring()),
-                Scope::All => None,
-            },
-        }
-    }
-
     async fn propose_write(
         &self,
         write: Write,
@@ -180,7 +149,10 @@ impl NodeContext {
         };
         if let Some(principal) = &principal {
             let tenant = || {
-                self.keyring_of(&write.change)
+                let keyring = |state: &State| state.keyring_of(&write.change);
+                self.replica
+                    .any()
+                    .and_then(|replica| replica.with_state(keyring))
                     .map_or_else(|| Tenant::Principal(principal.clone()), Tenant::Keyring)
             };
             self.pipeline

@@ -274,8 +274,11 @@ impl ServiceError {
 
     /// Whether the request may succeed on another node, or later.
     pub(crate) fn is_transient(&self) -> bool {
+        self.is_overload() || matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
+    }
+
+    pub(crate) fn is_overload(&self) -> bool {
         matches!(self, Self::Overloaded { .. } | Self::DiskShareUsed { .. })
-            || matches!(self.code(), Code::Unavailable | Code::DeadlineExceeded)
     }
 }
 

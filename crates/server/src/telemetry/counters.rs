@@ -144,10 +144,7 @@ impl Counters {
         let is_ours = matches!(
             error.code(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::DataLoss
-        ) || matches!(
-            error,
-            ServiceError::Overloaded { .. } | ServiceError::DiskShareUsed { .. }
-        );
+        ) || error.is_overload();
         self.count(
             operation,
             keyring,

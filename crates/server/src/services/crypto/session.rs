@@ -251,7 +251,7 @@ impl Answerer {
             },
             Err(why) => Err(why),
         };
-        if matches!(answer, Err(ServiceError::Overloaded { .. })) {
+        if answer.as_ref().is_err_and(ServiceError::is_overload) {
             // A client that asks again at once would keep this node busy with refusing.
             Box::pin(sleep(OVERLOADED_PAUSE)).await;
         }
