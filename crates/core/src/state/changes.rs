@@ -194,9 +194,7 @@ impl State {
         };
         self.access
             .commit(&mut self.shared, &home, revision, remove, add);
-        for rule in remove {
-            self.meters.forget(&mut self.shared.rows, rule);
-        }
+        self.forget_counts(remove);
         self.regions.count_unbound(&mut self.shared, remove);
         // A proposal outlives its login, so nobody knows its binding any more.
         let names = self
@@ -213,6 +211,19 @@ impl State {
         }
         if home == Scope::All {
             self.end_proposals_of_the_revoked();
+        }
+    }
+
+    /// A region and its home can have the same rule. Its count stays until both have removed the rule.
+    pub(super) fn forget_counts(&mut self, removed: &BTreeSet<Rule>) {
+        for rule in removed {
+            let is_at_home = self
+                .access
+                .of_home()
+                .is_some_and(|home| home.contains(rule));
+            if !is_at_home && !self.access.contains(rule) {
+                self.meters.forget(&mut self.shared.rows, rule);
+            }
         }
     }
 }

@@ -367,9 +367,7 @@ impl State {
             self.access.set_home_rule(rule, add.contains(rule));
             Regions::save_home_rule(&mut self.shared.rows, rule, add.contains(rule));
         }
-        for rule in remove.iter().filter(|it| !self.access.contains(it)) {
-            self.meters.forget(&mut self.shared.rows, rule);
-        }
+        self.forget_counts(remove);
         if let Some(rules) = self.access.of_home() {
             self.logins.end_logins_of(&mut self.shared, rules, remove);
         }

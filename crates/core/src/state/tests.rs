@@ -118,6 +118,8 @@ fn every_change_asks_for_its_share() {
             for n in 1..=RULES_MAX {
                 state.access.set(&on(ours.clone(), n), true);
             }
+            let removal = Change::remove_rule(on(ours.clone(), 1));
+            ask(&mut state.clone(), removal).expect("a removal needs no room");
         } else {
             state.shared.capacity.fill(what, &keyring);
         }

@@ -8,6 +8,7 @@ mod clouds;
 mod cluster;
 mod console;
 mod data_key_lives;
+mod decisions;
 mod destruction;
 mod disabling;
 mod erasure;

@@ -1,12 +1,12 @@
 //! Home's callers and the region's own callers, in a region (docs/operate/regions.md).
 
-use crate::cluster::{CUSTODIANS, Cluster, PROOF, custody, key, who};
+use crate::cluster::{CUSTODIANS, Cluster, ENCRYPT, PROOF, custody, key, use_record, who};
 use crate::logins::{credential, refresh};
 use crate::regions::{Pair, step};
-use crate::rules::add;
+use crate::rules::{add, remove};
 use crate::tokens::CERTIFICATE;
 use conclave_core::regions::{RegionStep, Vote};
-use conclave_core::{Act, Authentication, Change, CredentialId, Rule};
+use conclave_core::{Act, Authentication, Change, CredentialId, Rule, UseRecord};
 
 const OF_HOME: Authentication = Authentication::HomeCertificate([7; 32]);
 
@@ -104,4 +104,32 @@ fn a_takeover_keeps_homes_callers_and_rules_and_the_newest_keys_of_its_issuers()
     let keys = region.state.logins().key_set("https://i.example");
     assert_eq!(keys.unwrap().text, "two");
     region.check_reload();
+}
+
+#[test]
+fn a_region_cannot_reset_its_count_of_homes_quota() {
+    const LIMIT: &str = "limit * encrypt 100/day on *";
+    let mut pair = shared();
+    pair.home.must("root", add(LIMIT));
+    pair.catch_up();
+    let uses_its_part = |region: &mut Cluster| {
+        let (ann, (operation, direction)) = (who("ann"), ENCRYPT);
+        let call = region.state.call(&ann, &OF_HOME, "");
+        let permit = region
+            .state
+            .decide_use(&call, operation, direction, &key("a/k"), None);
+        let record = UseRecord {
+            operation,
+            key: Some(permit.unwrap().used_key()),
+            count: 10,
+            authentication: OF_HOME,
+            ..use_record(&region.state, "")
+        };
+        region.records(record)
+    };
+    assert!(uses_its_part(&mut pair.region));
+    pair.region.must("root", add(LIMIT));
+    pair.region.must("root", remove(LIMIT));
+    assert!(!uses_its_part(&mut pair.region));
+    pair.region.reloaded();
 }
