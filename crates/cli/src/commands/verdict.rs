@@ -311,7 +311,7 @@ mod tests {
                 "Act now: storage of n1",
             ),
             (
-                |it| (it.disk_free_bytes, it.disk_bytes) = (40, 1_000),
+                |it| (it.disk_free_bytes, it.disk_bytes) = (90, 1_000),
                 "Act soon: the disk of n3",
                 "Act soon: the disk of n1",
             ),
