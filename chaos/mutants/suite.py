@@ -63,6 +63,7 @@ class Suite:
         with tempfile.NamedTemporaryFile("r") as reached:
             code, cpu_seconds, printed = self.run(program, name, cpu_seconds_max, REACHED=reached.name)
             if code == -signal.SIGXCPU:
+                print(f"too slow: {name}", file=sys.stderr)
                 return None
             if code != 0:
                 sys.exit(f"{printed}\n{name} fails without a mutant: mend it first")

@@ -46,6 +46,7 @@ class Tree:
 
     def build(self, unviable: set[Mutant]) -> dict[Path, Path]:
         """Returns each test program with its package's folder. Adds the mutants that do not compile to `unviable`."""
+        print("building the tests", file=sys.stderr)
         while True:
             owners = self.write([mutant for mutant in self.mutants if mutant not in unviable])
             ended = compile_tests()
