@@ -23,7 +23,7 @@ keep_load() {
 # change NODE VERSION
 change() {
     expect 0 '' install_packages "$1" "$2"
-    on "$1" systemctl reset-failed conclaved # the unit allows only three starts in ten minutes
+    on "$1" systemctl reset-failed conclaved # the unit of 0.1.0 allows only three starts in ten minutes
     on "$1" systemctl restart conclaved
     unseal "$1"
     expect 0 '' runs_installed_program "$1"

@@ -1,7 +1,7 @@
 //! Checks public keys, and converts them to encodings for others.
 //!
 //! Public keys are stored as `SubjectPublicKeyInfo` in DER (RFC 5280, RFC 5480, RFC 8410, RFC 9881, RFC 9935), which
-//! contains the kind of key. Each kind has exactly one accepted frame, in `kind.rs`. So this module needs no parser,
+//! contains the kind of key. Each kind has exactly one accepted frame, in `public_kind.rs`. So this module needs no parser,
 //! and each key has one encoding. The exception is X25519, where RFC 7748 allows several.
 
 mod jwk;

@@ -139,7 +139,7 @@ pub(crate) struct RegisterArgs {
     /// The key that the data key is wrapped under
     #[arg(value_parser = key_name)]
     key: String,
-    /// A file with the data key in clear, at most 4 KiB; - for standard input
+    /// A file with the data key in clear, at most 33 KiB (4 KiB at feature level 2); - for standard input
     #[arg(long = "in", value_name = "FILE")]
     input: PathBuf,
     /// How the file holds the bytes of the key [default: raw]

@@ -77,8 +77,8 @@ Examples:
     /// Wrap material with an import job's public key, without a cluster
     #[command(after_help = "\
 The file must contain:
-  symmetric keys   the 32 bytes of the key (for an HSM, 48 bytes for HMAC-SHA-384 and 64 bytes for
-                   HMAC-SHA-512)
+  AES, ChaCha20    the 32 bytes of the key, or 16 for AES-128
+  HMAC             32 to 512 bytes (for an HSM, as many as the hash has)
   ML-DSA           the 32 bytes of the seed
   ML-KEM           the 64 bytes of the seed
   X25519           the 32 bytes of the private key

@@ -116,8 +116,9 @@ Examples:
     #[command(after_help = "\
 After the waiting period, the key material is erased from every node, and the data that it protected
 can never be decrypted again. `conclave key get` says on how many nodes the material is erased. The
-key stays listed, and no other key can get its name. Without --force, you cannot destroy a key or
-version that was used in the last 7 days (the nodes can be configured for another time).
+key stays listed, and keeps its name until `conclave key release-name`. Without --force, you cannot
+destroy a key or version that was used in the last 7 days (the nodes can be configured for another
+time).
 
 Examples:
   conclave key destroy payments/card-pan --version 1
@@ -144,8 +145,8 @@ Example:
     /// Import your own key material as a new key, or as a new version of a key
     #[command(after_help = "\
 The material goes into the cluster wrapped: RSA-OAEP, then AES-KWP. The file must contain:
-  symmetric keys   the 32 bytes of the key (with --protection hsm, 48 bytes for HMAC-SHA-384 and
-                   64 bytes for HMAC-SHA-512)
+  AES, ChaCha20    the 32 bytes of the key, or 16 for AES-128
+  HMAC             32 to 512 bytes (for an HSM, as many as the hash has)
   ML-DSA           the 32 bytes of the seed
   ML-KEM           the 64 bytes of the seed
   X25519           the 32 bytes of the private key

@@ -99,7 +99,7 @@ operations! {
 }
 
 const RULES: &str = "only Conclave's access rules say who may use a key; what to do: ask an administrator for a rule";
-const REGIONS: &str = "a cluster has no regions; what to do: use the same key at any node";
+const REGIONS: &str = "Conclave shares whole keyrings with regions; what to do: ask an administrator to run `conclave region share`";
 const KEY_STORES: &str = "Conclave has no custom key stores; what to do: create a key with protection HSM by Conclave's own API";
 const PUBLIC_KEY: &str =
     "nodes do not encapsulate; what to do: call GetPublicKey, and use the public key yourself";
