@@ -11,14 +11,16 @@ use tonic::{Request, Response, Status, Streaming};
 
 type Message = Box<dyn Any + Send>;
 type Step = Box<dyn FnOnce(Message) -> Result<Message, Status> + Send>;
+type Fallback = Box<dyn FnMut(&'static str, &[u8]) -> Result<Vec<u8>, Status> + Send>;
 
-/// Each call takes the next step of a script, and panics if no step is left. Clones share the script.
+/// Each call takes the next step of a script, and panics if nothing is left to answer it. Clones share the script.
 #[derive(Clone, Default)]
 pub struct Node(Arc<Mutex<Script>>);
 
 #[derive(Default)]
 struct Script {
     steps: VecDeque<Step>,
+    fallback: Option<Fallback>,
     /// The name and the request of each call so far.
     seen: Vec<(&'static str, Message)>,
 }
@@ -56,6 +58,16 @@ impl Node {
         self.with_step(Box::new(|_| Err(status)))
     }
 
+    /// Answers all calls after the last step. `answer` gets the name of the call. Its request and its answer are encoded.
+    #[must_use]
+    pub fn otherwise(
+        self,
+        answer: impl FnMut(&'static str, &[u8]) -> Result<Vec<u8>, Status> + Send + 'static,
+    ) -> Self {
+        self.script().fallback = Some(Box::new(answer));
+        self
+    }
+
     pub fn is_finished(&self) -> bool {
         self.script().steps.is_empty()
     }
@@ -75,20 +87,24 @@ impl Node {
         self
     }
 
-    fn call<Q: Clone + Send + 'static, A: 'static>(
+    fn call<Q: prost::Message + Clone + 'static, A: prost::Message + Default + 'static>(
         &self,
         call: &'static str,
         request: Request<Q>,
     ) -> Result<Response<A>, Status> {
         let asked: Message = Box::new(request.get_ref().clone());
         self.script().seen.push((call, asked));
-        let step = self.script().steps.pop_front().expect(call);
+        let Some(step) = self.script().steps.pop_front() else {
+            let request = request.get_ref().encode_to_vec();
+            let answer = self.script().fallback.as_mut().expect(call)(call, &request)?;
+            return Ok(Response::new(A::decode(&*answer).expect(call)));
+        };
         let answer = step(Box::new(request))?;
         Ok(Response::new(*answer.downcast::<A>().expect(call)))
     }
 
     fn script(&self) -> MutexGuard<'_, Script> {
-        self.0.lock().expect("no step runs under the lock")
+        self.0.lock().expect("no earlier call has panicked")
     }
 }
 
