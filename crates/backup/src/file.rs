@@ -9,7 +9,7 @@ use conclave_core::Table;
 use conclave_crypto::CryptoError;
 use conclave_crypto::age_file::{StreamWriter, decrypting, encrypting};
 use conclave_input::text::begins_as_json;
-use conclave_input::{InputError, Kind, Lines, Problem};
+use conclave_input::{FullReads, InputError, Kind, Lines, Problem};
 use conclave_proto::v1::{AuditEntry, BackupPiece};
 use lz4_flex::block;
 use prost::Message as _;
@@ -112,7 +112,7 @@ pub(crate) fn read(
 }
 
 fn open(file: Box<dyn Read>, identity: &Identity) -> io::Result<(BufReader<Box<dyn Read>>, bool)> {
-    let mut file = BufReader::new(file);
+    let mut file = BufReader::<Box<dyn Read>>::new(Box::new(FullReads(file)));
     if file.fill_buf()?.starts_with(b"age-encryption.org/") {
         let identity = identity
             .0
@@ -202,4 +202,20 @@ pub fn pieces_of_entries(entries: Vec<AuditEntry>) -> [BackupPiece; 2] {
         piece_of(Table::PersonalData, personal),
         piece_of(Table::Audit, leaves),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pipe_may_pause_inside_the_magic() {
+        let (start, end) = MAGIC.split_at(3);
+        let pieces = read(
+            Box::new(start.chain(end)),
+            &Identity::default(),
+            String::new(),
+        );
+        assert_eq!(pieces.unwrap().count(), 0);
+    }
 }

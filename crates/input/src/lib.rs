@@ -10,6 +10,7 @@ mod der;
 pub mod encoded;
 mod error;
 mod file;
+mod full_reads;
 mod jwk;
 mod keys;
 mod kind;
@@ -28,6 +29,7 @@ pub mod text;
 
 pub use error::{InputError, Problem};
 pub use file::{Input, open};
+pub use full_reads::FullReads;
 pub use kind::Kind;
 pub use lines::Lines;
 pub use material::{Encoding, Material};

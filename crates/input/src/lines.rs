@@ -1,7 +1,7 @@
 //! Reads a text file of any size, line by line.
 
 use crate::text::Charset;
-use crate::{InputError, Kind, Problem, open, shown};
+use crate::{FullReads, InputError, Kind, Problem, open, shown};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
 use std::path::Path;
@@ -12,7 +12,7 @@ const LF: u16 = 0x0a;
 
 pub struct Lines<R = File> {
     name: String,
-    file: BufReader<R>,
+    file: BufReader<FullReads<R>>,
     charset: Charset,
     /// Its limit is for each line.
     kind: Kind,
@@ -23,7 +23,7 @@ pub struct Lines<R = File> {
 
 impl Lines {
     pub fn open(path: &Path, kind: Kind) -> Result<Self, InputError> {
-        Ok(Self::new(shown(path), BufReader::new(open(path)?), kind))
+        Ok(Self::new(shown(path), open(path)?, kind))
     }
 
     /// Goes back to an earlier [`Lines::position`].
@@ -36,7 +36,8 @@ impl Lines {
 
 impl<R: Read> Lines<R> {
     /// `name` is for errors.
-    pub fn new(name: String, mut file: BufReader<R>, kind: Kind) -> Self {
+    pub fn new(name: String, file: R, kind: Kind) -> Self {
+        let mut file = BufReader::new(FullReads(file));
         Self {
             name,
             // If this fails, the first line fails, too.

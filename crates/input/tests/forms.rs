@@ -14,6 +14,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PublicKeyData as _,
 };
 use std::fmt::Write as _;
+use std::io::Read as _;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -391,5 +392,24 @@ fn a_jwk_on_secp256k1_keeps_its_curve() {
     let private = jwk(format!(r#","d":"{number}""#)).private_key().unwrap();
     for key in [&public, &*private] {
         assert!(key.windows(oid.len()).any(|it| it == oid));
+    }
+}
+
+#[test]
+fn lines_are_the_same_wherever_a_pipe_pauses() {
+    for charset in ["utf-8", "utf-16le", "utf-16be"] {
+        let saved = Saved {
+            charset,
+            has_mark: true,
+            line_end: "\r\n",
+        };
+        let bytes = saved.bytes("one\ntwo\n");
+        for pause in 0..bytes.len() {
+            let (start, end) = bytes.split_at(pause);
+            let mut lines = Lines::new(String::new(), start.chain(end), Kind::TOKEN);
+            let read = std::iter::from_fn(|| lines.read().unwrap());
+            let read: Vec<_> = read.map(|(_, line)| line.to_string()).collect();
+            assert_eq!(read, ["one", "two"], "{charset}, {pause}");
+        }
     }
 }
