@@ -55,8 +55,21 @@ pub(crate) fn without_pss(pkcs8: &[u8]) -> Result<Bytes, Problem> {
         Ok(key) if key.algorithm.oid == RSA_PSS => {
             private_key(RSA, None, key.private_key.as_bytes())
         }
-        Ok(_) | Err(_) => Ok(pkcs8.to_vec().into()),
+        // CBC has no tag, so a damaged file still decrypts to something.
+        Ok(_) | Err(_) if tags_in(pkcs8).starts_with(&[INTEGER, SEQUENCE, OCTETS]) => {
+            Ok(pkcs8.to_vec().into())
+        }
+        Ok(_) | Err(_) => Err(BAD_KEY),
     }
+}
+
+/// Empty unless `der` is one sequence.
+fn tags_in(der: &[u8]) -> Vec<u8> {
+    let parts = match values(der).as_deref() {
+        Some([only]) if only.tag == SEQUENCE => values(only.content),
+        _ => None,
+    };
+    parts.iter().flatten().map(|part| part.tag).collect()
 }
 
 /// Names the algorithm of a private key, for errors.

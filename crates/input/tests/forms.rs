@@ -413,3 +413,21 @@ fn lines_are_the_same_wherever_a_pipe_pauses() {
         }
     }
 }
+
+#[test]
+fn a_key_that_decrypts_to_other_bytes_than_pkcs8_is_damaged() {
+    // openssl genpkey -algorithm ed25519 | openssl pkcs8 -topk8 -iter 1 -passout pass:
+    let encrypted = "MIGaMFYGCSqGSIb3DQEFDTBJMCgGCSqGSIb3DQEFDDAbBAi8dqIJryDA6gIBATAMBggqhkiG9w0CCQUAMB0GCWCGSAFlAwQBKgQQ\
+        5EUbLDjHEeC78OIjXF8wygRANq+hbFb/2H7e0bsgYHLL3zHaXp/KCzML090Eb7oCcyuvznZ5dWxHQGorYklJElrWRnIjMpAx7XmhnHQuMxbHRQ==";
+    let mut der = STANDARD.decode(encrypted).unwrap();
+    input(&der).private_key().unwrap();
+    // In the IV, which is before 66 bytes with the ciphertext. This changes the tag of the key's first field.
+    let at = der.len() - 66 - 14;
+    der[at] ^= 1;
+    for error in [
+        input(&der).private_key().err(),
+        input(&der).material(None).err(),
+    ] {
+        assert!(matches!(error.unwrap().problem, Problem::Damaged(_)));
+    }
+}
