@@ -17,7 +17,7 @@ NEED := cluster/dev/prerequisites.sh
 STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
 ALL := --release --locked --workspace
-PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults harness model sim)
+PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults fuzz harness model sim)
 FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 
@@ -183,7 +183,7 @@ tested-bridge:
 
 # Clippy for all that is no test: `clippy` does not see it. The docs reuse what this step compiles.
 clippy-programs:
-	@$(STEP) clippy-programs $(LINTED) cargo check $(ALL) $(NEXT_LEVEL) --lib --bins --bench '*' --keep-going
+	@$(STEP) clippy-programs $(LINTED) cargo check $(ALL) $(NEXT_LEVEL) --features conclave-fuzz/targets --lib --bins --bench '*' --keep-going
 
 api-docs:
 	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps

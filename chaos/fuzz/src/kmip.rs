@@ -1,0 +1,128 @@
+//! The decoder of TTLV loses nothing, and the door answers any bytes with a well-formed message. A batch can make objects and use them.
+
+pub(crate) mod tree;
+
+use crate::input::occurrences;
+use crate::node::{Cluster, NOW};
+use conclave_door_kmip::ttlv::{Item, Kind};
+use conclave_door_kmip::{Node, answer};
+use conclave_proto::Presented;
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::v1::{Algorithm, KeyState};
+use futures::executor::block_on;
+use tonic::Status;
+use tree::Tree;
+
+const BATCH_COUNT: u32 = 0x42_000D;
+const BATCH_ITEM: u32 = 0x42_000F;
+const ITERATION_COUNT: u32 = 0x42_003C;
+const KEY_MATERIAL: u32 = 0x42_0043;
+const RESPONSE_PAYLOAD: u32 = 0x42_007C;
+const RESULT_MESSAGE: u32 = 0x42_007D;
+const RESULT_STATUS: u32 = 0x42_007F;
+/// The seeds have this in their key material.
+const SECRET: &[u8] = b"CANARY";
+/// More iterations of PBKDF2 only take the fuzzer's time.
+const ITERATIONS_MAX: i64 = 16;
+
+pub(crate) fn run(input: &[u8]) {
+    let request = Item::decode(input).ok();
+    if let Some(request) = request {
+        let again = Tree::of(request).encode();
+        assert_eq!(again.len(), input.len());
+        let is_same_or_padding = |(again, given): (&u8, &u8)| again == given || *again == 0;
+        assert!(again.iter().zip(input).all(is_same_or_padding));
+    }
+    let asked = |tag| {
+        request
+            .into_iter()
+            .flat_map(move |request| find(request, tag))
+    };
+    let mut cluster = Cluster::new(Algorithm::Aes256Gcm.into(), KeyState::Active.into(), 0);
+    let node = StandIn {
+        services: conclave_examples::Node::default()
+            .otherwise(move |call, request| cluster.answer(call, request)),
+        is_busy: asked(ITERATION_COUNT).any(|count| count.number() > ITERATIONS_MAX),
+    };
+    let (response, _) = block_on(answer(&node, "t.app", &Presented::default(), input));
+    let response = Item::decode(response.bytes()).unwrap();
+
+    let material = asked(KEY_MATERIAL).filter(|item| item.kind() == Kind::ByteString);
+    let in_material: usize = material.map(|item| occurrences(item.bytes(), SECRET)).sum();
+    let is_secret = in_material == occurrences(input, SECRET);
+    let items: Vec<_> = children(response, BATCH_ITEM).collect();
+    assert_eq!(
+        find(response, BATCH_COUNT)[0].number().try_into(),
+        Ok(items.len())
+    );
+    assert!((1..=asked(BATCH_ITEM).count().max(1)).contains(&items.len()));
+    for item in items {
+        let field = |tag| children(item, tag).next();
+        let has_failed = field(RESULT_STATUS).unwrap().number() != 0;
+        assert_eq!(field(RESPONSE_PAYLOAD).is_none(), has_failed);
+        if has_failed && is_secret {
+            assert_eq!(
+                occurrences(field(RESULT_MESSAGE).unwrap().bytes(), SECRET),
+                0
+            );
+        }
+    }
+}
+
+fn children(item: Item<'_>, tag: u32) -> impl Iterator<Item = Item<'_>> {
+    item.children().filter(move |child| child.tag() == tag)
+}
+
+/// At any depth, the outer items first.
+fn find(item: Item<'_>, tag: u32) -> Vec<Item<'_>> {
+    let deeper = item
+        .children()
+        .filter(|child| child.kind() == Kind::Structure);
+    children(item, tag)
+        .chain(deeper.flat_map(|child| find(child, tag)))
+        .collect()
+}
+
+struct StandIn {
+    services: conclave_examples::Node,
+    is_busy: bool,
+}
+
+impl Node for StandIn {
+    type Memory = ();
+
+    fn crypto(&self) -> &impl CryptoService {
+        &self.services
+    }
+
+    fn keys(&self) -> &impl KeyService {
+        &self.services
+    }
+
+    fn now(&self) -> i64 {
+        NOW.seconds
+    }
+
+    fn fill(&self, bytes: &mut [u8]) {
+        bytes.fill(9);
+    }
+
+    fn is_stopping(&self) -> bool {
+        false
+    }
+
+    fn hold(&self, _bytes: usize) -> Result<(), Status> {
+        Ok(())
+    }
+
+    async fn run_on_cpu_pool<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+        (!self.is_busy)
+            .then(work)
+            .ok_or_else(|| Status::resource_exhausted("busy"))
+    }
+
+    async fn compute<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+        Ok(work())
+    }
+}
