@@ -75,4 +75,6 @@ def requests(lines: list[str], files: dict[str, bytes]) -> Iterator[bytes]:
             batch = list(parse(iter(text.split()), major, files))
             version = structure("ProtocolVersion", field("ProtocolVersionMajor", major), field("ProtocolVersionMinor", minor))
             options = [field("BatchErrorContinuationOption", 1), field("MaximumResponseSize", 65536)] if major == 1 else []
-            yield encode(structure("RequestMessage", structure("RequestHeader", version, *options, field("BatchCount", len(batch))), *batch))
+            yield encode(
+                structure("RequestMessage", structure("RequestHeader", version, *options, field("BatchCount", len(batch))), *batch)
+            )

@@ -37,6 +37,7 @@ CONVERSIONS = {
     "certificate.der": "x509 -in app.pem -outform DER",
     "trusted.pem": "x509 -in ca.pem -addtrust serverAuth -trustout",
     "request.pem": "req -new -key app.key -subj /CN=app",
+    "revoked.pem": "ca -gencrl -config ca.cnf -name ca -cert ca.pem -keyfile ca.key -md sha256 -crldays 1",
     "chain.p7": "crl2pkcs7 -nocrl -certfile ca.pem -certfile app.pem -outform DER",
     "plain.p12": "pkcs12 -export -in app.pem -inkey app.key -passout pass: -nomac -keypbe NONE -certpbe NONE",
     "locked.p12": "pkcs12 -export -nocerts -inkey app.key -passout pass: -iter 1",
@@ -69,6 +70,13 @@ def stored() -> dict[str, bytes]:
         members = (member for member in archive if member.isfile() and "/node" not in member.name)
         found = {Path(member.name).name: file.read() for member in members if (file := archive.extractfile(member))}
     with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "ca.cnf").write_text("[ca]\ndatabase = /dev/null\n")
+        for name in "cloud", "app":
+            key = Path(folder, name)
+            key.touch(0o600)
+            key.write_bytes(found[f"{name}.key"])
+            subprocess.run(["ssh-keygen", "-p", "-N", "", "-f", key], check=True, capture_output=True)
+            found[f"{name}.ssh"] = key.read_bytes()
         for name, command in CONVERSIONS.items():
             for needed in found.keys() & command.split():
                 Path(folder, needed).write_bytes(found[needed])
@@ -138,6 +146,25 @@ def shares() -> Seeds:
         yield from (b"e" + edit, b"q" + parts(b"\0" + edit, b"\1"))
 
 
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + varint(number >> 7)
+
+
+def field(number: int, value: int | bytes) -> bytes:
+    """In protobuf. At the end of a message, it replaces an earlier value."""
+    return varint(number << 3) + varint(value) if isinstance(value, int) else varint(number << 3 | 2) + varint(len(value)) + value
+
+
+def records(golden: list[bytes]) -> Seeds:
+    """Each operation, each kind of details, and the largest numbers. crates/record has the numbers of the fields."""
+    key = field(1, 30) + field(10, b"payments/card-pan") + field(11, b"\7" * 16) + field(15, 1)
+    released = [bytes.fromhex(json.loads(line)["leaf"]) + key for line in stored()["records.json"].splitlines()]
+    yield from golden + released
+    yield from (leaf + field(number, 2**64 - 1) for leaf in golden for number in (2, 3, 12, 14, 17, 18, 25, 34))
+    for operation in re.findall(r"\b([A-Z]\w+),", text_of("crates/record/src/operation.rs")):
+        yield from (key + field(9, operation.encode()) + field(number, b"") for number in range(42, 60))
+
+
 def backups() -> Seeds:
     tables = re.findall(r'(?m)^    \w+ = "([a-z-]+)",', text_of("crates/core/src/rows.rs"))
     leaves = []
@@ -147,17 +174,19 @@ def backups() -> Seeds:
             leaves.append(row[12:])
         else:
             yield b"r" + bytes([tables.index(table)]) + row[3:]
-    for start, leaf in enumerate(leaves):
-        yield from (b"l\xff" + leaf, b"l\1" + parts(*leaves[start : start + 3]))
-    for entry in map(json.loads, stored()["records.json"].splitlines()):
-        yield b"l\xff" + bytes.fromhex(entry["leaf"])
-    yield "".join(json.dumps({"sequence": number, "leaf": leaves[number].hex(), "personal": "00"}) + "\n" for number in range(2, 6)).encode()
+    yield from (b"l\xff" + record for record in records(leaves))
+    yield from (b"l\1" + parts(*leaves[start : start + 3]) for start in range(len(leaves)))
+    yield "".join(
+        json.dumps({"sequence": number, "leaf": leaves[number].hex(), "personal": "00"}) + "\n" for number in range(2, 6)
+    ).encode()
     for piece, edit in enumerate(EDITS):
         yield from (b"d" + bytes([piece]) + edit, b"d\0" + parts(b"", edit))
 
 
 def journal() -> Seeds:
-    yield b"f" + bytes.fromhex("01 0000000161 000000016b 000000027676 02 0000000161 000000016b 00000000 03 0000000161 0000000161 000000017a")
+    yield b"f" + bytes.fromhex(
+        "01 0000000161 000000016b 000000027676 02 0000000161 000000016b 00000000 03 0000000161 0000000161 000000017a"
+    )
     for size in 9, 170:
         steps = b"".join(bytes([step, step % 3, size]) for step in range(11))
         yield from (b"d" + bytes([file]) + parts(edit, steps) for file in range(4) for edit in EDITS)
@@ -174,12 +203,18 @@ def files() -> Seeds:
     names = [*CONVERSIONS, "app.key", "ca.pem", "ann.ssh", "ann.ssh.pub", "issuer.json", "alice.identity", "alice.share", "token"]
     point = dict.fromkeys("xyd", b64(b"\1" * 32))
     numbers = dict.fromkeys(["n", "e", "d", "p", "q", "dp", "dq", "qi"], "AQAB")
-    keys = [{"kty": "EC", "crv": "P-256"} | point, {"kty": "OKP", "crv": "X25519"} | point, {"kty": "RSA"} | numbers, {"kty": "oct", "k": "AQAB"}]
+    keys = [
+        {"kty": "EC", "crv": "P-256"} | point,
+        {"kty": "OKP", "crv": "X25519"} | point,
+        {"kty": "RSA"} | numbers,
+        {"kty": "oct", "k": "AQAB"},
+    ]
     joined = stored()["ca.pem"] + stored()["certificate.der"]
     for data in [*(stored()[name] for name in names), *(json.dumps(key).encode() for key in keys), joined]:
         yield from (b"o" + bytes([reader]) + data for reader in range(6))
         yield from (b"m\0" + data, b"m\2" + base64.encodebytes(data))
-    for start, name in (b"\0\1", "ann.ssh"), (b"\2\2", "trusted.pem"), (b"\4\0", "request.pem"):
+    blocks = {"trusted.pem": b"\2\2", "revoked.pem": b"\3\0", "request.pem": b"\4\0"}
+    for name, start in (blocks | dict.fromkeys(["ann.ssh", "app.ssh", "cloud.ssh"], b"\0\1")).items():
         yield b"a" + start + base64.b64decode(stored()[name].split(b"-----")[2])
     yield b"n" + parts(b"3233", b"17", b"413", b"61", b"53")
     for text in "> one\r\n\r\n  zwölf\rthree\n", b64(bytes(range(20))), bytes(range(20)).hex():

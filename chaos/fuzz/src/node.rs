@@ -11,6 +11,7 @@ pub(crate) const NOW: Timestamp = Timestamp {
     seconds: 1_800_000_000,
     nanos: 0,
 };
+const RSA_KEY: &[u8] = include_bytes!("../../../crates/env/contract/src/hsm/rsa_2048.pk8");
 /// The encoding of one more result in the answer to any batch: a success, with empty fields.
 const ITEM_DONE: [u8; 4] = [0x0a, 2, 0x0a, 0];
 
@@ -60,6 +61,9 @@ impl Cluster {
                 .key(read::<v1::GetKeyRequest>(request).name)?
                 .encode_to_vec(),
             "create_key" => self.create(read(request)).encode_to_vec(),
+            "enable_key" | "disable_key" | "rotate_key" | "update_key_labels" => {
+                self.any_key.encode_to_vec()
+            }
             "list_keys" => {
                 let keys = self
                     .created
@@ -143,6 +147,15 @@ impl Cluster {
                 let data_key_id = self.register(data_key, plaintext);
                 v1::RegisterDataKeyResponse {
                     data_key_id,
+                    ..Default::default()
+                }
+                .encode_to_vec()
+            }
+            "generate_data_key_pair" => {
+                let (private_key, public_key) = (RSA_KEY.into(), conclave_examples::PEER.into());
+                v1::GenerateDataKeyPairResponse {
+                    private_key,
+                    public_key,
                     ..Default::default()
                 }
                 .encode_to_vec()
