@@ -122,6 +122,7 @@ fn a_region_cannot_reset_its_count_of_homes_quota() {
             operation,
             key: Some(permit.unwrap().used_key()),
             count: 10,
+            refusal: None,
             authentication: OF_HOME,
             ..use_record(&region.state, "")
         };
