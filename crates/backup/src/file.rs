@@ -112,7 +112,7 @@ pub(crate) fn read(
 }
 
 fn open(file: Box<dyn Read>, identity: &Identity) -> io::Result<(BufReader<Box<dyn Read>>, bool)> {
-    let mut file = BufReader::<Box<dyn Read>>::new(Box::new(FullReads(file)));
+    let mut file = BufReader::<Box<dyn Read>>::new(Box::new(FullReads::new(file)));
     if file.fill_buf()?.starts_with(b"age-encryption.org/") {
         let identity = identity
             .0

@@ -37,7 +37,7 @@ impl Lines {
 impl<R: Read> Lines<R> {
     /// `name` is for errors.
     pub fn new(name: String, file: R, kind: Kind) -> Self {
-        let mut file = BufReader::new(FullReads(file));
+        let mut file = BufReader::new(FullReads::new(file));
         Self {
             name,
             // If this fails, the first line fails, too.

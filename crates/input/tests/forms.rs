@@ -431,3 +431,18 @@ fn a_key_that_decrypts_to_other_bytes_than_pkcs8_is_damaged() {
         assert!(matches!(error.unwrap().problem, Problem::Damaged(_)));
     }
 }
+
+#[test]
+fn a_source_that_fails_only_once_does_not_seem_to_have_ended() {
+    struct FailsOnce(Option<std::io::Error>);
+    impl std::io::Read for FailsOnce {
+        fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+            self.0.take().map_or(Ok(0), Err)
+        }
+    }
+    let source = b"start".chain(FailsOnce(Some(std::io::Error::other("reset"))));
+    let mut read = Vec::new();
+    let ended = conclave_input::FullReads::new(source).read_to_end(&mut read);
+    assert_eq!(ended.unwrap_err().to_string(), "reset");
+    assert_eq!(read, b"start");
+}
