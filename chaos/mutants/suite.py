@@ -16,6 +16,8 @@ from tree import output, prerequisite
 # A mutant that never ends, or takes all memory, counts as killed.
 SLOWDOWN_MAX = 10
 MEMORY_BYTES_MAX = 4 << 30
+# By exit code. Any other end of a test says nothing about its mutant.
+FAILURES = {101: "", -signal.SIGXCPU: " (does not end)", -signal.SIGABRT: " (out of memory or stack)"}
 
 
 @dataclass(frozen=True)
@@ -52,10 +54,10 @@ class Suite:
         for test in self.tests:
             if mutant.function and mutant.function.name in test.reached:
                 code, _, _ = self.run(test.program, test.name, math.ceil(test.cpu_seconds * SLOWDOWN_MAX) + 2, MUTANT=str(mutant.number))
-                if code == -signal.SIGINT:
-                    raise KeyboardInterrupt
+                if code in FAILURES:
+                    return test.name + FAILURES[code]
                 if code != 0:
-                    return test.name + (f" ({signal.Signals(-code).name})" if code < 0 else "")
+                    sys.exit(f"something has stopped {test.name}, with code {code}: go on with --iterate")
         return None
 
     def measure(self, program: Path, name: str, cpu_seconds_max: int) -> Test | None:

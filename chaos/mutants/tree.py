@@ -4,6 +4,7 @@ import collections
 import hashlib
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -28,12 +29,9 @@ def prerequisite(*what: str) -> str:
 
 class Tree:
     def __init__(self) -> None:
-        tool = prerequisite("tool", "cargo-mutants")
-        listed = collections.defaultdict(list)
-        for item in json.loads(output(tool, "mutants", "--list", "--json", *(f"--package=conclave-{Path(p).name}" for p in PACKAGES))):
-            listed[item["file"]].append(item)
         names = output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")
         self.files = {name: (CHECKOUT / name).read_bytes() for name in names if (CHECKOUT / name).is_file()}
+        listed = list_mutants(self.files)
         self.mutants = [mutant for file, items in listed.items() for mutant in read_mutants(self.files[file].decode(), items)]
         for package in PACKAGES:
             self.files[f"{package}/src/lib.rs"] += SWITCH.encode()
@@ -62,21 +60,38 @@ class Tree:
             unviable |= refused
 
     def write(self, mutants: list[Mutant]) -> dict[tuple[str, int], Mutant]:
-        """Writes only the files that differ, because cargo goes by their times. Returns the mutant of each file and line."""
+        """Writes the copy. Returns the mutant of each file and line."""
         files, owners = dict(self.files), {}
         for name in {mutant.file for mutant in mutants}:
             text, lines = embed(files[name].decode(), (mutant for mutant in mutants if mutant.file == name))
             files[name] = text.encode()
             owners.update({(name, line): mutant for line, mutant in lines.items()})
-        for path in COPY.rglob("*"):
-            if path.is_file() and str(path.relative_to(COPY)) not in files:
-                path.unlink()
-        for name, content in files.items():
-            path = COPY / name
-            if not path.exists() or path.read_bytes() != content:
-                path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(content)
+        mirror(files, COPY)
         return owners
+
+
+def list_mutants(files: dict[str, bytes]) -> dict[str, list[dict[str, Any]]]:
+    """By file. cargo-mutants skips each function with the name `new`, but ours check their arguments. So it gets to see another name."""
+    folder = WORK / "listed"
+    mirror({name: re.sub(rb"\bfn new\b", b"fn NEW", content) for name, content in files.items()}, folder)
+    packages = [f"--package=conclave-{Path(package).name}" for package in PACKAGES]
+    printed = output(prerequisite("tool", "cargo-mutants"), "mutants", "--list", "--json", "--dir", folder, *packages)
+    listed = collections.defaultdict(list)
+    for item in json.loads(re.sub(r"::NEW\b", "::new", printed)):
+        listed[item["file"]].append(item)
+    return listed
+
+
+def mirror(files: dict[str, bytes], folder: Path) -> None:
+    """Writes only the files that differ, because cargo goes by their times."""
+    for path in folder.rglob("*"):
+        if path.is_file() and str(path.relative_to(folder)) not in files:
+            path.unlink()
+    for name, content in files.items():
+        path = folder / name
+        if not path.exists() or path.read_bytes() != content:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
 
 
 def test_targets(package: str) -> str:
