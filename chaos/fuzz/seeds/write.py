@@ -114,7 +114,7 @@ def doors() -> Seeds:
         "digest": b64(b"\1" * 32),
         "id": f'"KeyId":"{uuid}"',
         "message": b64(b"\1" * 18 + b"\0\0\0\1" + bytes(81)),
-        "secret": "CANARY00",
+        "secret": b64(b"CANARY"),
         "signature": b64(b"\1" * 64).rstrip("="),
         "uuid": uuid,
         "xks": f'"requestMetadata":{{"kmsOperation":"Encrypt","kmsRequestId":"{uuid}"}},"encryptionAlgorithm":"AES_GCM"',

@@ -3,7 +3,7 @@
 
 mod json;
 
-use crate::input::{http_head, occurrences, parts};
+use crate::input::{http_head, occurrences, parts, shows};
 use crate::node::{Cluster, NOW};
 use conclave_door_kit::tokens::{Evidence, Life, Terms, Tokens};
 use conclave_door_kit::{Answer, Holder, NodeState, Visit, WebDoor};
@@ -18,8 +18,9 @@ use std::time::{Duration, SystemTime};
 use tonic::Status;
 use zeroize::Zeroizing;
 
-/// The seeds have this in their secrets.
-const SECRET: &[u8] = b"CANARY";
+/// The seeds have this as their secrets, which are base64 of [`DECODED_SECRET`].
+const SECRET: &[u8] = b"Q0FOQVJZ";
+const DECODED_SECRET: &[u8; 6] = b"CANARY";
 const SECRET_MEMBERS: [&str; 8] = [
     "/plaintext",
     "/batch_input/0/plaintext",
@@ -47,22 +48,12 @@ pub(crate) fn run(input: &[u8]) {
     let Some((answer, calls)) = ask(key, head, body) else {
         return;
     };
-    if !answer.body().is_empty() {
-        serde_json::from_slice::<Value>(answer.body()).unwrap();
-    }
+    let errors = errors_in(&answer);
+    assert!(
+        !(shows(&errors, DECODED_SECRET) && is_only_secret(input, body, value.as_ref())),
+        "an error repeats a secret"
+    );
     let Some(value) = value else { return };
-    if !answer.status().is_success() && occurrences(answer.body(), SECRET) > 0 {
-        let secrets = SECRET_MEMBERS
-            .iter()
-            .filter_map(|path| value.pointer(path)?.as_str());
-        let in_secrets: usize = secrets
-            .map(|text| occurrences(text.as_bytes(), SECRET))
-            .sum();
-        assert!(
-            in_secrets == 0 || occurrences(input, SECRET) > in_secrets,
-            "an error repeats a secret"
-        );
-    }
     if !json::has_fraction(&value)
         && let Some((again, calls_again)) = ask(key, head, format!("{value:#}").as_bytes())
     {
@@ -72,6 +63,37 @@ pub(crate) fn run(input: &[u8]) {
             "the spelling of the body matters"
         );
     }
+}
+
+/// Items of a batch can fail although the request succeeds.
+fn errors_in(answer: &Answer) -> Vec<u8> {
+    if answer.body().is_empty() {
+        return Vec::new();
+    }
+    let body: Value = serde_json::from_slice(answer.body()).unwrap();
+    match body["data"]["batch_results"].as_array() {
+        Some(items) => items
+            .iter()
+            .flat_map(|item| item["error"].to_string().into_bytes())
+            .collect(),
+        None if answer.status().is_success() => Vec::new(),
+        None => answer.body().to_vec(),
+    }
+}
+
+/// An error may repeat a name, and the fuzzer also copies the secret into names. A body that is no JSON is secret as a whole.
+fn is_only_secret(input: &[u8], body: &[u8], value: Option<&Value>) -> bool {
+    let in_secrets = value.map_or(occurrences(body, SECRET), |value| {
+        let secrets = SECRET_MEMBERS
+            .iter()
+            .filter_map(|path| value.pointer(path)?.as_str());
+        secrets
+            .map(|text| occurrences(text.as_bytes(), SECRET))
+            .sum()
+    });
+    in_secrets > 0
+        && in_secrets == occurrences(input, SECRET)
+        && occurrences(input, DECODED_SECRET) == 0
 }
 
 /// `None` if the node would not give the request to any door.

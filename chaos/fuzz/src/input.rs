@@ -1,5 +1,7 @@
 //! What the targets make of the fuzzer's bytes: parts, edits, HTTP requests and files. `seeds/write.py` writes the same forms.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::request::Parts;
 use std::iter;
 use std::path::PathBuf;
@@ -66,4 +68,18 @@ pub(crate) fn scratch(name: &str) -> PathBuf {
 
 pub(crate) fn occurrences(bytes: &[u8], needle: &[u8]) -> usize {
     memchr::memmem::find_iter(bytes, needle).count()
+}
+
+/// Whether a text has these bytes: bare, in hexadecimal, in base64 or as a list of numbers.
+pub(crate) fn shows(text: &[u8], secret: &[u8; 6]) -> bool {
+    let spellings = [
+        String::from_utf8_lossy(secret).into_owned(),
+        hex::encode(secret),
+        hex::encode_upper(secret),
+        STANDARD.encode(secret),
+        secret.map(|byte| byte.to_string()).join(", "),
+    ];
+    spellings
+        .iter()
+        .any(|spelling| occurrences(text, spelling.as_bytes()) > 0)
 }

@@ -1,8 +1,8 @@
-//! The decoder of TTLV loses nothing, and the door answers any bytes with a well-formed message. A batch can make objects and use them.
+//! Decoded TTLV encodes as before, and the door answers any bytes with a well-formed message. A batch can make objects and use them.
 
 pub(crate) mod tree;
 
-use crate::input::occurrences;
+use crate::input::{occurrences, shows};
 use crate::node::{Cluster, NOW};
 use conclave_door_kmip::ttlv::{Item, Kind};
 use conclave_door_kmip::{Node, answer};
@@ -22,7 +22,7 @@ const RESPONSE_PAYLOAD: u32 = 0x42_007C;
 const RESULT_MESSAGE: u32 = 0x42_007D;
 const RESULT_STATUS: u32 = 0x42_007F;
 /// The seeds have this in their key material.
-const SECRET: &[u8] = b"CANARY";
+const SECRET: &[u8; 6] = b"CANARY";
 /// More iterations of PBKDF2 only take the fuzzer's time.
 const ITERATIONS_MAX: i64 = 16;
 
@@ -62,10 +62,7 @@ pub(crate) fn run(input: &[u8]) {
         let has_failed = field(RESULT_STATUS).unwrap().number() != 0;
         assert_eq!(field(RESPONSE_PAYLOAD).is_none(), has_failed);
         if has_failed && is_secret {
-            assert_eq!(
-                occurrences(field(RESULT_MESSAGE).unwrap().bytes(), SECRET),
-                0
-            );
+            assert!(!shows(field(RESULT_MESSAGE).unwrap().bytes(), SECRET));
         }
     }
 }

@@ -24,6 +24,11 @@ static FILES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         share,
     };
     let shares = split(&RootKey::from_slice(&ROOT).unwrap(), &SET).unwrap();
+    combine(
+        &shares.iter().take(SET.threshold.into()).collect::<Vec<_>>(),
+        &SET,
+    )
+    .unwrap();
     shares
         .into_iter()
         .map(|share| file(share).to_bytes().expose().to_vec())
