@@ -25,6 +25,8 @@ pub(crate) const OID: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const FIELD_0: u8 = 0xa0;
 pub(crate) const FIELD_1: u8 = 0xa1;
+/// The parts of a certificate, a revocation list or a request. `x509-parser` also takes tags of other classes for them.
+pub(crate) const SIGNED: [u8; 3] = [SEQUENCE, SEQUENCE, BITS];
 
 /// One value: its tag, its content, and its whole encoding.
 #[derive(Clone, Copy)]
@@ -64,7 +66,7 @@ pub(crate) fn without_pss(pkcs8: &[u8]) -> Result<Bytes, Problem> {
 }
 
 /// Empty unless `der` is one sequence.
-fn tags_in(der: &[u8]) -> Vec<u8> {
+pub(crate) fn tags_in(der: &[u8]) -> Vec<u8> {
     let parts = match values(der).as_deref() {
         Some([only]) if only.tag == SEQUENCE => values(only.content),
         _ => None,

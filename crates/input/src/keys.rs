@@ -1,5 +1,6 @@
 //! Private and public keys, from PEM, DER, PKCS#12, JSON Web Keys and OpenSSH.
 
+use crate::der::{BAD_KEY, BITS, SEQUENCE, tags_in};
 use crate::object::Object;
 use crate::{Bytes, Input, InputError};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
@@ -30,7 +31,10 @@ impl Input {
             if let Object::Certificate(der) = object {
                 let parsed = X509Certificate::from_der(der).ok();
                 let own = parsed.filter(|(_, it)| !it.is_ca() || self.is_single());
-                return Ok(own.map(|(_, it)| it.public_key().raw.to_vec()));
+                return match own.map(|(_, it)| it.public_key().raw.to_vec()) {
+                    Some(key) if tags_in(&key) != [SEQUENCE, BITS] => Err(BAD_KEY),
+                    key => Ok(key),
+                };
             }
             let Object::PublicKey(key) = object else {
                 return Ok(None);

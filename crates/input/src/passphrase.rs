@@ -78,6 +78,14 @@ pub(crate) fn pkcs12(der: &[u8]) -> Result<Vec<Object>, Problem> {
         objects.push(Object::PrivateKey(der::without_pss(bag.key.as_der())?));
     }
     let certificates = archive.certs.iter().map(|it| it.cert.as_der().to_vec());
+    if certificates
+        .clone()
+        .any(|it| der::tags_in(&it) != der::SIGNED)
+    {
+        return Err(Problem::Damaged(
+            "a certificate in the PKCS#12 file is damaged",
+        ));
+    }
     let secrets = archive.secrets.iter().map(|it| it.key.key().to_vec());
     objects.extend(certificates.map(Object::Certificate));
     objects.extend(secrets.map(|it| Object::SymmetricKey(it.into())));

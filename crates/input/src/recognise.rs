@@ -1,8 +1,8 @@
 //! Tells objects in DER apart by their outer structure.
 
 use crate::der::{
-    BITS, FIELD_0, FIELD_1, INTEGER, OCTETS, OID, RSA, SEQUENCE, Value, from_sec1, private_key,
-    public_key, values, without_pss,
+    BITS, FIELD_0, FIELD_1, INTEGER, OCTETS, OID, RSA, SEQUENCE, SIGNED, Value, from_sec1,
+    private_key, public_key, tags_in, values, without_pss,
 };
 use crate::object::Object;
 use crate::{Problem, passphrase};
@@ -72,7 +72,9 @@ fn in_value(value: Value<'_>) -> Result<Option<Vec<Object>>, Problem> {
 }
 
 fn signed(der: &[u8]) -> Option<Object> {
-    if X509Certificate::from_der(der).is_ok() {
+    if tags_in(der) != SIGNED {
+        None
+    } else if X509Certificate::from_der(der).is_ok() {
         Some(Object::Certificate(der.to_vec()))
     } else if CertificateRevocationList::from_der(der).is_ok() {
         Some(Object::RevocationList(der.to_vec()))

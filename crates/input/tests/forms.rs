@@ -446,3 +446,19 @@ fn a_source_that_fails_only_once_does_not_seem_to_have_ended() {
     assert_eq!(ended.unwrap_err().to_string(), "reset");
     assert_eq!(read, b"start");
 }
+
+#[test]
+fn an_object_inside_another_is_checked_like_one_that_stands_alone() {
+    let with_other_class = |at: usize| {
+        let mut der = PKI.0[0].clone();
+        der[at] |= 0x80;
+        der
+    };
+    for label in ["CERTIFICATE", "TRUSTED CERTIFICATE"] {
+        let read = input(clean(label, &with_other_class(0))).certificates();
+        assert!(read.is_err(), "{label}");
+    }
+    let key = input(&PKI.0[0]).public_key().unwrap();
+    let at = PKI.0[0].windows(key.len()).position(|it| it == key);
+    assert!(input(with_other_class(at.unwrap())).public_key().is_err());
+}
