@@ -15,6 +15,13 @@ const RSA_KEY: &[u8] = include_bytes!("../../../crates/env/contract/src/hsm/rsa_
 /// The encoding of one more result in the answer to any batch: a success, with empty fields.
 const ITEM_DONE: [u8; 4] = [0x0a, 2, 0x0a, 0];
 
+/// The other fields have their defaults.
+macro_rules! encoded {
+    ($Answer:ident { $($field:ident $(: $value:expr)?),+ }) => {
+        v1::$Answer { $($field $(: $value)?,)+ ..Default::default() }.encode_to_vec()
+    };
+}
+
 pub(crate) struct Cluster {
     /// Every name leads to such a key, except the names of KMIP's objects.
     any_key: v1::Key,
@@ -71,26 +78,15 @@ impl Cluster {
                     .chain([&self.any_key])
                     .cloned()
                     .collect();
-                v1::ListKeysResponse {
-                    keys,
-                    ..Default::default()
-                }
-                .encode_to_vec()
+                encoded!(ListKeysResponse { keys })
             }
             "get_public_key" => {
                 let (der, algorithm) = (conclave_examples::PEER.into(), self.any_key.algorithm);
-                v1::PublicKey {
-                    der,
-                    algorithm,
-                    ..Default::default()
-                }
-                .encode_to_vec()
+                encoded!(PublicKey { der, algorithm })
             }
-            "encrypt" => v1::EncryptResponse {
-                ciphertext: vec![1; 120],
-                ..Default::default()
-            }
-            .encode_to_vec(),
+            "encrypt" => encoded!(EncryptResponse {
+                ciphertext: vec![1; 120]
+            }),
             "batch_encrypt" => batch!(BatchEncryptRequest),
             "batch_decrypt" => batch!(BatchDecryptRequest),
             "batch_decrypt_foreign" => batch!(BatchDecryptForeignRequest),
@@ -122,11 +118,7 @@ impl Cluster {
                     ..Default::default()
                 };
                 let data_key_id = self.register(data_key, vec![7; length as usize]);
-                v1::GenerateDataKeyResponse {
-                    data_key_id,
-                    ..Default::default()
-                }
-                .encode_to_vec()
+                encoded!(GenerateDataKeyResponse { data_key_id })
             }
             "register_data_key" => {
                 let v1::RegisterDataKeyRequest {
@@ -145,20 +137,14 @@ impl Cluster {
                     ..Default::default()
                 };
                 let data_key_id = self.register(data_key, plaintext);
-                v1::RegisterDataKeyResponse {
-                    data_key_id,
-                    ..Default::default()
-                }
-                .encode_to_vec()
+                encoded!(RegisterDataKeyResponse { data_key_id })
             }
             "generate_data_key_pair" => {
                 let (private_key, public_key) = (RSA_KEY.into(), conclave_examples::PEER.into());
-                v1::GenerateDataKeyPairResponse {
+                encoded!(GenerateDataKeyPairResponse {
                     private_key,
-                    public_key,
-                    ..Default::default()
-                }
-                .encode_to_vec()
+                    public_key
+                })
             }
             "get_data_key" => {
                 let v1::GetDataKeyRequest { data_key_id, .. } = read(request);
@@ -167,11 +153,7 @@ impl Cluster {
             "decrypt_data_key" => {
                 let v1::DecryptDataKeyRequest { data_key_id, .. } = read(request);
                 let plaintext = self.data_key(&data_key_id)?.1.clone();
-                v1::DecryptDataKeyResponse {
-                    plaintext,
-                    ..Default::default()
-                }
-                .encode_to_vec()
+                encoded!(DecryptDataKeyResponse { plaintext })
             }
             "list_data_keys" => self.list(&read(request)).encode_to_vec(),
             "change_data_key" => self.change(read(request))?.encode_to_vec(),
