@@ -55,7 +55,9 @@ pub(crate) fn blocks(file: &[u8]) -> Result<Vec<Block>, (usize, Problem)> {
 fn remains(outside: &str) -> Option<usize> {
     let is_body = |word: &str| word.starts_with('M') && word.len() >= BODY_DIGITS_MIN;
     let has_body = |at: &usize| {
-        let lines = outside[*at..].lines().take(3);
+        // Only up to the next such word. Otherwise a long line of them takes quadratic time.
+        let after = outside[*at..].split("BEGIN ").nth(1).unwrap_or_default();
+        let lines = after.lines().take(3);
         lines.flat_map(str::split_whitespace).any(is_body)
     };
     let is_on = |at: &usize| {

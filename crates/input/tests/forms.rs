@@ -462,3 +462,10 @@ fn an_object_inside_another_is_checked_like_one_that_stands_alone() {
     let at = PKI.0[0].windows(key.len()).position(|it| it == key);
     assert!(input(with_other_class(at.unwrap())).public_key().is_err());
 }
+
+/// In quadratic time, this would not end within the time limit of a test.
+#[test]
+fn a_lost_block_is_found_after_a_long_line_of_false_beginnings() {
+    let text = "BEGIN ".repeat(200_000) + "\n\n\n" + &clean("CERTIFICATE", &PKI.0[0])[5..];
+    assert_eq!(input(text).certificates().unwrap_err().line, Some(4));
+}
