@@ -7,6 +7,7 @@ use p12_keystore::error::Error as Pkcs12Error;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use pkcs8::der::Decode as _;
 use pkcs8::pkcs5::pbes2::Kdf;
+use std::panic::catch_unwind;
 use std::path::Path;
 use std::sync::OnceLock;
 use zeroize::Zeroizing;
@@ -47,7 +48,8 @@ pub(crate) fn pkcs8(der: &[u8]) -> Result<Bytes, Problem> {
         Some(Kdf::Pbkdf2(it)) => u64::from(it.iteration_count) <= ITERATIONS_MAX,
         Some(Kdf::Scrypt(it)) => {
             let blocks = u64::from(it.block_size) * u64::from(it.parallelization);
-            it.cost_parameter.saturating_mul(blocks) <= SCRYPT_COST_MAX
+            // `pkcs5` panics if N is 0.
+            (1..=SCRYPT_COST_MAX).contains(&it.cost_parameter.saturating_mul(blocks))
         }
         _ => false,
     };
@@ -62,7 +64,9 @@ pub(crate) fn pkcs8(der: &[u8]) -> Result<Bytes, Problem> {
 
 pub(crate) fn pkcs12(der: &[u8]) -> Result<Vec<Object>, Problem> {
     let archive = open("a PKCS#12 file", |passphrase| {
-        match Pkcs12Archive::from_pkcs12(der, passphrase) {
+        // `pkcs5` panics if scrypt's N is 0. We cannot check this first, because N can be inside an encrypted part.
+        let read = catch_unwind(|| Pkcs12Archive::from_pkcs12(der, passphrase));
+        match read.map_err(|_| OTHER_ENCRYPTION)? {
             Ok(archive) => Ok(Some(archive)),
             Err(
                 Pkcs12Error::UnsupportedEncryptionScheme

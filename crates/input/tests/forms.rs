@@ -469,3 +469,15 @@ fn a_lost_block_is_found_after_a_long_line_of_false_beginnings() {
     let text = "BEGIN ".repeat(200_000) + "\n\n\n" + &clean("CERTIFICATE", &PKI.0[0])[5..];
     assert_eq!(input(text).certificates().unwrap_err().line, Some(4));
 }
+
+#[test]
+fn scrypt_with_a_cost_of_zero_is_refused() {
+    // PKCS#12 without a MAC. It ends with its only key, in PKCS#8.
+    let pkcs12 = "MIGjAgEDMIGdBgkqhkiG9w0BBwGggY8EgYwwgYkwgYYGCSqGSIb3DQEHAaB5BHcwdTBzBgsqhkiG9w0BDAoBAqBkMGIwTgYJKoZIhvcNAQUNMEEw\
+        IAYJKwYBBAHaRwQLMBMECAAAAAAAAAAAAgEAAgEBAgEBMB0GCWCGSAFlAwQBKgQQAAAAAAAAAAAAAAAAAAAAAAQQAAAAAAAAAAAAAAAAAAAAAA==";
+    let pkcs12 = STANDARD.decode(pkcs12).unwrap();
+    for der in [&pkcs12, &pkcs12[66..]] {
+        let problem = input(der).private_key().unwrap_err().problem;
+        assert!(matches!(problem, Problem::Unsupported { .. }), "{problem}");
+    }
+}
