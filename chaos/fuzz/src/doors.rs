@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 /// The seeds have this as their secrets, which are base64 of [`DECODED_SECRET`].
 const SECRET: &[u8] = b"Q0FOQVJZ";
-const DECODED_SECRET: &[u8; 6] = b"CANARY";
+const DECODED_SECRET: &[u8] = b"CANARY";
 const SECRET_MEMBERS: [&str; 8] = [
     "/plaintext",
     "/batch_input/0/plaintext",

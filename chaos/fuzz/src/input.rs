@@ -71,13 +71,13 @@ pub(crate) fn occurrences(bytes: &[u8], needle: &[u8]) -> usize {
 }
 
 /// Whether a text has these bytes: bare, in hexadecimal, in base64 or as a list of numbers.
-pub(crate) fn shows(text: &[u8], secret: &[u8; 6]) -> bool {
+pub(crate) fn shows(text: &[u8], secret: &[u8]) -> bool {
     let spellings = [
         String::from_utf8_lossy(secret).into_owned(),
         hex::encode(secret),
         hex::encode_upper(secret),
         STANDARD.encode(secret),
-        secret.map(|byte| byte.to_string()).join(", "),
+        format!("{secret:?}").replace(['[', ']'], ""),
     ];
     spellings
         .iter()

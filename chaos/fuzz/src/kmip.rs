@@ -22,7 +22,7 @@ const RESPONSE_PAYLOAD: u32 = 0x42_007C;
 const RESULT_MESSAGE: u32 = 0x42_007D;
 const RESULT_STATUS: u32 = 0x42_007F;
 /// The seeds have this in their key material.
-const SECRET: &[u8; 6] = b"CANARY";
+const SECRET: &[u8] = b"CANARY";
 /// More iterations of PBKDF2 only take the fuzzer's time.
 const ITERATIONS_MAX: i64 = 16;
 
