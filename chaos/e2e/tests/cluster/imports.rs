@@ -81,7 +81,9 @@ async fn keys_come_from_elsewhere_and_go_there() -> Result<()> {
 }
 
 async fn wrapped_by_python(hand: &Hand<'_>) -> Result<()> {
-    let job = hand.must("import-job create demo --out @job.pem").await?;
+    let job = hand
+        .must("import-job create demo --timeout 2m --out @job.pem")
+        .await?;
     let job = job["import_job_id"].as_str().context("an id")?.to_owned();
     let (public, key) = (hand.path("job.pem"), hand.path("key"));
     python(&["wrap", &public, &key, &hand.path("wrapped")])?;
@@ -92,7 +94,9 @@ async fn wrapped_by_python(hand: &Hand<'_>) -> Result<()> {
     ensure!(again == "IMPORT_JOB_USED", "{again}");
 
     // The key was wrapped for another job, with another public key.
-    let job = hand.must("import-job create demo --method rsa4096").await?;
+    let job = hand
+        .must("import-job create demo --timeout 2m --method rsa4096")
+        .await?;
     let job = job["import_job_id"].as_str().context("an id")?.to_owned();
     let line = format!("key import demo/again --wrapped @wrapped --job {job}");
     let wrong = hand.refused(&line).await?;
@@ -204,7 +208,8 @@ async fn keys_come_into_the_hsm() -> Result<()> {
 
 async fn what_the_hsm_cannot_do_is_said(hand: &Hand<'_>) -> Result<()> {
     for method in ["rsa3072", "rsa4096"] {
-        let line = format!("import-job create demo --protection hsm --method {method}");
+        let line =
+            format!("import-job create demo --timeout 2m --protection hsm --method {method}");
         let refused = hand.run(&line).await?;
         ensure!(refused.code == Some(1), "{refused:?}");
         let hint = "choose rsa3072-sha1 or rsa4096-sha1";
@@ -219,7 +224,7 @@ async fn what_the_hsm_cannot_do_is_said(hand: &Hand<'_>) -> Result<()> {
 }
 
 async fn by_python_and_sha_1(hand: &Hand<'_>, other: &Hand<'_>) -> Result<()> {
-    let line = "import-job create demo --protection hsm --out @job.pem";
+    let line = "import-job create demo --timeout 2m --protection hsm --out @job.pem";
     let job = hand.must(line).await?;
     ensure!(job["method"] == "rsa3072-sha1", "{job}");
     ensure!(job["protection"] == "HSM", "{job}");
@@ -248,7 +253,7 @@ async fn by_python_and_sha_1(hand: &Hand<'_>, other: &Hand<'_>) -> Result<()> {
     let outside = format!("key import demo/inside --wrapped @wrapped --job {job}");
     let reason = hand.refused(&outside).await?;
     ensure!(reason == "IMPORT_JOB_PROTECTION", "{reason}");
-    let software = hand.must("import-job create demo").await?;
+    let software = hand.must("import-job create demo --timeout 2m").await?;
     let software = software["import_job_id"].as_str().context("an id")?;
     let line = import("inside", "wrapped").replace(&job, software);
     let reason = hand.refused(&line).await?;
@@ -272,7 +277,8 @@ async fn by_python_and_sha_1(hand: &Hand<'_>, other: &Hand<'_>) -> Result<()> {
     let expected = mac::generate(Hash::Sha256, &key, b"attack at dawn")?;
     let expected = hex::encode(expected);
     ensure!(code.to_string().contains(&expected), "{code}");
-    let line = "import-job create demo --protection hsm --method rsa4096-sha1 --out @job.pem";
+    let line =
+        "import-job create demo --timeout 2m --protection hsm --method rsa4096-sha1 --out @job.pem";
     let job = hand.must(line).await?;
     let job = job["import_job_id"].as_str().context("an id")?.to_owned();
     let wrap = "import-job wrap --public-key @job.pem --material @key --out @offline --method";
