@@ -33,7 +33,7 @@ async fn a_follower_with_a_slow_disk_gets_many_appends_for_one_sync() {
     assert!(began.elapsed() < 8 * SYNC, "{:?}", began.elapsed());
 }
 
-/// As on overloaded machines.
+/// On an overloaded machine, the answer to a heartbeat can take longer than the heartbeat interval.
 #[tokio::test(start_paused = true)]
 async fn followers_that_answer_later_than_a_heartbeat_still_confirm_their_leader() {
     let cluster = Cluster::start(3).await;
