@@ -1,12 +1,14 @@
 //! A client of a home and its region, with real TLS. `docs/guides/regions.md` has the command line.
 
-use crate::Dev;
 use crate::watching::sum;
+use crate::{Dev, start};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::batch_encrypt_response::result::Result as Item;
 use conclave_client::{Client, ClientConfig, v1};
+use conclave_harness::binary;
 use std::path::Path;
 use std::time::Duration;
+use tokio::process::Command;
 
 const PACK: &str = "evidence --framework soc2 --from 2020-01-01 --to";
 
@@ -172,4 +174,27 @@ async fn check_packs(dev: &Dev, key: &str) -> Result<()> {
     .await?;
     dev.must_fail(&format!("{verify} two.tar"), "another period")
         .await
+}
+
+/// In a network with few free ports, the system would soon give out a released one again.
+#[tokio::test]
+async fn no_two_clusters_get_the_same_free_port() -> Result<()> {
+    const NARROW: &str = "ip link set lo up && echo 40000 40099 >/proc/sys/net/ipv4/ip_local_port_range && exec \"$@\"";
+    let apart = || {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--net", "sh", "-c", NARROW, "sh"]);
+        command
+    };
+    let tried = apart().arg("true").status().await;
+    if !tried.is_ok_and(|status| status.success()) {
+        eprintln!("SKIPPED: few free ports: there are no network namespaces here");
+        return Ok(());
+    }
+    let (work, mut command) = (tempfile::tempdir()?, apart());
+    command
+        .arg(binary("conclaved")?)
+        .args(["dev", "--port", "0", "--regions", "3"])
+        .env("TMPDIR", work.path());
+    let (mut process, _) = start(&mut command, "# Ready").await?;
+    Ok(process.kill().await?)
 }

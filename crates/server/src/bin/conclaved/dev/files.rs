@@ -1,6 +1,7 @@
 //! The directory of `conclaved dev`: certificates, and the configurations of nodes and of the command line.
 
 use super::DevArgs;
+use super::ports::{Addresses, Ports};
 use anyhow::{Context as _, Result, ensure};
 use conclave_core::ClusterId;
 use conclave_env::os::{OsClock, OsEntropy};
@@ -15,7 +16,6 @@ use rustix::process::geteuid;
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::os::unix::fs::{
     DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
 };
@@ -32,18 +32,15 @@ const UNFINISHED: &str = "unfinished";
 const EXPORTS: &str = "env";
 /// Browsers find all names below `localhost` on this machine.
 const DOMAIN: &str = "conclave.localhost";
-pub(super) const PORT_DEFAULT: u16 = 7101;
 const DAY: Duration = Duration::from_secs(86_400);
 
 pub(super) struct Files {
     dir: PathBuf,
     pub(super) configs: Vec<Config>,
+    ports: Ports,
     _lock: File,
     _temporary: Option<TempDir>,
 }
-
-/// The addresses of one node: API, peer, web, metrics, KMIP and console.
-type Addresses = [String; 6];
 
 impl Files {
     pub(super) fn open(args: &DevArgs) -> Result<Self> {
@@ -80,11 +77,13 @@ impl Files {
         let mut files = Self {
             dir: dir.canonicalize()?,
             configs: Vec::new(),
+            ports: Ports::default(),
             _lock: lock,
             _temporary: temporary,
         };
         if files.path(UNFINISHED).exists() || fs::read_dir(&dir)?.next().is_none() {
-            files.create(&free_addresses(args)?)?;
+            let nodes = files.ports.reserve(args)?;
+            files.create(&nodes)?;
         }
         ensure!(
             files.path(PROFILES).exists(),
@@ -316,30 +315,4 @@ impl Files {
         }
         Ok(())
     }
-}
-
-/// Tries all ports before any file names them.
-fn free_addresses(args: &DevArgs) -> Result<Vec<Addresses>> {
-    let (first, mut held) = (args.port.unwrap_or(PORT_DEFAULT), Vec::new());
-    let mut take = |offset: u16| {
-        let port = if first == 0 { 0 } else { first + offset };
-        let listener = TcpListener::bind(("127.0.0.1", port))
-            .with_context(|| format!("cannot use port {port}: stop the program that has it, or add --port 0 for free ports"))?;
-        let address = listener.local_addr()?.to_string();
-        held.push(listener);
-        anyhow::Ok(address)
-    };
-    let nodes = 0..args.nodes.unwrap_or(1);
-    nodes
-        .map(|it| {
-            Ok([
-                take(it)?,
-                take(it + 100)?,
-                take(it + 200)?,
-                take(it + 300)?,
-                take(it + 400)?,
-                take(it + 500)?,
-            ])
-        })
-        .collect()
 }

@@ -2,6 +2,7 @@
 
 mod files;
 mod people;
+mod ports;
 mod regions;
 
 use crate::running::{Running, told_to_stop};
@@ -93,7 +94,7 @@ pub(crate) async fn run(args: &DevArgs) -> Result<()> {
 fn open_region(home: &Files, args: &DevArgs, number: u16) -> Result<(String, Files)> {
     let (name, port) = (
         format!("region{number}"),
-        args.port.unwrap_or(files::PORT_DEFAULT),
+        args.port.unwrap_or(ports::PORT_DEFAULT),
     );
     let is_new = !home.path(&name).exists();
     let args = DevArgs {
