@@ -56,8 +56,6 @@ pub(crate) const ISSUER_DEADLINE: Duration = Duration::from_secs(20);
 pub(crate) const DEVICE_WAIT_MAX: Duration = Duration::from_secs(1_800);
 /// The pause between two questions whether the person has confirmed, unless the issuer names another (RFC 8628).
 pub(crate) const DEVICE_POLL_PAUSE: Duration = Duration::from_secs(5);
-/// `conclave status` warns if less of a node's disk is free, because the node may then refuse busy keyrings.
-pub(crate) const DISK_FREE_PERCENT_MIN: u64 = 10;
 /// How often an export that follows the log asks for new records.
 pub(crate) const EXPORT_POLL_PAUSE: Duration = Duration::from_millis(500);
 /// For one request to a witness.

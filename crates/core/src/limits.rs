@@ -194,6 +194,9 @@ pub const CLOUD_OTHERS_PER_TARGET_MAX: usize = 50_000;
 pub const CUSTODIAN_CHAIN_BYTES_MAX: usize = 8 << 10;
 /// After a restore, a destruction whose replacement was lost waits at least this long.
 pub const SPARED_DESTRUCTION_WAIT_MS: u64 = 30 * 86_400_000;
+/// A disk is nearly full when less than one such part is free. A node then refuses the keyrings that fill it, and `conclave status` warns.
+/// The alert `ConclaveDiskFills` has the same number.
+pub const DISK_RESERVE_PARTS: u64 = 10;
 pub const REGIONS_MAX: usize = 16;
 /// Keyrings that home shares with one region.
 pub const SHARES_MAX: usize = 128;

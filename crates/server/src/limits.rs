@@ -194,8 +194,6 @@ pub const NEW_KEY_BYTES_MIN: usize = 2 * 1024;
 pub const LARGE_BYTES: usize = 2 * 1024;
 /// See [`LARGE_BYTES`].
 pub const LARGE_WEIGHT: usize = 8;
-/// A disk is nearly full when less than one such part is free. The alert `ConclaveDiskFills` has the same number.
-pub(crate) const DISK_RESERVE_PARTS: u64 = 10;
 /// When a nearly full disk has lost no room for this long, all tenants begin again.
 pub(crate) const DISK_STEADY_AFTER: Duration = Duration::from_secs(3_600);
 /// Changes that each principal can still make then. A suspension has about 200 bytes.

@@ -3,8 +3,8 @@
 use super::catching_up;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
-use crate::limits::DISK_FREE_PERCENT_MIN;
 use conclave_client::v1::{NodeStatus, RaftRole, SealState};
+use conclave_core::limits::DISK_RESERVE_PARTS;
 use serde_json::{Value, json};
 
 /// The worst first.
@@ -187,7 +187,7 @@ impl Verdict {
                 ),
             );
         }
-        if status.disk_free_bytes < status.disk_bytes / 100 * DISK_FREE_PERCENT_MIN {
+        if status.disk_free_bytes < status.disk_bytes / DISK_RESERVE_PARTS {
             let free = indicatif::HumanBytes(status.disk_free_bytes);
             self.add(Urgency::Soon, format!("the disk of {name} has only {free} left: free some space, or make the disk larger"));
         }

@@ -3,7 +3,8 @@
 //! While the disk is nearly full, the node counts what its callers add to the log. Nobody may add more than is still free.
 
 use crate::error::ServiceError;
-use crate::limits::{DISK_RESERVE_PARTS, DISK_STEADY_AFTER, DISK_WEIGHT, EMERGENCY_BYTES};
+use crate::limits::{DISK_STEADY_AFTER, DISK_WEIGHT, EMERGENCY_BYTES};
+use conclave_core::limits::DISK_RESERVE_PARTS;
 use conclave_core::{KeyringName, PrincipalName};
 use conclave_env::store::Space;
 use parking_lot::Mutex;
