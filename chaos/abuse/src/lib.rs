@@ -3,8 +3,6 @@
 //! The attacker is a separate process with a limited share of one core. In peace, the same share is burnt for nothing,
 //! so that the good client notices the attack and not a busy machine.
 
-#![forbid(unsafe_code)]
-
 mod attack;
 mod attacker;
 mod budget;

@@ -96,3 +96,30 @@ fn each_fault_has_its_error() {
         Some(Malformed::Deep)
     );
 }
+
+/// So no length in a message makes a node take more memory than the message has.
+#[test]
+fn the_decoder_allocates_nothing() {
+    fn count(item: Item<'_>) -> usize {
+        1 + item.children().map(count).sum::<usize>()
+    }
+    let leaves = [
+        Ttlv::number(1, Kind::Integer, 8),
+        Ttlv::new(2, Kind::TextString, &[b"text"]),
+        Ttlv::new(3, Kind::ByteString, &[b"bytes"]),
+    ];
+    let mut message = Ttlv::structure(4, [Ttlv::structure(5, leaves)])
+        .bytes()
+        .to_vec();
+    let allocated = allocation_counter::measure(|| {
+        assert_eq!(Item::decode(&message).map(count), Ok(5));
+        for at in 0..message.len() {
+            assert!(Item::decode(&message[..at]).is_err());
+            for _ in 0..=u8::MAX {
+                message[at] = message[at].wrapping_add(1);
+                std::hint::black_box(Item::decode(&message).map(count).ok());
+            }
+        }
+    });
+    assert_eq!(allocated.count_total, 0);
+}
