@@ -3,7 +3,7 @@
 #
 #   build.sh FOLDER [PROFILE]
 #
-# FOLDER must not exist. The programs are then in FOLDER/target/release. The packages, their bills of materials and their licences
+# FOLDER must not exist. The programs are then in FOLDER/target/*/release. The packages, their bills of materials and their licences
 # are in FOLDER/out.
 #
 # A profile says where a node spends its time, and guides the optimiser (docs/adr/0060). No two runs give the same profile. So FOLDER/out
@@ -46,8 +46,10 @@ unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
 export SOURCE_DATE_EPOCH LC_ALL=C.UTF-8 TZ=UTC CARGO_TARGET_DIR=$folder/target CARGO_INCREMENTAL=0 CFLAGS=$c_flags CXXFLAGS=$c_flags
 
 # One package at a time, so that no program gets features that only another package needs. `--config` adds to the flags in
-# .cargo/config.toml.
-options=(--release --locked --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
+# .cargo/config.toml. With `--target`, build scripts and macros do not get the flags, so all four builds share them.
+host=$(rustc --print host-tuple)
+programs=$folder/target/$host/release
+options=(--release --locked --target "$host" --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
 build_node() {
     cargo build "${options[@]}" --config "build.rustflags=['$1']" --package conclave-server --bin conclaved
 }
@@ -56,9 +58,7 @@ if [[ -n $given ]]; then
     cp "$given" "$profile"
 else
     build_node "-Cprofile-generate=$folder/counts"
-    # Build scripts have counted, too.
-    rm -rf "$folder/counts"
-    "$checkout/benches/versus/train.py" "$folder/target/release/conclaved" "$tools"
+    "$checkout/benches/versus/train.py" "$programs/conclaved" "$tools"
     "$profdata" merge --sparse --output "$profile" "$folder/counts"
     [[ $("$profdata" show --function conclave_door_vault "$profile") == *conclave_door_vault* ]] ||
         fail 'the leader has recorded no profile, because it did not end by itself: begin again'
@@ -68,7 +68,7 @@ build_node -Cprofile-use=/dev/fd/9 9<"$profile"
 cargo build "${options[@]}" --package conclave-cli --bin conclave
 cargo build "${options[@]}" --package conclave-pkcs11
 
-cluster/debian/package.sh "$folder/target/release" "$folder/out" --deb-version "$version-1"
+cluster/debian/package.sh "$programs" "$folder/out" --deb-version "$version-1"
 for program in conclaved conclave conclave-pkcs11; do
     cluster/release/dependencies.py sbom "$program" "$version" >"$folder/out/$program.cdx.json"
     cluster/release/dependencies.py licenses "$program" >"$folder/out/$program.licenses.txt"
