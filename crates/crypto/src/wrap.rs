@@ -61,7 +61,7 @@ impl Binding<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KekBinding<'a> {
     pub cluster: ClusterId,
-    /// `hsm-kek`, `software-kek`, `audit-signing`…
+    /// `HSM KEK`, `software KEK`, `integrity key` or `audit signing key`.
     pub kind: &'a str,
     pub number: KekNumber,
     /// The generation of the root key that wraps this key.
