@@ -6,6 +6,7 @@ import time
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+import linked
 from planned import Planned
 from populate import Population
 from probes import PROBES, difference, steady
@@ -23,6 +24,7 @@ def make(folder: Path, archive: Path) -> None:
         cluster.write("checkpoint", cluster.run("conclave audit root"))
         cluster.write("records.json", cluster.data("audit list --start 0 --limit 4000000000"))
     Planned(folder / "planned").make()
+    linked.make(folder / "linked", PORT + 20)
     checks = ",\n".join(map(json.dumps, population.checks))
     cluster.write("checks.json", f'{{"time": {cluster.now()}, "checks": [\n{checks}\n]}}\n')
     # This file and RocksDB's LOG have paths of this machine. Only whether this one exists counts.

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import command_line
 import interface
+import linked
 import populate
 from planned import Planned
 from programs import HERE, ROOT, prerequisite
@@ -106,6 +107,13 @@ class StoredData(Case):
             if (folder := stored.folder / "planned").exists():
                 with self.subTest(advice):
                     Planned(folder, stored.behind_s).carry_on()
+
+    def test_a_home_and_its_region_carry_on(self):
+        for stored, advice in self.each():
+            # 0.1.0 had no regions.
+            if (folder := stored.folder / "linked").exists():
+                with self.subTest(advice):
+                    linked.carry_on(folder, stored.behind_s)
 
     def test_the_backup_is_restored(self):
         for stored, advice in self.each():
