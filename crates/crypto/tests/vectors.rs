@@ -1,6 +1,6 @@
-//! Tests that this code makes the published vectors, and that an independent implementation agrees.
+//! Tests that this code makes the published vectors. The tests of the Python client give them to a second implementation.
 //!
-//! `CONCLAVE_WRITE_VECTORS=1` writes the files again. Use it only for a new format, never to make a test pass.
+//! `CONCLAVE_WRITE_VECTORS=1` writes the files again. Use it only to add vectors, never to make a test pass.
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
 #[path = "vectors/approval.rs"]
@@ -14,7 +14,6 @@ mod vault;
 
 use serde::Serialize;
 use std::path::PathBuf;
-use std::process::Command;
 
 fn format_dir() -> PathBuf {
     // Relative to the package, where tests run: a test that was built in one clone may run in another.
@@ -62,32 +61,4 @@ fn streams_are_as_published() {
     let vectors = stream::all();
     vectors.check();
     compare("stream-v1.json", &vectors);
-}
-
-#[test]
-fn an_independent_implementation_agrees() {
-    let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
-    let how = "install Python 3 and its package 'cryptography' (Debian: python3-cryptography; \
-               elsewhere: pip install cryptography), and name another interpreter by \
-               CONCLAVE_PYTHON";
-    let probe = Command::new(&python)
-        .args(["-c", "import cryptography"])
-        .output();
-    assert!(
-        probe.is_ok_and(|probe| probe.status.success()),
-        "{}: {how}",
-        python.display()
-    );
-    let check = Command::new(&python)
-        .arg(format_dir().join("check_vectors.py"))
-        .output()
-        .unwrap();
-    let (out, err) = (
-        String::from_utf8_lossy(&check.stdout),
-        String::from_utf8_lossy(&check.stderr),
-    );
-    assert!(check.status.success(), "{out}\n{err}");
-    let (messages, streams) = (message::all().vectors.len(), stream::all().vectors.len());
-    let expected = format!("{messages} message vectors and {streams} stream vectors agree");
-    assert_eq!(out.trim_end(), expected, "the script must have read all");
 }

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Checks the published vectors with an implementation of its own, written from the documents
-beside it. Needs the package `cryptography` (Debian: python3-cryptography; elsewhere: pip install
-cryptography).
+beside it. Needs the package `cryptography`, version 42 or later: pip install cryptography.
 """
 
 import hashlib
@@ -11,7 +10,7 @@ import pathlib
 import struct
 
 from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESGCMSIV, ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
@@ -47,7 +46,7 @@ def canonical(context):
 
 
 def message_prk(suite, material, salt):
-    if suite in (1, 3):
+    if suite in (1, 3, 4):
         return mac(salt, material)
     if suite == 2:
         return mac(material, b"conclave/1/hsm-prk" + salt)
@@ -68,7 +67,7 @@ def open_message(material, context, aad, blob, check_commitment=True):
     if check_commitment and not hmac.compare_digest(commitment, blob[54:86]):
         raise Refused("another key")
     aad = message_aad(blob[:HEADER_BYTES], context, aad)
-    cipher = ChaCha20Poly1305 if blob[1] == 3 else AESGCM
+    cipher = {3: ChaCha20Poly1305, 4: AESGCMSIV}.get(blob[1], AESGCM)
     return prk, decrypt(key, nonce, blob[HEADER_BYTES:], aad, cipher)
 
 

@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import subprocess
+import sys
 from io import BytesIO
 from itertools import cycle, islice
 
@@ -40,6 +41,12 @@ class Vectors(Case):
         os.set_blocking(ends[1], False)
         with open(ends[0], "rb"), open(ends[1], "wb", buffering=0) as target, self.assertRaises(BlockingIOError):
             _write(target, bytes(1 << 22))
+
+    def test_the_second_implementation_agrees_with_all_vectors(self) -> None:
+        folder = ROOT / "docs/internals/format"
+        messages, streams = (len(json.loads((folder / f"vectors/{it}-v1.json").read_text())["vectors"]) for it in ("message", "stream"))
+        printed = subprocess.check_output([sys.executable, folder / "check_vectors.py"], text=True)
+        self.assertEqual(printed, f"{messages} message vectors and {streams} stream vectors agree\n")
 
     def test_the_vectors_of_streams(self) -> None:
         vectors = json.loads((ROOT / "docs/internals/format/vectors/stream-v1.json").read_text())["vectors"]

@@ -3,7 +3,7 @@
 use super::{array, bytes};
 use conclave_core::{EncryptionContext, KeyId, VersionNumber};
 use conclave_crypto::message::{encrypt, open, prk_hsm_message, prk_software};
-use conclave_crypto::{CryptoError, Header, KeyMaterial, MessagePrk, Suite};
+use conclave_crypto::{CryptoError, Header, MessagePrk, PrivateMaterial, Suite};
 use ring::{aead, hkdf, hmac};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ impl Vector {
 fn prk(material: &[u8], suite: Suite, salt: &[u8; 32]) -> MessagePrk {
     match suite {
         Suite::Aes256GcmHkdf | Suite::ChaCha20Poly1305Hkdf | Suite::Aes256GcmSivHkdf => {
-            prk_software(&KeyMaterial::from_slice(material).unwrap(), salt)
+            prk_software(&PrivateMaterial::from_slice(material).unwrap(), salt)
         }
         Suite::Aes256GcmHsm => {
             let key = hmac::Key::new(hmac::HMAC_SHA256, material);
@@ -100,14 +100,19 @@ fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 
 fn good(
     name: &str,
-    suite: Suite,
+    (suite, material_bytes): (Suite, usize),
     version: u32,
     context: &[(&str, &str)],
     aad: &[u8],
     plaintext: &[u8],
 ) -> Vector {
-    let material: [u8; 32] = array(&format!("{name}/material"));
-    let (id, salt) = (KeyId(array("key id")), array(&format!("{name}/salt")));
+    let material = bytes(&format!("{name}/material"), material_bytes);
+    let id = KeyId(array("key id"));
+    let salt = if suite.is_salted() {
+        array(&format!("{name}/salt"))
+    } else {
+        [0; 32]
+    };
     let prk = prk(&material, suite, &salt);
     let context = pairs(context);
     let bound = EncryptionContext::new(context.clone()).unwrap();
@@ -188,14 +193,16 @@ fn good_ones() -> Vec<Vector> {
     let many: Vec<_> = (0..32).map(|i| format!("name-{i:02}")).collect();
     let many: Vec<_> = many.iter().map(|name| (name.as_str(), "value")).collect();
     let mut vectors = Vec::new();
-    for (prefix, suite) in [
-        ("software", Suite::Aes256GcmHkdf),
-        ("hsm", Suite::Aes256GcmHsm),
-        ("chacha", Suite::ChaCha20Poly1305Hkdf),
+    for (prefix, kind) in [
+        ("software", (Suite::Aes256GcmHkdf, 32)),
+        ("hsm", (Suite::Aes256GcmHsm, 32)),
+        ("chacha", (Suite::ChaCha20Poly1305Hkdf, 32)),
+        ("deterministic", (Suite::Aes256GcmSivHkdf, 32)),
+        ("key of 16 bytes", (Suite::Aes256GcmHkdf, 16)),
     ] {
         let mut add = |name: &str, version, context: &[_], aad: &[u8], plaintext: &[u8]| {
             let name = format!("{prefix}: {name}");
-            vectors.push(good(&name, suite, version, context, aad, plaintext));
+            vectors.push(good(&name, kind, version, context, aad, plaintext));
         };
         add("empty", 1, &[], b"", b"");
         add("one byte", 1, &[], b"", b"\0");
