@@ -194,6 +194,9 @@ pub const NEW_KEY_BYTES_MIN: usize = 2 * 1024;
 pub const LARGE_BYTES: usize = 2 * 1024;
 /// See [`LARGE_BYTES`].
 pub const LARGE_WEIGHT: usize = 8;
+/// A node commits one large report of a bridge in this time, after a burst of [`REPORT_BURST`]. Each changes many rows on every node.
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_millis(40);
+pub(crate) const REPORT_BURST: u32 = 16;
 /// When a nearly full disk has lost no room for this long, all tenants begin again.
 pub(crate) const DISK_STEADY_AFTER: Duration = Duration::from_secs(3_600);
 /// Changes that each principal can still make then. A suspension has about 200 bytes.

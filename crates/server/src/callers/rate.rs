@@ -27,14 +27,13 @@ impl<K: Ord> Rate<K> {
         self.reserve(caller, Duration::ZERO).is_some()
     }
 
-    /// A caller's turns come in the order of its calls.
-    pub(crate) async fn wait(&self, caller: K) {
-        if let Some(wait) = self
-            .reserve(caller, Duration::MAX)
-            .filter(|it| !it.is_zero())
-        {
+    /// A caller's turns come in the order of its calls. False at once if the turn would not come within `patience`.
+    pub(crate) async fn wait(&self, caller: K, patience: Duration) -> bool {
+        let wait = self.reserve(caller, patience);
+        if let Some(wait) = wait.filter(|it| !it.is_zero()) {
             sleep(wait).await;
         }
+        wait.is_some()
     }
 
     fn reserve(&self, caller: K, patience: Duration) -> Option<Duration> {
@@ -64,7 +63,11 @@ mod tests {
         tokio::time::advance(100 * interval).await;
         assert_eq!(all("ann"), 5);
         let begun = Instant::now();
-        tokio::join!(rate.wait("ann"), rate.wait("ann"), rate.wait("bob"));
+        let wait = |caller| rate.wait(caller, 2 * interval);
+        let turns = tokio::join!(wait("ann"), wait("ann"), wait("ann"), wait("bob"));
+        assert_eq!(turns, (true, true, false, true));
         assert_eq!(begun.elapsed(), 2 * interval);
+        // The refused call has taken no turn.
+        assert!(rate.wait("ann", interval).await);
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn console(
     let services = Services::new(
         AccessApi(node()),
         AuditApi(node()),
-        CloudApi(node()),
+        CloudApi::new(node()),
         ClusterApi(node()),
         CustodyApi(node()),
         KeyApi(node()),

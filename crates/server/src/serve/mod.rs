@@ -91,7 +91,7 @@ pub(crate) async fn clients(
             CertificateServiceServer,
             CertificateApi::Running(context.clone())
         ))
-        .add_service(bounded!(CloudServiceServer, CloudApi(context.clone())))
+        .add_service(bounded!(CloudServiceServer, CloudApi::new(context.clone())))
         .add_service(bounded!(ClusterServiceServer, ClusterApi(context.clone())))
         .add_service(bounded!(
             CryptoServiceServer,

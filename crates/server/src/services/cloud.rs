@@ -4,21 +4,28 @@ mod forms;
 
 use super::page::Page;
 use super::{convert, page_token};
-use crate::callers::{Caller, parallel};
+use crate::callers::{Caller, Rate, parallel};
 use crate::context::NodeContext;
 use crate::error::{PageTokenError, ServiceError};
-use crate::limits::KEYS_EXAMINED_PER_PAGE;
+use crate::limits::{KEYS_EXAMINED_PER_PAGE, LARGE_BYTES, REPORT_BURST, REPORT_INTERVAL};
 use conclave_core::clouds::{CloudStep, Difference, Order, Report, Wanted};
 use conclave_core::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX};
-use conclave_core::{Act, Change, KeyName, Later, Refusal, Revision, State, Target, sha256};
+use conclave_core::{
+    Act, Change, KeyName, Later, PrincipalName, Refusal, Revision, State, Target, sha256,
+};
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, cloud_service_server::CloudService};
+use prost::Message as _;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-pub(crate) struct CloudApi(pub(crate) Arc<NodeContext>);
+pub(crate) struct CloudApi {
+    context: Arc<NodeContext>,
+    large_reports: Rate<PrincipalName>,
+}
 
 #[tonic::async_trait]
 impl CloudService for CloudApi {
@@ -26,7 +33,7 @@ impl CloudService for CloudApi {
         &self,
         request: Request<wire::AddCloudTargetRequest>,
     ) -> Result<Response<wire::AddCloudTargetResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        let caller = self.context.admit(&request)?;
         let asked = request.into_inner().target.unwrap_or_default();
         self.take(
             &caller,
@@ -40,7 +47,7 @@ impl CloudService for CloudApi {
         &self,
         request: Request<wire::RemoveCloudTargetRequest>,
     ) -> Result<Response<wire::RemoveCloudTargetResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        let caller = self.context.admit(&request)?;
         let asked = request.into_inner();
         let (target, force) = (target_name(&asked.target)?, asked.force);
         self.take(&caller, CloudStep::RemoveTarget { target, force })
@@ -52,11 +59,11 @@ impl CloudService for CloudApi {
         &self,
         request: Request<wire::ListCloudTargetsRequest>,
     ) -> Result<Response<wire::ListCloudTargetsResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        let caller = self.context.admit(&request)?;
         let asked = request.into_inner();
         let keyring = convert::optional_keyring(&asked.keyring)?;
         let replica = self
-            .0
+            .context
             .read(&caller, convert::consistency(asked.consistency)?)
             .await?;
         let mut page = Page::of(usize::MAX);
@@ -88,10 +95,10 @@ impl CloudService for CloudApi {
         &self,
         request: Request<wire::ListCloudKeysRequest>,
     ) -> Result<Response<wire::ListCloudKeysResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        let caller = self.context.admit(&request)?;
         let asked = request.into_inner();
         let replica = self
-            .0
+            .context
             .read(&caller, convert::consistency(asked.consistency)?)
             .await?;
         let page = || replica.with_state(|state| keys(state, &caller, &asked));
@@ -102,7 +109,7 @@ impl CloudService for CloudApi {
         &self,
         request: Request<wire::OrderCopyRequest>,
     ) -> Result<Response<wire::OrderCopyResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        let caller = self.context.admit(&request)?;
         let asked = request.into_inner();
         let mut order = Order {
             key: convert::key_name(&asked.key)?,
@@ -115,7 +122,7 @@ impl CloudService for CloudApi {
             later: Later::default(),
         };
         if self
-            .0
+            .context
             .authorise(
                 &caller,
                 &Change::Cloud(CloudStep::Order(order.clone()).into()),
@@ -125,7 +132,7 @@ impl CloudService for CloudApi {
         {
             return Ok(Response::new(wire::OrderCopyResponse {}));
         }
-        self.0
+        self.context
             .read(&caller, Linearizable)
             .await?
             .with_state(|state| {
@@ -151,9 +158,10 @@ impl CloudService for CloudApi {
         &self,
         request: Request<wire::ReportCloudRequest>,
     ) -> Result<Response<wire::ReportCloudResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        let caller = self.context.admit(&request)?;
         let asked = request.into_inner();
         let target = target_name(&asked.target)?;
+        let is_large = asked.encoded_len() > LARGE_BYTES;
         let empty = Report {
             target,
             revision: Revision(asked.target_revision),
@@ -163,7 +171,7 @@ impl CloudService for CloudApi {
             later: Later::default(),
         };
         // A refusal travels through the log with its change, so this change must be small.
-        self.0
+        self.context
             .authorise(
                 &caller,
                 &Change::Cloud(CloudStep::Report(empty.clone()).into()),
@@ -189,14 +197,37 @@ impl CloudService for CloudApi {
             );
             return Err(ServiceError::invalid("copies", rule).into());
         }
+        if is_large {
+            self.pace(&caller).await?;
+        }
         self.take(&caller, step).await?;
         Ok(Response::new(wire::ReportCloudResponse {}))
     }
 }
 
 impl CloudApi {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Self {
+        Self {
+            context,
+            large_reports: Rate::new(REPORT_INTERVAL, REPORT_BURST),
+        }
+    }
+
+    async fn pace(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let patience = caller.deadline.saturating_duration_since(Instant::now());
+        let has_turn = self
+            .large_reports
+            .wait(caller.principal.clone(), patience)
+            .await;
+        has_turn
+            .then_some(())
+            .ok_or_else(|| ServiceError::Deadline {
+                why: "earlier reports of this caller still wait".to_owned(),
+            })
+    }
+
     async fn take(&self, caller: &Caller, step: CloudStep) -> Result<(), ServiceError> {
-        self.0
+        self.context
             .write(caller, Change::Cloud(step.into()))
             .await
             .map(drop)

@@ -46,7 +46,7 @@ impl LinkApi {
         let checkpoint = audit::verify_checkpoint(&offer.audit_key, &request.checkpoint);
         let (records, _) = checkpoint.map_err(|why| ServiceError::invalid("checkpoint", why))?;
         // A region that asks too often must not fill the log. A refusal would cost a busy region its connection.
-        self.rate.wait(request.link).await;
+        self.rate.wait(request.link, Duration::MAX).await;
         let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         context.signer(&replica, deadline).await?;
 
