@@ -4,7 +4,8 @@ use crate::limits::{NAMED_MAX, SILENCE_MS_MAX};
 use conclave_core::audit::Replayed;
 use conclave_core::audit::details::Restore;
 use conclave_core::{
-    AuditRecord, Key, KeyState, LogIndex, Restoration, State, TimeMs, VersionNumber,
+    AuditOperation, AuditRecord, Key, KeyState, LogIndex, Restoration, SetId, State, TimeMs,
+    VersionNumber,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -35,6 +36,15 @@ pub struct Report {
     pub(crate) without_personal_data: u64,
     keys: usize,
     rules: usize,
+    shares: Option<Shares>,
+}
+
+/// The only shares that unseal the restored node.
+#[derive(Clone, Debug)]
+struct Shares {
+    set: SetId,
+    threshold: u8,
+    custodians: Vec<String>,
 }
 
 /// With their names in JSON, and their titles.
@@ -186,6 +196,15 @@ impl Report {
         self.last = (state.audit().size(), state.time());
         self.known = self.known.max(checkpoint.unwrap_or(0));
         self.rules = state.access().len();
+        self.shares = state.custody().map(|custody| Shares {
+            set: custody.set,
+            threshold: custody.threshold,
+            custodians: custody
+                .custodians
+                .iter()
+                .map(|it| it.name.to_string())
+                .collect(),
+        });
         for Key { info, versions } in state
             .keys()
             .list("", None)
@@ -281,6 +300,16 @@ impl Report {
         })
     }
 
+    fn discarded(&self) -> Option<String> {
+        let mut changes = self.changes.values().flatten();
+        changes
+            .any(|it| it.operation == AuditOperation::DiscardShare)
+            .then(|| {
+                "custodians have destroyed shares since the backup, perhaps those that it needs"
+                    .to_owned()
+            })
+    }
+
     pub(crate) fn for_audit_log(&self) -> Restore {
         let count = |kind| self.count(kind) as u64;
         let withheld = count(Replayed::Withheld);
@@ -341,13 +370,18 @@ impl Report {
         let scheduled = self.scheduled.iter().map(|it| {
             json!({ "key": it.key, "version": it.version, "due": moment(it.due), "replacement_lost": it.is_spared })
         });
+        let shares = self.shares.as_ref().map(|it| {
+            json!({ "set_id": it.set.to_string(), "threshold": it.threshold, "custodians": it.custodians })
+        });
+        let warnings = [self.unsigned(), self.gap(), self.discarded()];
         json!({
             "backup": { "time": moment(self.first.1), "records": self.first.0 },
             "end": { "time": moment(self.last.1), "records": self.last.0 },
             "until": self.until,
             "has_loss": self.has_loss(),
             "missing_records": self.missing_records(),
-            "warnings": self.unsigned().into_iter().chain(self.gap()).collect::<Vec<_>>(),
+            "warnings": warnings.into_iter().flatten().collect::<Vec<_>>(),
+            "shares": shares,
             "skipped_files": self.skipped,
             "changes": serde_json::Map::from_iter(changes),
             "scheduled_destructions": scheduled.collect::<Vec<_>>(),
@@ -371,6 +405,24 @@ impl fmt::Display for Report {
             "Later records: {}. Nothing is known about the time after {end}.",
             self.last.0 - self.first.0
         )?;
+        if let Some(Shares {
+            set,
+            threshold,
+            custodians,
+        }) = &self.shares
+        {
+            let names = custodians.join(", ");
+            writeln!(
+                f,
+                "To unseal, it needs {threshold} shares of the set {set}, from {names}."
+            )?;
+        }
+        if let Some(discarded) = self.discarded() {
+            writeln!(
+                f,
+                "WARNING: {discarded}. Find enough shares of this set before you stop any node."
+            )?;
+        }
         let is_whole = f.alternate();
         f.write_str(&self.changes(is_whole))?;
         if let Some(unsigned) = self.unsigned() {
