@@ -93,9 +93,11 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
     if connection::default_name()?.is_none() {
         Enrolled::make_default(&file, label)?;
     }
+    let mut is_late = false;
     let recipient = if *is_custodian {
         let recipient = own_identity(&profile.identity(), args.post_quantum)?;
-        Some(join(recipient, &session.with_profile(Some(label)), &mut waiting).await?)
+        is_late = !join(&recipient, &session.with_profile(Some(label)), &mut waiting).await?;
+        Some(recipient)
     } else {
         None
     };
@@ -110,6 +112,9 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
             format!(" --profile {label}")
         };
         let next = match &recipient {
+            Some(_) if is_late => format!(
+                "What to do next: conclave custody status{option}. If you have no share yet, wait for a handover that names you (manual: Rekey)"
+            ),
             Some(it) => format!(
                 "Your fingerprint as a custodian is {}. Read it to the administrator.\nWhat to do next: conclave custody attend{option}",
                 fingerprint(it.as_bytes())
@@ -313,16 +318,12 @@ async fn check_not_foreign(network: &dyn Network, endpoints: &[String]) -> Resul
     }
 }
 
-/// Returns the recipient. After the ceremony, only a handover takes new custodians.
-async fn join(
-    recipient: String,
-    session: &Session,
-    waiting: &mut Waiting,
-) -> Result<String, CliError> {
+/// False after the ceremony: then only a handover takes new custodians.
+async fn join(recipient: &str, session: &Session, waiting: &mut Waiting) -> Result<bool, CliError> {
     let client = session.client()?;
     loop {
         let request = v1::JoinRequest {
-            recipient: recipient.clone(),
+            recipient: recipient.to_owned(),
             ..Default::default()
         };
         match client.custody_join(request).await {
@@ -337,10 +338,10 @@ async fn join(
                 return Err(error.into());
             }
             Err(_) => {
-                session.output.note("note: the ceremony is over. If you have no share yet, wait for a handover that names you (manual: Rekey)");
-                return Ok(recipient);
+                session.output.note("note: the ceremony is over");
+                return Ok(false);
             }
-            Ok(_) => return Ok(recipient),
+            Ok(_) => return Ok(true),
         }
     }
 }

@@ -41,6 +41,9 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
         Enrolled::with_certificate(&settings.cert).filter(|_| session.has_endpoint_options())
     {
         profile.save_endpoints(&session.endpoints())?;
+        session
+            .output
+            .note("your profile now has these endpoints, and no others");
     }
     let text = || {
         let first = if is_new {

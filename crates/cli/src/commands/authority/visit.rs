@@ -214,7 +214,13 @@ impl Visit {
 
     pub(crate) fn check_all_reached(&self, ledger: &Ledger) -> Result<(), CliError> {
         let failures = self.failures(ledger);
-        if failures.is_empty() && !ledger.nodes.is_empty() {
+        if ledger.nodes.is_empty() {
+            return Err(CliError::Nodes {
+                problem: "the authority knows no node, so none has its newest files".to_owned(),
+                remedy: "when a node runs, for example after a restore, run `conclave authority admit --endpoint HOST:PORT`",
+            });
+        }
+        if failures.is_empty() {
             return Ok(());
         }
         Err(CliError::Nodes {
@@ -225,7 +231,8 @@ impl Visit {
                     .flat_map(|it| ["\n  ", it])
                     .collect::<String>()
             ),
-            remedy: "mend this, and run `conclave authority admit`, which brings all nodes up to date. For a node that has its disk \
+            remedy: "mend this, and run `conclave authority admit`, which brings all nodes up to date. If a restore replaces \
+                     these nodes, go on with it. For a node that has its disk \
                      but does not start, copy ca.pem, crl.pem and nodes/NAME.pem (as cert.pem) from the authority's directory into the \
                      folder tls of its data directory",
         })

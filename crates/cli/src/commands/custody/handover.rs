@@ -2,7 +2,9 @@
 
 use super::nodes::{self, NOTHING_SAID, status_json};
 use super::progress;
-use super::share::{Mismatch, ShareArgs, confirmation, read_identity, submission, wrong};
+use super::share::{
+    Mismatch, ShareArgs, SharePaths, confirmation, read_identity, submission, wrong,
+};
 use crate::error::CliError;
 use crate::parse::{Identifier, identifier, principal};
 use crate::parse_bytes::{Bytes, digest};
@@ -133,6 +135,14 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
                 "your new share is in {}: keep a copy in another place",
                 out.display()
             ));
+            if let Some(own) = SharePaths::of_profile(session) {
+                session.output.note(&format!(
+                    "your profile is unchanged. When the old set is to be discarded, move the new files to {} and {}. Until then, \
+                     name them with --share and --identity",
+                    own.share.display(),
+                    own.identity.display()
+                ));
+            }
             after
         }
         HandoverCommand::Abandon => {
@@ -145,6 +155,7 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
                 .await?
         }
         HandoverCommand::Discard { set } => {
+            check_destroyed(session, &set.0)?;
             client
                 .discard_share(v1::DiscardShareRequest {
                     request_id,
@@ -181,6 +192,23 @@ async fn propose(
         threshold,
     };
     Ok(client.propose_handover(request).await?)
+}
+
+/// The audit log must not say that a share is destroyed while it lies in the profile.
+fn check_destroyed(session: &Session, set: &[u8]) -> Result<(), CliError> {
+    let is_of_set = |own: &SharePaths| own.open().is_ok_and(|it| it.set.set_id.as_bytes() == set);
+    match SharePaths::of_profile(session).filter(is_of_set) {
+        None => Ok(()),
+        Some(own) => Err(CliError::NothingDone {
+            problem: format!(
+                "{} is still a share of this set, and {} opens it",
+                own.share.display(),
+                own.identity.display()
+            ),
+            remedy: "if `conclave custody status` says to destroy this set, replace both files with your new ones, or delete them if you \
+                     leave. Then repeat the command",
+        }),
+    }
 }
 
 /// The voters that know of a handover, the lowest id first. Never empty.

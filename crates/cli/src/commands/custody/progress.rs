@@ -84,7 +84,7 @@ fn old_set_text(it: &v1::OldSet, backup_set: &[u8]) -> String {
     };
     format!(
         "set {id} {fate}; still to destroy its shares and identities: {names}\n  \
-         if you are still a custodian, KEEP the share that passes: conclave custody rehearse\n  \
+         if you are still a custodian, KEEP the share that passes: conclave custody rehearse --share FILE --identity FILE\n  \
          afterwards, each runs: conclave custody discard {id}"
     )
 }

@@ -61,17 +61,17 @@ impl ShareArgs {
     }
 }
 
+fn enrolled(session: &Session) -> Option<Enrolled> {
+    Enrolled::with_certificate(&session.settings().ok()?.cert)
+}
+
 fn or_of_profile(
     given: Option<&PathBuf>,
     option: &str,
     of: fn(&Enrolled) -> PathBuf,
     session: &Session,
 ) -> Result<PathBuf, CliError> {
-    let enrolled = || {
-        Some(of(&Enrolled::with_certificate(
-            &session.settings().ok()?.cert,
-        )?))
-    };
+    let enrolled = || enrolled(session).as_ref().map(of);
     given.cloned().or_else(enrolled).ok_or_else(|| CliError::Usage {
         problem: format!("{option} FILE is missing"),
         remedy: "add it: only a profile of `conclave enrol` knows where your share and your identity are",
@@ -119,6 +119,14 @@ pub(super) fn shown(recipient: &str) -> String {
 }
 
 impl SharePaths {
+    /// `None` unless the profile is from `conclave enrol`. The files need not exist.
+    pub(super) fn of_profile(session: &Session) -> Option<Self> {
+        enrolled(session).map(|it| Self {
+            share: it.share(),
+            identity: it.identity(),
+        })
+    }
+
     pub(super) fn open(&self) -> Result<ShareFile, CliError> {
         let encrypted = Input::read(&self.share, Kind::SHARE)?.age_file();
         let encrypted = encrypted.map_err(CliError::input("SHARE_UNREADABLE"))?;
@@ -207,7 +215,7 @@ impl Mismatch {
         match self {
             Self::Cluster => "check the addresses, and which share file you named",
             Self::Set => {
-                "try your other share files: an old share stops working when a handover takes effect, and a new share works only from then on. \
+                "name your other share with --share and --identity: an old share stops working when a handover takes effect, and a new share works only from then on. \
                  If the shares have just changed, try again in a moment"
             }
         }

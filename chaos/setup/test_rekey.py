@@ -1,0 +1,60 @@
+"""Custodians with enrolled profiles follow docs/operate/rekey.md, and an operator learns which shares a backup needs."""
+
+import json
+
+from world import Case
+
+NEW = "--share new-share.age --identity new-identity.txt"
+
+
+def reshare(world, custodians):
+    """Returns what each custodian was told with their new share."""
+    world.ops("custody reshare --custodian " + ",".join(it.name for it in custodians))
+    for who in custodians:
+        who("custody keygen --out new-identity.txt")
+        who("custody join --identity new-identity.txt")
+    digest = world.ops("custody status")["nodes"][0]["handover"]["digest"]
+    for who in world.custodians:
+        who(f"custody approve {digest}")
+    return [who.spawn("conclave custody accept --identity new-identity.txt --out new-share.age").ends() for who in custodians]
+
+
+def drill(ops, options):
+    key = ops("audit root")["verifier_key"]
+    text = ops.run(f"conclaved drill {options} --verifier-key {key} --report-json report.json")
+    return text, json.loads((ops.home / "report.json").read_text())
+
+
+class Rekey(Case):
+    def test_no_profile_keeps_a_discarded_share_and_a_drill_names_the_set_that_it_needs(self):
+        world = self.world(1).plan().start().hold_ceremony()
+        ops, alice, bob, dave = world.ops, world.alice, world.bob, world.person("dave")
+        old = ops("custody status")["nodes"][0]["set_id"]
+        ops("cluster backup --out before")
+        enrolling = world.ask(dave, world.invite("dave", "--custodian"))
+        ops("authority admit")
+        self.assertNotIn("custody attend", enrolling.ends())
+
+        for who, told in zip((alice, dave), reshare(world, (alice, dave)), strict=True):
+            self.assertIn(str(who.profile / "share.age"), told)
+        self.assertIn("--share and --identity", alice.refused("conclave custody rehearse"))
+        alice(f"custody rehearse {NEW}")
+        ops("cluster backup --out after")
+        for who in (alice, bob):
+            self.assertIn(str(who.profile / "share.age"), who.refused(f"conclave custody discard {old}"))
+        for who in (alice, dave):
+            (who.home / "new-share.age").replace(who.profile / "share.age")
+            (who.home / "new-identity.txt").replace(who.profile / "identity.txt")
+            who("custody rehearse")
+        (bob.profile / "share.age").unlink()
+        for who in (alice, bob):
+            who(f"custody discard {old}")
+
+        ops("cluster backup --out last")
+        text, report = drill(ops, "--file before --records last")
+        self.assertEqual(report["shares"], {"set_id": old, "threshold": 2, "custodians": ["alice", "bob"]})
+        self.assertIn(f"2 shares of the set {old}, from alice, bob", text)
+        self.assertIn("WARNING: custodians have destroyed shares", text)
+        text, report = drill(ops, "--file last")
+        self.assertEqual(report["shares"]["custodians"], ["alice", "dave"])
+        self.assertNotIn("destroyed shares", text)
