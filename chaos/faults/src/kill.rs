@@ -9,12 +9,9 @@ use conclave_harness::{Cluster, NODES, Options};
 use rand::seq::SliceRandom as _;
 use tokio::time::sleep;
 
-/// Frequent snapshots, so that trials interrupt checkpoints and purges.
-pub(super) const SNAPSHOT: (u64, u64) = (400, 100);
-
 pub(super) async fn run(settings: Settings) -> Result<Report> {
     let options = Options {
-        snapshot: SNAPSHOT,
+        snapshot: settings.snapshots_every(400),
         ..Options::default()
     };
     let arena = Arena::open(options, settings.seed).await?;

@@ -112,6 +112,15 @@ pub struct Settings {
     pub history: Option<PathBuf>,
 }
 
+impl Settings {
+    /// Frequent snapshots and a short log, so that trials meet checkpoints, purges and transfers. A leader keeps at most 32 times this log
+    /// for a follower. If racers write more during one transfer, the follower needs one snapshot after the other.
+    fn snapshots_every(&self, entries: u64) -> (u64, u64) {
+        let keep_log_bytes = if self.racers == 0 { 100 } else { 128 << 10 };
+        (entries, keep_log_bytes)
+    }
+}
+
 /// After this many trials, all invariants are applied to the whole run.
 const JUDGE_EVERY: u64 = 40;
 

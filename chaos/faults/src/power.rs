@@ -2,7 +2,6 @@
 
 use super::arena::Arena;
 use super::draws::Draws;
-use super::kill::SNAPSHOT;
 use super::report::Report;
 use super::{Kind, Settings, trials};
 use anyhow::Result;
@@ -15,7 +14,7 @@ const DISK_MIB: u64 = 2_048;
 
 pub(super) async fn run(settings: Settings) -> Result<Report> {
     let mut cluster = Cluster::prepare(Options {
-        snapshot: SNAPSHOT,
+        snapshot: settings.snapshots_every(400),
         ..Options::default()
     })?;
     let disks = NODES.map(|id| LoopDisk::mount(&cluster.layout().data_dir(id), DISK_MIB));

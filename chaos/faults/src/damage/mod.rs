@@ -21,12 +21,10 @@ use place::Place;
 use tokio::time::Instant;
 
 const TRIALS_PER_IMAGE: u64 = 10;
-/// Frequent snapshots, so that there are checkpoints, purged logs and tables.
-const SNAPSHOT: (u64, u64) = (300, 100);
 
 pub(super) async fn run(settings: Settings) -> Result<Report> {
     let options = Options {
-        snapshot: SNAPSHOT,
+        snapshot: settings.snapshots_every(300),
         ..Options::default()
     };
     let mut report = Report::new(Kind::Damage, settings.seed);
