@@ -8,8 +8,9 @@ use rcgen::{
     SanType, SerialNumber, date_time_ymd,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -64,9 +65,10 @@ impl Pki {
                 .subject_alt_names
                 .push(SanType::DnsName(name.try_into()?));
         }
-        params
-            .subject_alt_names
-            .push(SanType::IpAddress(IpAddr::V4(host)));
+        // `BareTls` expects the loopback address, whatever it dials.
+        let hosts = BTreeSet::from([host, Ipv4Addr::LOCALHOST]);
+        let addresses = hosts.into_iter().map(|it| SanType::IpAddress(it.into()));
+        params.subject_alt_names.extend(addresses);
         params
             .extended_key_usages
             .push(ExtendedKeyUsagePurpose::ServerAuth);

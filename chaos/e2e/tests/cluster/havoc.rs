@@ -60,7 +60,7 @@ fn nothing_hangs_on_a_clock() -> Result<()> {
 
 #[test]
 fn nodes_that_do_not_reach_each_other_promise_nothing_that_does_not_hold() -> Result<()> {
-    havoc("partition", 3).map(drop)
+    havoc_with("partition", 3, &["--racers", "3"]).map(drop)
 }
 
 #[test]
