@@ -111,24 +111,29 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         } else {
             format!(" --profile {label}")
         };
-        let next = match &recipient {
-            Some(_) if is_late => format!(
-                "What to do next: conclave custody status{option}. If you have no share yet, wait for a handover that names you (manual: Rekey)"
-            ),
-            Some(it) => format!(
-                "Your fingerprint as a custodian is {}. Read it to the administrator.\nWhat to do next: conclave custody attend{option}",
-                fingerprint(it.as_bytes())
-            ),
-            None => format!(
-                "What to do next: conclave status{option}, or for a new cluster: conclave custody ceremony{option}"
-            ),
-        };
+        let next = next_step(recipient.as_deref(), is_late, &option);
         format!(
             "You are {name}. Your key and your profile are in {}. You can delete the invitation.\n{next}",
             profile.dir().display()
         )
     };
     session.output.print(text, || json!({ "principal": name, "profile": label, "directory": profile.dir(), "recipient": recipient }))
+}
+
+/// Only a custodian has a `recipient`. They are late if the ceremony is over.
+fn next_step(recipient: Option<&str>, is_late: bool, option: &str) -> String {
+    match recipient {
+        Some(_) if is_late => format!(
+            "What to do next: conclave custody status{option}. If you have no share yet, wait for a handover that names you (manual: Rekey)"
+        ),
+        Some(it) => format!(
+            "Your fingerprint as a custodian is {}. Read it to the administrator.\nWhat to do next: conclave custody attend{option}",
+            fingerprint(it.as_bytes())
+        ),
+        None => format!(
+            "What to do next: conclave status{option}, or for a new cluster: conclave custody ceremony{option}"
+        ),
+    }
 }
 
 /// Does nothing if this profile has used the invitation before.
