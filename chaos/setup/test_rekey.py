@@ -55,6 +55,6 @@ class Rekey(Case):
         self.assertEqual(report["shares"], {"set_id": old, "threshold": 2, "custodians": ["alice", "bob"]})
         self.assertIn(f"2 shares of the set {old}, from alice, bob", text)
         self.assertIn("WARNING: custodians have destroyed shares", text)
-        text, report = drill(ops, "--file last")
+        text, report = drill(ops, "--file after --records last")
         self.assertEqual(report["shares"]["custodians"], ["alice", "dave"])
         self.assertNotIn("destroyed shares", text)

@@ -64,7 +64,7 @@ has_ip() {
     has ip || [[ -x /usr/sbin/ip || -x /sbin/ip ]]
 }
 
-# Tests use Python for a second implementation of the message format (`cryptography`), and for a client of the KMS plugin
+# Tests use Python for second implementations of algorithms (`cryptography`), and for a client of the KMS plugin
 # (`grpc`). find_python MODULE: these may be two Pythons.
 find_python() {
     local python

@@ -300,14 +300,15 @@ impl Report {
         })
     }
 
+    /// Without a later handover, the discarded shares were older than the backup.
     fn discarded(&self) -> Option<String> {
-        let mut changes = self.changes.values().flatten();
-        changes
-            .any(|it| it.operation == AuditOperation::DiscardShare)
-            .then(|| {
-                "custodians have destroyed shares since the backup, perhaps those that it needs"
-                    .to_owned()
-            })
+        let has = |operation: AuditOperation| {
+            let mut changes = self.changes.values().flatten();
+            changes.any(|it| it.operation == operation)
+        };
+        let warning = "custodians have destroyed shares after a later rekey, perhaps those that the backup needs";
+        (has(AuditOperation::CompleteHandover) && has(AuditOperation::DiscardShare))
+            .then(|| warning.to_owned())
     }
 
     pub(crate) fn for_audit_log(&self) -> Restore {

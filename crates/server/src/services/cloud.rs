@@ -214,7 +214,8 @@ impl CloudApi {
     }
 
     async fn pace(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let patience = caller.deadline.saturating_duration_since(Instant::now());
+        // The other half is for the commit.
+        let patience = caller.deadline.saturating_duration_since(Instant::now()) / 2;
         let has_turn = self
             .large_reports
             .wait(caller.principal.clone(), patience)

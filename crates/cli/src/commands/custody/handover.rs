@@ -135,7 +135,7 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
                 "your new share is in {}: keep a copy in another place",
                 out.display()
             ));
-            if let Some(own) = SharePaths::of_profile(session) {
+            if let Some(own) = SharePaths::of_profile(session).filter(|own| own.share != out) {
                 session.output.note(&format!(
                     "your profile is unchanged. When the old set is to be discarded, move the new files to {} and {}. Until then, \
                      name them with --share and --identity",
