@@ -1,6 +1,9 @@
 //! [`Report`]: tells the operator what a restore brings back, what it loses, and what it does not know.
 
+mod change;
+
 use crate::limits::{NAMED_MAX, SILENCE_MS_MAX};
+use change::{Change, list, list_changes, name};
 use conclave_core::audit::Replayed;
 use conclave_core::audit::details::Restore;
 use conclave_core::{
@@ -78,85 +81,11 @@ const KINDS: [(Replayed, &str, &str); 5] = [
 ];
 
 #[derive(Clone, Debug)]
-pub(crate) struct Change {
-    record: u64,
-    operation: String,
-    key: String,
-    version: u32,
-    alias: String,
-    data_key_id: Vec<u8>,
-    detail: String,
-    /// The added and the removed rules.
-    rules: [Vec<String>; 2],
-}
-
-#[derive(Clone, Debug)]
 struct Scheduled {
     key: String,
     version: u32,
     due: TimeMs,
     is_spared: bool,
-}
-
-impl Change {
-    fn line(&self) -> String {
-        let Self {
-            record,
-            operation,
-            alias,
-            detail,
-            ..
-        } = self;
-        let (key, data_key) = (
-            name(&self.key, self.version),
-            hex::encode(&self.data_key_id),
-        );
-        let text = format!("record {record}: {operation} {alias} {key} {data_key} {detail}");
-        text.split_whitespace().collect::<Vec<_>>().join(" ")
-    }
-
-    fn json(&self) -> Value {
-        json!({
-            "record": self.record,
-            "operation": self.operation,
-            "key": self.key,
-            "version": self.version,
-            "alias": self.alias,
-            "data_key_id": hex::encode(&self.data_key_id),
-            "detail": self.detail,
-            "added_rules": self.rules[0],
-            "removed_rules": self.rules[1],
-        })
-    }
-}
-
-/// Indented lines. Unless `is_whole`, only the first few of each group, and then how many more each group has.
-fn list<'a>(lines: impl Iterator<Item = (&'a str, String)>, is_whole: bool) -> String {
-    let (mut text, mut counts) = (String::new(), BTreeMap::<_, usize>::new());
-    for (group, line) in lines {
-        let count = counts.entry(group).or_default();
-        *count += 1;
-        if is_whole || *count <= NAMED_MAX {
-            text.extend(["  ", &line.escape_debug().to_string(), "\n"]);
-        }
-    }
-    for (group, count) in counts
-        .into_iter()
-        .filter(|(_, count)| !is_whole && *count > NAMED_MAX)
-    {
-        text.extend([format!(
-            "  and {} more {group} (`conclaved restore --report FILE` lists all)\n",
-            count - NAMED_MAX
-        )]);
-    }
-    text
-}
-
-fn list_changes<'a>(changes: impl Iterator<Item = &'a Change>, is_whole: bool) -> String {
-    list(
-        changes.map(|it| (it.operation.as_str(), it.line())),
-        is_whole,
-    )
 }
 
 impl Report {
@@ -174,16 +103,10 @@ impl Report {
 
     pub(crate) fn note(&mut self, record: &AuditRecord, replayed: Replayed) {
         if replayed != Replayed::Needless {
-            self.changes.entry(replayed).or_default().push(Change {
-                record: record.sequence,
-                operation: record.operation.clone(),
-                key: record.key.clone(),
-                version: record.version,
-                alias: record.alias.clone(),
-                data_key_id: record.data_key_id.clone(),
-                detail: record.detail.clone(),
-                rules: [record.added_rules.clone(), record.removed_rules.clone()],
-            });
+            self.changes
+                .entry(replayed)
+                .or_default()
+                .push(Change::of(record));
         }
     }
 
@@ -464,14 +387,6 @@ impl fmt::Display for Report {
             )?;
         }
         f.write_str(&self.destructions(is_whole))
-    }
-}
-
-fn name(key: &str, version: u32) -> String {
-    if version == 0 {
-        key.to_owned()
-    } else {
-        format!("{key} v{version}")
     }
 }
 
