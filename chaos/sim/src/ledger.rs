@@ -7,8 +7,8 @@ use bytes::Bytes;
 use conclave_core::audit::forgotten_by;
 use conclave_core::custody::HandoverStep;
 use conclave_core::{
-    AuditOutcome, AuditRecord, Body, Change, Command, ImportTarget, KeyId, KeyState, NodeId,
-    Outcome, Revision, RowChange, State, Table, Verdict, VersionNumber, Wrapped, Write,
+    AuditOutcome, AuditRecord, AuditTree, Body, Change, Command, ImportTarget, KeyId, KeyState,
+    NodeId, Outcome, Revision, RowChange, State, Table, Verdict, VersionNumber, Wrapped, Write,
 };
 use conclave_raft::inspect::{LogContent, LogEntry, log_entry};
 use prost::Message as _;
@@ -26,10 +26,8 @@ pub struct Committed {
     entry: LogEntry,
     /// When the simulator first saw a node that had applied the entry.
     pub applied: Duration,
-    /// Records in the audit log after the entry.
-    pub audit_size: u64,
-    /// Root of the audit log after the entry.
-    pub audit_root: [u8; 32],
+    /// The audit log after the entry.
+    pub audit: AuditTree,
 }
 
 #[derive(Default)]
@@ -181,8 +179,7 @@ impl Ledger {
             bytes,
             entry,
             applied,
-            audit_size: audit.size(),
-            audit_root: audit.root(),
+            audit: audit.clone(),
         });
         if index.is_multiple_of(COPY_EVERY) {
             self.copies.insert(index, self.reference.clone());

@@ -317,7 +317,7 @@ impl Run {
                 .ledger
                 .entries
                 .last()
-                .map_or(0, |it| it.audit_size),
+                .map_or(0, |it| it.audit.size()),
             entries: self.watch.ledger.count(),
             faults: faults
                 .map(|(kind, count)| (format!("{kind:?}"), *count))

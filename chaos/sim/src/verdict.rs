@@ -213,7 +213,7 @@ impl Run {
         for (sequence, (_, bytes)) in (0_u64..).zip(records) {
             while applied
                 .peek()
-                .is_some_and(|entry| entry.audit_size <= sequence)
+                .is_some_and(|entry| entry.audit.size() <= sequence)
             {
                 applied.next();
             }

@@ -6,7 +6,7 @@ use crate::ledger::Committed;
 use conclave_checker::invariants::Violation;
 use conclave_core::State;
 
-/// Compares a node's audit log with the ledger's at the same entry.
+/// Compares a node's audit log with the ledger's at the same entry. This runs after every step, so it hashes nothing.
 pub fn check_root(
     node: u64,
     index: u64,
@@ -14,7 +14,7 @@ pub fn check_root(
     committed: &Committed,
 ) -> Result<(), Violation> {
     let audit = state.audit();
-    if audit.size() == committed.audit_size && audit.root() == committed.audit_root {
+    if *audit == committed.audit {
         return Ok(());
     }
     Err(broken(
@@ -24,8 +24,8 @@ pub fn check_root(
             "node {node} has {} audit records at entry {index}, with root {}; the log makes {}, with root {}",
             audit.size(),
             hex::encode(audit.root()),
-            committed.audit_size,
-            hex::encode(committed.audit_root)
+            committed.audit.size(),
+            hex::encode(committed.audit.root())
         ),
     ))
 }
