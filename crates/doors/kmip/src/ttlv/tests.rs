@@ -97,29 +97,42 @@ fn each_fault_has_its_error() {
     );
 }
 
-/// So no length in a message makes a node take more memory than the message has.
+/// So no length in a message makes a node take more memory than the message has, and no byte goes unread.
 #[test]
-fn the_decoder_allocates_nothing() {
-    fn count(item: Item<'_>) -> usize {
-        1 + item.children().map(count).sum::<usize>()
+fn the_decoder_allocates_nothing_and_accepts_only_exact_lengths() {
+    fn length(item: Item<'_>) -> usize {
+        let value = match item.kind() {
+            Kind::Structure => item.children().map(length).sum(),
+            Kind::TextString => item.text().len(),
+            _ => item.bytes().len(),
+        };
+        HEAD_BYTES + value.next_multiple_of(8)
     }
-    let leaves = [
-        Ttlv::number(1, Kind::Integer, 8),
-        Ttlv::new(2, Kind::TextString, &[b"text"]),
-        Ttlv::new(3, Kind::ByteString, &[b"bytes"]),
+    let numbers = (0..=u8::MAX)
+        .filter_map(Kind::of)
+        .filter(|it| it.width().is_some())
+        .map(|it| Ttlv::number(1, it, 1));
+    let strings = [Kind::TextString, Kind::ByteString]
+        .into_iter()
+        .flat_map(|kind| (0..=9).map(move |bytes| Ttlv::new(2, kind, &[&b"123456789"[..bytes]])));
+    let others = [
+        Ttlv::new(3, Kind::BigInteger, &[&[7; 16]]),
+        Ttlv::structure(3, []),
     ];
-    let mut message = Ttlv::structure(4, [Ttlv::structure(5, leaves)])
-        .bytes()
-        .to_vec();
-    let allocated = allocation_counter::measure(|| {
-        assert_eq!(Item::decode(&message).map(count), Ok(5));
-        for at in 0..message.len() {
-            assert!(Item::decode(&message[..at]).is_err());
-            for _ in 0..=u8::MAX {
-                message[at] = message[at].wrapping_add(1);
-                std::hint::black_box(Item::decode(&message).map(count).ok());
+    for leaf in numbers.chain(strings).chain(others) {
+        let whole = Ttlv::structure(4, [Ttlv::structure(5, [leaf.clone()]), leaf]);
+        let mut message = whole.bytes().to_vec();
+        let allocated = allocation_counter::measure(|| {
+            assert_eq!(Item::decode(&message).map(length), Ok(message.len()));
+            for at in 0..message.len() {
+                assert!(Item::decode(&message[..at]).is_err());
+                for _ in 0..=u8::MAX {
+                    message[at] = message[at].wrapping_add(1);
+                    let read = Item::decode(&message).map(length).ok();
+                    assert!(read.is_none_or(|it| it == message.len()), "{message:02x?}");
+                }
             }
-        }
-    });
-    assert_eq!(allocated.count_total, 0);
+        });
+        assert_eq!(allocated.count_total, 0);
+    }
 }
