@@ -76,6 +76,8 @@ async fn stop(cluster: &mut Cluster, id: u64) -> Result<Duration> {
         exit.log
     );
     ensure!(took < STOP_MAX, "node {id} took {} ms", took.as_millis());
+    // The log also has what its peers answered while they stopped.
+    ensure!(!exit.log.contains("storage failed"), "{}", exit.log);
     Ok(took)
 }
 

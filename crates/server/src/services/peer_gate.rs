@@ -1,6 +1,7 @@
 //! Connects the peer port to the replica that runs now.
 
 use crate::context::NodeContext;
+use crate::error::ServiceError;
 use conclave_proto::peer::v1::peer_service_server::PeerService;
 use conclave_proto::peer::v1::{
     ClockReply, ClockRequest, DigestReply, DigestRequest, Frame, ProposeReply, ProposeRequest,
@@ -13,9 +14,12 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) struct PeerGate(pub(crate) Arc<NodeContext>);
 
 impl PeerGate {
-    /// A node whose storage failed answers its peers `UNAVAILABLE`.
+    /// Without a replica, the node answers its peers `UNAVAILABLE`. The peer port outlives the replica of a node that stops.
     fn replica(&self) -> Result<conclave_raft::Replica, Status> {
-        self.0.replica.get().map_err(Status::from)
+        self.0.replica.get().map_err(|error| {
+            let stops = *self.0.stopping.borrow();
+            if stops { ServiceError::Stopping } else { error }.into()
+        })
     }
 }
 
