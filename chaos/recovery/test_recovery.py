@@ -59,6 +59,7 @@ class Restore(Case):
             ciphertext = cli.run("conclave encrypt a/k", b"secret")
             cli("cluster backup --out monday.backup")
             papers = self.papers(cli)
+        self.assertNotIn(b"--accept-loss", run(f"conclaved drill --file monday.backup {papers}", folder=self.folder).stdout)
         restore(self.folder, f"--file monday.backup {papers}")
         with self.start("") as cli:
             self.assertEqual(cli.run("conclave decrypt", ciphertext), b"secret")
@@ -72,6 +73,8 @@ class Restore(Case):
             cli.wait_for("key get a/k", lambda it: it["versions"][0]["state"] == "DEACTIVATED")
             cli.write("records", cli.data("audit list --start 0 --limit 9999"))
             papers = self.papers(cli)
+        drill = run(f"conclaved drill --file repository --records records {papers}", folder=self.folder)
+        self.assertIn(b"is refused without --accept-loss", drill.stdout)
         restore(self.folder, f"--file repository --records records {papers} --accept-loss --report-json report")
         changes = json.loads(cli.read("report"))["changes"]
         self.assertEqual([it["operation"] for it in changes["lost"]], ["RotateKey", "RewrapDataKeys"])
@@ -159,6 +162,18 @@ class Warnings(Case):
                 until(lambda: list(self.folder.glob("repository/*.early")))
         with self.start("", behind_s=-2 * DAY_S) as cli:
             self.assert_warns(cli, "the newest backup is 48 hours old")
+
+    def test_no_backup_is_advised_while_the_cluster_refuses_one(self):
+        with self.start() as cli:
+            cli("custody rotate-root")
+            for who in ("alice", "bob", "carol"):
+                cli(f"custody keygen --out {who}.new")
+                cli(f"custody join --profile {who} --identity {who}.new")
+            digest = cli("custody status")["nodes"][0]["handover"]["digest"]
+            for who in ("alice", "bob"):
+                cli(f"custody approve {digest} {share(who)}")
+            self.assertIn(b"the root key is being rotated", cli.attempt("cluster backup --out refused").stderr)
+            self.assert_warns(cli, "the cluster has no backup: finish the rotation")
 
     def test_one_voter_and_custodians_whose_certificates_end_are_named(self):
         with self.start() as cli:

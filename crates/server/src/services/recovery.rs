@@ -52,9 +52,12 @@ impl NodeContext {
                 (missing > 0).then(|| format!("no backup has {missing} of the key versions yet"))
             }
         };
-        warnings.extend(lack.map(|it| {
-            format!("{it}: run `conclave cluster backup`, best as a schedule (manual: Disaster recovery)")
-        }));
+        let remedy = if state.custodians().check_backup().is_ok() {
+            "run `conclave cluster backup`, best as a schedule (manual: Disaster recovery)"
+        } else {
+            "finish the rotation of the root key (see `conclave custody status`), and then take a backup"
+        };
+        warnings.extend(lack.map(|it| format!("{it}: {remedy}")));
         if self.settings().keys.rotation_waits_for_backup && state.level() < Level::THIRD {
             warnings.push("keys.rotation_waits_for_backup needs level 3, so this node rotates no key: run `conclave cluster level --raise`".to_owned());
         }

@@ -322,5 +322,16 @@ pub(crate) async fn drill(args: &OriginArgs) -> Result<()> {
         agreement == Agreement::Confirmed,
         "the restored node commits nothing: {agreement:?}"
     );
-    Ok(write!(io::stdout(), "{report}")?)
+    write!(io::stdout(), "{report}")?;
+    let needs = [
+        (report.has_unsigned_records(), "--trust-records"),
+        (report.has_loss(), "--accept-loss"),
+    ];
+    for (_, option) in needs.iter().filter(|(is_needed, _)| *is_needed) {
+        writeln!(
+            io::stdout(),
+            "WARNING: a restore from these files is refused without {option}"
+        )?;
+    }
+    Ok(())
 }
