@@ -24,7 +24,10 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 pub(super) const CUSTODIANS: [&str; 3] = ["alice", "bob", "carol"];
-const USERS: [&str; 2] = ["admin", "app"];
+/// The principals of the guides, as in `make up`. Only the first two have rules.
+const USERS: [&str; 8] = [
+    "admin", "app", "ciso", "clerk", "dpo", "lead", "migrator", "operator",
+];
 const PROFILES: &str = "profiles.toml";
 /// Exists while the files of a new cluster are written.
 const UNFINISHED: &str = "unfinished";
