@@ -57,6 +57,7 @@ readonly out=target/dist/$version
 if [[ $version == *~* ]]; then
     echo "conclave: this commit has no tag v${version%~*}, so this is the preview $version"
     section=Unreleased
+    [[ -n $(changes "$section") ]] || section=${version%~*}
 else
     ! grep -q 'TO BE FILLED IN' SECURITY.md || fail 'fill in SECURITY.md first'
     section=$version
