@@ -272,7 +272,7 @@ impl Archive {
         };
         is_right
             .then_some(())
-            .ok_or_else(|| self.damaged(format!("{name}, or one of the records that it covers,")))
+            .ok_or_else(|| self.damaged(format!("{name}, or one of its records in tile/entries,")))
     }
 
     /// A writer may have replaced a partial tile by the full one meanwhile.

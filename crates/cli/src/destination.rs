@@ -106,7 +106,10 @@ impl PendingFile {
         name.push(target.file_name().unwrap_or_default());
         name.push(format!(".{}.part", std::process::id()));
         let temporary = target.with_file_name(name);
-        let file = files::create_new(&temporary)?;
+        let file = files::create_new(&temporary).map_err(|error| match error {
+            CliError::File { source, .. } => CliError::file("create", &target)(source),
+            other => other,
+        })?;
         Ok((
             file,
             Self {

@@ -153,6 +153,15 @@ pub(crate) fn scheme(value: i32) -> String {
 
 /// An audit record in one line: sequence, time, node, who, what, on which key, how it ended.
 pub(crate) fn audit_text(entry: &v1::AuditEntry) -> String {
+    entry_text(entry, "missing")
+}
+
+/// A proof need not have the personal data, as a node must.
+pub(crate) fn proved_text(entry: &v1::AuditEntry) -> String {
+    entry_text(entry, "not in the proof")
+}
+
+fn entry_text(entry: &v1::AuditEntry, lack: &str) -> String {
     let Some(record) = &entry.record else {
         return format!("{:>8}  (unreadable record)", entry.sequence);
     };
@@ -189,7 +198,7 @@ pub(crate) fn audit_text(entry: &v1::AuditEntry) -> String {
     }
     match personal_data(entry) {
         None if entry.expired => parts.push("personal data (expired)".to_owned()),
-        None if entry.forgotten_by == 0 => parts.push("personal data (missing)".to_owned()),
+        None if entry.forgotten_by == 0 => parts.push(format!("personal data ({lack})")),
         None => parts.push(format!(
             "personal data (forgotten by record {})",
             entry.forgotten_by

@@ -143,8 +143,7 @@ impl ClientError {
             }
             Self::Io { .. } => "check the path, the permissions and the room on the disk",
             Self::NotACiphertext { .. } => {
-                "give the whole output of `conclave encrypt`; if the output is base64 text, use \
-                 --base64"
+                "check that this is the whole output of `conclave encrypt`"
             }
             Self::ChunkDamaged { .. } | Self::Truncated { .. } => {
                 "fetch the ciphertext again from its store; do not use what came out of it"

@@ -15,7 +15,10 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
         Reason::KeyNotFound => "look for the name with `conclave key list`",
         Reason::RecordNotFound => "look for the record with `conclave audit list`",
         Reason::AliasNotFound => "look for the name with `conclave alias list`",
-        Reason::AliasExists | Reason::KeyExists => "choose a name that no key and no alias has",
+        Reason::AliasExists => "choose a name that no key and no alias has",
+        Reason::KeyExists => {
+            "choose another name; `conclave key release-name` frees that of a destroyed key"
+        }
         Reason::NameCase => {
             "use the name that exists, or choose one that differs in more than case"
         }

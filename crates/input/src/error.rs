@@ -66,7 +66,7 @@ impl Problem {
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::Unreadable { .. } => {
-                "give the name of a file, not its content, and check who may read the file"
+                "check the path and the permissions, and give the name of a file, not its content"
             }
             Self::TooLarge(_) | Self::Other { .. } => "check that you named the right file",
             Self::Encoding => "save the file as UTF-8",

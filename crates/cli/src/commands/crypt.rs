@@ -76,7 +76,7 @@ struct Files {
     /// What to read [default: standard input]
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Where to write [default: standard output]
+    /// Where to write; replaces a file that exists [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

@@ -71,11 +71,15 @@ pub(crate) struct VerifyArgs {
     #[command(flatten)]
     signed: Signed,
     /// The signature: hex, base64, or what `conclave sign` prints
-    #[arg(long, value_name = "HEX", value_parser = code, required_unless_present = "signature_file")]
+    #[arg(long, value_name = "HEX", value_parser = signature, required_unless_present = "signature_file")]
     signature: Option<Code>,
     /// A file with the signature's bytes, or with any of these forms
     #[arg(long, value_name = "FILE", conflicts_with = "signature")]
     signature_file: Option<PathBuf>,
+}
+
+fn signature(text: &str) -> Result<Code, String> {
+    code(text).map_err(|why| format!("{why}, or name a file with --signature-file"))
 }
 
 /// The message, or its digest if there is one.

@@ -313,7 +313,7 @@ fn text(proved: &[Proved], certified: Option<&Certified>) -> String {
                     "the first {size} records of region {name}, whose root is in the cluster's log"
                 ),
             };
-            format!("{}\n          proved: in {log}", show::audit_text(entry))
+            format!("{}\n          proved: in {log}", show::proved_text(entry))
         },
     );
     let mut lines: Vec<_> = records.collect();

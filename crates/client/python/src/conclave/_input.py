@@ -119,7 +119,7 @@ def read(path: Path, kind: Kind) -> Input:
         if is_large or len(raw) > kind.bytes_max:
             raise content.error(f"it is too large: the limit for {kind.name} is {kind.bytes_max} bytes: {WRONG_FILE}")
         return content
-    remedy = "give the name of a file, not its content, and check who may read the file"
+    remedy = "check the path and the permissions, and give the name of a file, not its content"
     raise ConfigError(f"cannot read {_shown(path, kind)}: {problem}: {remedy}", "BAD_CREDENTIALS")
 
 
