@@ -101,10 +101,12 @@ fn each_fault_has_its_error() {
 #[test]
 fn the_decoder_allocates_nothing_and_accepts_only_exact_lengths() {
     fn length(item: Item<'_>) -> usize {
-        let value = match item.kind() {
-            Kind::Structure => item.children().map(length).sum(),
-            Kind::TextString => item.text().len(),
-            _ => item.bytes().len(),
+        let value = if item.kind() == Kind::Structure {
+            item.children().map(length).sum()
+        } else if item.kind() == Kind::TextString {
+            item.text().len()
+        } else {
+            item.bytes().len()
         };
         HEAD_BYTES + value.next_multiple_of(8)
     }
