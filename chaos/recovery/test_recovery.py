@@ -59,7 +59,7 @@ class Restore(Case):
             ciphertext = cli.run("conclave encrypt a/k", b"secret")
             cli("cluster backup --out monday.backup")
             papers = self.papers(cli)
-        self.assertNotIn(b"--accept-loss", run(f"conclaved drill --file monday.backup {papers}", folder=self.folder).stdout)
+        self.assertNotIn(b"would be refused", run(f"conclaved drill --file monday.backup {papers}", folder=self.folder).stdout)
         restore(self.folder, f"--file monday.backup {papers}")
         with self.start("") as cli:
             self.assertEqual(cli.run("conclave decrypt", ciphertext), b"secret")
@@ -74,7 +74,7 @@ class Restore(Case):
             cli.write("records", cli.data("audit list --start 0 --limit 9999"))
             papers = self.papers(cli)
         drill = run(f"conclaved drill --file repository --records records {papers}", folder=self.folder)
-        self.assertIn(b"is refused without --accept-loss", drill.stdout)
+        self.assertIn(b"would be refused", drill.stdout)
         restore(self.folder, f"--file repository --records records {papers} --accept-loss --report-json report")
         changes = json.loads(cli.read("report"))["changes"]
         self.assertEqual([it["operation"] for it in changes["lost"]], ["RotateKey", "RewrapDataKeys"])

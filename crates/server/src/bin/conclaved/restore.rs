@@ -323,14 +323,10 @@ pub(crate) async fn drill(args: &OriginArgs) -> Result<()> {
         "the restored node commits nothing: {agreement:?}"
     );
     write!(io::stdout(), "{report}")?;
-    let needs = [
-        (report.has_unsigned_records(), "--trust-records"),
-        (report.has_loss(), "--accept-loss"),
-    ];
-    for (_, option) in needs.iter().filter(|(is_needed, _)| *is_needed) {
+    if report.has_unsigned_records() || report.has_loss() {
         writeln!(
             io::stdout(),
-            "WARNING: a restore from these files is refused without {option}"
+            "WARNING: a restore from only these files would be refused: see the manual (Disaster recovery)"
         )?;
     }
     Ok(())
