@@ -106,12 +106,12 @@ impl PendingFile {
         name.push(target.file_name().unwrap_or_default());
         name.push(format!(".{}.part", std::process::id()));
         let temporary = target.with_file_name(name);
-        let file = files::create_new(&temporary).map_err(|error| match error {
-            CliError::File { source, .. } => CliError::file("create", &target)(source),
-            other => other,
-        })?;
+        let mut created = files::create_new(&temporary);
+        if let Err(CliError::File { path, .. }) = &mut created {
+            path.clone_from(&target);
+        }
         Ok((
-            file,
+            created?,
             Self {
                 temporary,
                 target,

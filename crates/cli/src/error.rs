@@ -248,11 +248,9 @@ impl CliError {
             }
             Self::Custody { .. } => "check that share and identity are whole and belong together",
             Self::Proof {
-                why: ProofError::Malformed { .. } | ProofError::Empty,
+                why: ProofError::Empty,
                 ..
-            } => {
-                "this file proves nothing: name a whole file of `conclave audit prove`, or the directory of an archive"
-            }
+            } => "name a file of `conclave audit prove`, or the directory of an archive",
             Self::Proof { .. } => {
                 "do not trust this proof: ask the person who gave it to you for another one, and \
                  check that the verifier key belongs to this cluster"

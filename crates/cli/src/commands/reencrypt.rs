@@ -28,7 +28,7 @@ pub(crate) struct ReencryptArgs {
     /// What to read [default: standard input]
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Where to write [default: standard output]
+    /// Where to write; replaces a file that exists [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// A pair of the context that it was encrypted with; repeat it for several
