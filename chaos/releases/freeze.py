@@ -55,7 +55,7 @@ def main() -> None:
         record(into, Path(folder))
         (into / "commit").write_bytes(subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=ROOT))
         shutil.move(into, HERE)
-    print(f"conclave: commit chaos/releases/{version}. Then open the next level (docs/start/compatibility.md)")
+    print(f"conclave: commit chaos/releases/{version}, and take the next steps in docs/start/compatibility.md")
 
 
 if __name__ == "__main__":

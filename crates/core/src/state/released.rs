@@ -24,21 +24,7 @@ use std::path::Path;
 
 /// The lines of variants and fields that only outcomes and rows have, and that no release has. `Command::since` cannot guard them.
 /// So add a line here only after you have made `apply` check `State::level` before it writes the new thing.
-const GUARDED_IN_APPLY: &[&str] = &[
-    "Act.35 Deactivate: unit",
-    "ImportJob.8 later: option struct JobFields(2)",
-    "KeyFields.2 later: option struct ThirdFields(2)",
-    "Login.2 later: option struct LoginFields(3)",
-    "LoginRefusal.4 NotRenewable: unit",
-    "LoginRefusal.5 Generations: unit",
-    "LoginRefusal.6 NoProposal: unit",
-    "Outcome.6 WrittenAtHome: enum Result",
-    "Refusal.48 Name: enum NameRefusal",
-    "Refusal.49 Region: enum RegionRefusal",
-    "Seat.5 later: option struct Moved(3)",
-    "Succession.7 later: option struct SuccessionFields(2)",
-    "Why.9 AskHome: string",
-];
+const GUARDED_IN_APPLY: &[&str] = &[];
 
 /// Relative to the package, where tests run.
 const RELEASES: &str = "../../chaos/releases";
