@@ -12,6 +12,8 @@ use conclave_crypto::{
 };
 
 const KEY: [u8; 32] = [3; 32];
+/// Nothing is encrypted under this key. The fuzzer sees what we compare, and so learns genuine ciphertexts under the other one.
+const UNUSED_KEY: [u8; 32] = [7; 32];
 const SALT: [u8; 32] = [4; 32];
 
 pub(crate) fn run(input: &[u8]) {
@@ -20,10 +22,10 @@ pub(crate) fn run(input: &[u8]) {
         [b's', chunks, rest @ ..] => stream(*chunks, parts(rest)),
         [b'v', mechanism, keying, rest @ ..] => vault(*mechanism, *keying, parts(rest)),
         foreign => {
-            assert!(open_message(foreign, b"no message has this").is_err());
+            assert!(open_message(&UNUSED_KEY, foreign, b"").is_err());
             if let Ok((header, chunks)) = StreamHeader::parse(foreign) {
                 assert_eq!([&header.encode(), chunks].concat(), foreign);
-                assert!(open_stream(foreign, &mut Vec::new()).is_err());
+                assert!(open_stream(&UNUSED_KEY, foreign, &mut Vec::new()).is_err());
             }
         }
     }
@@ -45,8 +47,12 @@ fn message(suite: u8, [edits, aad, plaintext]: [&[u8]; 3]) {
     let prk = prk_software(&material(), &SALT);
     let genuine =
         message::encrypt(&prk, suite, key, version, &SALT, &context, aad, plaintext).unwrap();
-    opens_only_unchanged(&genuine, edits, plaintext, |blob| open_message(blob, aad));
-    opens_only_unchanged(aad, edits, plaintext, |aad| open_message(&genuine, aad));
+    opens_only_unchanged(&genuine, edits, plaintext, |blob| {
+        open_message(&KEY, blob, aad)
+    });
+    opens_only_unchanged(aad, edits, plaintext, |aad| {
+        open_message(&KEY, &genuine, aad)
+    });
     let bare = [&SALT, &genuine[HEADER_BYTES..]].concat();
     opens_only_unchanged(&bare, edits, plaintext, |bytes| {
         let bare = Bare::parse(bytes)?;
@@ -58,8 +64,9 @@ fn message(suite: u8, [edits, aad, plaintext]: [&[u8]; 3]) {
     });
 }
 
-fn open_message(blob: &[u8], aad: &[u8]) -> Result<Vec<u8>, CryptoError> {
-    let prk = prk_software(&material(), Header::parse(blob)?.salt());
+fn open_message(key: &[u8], blob: &[u8], aad: &[u8]) -> Result<Vec<u8>, CryptoError> {
+    let material = PrivateMaterial::from_slice(key).unwrap();
+    let prk = prk_software(&material, Header::parse(blob)?.salt());
     Ok(
         message::open(&prk, blob, &EncryptionContext::default(), aad)?
             .expose()
@@ -89,7 +96,7 @@ fn stream(full_chunks: u8, [edits, order, wrapped, end]: [&[u8]; 4]) {
         changed.extend(choose(&chunks, number));
     }
     let (changed, plain, mut released) = (edited(&changed, edits), plain.concat(), Vec::new());
-    let is_whole = open_stream(&changed, &mut released).is_ok();
+    let is_whole = open_stream(&KEY, &changed, &mut released).is_ok();
     assert_eq!(
         is_whole,
         changed == [header.encode(), chunks.concat()].concat()
@@ -97,9 +104,9 @@ fn stream(full_chunks: u8, [edits, order, wrapped, end]: [&[u8]; 4]) {
     assert!(plain.starts_with(&released) && (!is_whole || released == plain));
 }
 
-fn open_stream(bytes: &[u8], released: &mut Vec<u8>) -> Result<(), CryptoError> {
+fn open_stream(key: &[u8], bytes: &[u8], released: &mut Vec<u8>) -> Result<(), CryptoError> {
     let (header, chunks) = StreamHeader::parse(bytes)?;
-    let mut opener = StreamOpener::new(&DataKey::from_slice(&KEY).unwrap(), &header);
+    let mut opener = StreamOpener::new(&DataKey::from_slice(key).unwrap(), &header);
     let mut chunks = chunks.chunks(ENCRYPTED_CHUNK_BYTES).peekable();
     while let Some(chunk) = chunks.next() {
         released.extend_from_slice(opener.open_chunk(chunk, chunks.peek().is_none())?.expose());
