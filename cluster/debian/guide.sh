@@ -440,11 +440,15 @@ test_restart_moved_node() {
 
 # Like any client, the schedule cannot find the cluster after all addresses have changed.
 test_backups_follow() {
+    local recipient
+    recipient=$(by ops conclave custody keygen --out backup.identity --output json | jq --raw-output .recipient)
+    on kms1 tee --append /etc/conclave/backup.env <<<"BACKUP_OPTIONS=--recipient $recipient" >/dev/null
     expect 0 '' by ops conclave key create demo/second
     expect 0 '' on kms1 runuser --user conclave-backup -- conclave renew --endpoint=kms{1,2,3}.example.com:7101
     on kms1 systemctl restart conclaved-backup
     wait_until has_backup_of_two_keys
-    say 'the backups go on at the new addresses'
+    expect 0 .backup on kms1 grep --recursive --files-with-matches '^age-encryption.org/v1$' /var/lib/conclave-backup/repository
+    say 'the backups go on at the new addresses, now encrypted'
 }
 
 has_backup_of_two_keys() {
