@@ -11,7 +11,7 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// The level of release 0.1.0. It is frozen: nothing may change what a cluster writes at this level.
     pub const SECOND: Self = Self(2);
-    /// Has everything that is new since 0.1.0. It is open until the next release.
+    /// The level of release 0.2.0. It is frozen, too.
     pub const THIRD: Self = Self(3);
     /// The highest level that this version of the program supports.
     #[cfg(not(feature = "next-level"))]
