@@ -64,6 +64,25 @@ class Restore(Case):
         with self.start("") as cli:
             self.assertEqual(cli.run("conclave decrypt", ciphertext), b"secret")
 
+    def test_a_repository_that_began_in_clear_restores_its_newest_encrypted_backup(self):
+        with self.start() as cli:
+            cli("key create a/old")
+            cli("cluster backup --to repository")
+            cli("key create a/new")
+            ciphertext = cli.run("conclave encrypt a/new", b"secret")
+            recipient = cli("custody keygen --out identity")["recipient"]
+            key = f"--verifier-key {cli('audit root')['verifier_key']}"
+            cli(f"cluster backup --to repository --recipient {recipient} {key}")
+            cli(f"backup verify repository {key} --identity identity")
+            self.assertIn(b"--identity", cli.attempt(f"backup verify repository {key}").stderr)
+            papers = self.papers(cli)
+        # The older backup would open without the identity, but lacks a key.
+        refused = run(f"conclaved drill --file repository {papers}", folder=self.folder, check=False)
+        self.assertTrue(refused.returncode != 0 and b"--identity" in refused.stderr, refused)
+        restore(self.folder, f"--file repository {papers} --identity identity")
+        with self.start("") as cli:
+            self.assertEqual(cli.run("conclave decrypt", ciphertext), b"secret")
+
     def test_a_data_key_opens_although_the_rotation_of_its_key_is_lost(self):
         with self.start() as cli:
             cli("key create a/k --deactivate-old-versions")
