@@ -100,6 +100,7 @@ def licenses(program: str) -> str:
             continue
         folder = Path(manifest["manifest_path"]).parent
         files = sorted(Path(at, name) for at, _, names in os.walk(folder) for name in names if LICENSE_FILE.match(name))
+        files += sorted(set(folder.glob("LICENSES/*")) - set(files))
         note = "" if files else f" (the crate has no licence file: see {manifest['repository']})"
         lines.append(f"{' '.join(crate)}: {expression(manifest)}{note}")
         for file in files:
