@@ -218,6 +218,7 @@ test-kubernetes:
 	else echo "not run kubernetes: install micromamba, which fetches Helm and the API server"; fi
 
 test-debian:
+	@$(STEP) release python3 -B -m unittest discover --verbose cluster/release
 	@$(STEP) debian cluster/debian/test.sh $(PROGRAMS)
 
 test-monitoring:

@@ -33,6 +33,7 @@ if [[ -e $programs/libconclave_pkcs11.so ]]; then
     crates+=(conclave-pkcs11)
 fi
 gzip -9 --no-name "$stage"/man/* "$stage"/*.licenses.txt
+cluster/release/manual.py "$stage/manual"
 for shell in bash fish zsh; do
     "$stage/conclave" completions "$shell" >"$stage/completions.$shell"
 done

@@ -35,7 +35,8 @@ test_install() {
     expect 0 'root conclave 640' on 1 stat --format '%U %G %a' /etc/conclave/node.toml
     expect 0 libc6 on 1 dpkg-query --show --showformat "\${Depends}" conclaved
     for file in man/man1/conclave-key.1.gz man/man8/conclaved.8.gz bash-completion/completions/conclave \
-        doc/conclave/operate/incidents.md doc/conclave/guides/signing.md doc/conclaved/licenses.txt.gz; do
+        doc/conclave/operate/incidents.md doc/conclave/guides/signing.md doc/conclave/source/cluster/monitoring/alerts.yml \
+        doc/conclaved/licenses.txt.gz; do
         expect 0 '' on 1 test -s "/usr/share/$file"
     done
     expect 1 'CONCLAVE_ENDPOINTS is not set' on 1 env --unset CONCLAVE_ENDPOINTS pkcs11-tool --module /usr/lib/conclave/libconclave_pkcs11.so --show-info

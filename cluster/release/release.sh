@@ -82,7 +82,9 @@ cluster/release/build.sh "$work/build"
 [[ $(git rev-parse HEAD) == "$commit" && -z $(git status --porcelain) ]] || fail 'the checkout has changed during the release: begin again'
 cat >"$work/build/out/NOTES.md" <<END
 # Conclave $version
-$(changes "$section")
+
+The links lead to the manual of the package \`conclave\`. To read it before you install, unpack the package with \`dpkg-deb --extract\`.
+$(changes "$section" | sed 's|](docs/|](/usr/share/doc/conclave/|g')
 
 $checks
 
