@@ -1,10 +1,9 @@
 //! What a run leaves for the invariants to judge: the clients' history and the audit log.
 
-use crate::calls::plain::PlainUse;
 use crate::history::History;
 use anyhow::{Context as _, Result};
-use conclave_core::AuditRecord;
 use conclave_core::audit::AuditOutcome;
+use conclave_core::{AuditRecord, Operation};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,20 +33,8 @@ impl Leaf {
 
     /// Whether the record is about the use of a key or of the random generator.
     pub fn is_use(&self) -> bool {
-        matches!(
-            self.record.operation.as_str(),
-            "Encrypt"
-                | "Decrypt"
-                | "GenerateDataKey"
-                | "GenerateDataKeyPair"
-                | "DecryptDataKey"
-                | "ReEncrypt"
-                | "GenerateRandom"
-                | "GenerateMac"
-                | "VerifyMac"
-                | "Sign"
-                | "Verify"
-        ) || PlainUse::of(&self.record.operation).is_some()
+        let mut uses = Operation::ALL.iter();
+        uses.any(|it| it.as_str() == self.record.operation)
     }
 }
 

@@ -1,12 +1,14 @@
-//! A request id takes effect once: a repeated write is done once, and each attempt at a use is recorded once (P1, P2).
+//! A request id takes effect once: a repeated write is done once, each attempt at a use is recorded once, and all attempts
+//! register the same data key (P1, P2).
 //! The product remembers requests in `core/src/state/requests.rs`, and batches in `batches.rs`.
 
 use super::Invariant;
 use crate::evidence::Evidence;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The log forgets the request id of a write after this time, by the log's own clock.
 pub(super) const MEMORY_MS: u64 = 600_000;
+const REGISTERING: [&str; 2] = ["GenerateDataKey", "RegisterDataKey"];
 
 pub(super) const INVARIANT: Invariant = Invariant {
     name: "requests_take_effect_once",
@@ -15,6 +17,28 @@ pub(super) const INVARIANT: Invariant = Invariant {
 };
 
 fn check(evidence: &Evidence) -> Vec<String> {
+    [recorded_twice(evidence), registered_twice(evidence)].concat()
+}
+
+fn registered_twice(evidence: &Evidence) -> Vec<String> {
+    let mut broken = Vec::new();
+    for ((principal, request), leaves) in evidence.by_request() {
+        let registered: BTreeSet<_> = leaves
+            .iter()
+            .filter(|it| it.is_allowed() && REGISTERING.contains(&it.record.operation.as_str()))
+            .map(|it| &it.record.data_key_id)
+            .collect();
+        if registered.len() > 1 {
+            let (request, count) = (hex::encode(request), registered.len());
+            broken.push(format!(
+                "request {request} by {principal} registered {count} data keys"
+            ));
+        }
+    }
+    broken
+}
+
+fn recorded_twice(evidence: &Evidence) -> Vec<String> {
     let mut broken = Vec::new();
     let mut seen = BTreeMap::new();
     for leaf in &evidence.leaves {
@@ -65,4 +89,46 @@ fn check(evidence: &Evidence) -> Vec<String> {
         }
     }
     broken
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::evidence::Leaf;
+    use conclave_core::{AuditOutcome, AuditRecord};
+
+    /// Judges the allowed records of one request, each with its attempt and its data key.
+    fn judge(operation: &str, records: [(u32, u8); 2]) -> String {
+        let leaves = records.map(|(attempt, data_key)| Leaf {
+            record: AuditRecord {
+                operation: operation.to_owned(),
+                outcome: AuditOutcome::Allowed.into(),
+                request_id: vec![7; 16],
+                attempt,
+                data_key_id: vec![data_key; 16],
+                ..AuditRecord::default()
+            },
+            bytes: Vec::new(),
+            applied: None,
+        });
+        let evidence = Evidence {
+            leaves: leaves.into(),
+            ..Evidence::default()
+        };
+        check(&evidence).concat()
+    }
+
+    #[test]
+    fn each_attempt_may_have_a_record_but_not_a_data_key_of_its_own() {
+        for operation in REGISTERING {
+            assert_eq!(judge(operation, [(1, 1), (4, 1)]), "");
+            assert!(judge(operation, [(1, 1), (1, 1)]).contains("recorded twice"));
+            assert!(judge(operation, [(1, 1), (4, 2)]).contains("registered 2 data keys"));
+        }
+    }
+
+    #[test]
+    fn a_write_has_one_record_for_all_attempts() {
+        assert!(judge("DeleteDataKey", [(1, 1), (4, 1)]).contains("recorded twice"));
+    }
 }
