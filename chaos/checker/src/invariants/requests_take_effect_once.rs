@@ -4,7 +4,7 @@
 
 use super::Invariant;
 use crate::evidence::Evidence;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The log forgets the request id of a write after this time, by the log's own clock.
 pub(super) const MEMORY_MS: u64 = 600_000;
@@ -22,16 +22,18 @@ fn check(evidence: &Evidence) -> Vec<String> {
 
 fn registered_twice(evidence: &Evidence) -> Vec<String> {
     let mut broken = Vec::new();
-    for ((principal, request), leaves) in evidence.by_request() {
-        let registered: BTreeSet<_> = leaves
-            .iter()
-            .filter(|it| it.is_allowed() && REGISTERING.contains(&it.record.operation.as_str()))
-            .map(|it| &it.record.data_key_id)
-            .collect();
-        if registered.len() > 1 {
-            let (request, count) = (hex::encode(request), registered.len());
+    let mut seen = BTreeMap::new();
+    for leaf in evidence.leaves.iter().filter(|it| it.is_allowed()) {
+        let record = &leaf.record;
+        if record.data_key_id.is_empty() || !REGISTERING.contains(&record.operation.as_str()) {
+            continue;
+        }
+        let name = (&record.principal, &record.request_id, &record.operation);
+        let first = seen.entry(name).or_insert(record);
+        if first.data_key_id != record.data_key_id {
             broken.push(format!(
-                "request {request} by {principal} registered {count} data keys"
+                "one request registered two data keys: records {} and {}",
+                first.sequence, record.sequence
             ));
         }
     }
@@ -123,7 +125,7 @@ mod tests {
         for operation in REGISTERING {
             assert_eq!(judge(operation, [(1, 1), (4, 1)]), "");
             assert!(judge(operation, [(1, 1), (1, 1)]).contains("recorded twice"));
-            assert!(judge(operation, [(1, 1), (4, 2)]).contains("registered 2 data keys"));
+            assert!(judge(operation, [(1, 1), (4, 2)]).contains("two data keys"));
         }
     }
 
