@@ -100,7 +100,7 @@ def licenses(program: str) -> str:
             continue
         folder = Path(manifest["manifest_path"]).parent
         files = sorted(Path(at, name) for at, _, names in os.walk(folder) for name in names if LICENSE_FILE.match(name))
-        files += sorted(set(folder.glob("LICENSES/*")) - set(files))
+        files += sorted(it for it in folder.glob("LICENSES/*") if it.is_file() and it not in files)
         note = "" if files else f" (the crate has no licence file: see {manifest['repository']})"
         lines.append(f"{' '.join(crate)}: {expression(manifest)}{note}")
         for file in files:

@@ -20,7 +20,7 @@ class Manual(Case):
         links = [
             page.parent / path
             for page in self.folder.rglob("*.md")
-            for path in re.findall(r"\]\((?!https?:)([^)#]+)", page.read_text(encoding="utf-8"))
+            for path in re.findall(r'(?:\]\(|src=")(?!https?:)([^)#"]+)', page.read_text(encoding="utf-8"))
         ]
         present = set(self.folder.resolve().rglob("*"))
         self.assertEqual([it for it in links if it.resolve() not in present], [])
