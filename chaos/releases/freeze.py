@@ -32,7 +32,7 @@ def write(file: Path, lines: list[str]) -> None:
 
 
 def record(into: Path, work: Path) -> None:
-    tests = "package(conclave-core) and (binary(incidents) or binary(golden) or test(released_levels_keep_their_types))"
+    tests = "package(conclave-core) and test(/^(incidents|golden)::|released_levels_keep_their_types/)"
     make = ["make", "quick-tests", f"FILTER={tests}"]
     subprocess.run(make, cwd=ROOT, env=os.environ | {"CONCLAVE_FREEZE_INTO": str(work)}, check=True)
     write(into / "types.txt", (work / "types.txt").read_text().splitlines())

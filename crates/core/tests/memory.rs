@@ -1,15 +1,16 @@
-//! Tests that keys, versions and registered data keys take no more memory than the state counts for them. This is a separate
-//! program, because it measures the memory of the whole process.
+//! Tests that keys, versions and registered data keys take no more memory than the state counts for them.
 
-#[path = "incidents/cluster.rs"]
-#[expect(dead_code, reason = "the incidents use more of it")]
-mod cluster;
-
-use cluster::{Cluster, batch, create, create_as, grant, key, key_spec, ring, use_record, wrapped};
+use crate::incidents::cluster::{
+    Cluster, batch, create, create_as, grant, key, key_spec, ring, use_record, wrapped,
+};
 use conclave_core::limits::{DATA_KEY_BYTES, KEY_BYTES, PAIR_BYTES, VERSION_BYTES};
 use conclave_core::{
     Change, DataKeyId, DataKeyUse, Direction, Later, NewDataKey, Operation, Pairs, UseRecord,
 };
+use std::process::Command;
+
+/// Set in the process that measures.
+const ALONE: &str = "CONCLAVE_TEST_ALONE";
 
 /// The resident memory of this process, in bytes.
 fn memory() -> usize {
@@ -90,8 +91,23 @@ fn register(cluster: &mut Cluster, numbers: std::ops::Range<usize>, with: &Pairs
     }
 }
 
+/// The test runs itself again in a new process, where no other test takes or frees memory.
 #[test]
 fn entries_take_what_is_counted_for_them() {
+    if std::env::var_os(ALONE).is_some() {
+        return measure();
+    }
+    let name = "memory::entries_take_what_is_counted_for_them";
+    let run = Command::new(std::env::current_exe().expect("this program"))
+        .args(["--exact", name, "--include-ignored"])
+        .env(ALONE, "yes")
+        .output()
+        .expect("it starts");
+    let output = String::from_utf8_lossy(&run.stdout);
+    assert!(output.contains("ok. 1 passed"), "{run:?}");
+}
+
+fn measure() {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 255, None));
     cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));

@@ -1,6 +1,6 @@
 //! Real calls, `TestAccess` and the second telling of the rules give the same answers.
 
-use crate::{add, reason, rounds};
+use crate::access::{add, reason, rounds};
 use anyhow::{Result, ensure};
 use conclave_checker::rules::{Question, Rules, Words, hours_from};
 use conclave_client::{Client, v1};

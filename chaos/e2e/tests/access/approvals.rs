@@ -1,6 +1,6 @@
 //! A thief has the certificates of both administrators, and tries everything.
 
-use crate::{add, reason};
+use crate::access::{add, reason};
 use anyhow::{Context as _, Result, ensure};
 use conclave_checker::approver::Token;
 use conclave_client::{Client, ClientError, v1};

@@ -1,6 +1,6 @@
 //! Tokens and SVIDs become certificates, and bad ones do not.
 
-use crate::{add, reason};
+use crate::access::{add, reason};
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,7 +1,7 @@
 //! The command line speaks to issuers: it fetches keys, and gets tokens from a browser and from GitHub Actions.
 
-use crate::add;
-use crate::logins::World;
+use crate::access::add;
+use crate::access::logins::World;
 use anyhow::{Result, ensure};
 use conclave_harness::{free_address, until};
 use tokio::process::Command;

@@ -1,6 +1,6 @@
 //! Quotas and revocations hold on all nodes at once. A tenant reads only its own part of the audit log.
 
-use crate::{add, reason};
+use crate::access::{add, reason};
 use anyhow::{Result, ensure};
 use conclave_client::{Client, v1};
 use conclave_harness::{Cluster, Options, requests};

@@ -1,7 +1,7 @@
 //! After a binding, a credential or a certificate is revoked, nothing that begins later succeeds on any node.
 
-use crate::logins::{DEADLINE, World, binding};
-use crate::{add, reason};
+use crate::access::logins::{DEADLINE, World, binding};
+use crate::access::{add, reason};
 use anyhow::{Result, ensure};
 use conclave_checker::issuer;
 use conclave_client::{Client, ClientConfig};

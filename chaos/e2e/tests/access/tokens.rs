@@ -1,7 +1,7 @@
 //! Bad tokens get no certificate.
 
-use crate::add;
-use crate::logins::{DEADLINE, ISSUER, World, with};
+use crate::access::add;
+use crate::access::logins::{DEADLINE, ISSUER, World, with};
 use anyhow::{Result, ensure};
 use conclave_checker::issuer;
 use conclave_checker::issuer::{Signer, encode};

@@ -1,6 +1,6 @@
 //! An archive with witnesses. The operator of the cluster forks its log with a copy of the disk (P5).
 
-use crate::{Dev, start};
+use crate::dev::{Dev, start};
 use anyhow::{Context as _, Result, ensure};
 use conclave_harness::{binary, free_address, requests, until};
 use conclave_tls::{HttpAnswer, serve_http};

@@ -1,6 +1,6 @@
 //! `conclave audit export`.
 
-use crate::Dev;
+use crate::dev::Dev;
 use anyhow::{Context as _, Result, ensure};
 use conclave_harness::{requests, until};
 use futures::future::join_all;

@@ -1,7 +1,7 @@
 //! A client of a home and its region, with real TLS. `docs/guides/regions.md` has the command line.
 
-use crate::watching::sum;
-use crate::{Dev, start};
+use crate::dev::watching::sum;
+use crate::dev::{Dev, start};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::batch_encrypt_response::result::Result as Item;
 use conclave_client::{Client, ClientConfig, v1};

@@ -1,6 +1,6 @@
 //! Metrics, probes, traces, and the bundle for support. `cluster/monitoring` tests the alerts.
 
-use crate::Dev;
+use crate::dev::Dev;
 use anyhow::{Context as _, Result, ensure};
 use conclave_harness::{requests, until};
 use conclave_tls::{HttpAnswer, HttpRequest, serve_http};

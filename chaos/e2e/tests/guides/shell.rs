@@ -1,7 +1,7 @@
 //! Runs a guide's commands in one shell, in a directory of its own.
 
-use crate::guide::{Guide, Step};
-use crate::matching::matches;
+use crate::guides::guide::{Guide, Step};
+use crate::guides::matching::matches;
 use anyhow::{Context as _, Result, ensure};
 use conclave_harness::{Cluster, NODES, binary};
 use std::fmt::Write as _;

@@ -1,8 +1,8 @@
 //! Writes the pages of the reference in Markdown.
 
-use crate::callers::Known;
-use crate::descriptors::{Api, Call, Message, Service};
-use crate::reasons::Reasons;
+use crate::reference::callers::Known;
+use crate::reference::descriptors::{Api, Call, Message, Service};
+use crate::reference::reasons::Reasons;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 

@@ -1,6 +1,6 @@
 //! The reasons of refusals, with their codes, texts and remedies. They are the page `reasons.md`.
 
-use crate::samples;
+use crate::reference::samples;
 use anyhow::{Result, ensure};
 use conclave_client::remedy;
 use std::collections::BTreeMap;

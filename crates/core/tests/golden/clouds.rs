@@ -1,6 +1,6 @@
 //! The commands about targets in clouds, and what their rows hold.
 
-use crate::{golden, values};
+use crate::golden::{golden, values};
 use conclave_core::clouds::{
     Cloud, CloudStep, CloudTarget, CopyReport, ObservedKey, ObservedVersion, Order, RemoteState,
     Report, Trust, Wanted,

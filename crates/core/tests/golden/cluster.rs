@@ -1,6 +1,6 @@
 //! Commands that change the members and the custody.
 
-use crate::values::{CUSTODIANS, PROOF, by, custody, key_name, principal, wrapped, write};
+use crate::golden::values::{CUSTODIANS, PROOF, by, custody, key_name, principal, wrapped, write};
 use conclave_core::audit::Reach;
 use conclave_core::custody::{Backup, BackupStep, Drawn, HandoverKind, HandoverStep};
 use conclave_core::members::{Addresses, Goal, Member, MemberChange, Moved};
@@ -20,8 +20,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     });
     let all = members.chain(handovers()).chain(backups()).zip(110..);
     all.map(|((name, actor, change), request)| (name, write(request, actor, change)))
-        .chain(crate::rules::commands())
-        .chain(crate::rules::logins())
+        .chain(crate::golden::rules::commands())
+        .chain(crate::golden::rules::logins())
         .chain([("confirm-archive", write(250, Actor::Node, archived))])
         .collect()
 }

@@ -1,6 +1,6 @@
 //! Commands of every kind.
 
-use crate::values::{
+use crate::golden::values::{
     CUSTODIANS, PROOF, by, command, custody, grant, key_name, keyring, pairs, period, principal,
     record, spec, transition, wrapped, write,
 };

@@ -1,6 +1,6 @@
 //! The commands and the rows of passkeys and sessions.
 
-use crate::{golden, values};
+use crate::golden::{golden, values};
 use conclave_core::access::{ConsoleStep, PublicPasskey};
 use conclave_core::{
     Actor, Authentication, Body, Change, ClusterId, Command, Later, Level, LogIndex, NodeId,

@@ -1,6 +1,6 @@
 //! Refusals of every kind.
 
-use crate::values::{CUSTODIANS, key_name, principal};
+use crate::golden::values::{CUSTODIANS, key_name, principal};
 use conclave_core::refusal::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
     Act, AuditSequence, DataKeyId, ImportJobId, KeyName, KeyState, KeyringName, Level, Missing,

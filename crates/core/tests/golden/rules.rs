@@ -1,6 +1,6 @@
 //! Commands with every kind of rule, condition, step of an approval and step of a login.
 
-use crate::values::{by, principal, write};
+use crate::golden::values::{by, principal, write};
 use conclave_core::access::{ApprovalStep, Export, ExportedTo, LoginStep};
 use conclave_core::{
     Actor, Authentication, Change, Command, CredentialId, EncryptionContext, KeyName, ProposalId,

@@ -1,10 +1,10 @@
 //! Attacks on roles and grants.
 
-use crate::cluster::{
+use crate::incidents::cluster::{
     Cluster, PROOF, create, custody, destroy, grant, key, permits, ring, rotate, set_rotation,
     transition, who, write_of,
 };
-use crate::rules::{add, remove};
+use crate::incidents::rules::{add, remove};
 use conclave_core::{
     Act, AttemptId, Body, Call, Change, ClusterId, Command, Custody, CustodyEvent, Labels,
     LogIndex, NodeId, Outcome, Refusal, RequestId, Scope, SetId, State, TimeMs, Transition,

@@ -1,7 +1,9 @@
 //! Attacks with aliases that lead to another key than somebody thinks.
 
-use crate::cluster::{Cluster, ENCRYPT, batch, create, grant, key, transition, use_record, who};
-use crate::rules::add;
+use crate::incidents::cluster::{
+    Cluster, ENCRYPT, batch, create, grant, key, transition, use_record, who,
+};
+use crate::incidents::rules::add;
 use conclave_core::limits::ALIASES_PER_KEY_MAX;
 use conclave_core::refusal::LimitedThing;
 use conclave_core::{

@@ -1,9 +1,9 @@
 //! Attacks on proposals. Signatures are plain text here; `chaos/e2e/tests/access` has real ones.
 
-use crate::cluster::{Cluster, create, destroy, key, transition, who};
-use crate::logins::{LOGIN, refresh};
-use crate::new_keys::share;
-use crate::rules::{add, label, remove};
+use crate::incidents::cluster::{Cluster, create, destroy, key, transition, who};
+use crate::incidents::logins::{LOGIN, refresh};
+use crate::incidents::new_keys::share;
+use crate::incidents::rules::{add, label, remove};
 use conclave_core::access::{ApprovalStep, Export};
 use conclave_core::members::{Member, Membership};
 use conclave_core::refusal::ApprovalRefusal as No;
@@ -254,7 +254,7 @@ fn the_log_takes_only_the_approved_export() {
 #[test]
 fn no_change_of_rules_makes_a_leaf_of_64_kib() {
     let long = |n| {
-        crate::rules::rule(&format!(
+        crate::incidents::rules::rule(&format!(
             "allow p{n} read on a when label.l = \"{}\"",
             "é".repeat(237)
         ))

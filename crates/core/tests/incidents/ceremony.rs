@@ -1,7 +1,7 @@
 //! Attacks on the key ceremony. It may be repeated until it counts, and nothing of an earlier ceremony may remain. An administrator
 //! cannot be all custodians.
 
-use crate::cluster::{
+use crate::incidents::cluster::{
     CUSTODIANS, Cluster, PROOF, create, custody, join, key, key_spec, transition, who, wrapped,
 };
 use conclave_core::{

@@ -2,7 +2,7 @@
 
 mod attacks;
 
-use crate::cluster::{Cluster, create_as, key, key_spec, rotate, use_record, who};
+use crate::incidents::cluster::{Cluster, create_as, key, key_spec, rotate, use_record, who};
 use conclave_core::clouds::{
     Cloud, CloudCopy, CloudStep, CloudTarget, CopyReport, ObservedKey, ObservedVersion, Order,
     RemoteState, Report, Trust, Wanted,

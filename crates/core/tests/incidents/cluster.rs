@@ -1,8 +1,6 @@
 //! A formed cluster and its changes, for the tests of incidents, loading, memory and paging.
 
-#[path = "recording.rs"]
-pub(crate) mod recording;
-
+use crate::incidents::recording::Recording;
 use conclave_core::{
     Act, Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Call, Change, ClusterId,
     Command, Custodian, Custody, Denial, Direction, EncryptionContext, Generation, KekNumber,
@@ -12,7 +10,6 @@ use conclave_core::{
     UseRefusal, UsedKey, VersionNumber, WaitingPeriod, Wrapped, Write, Written,
 };
 use prost::Message as _;
-use recording::Recording;
 use std::collections::BTreeMap;
 
 pub(crate) const HOUR: u64 = 3_600_000;

@@ -1,10 +1,10 @@
 //! Attacks on passkeys and sessions. Nodes verify the signatures, so there are none here.
 
-use crate::approvals::{COUNTS, DONE, enrol, suspend};
-use crate::cluster::{Cluster, who};
-use crate::logins::LOGIN;
-use crate::restore::{reincarnate, replay};
-use crate::rules::{add, remove};
+use crate::incidents::approvals::{COUNTS, DONE, enrol, suspend};
+use crate::incidents::cluster::{Cluster, who};
+use crate::incidents::logins::LOGIN;
+use crate::incidents::restore::{reincarnate, replay};
+use crate::incidents::rules::{add, remove};
 use conclave_core::access::{ConsoleStep, PublicPasskey};
 use conclave_core::audit::Replayed;
 use conclave_core::limits::{

@@ -1,7 +1,7 @@
 //! No race, clock or restore gives a name to two data keys, or brings a revoked data key back.
 
-use crate::cluster::{Cluster, DAY, batch, create, grant, ring, use_record, who};
-use crate::restore::replay;
+use crate::incidents::cluster::{Cluster, DAY, batch, create, grant, ring, use_record, who};
+use crate::incidents::restore::replay;
 use conclave_core::audit::Replayed;
 use conclave_core::{
     Call, Change, DataKeyChange, DataKeyFields, DataKeyId, DataKeyLife, DataKeyRefusal, DataKeyUse,

@@ -1,10 +1,10 @@
 //! Keys are destroyed at their date and not before, and not while somebody needs them.
 
-use crate::cluster::{
+use crate::incidents::cluster::{
     Cluster, DAY, create, create_as, destroy, key, key_spec, rotate, transition, transition_of, who,
 };
-use crate::erasure::erased;
-use crate::rules::add;
+use crate::incidents::erasure::erased;
+use crate::incidents::rules::add;
 use conclave_core::{
     Body, Call, Change, Denial, Destroyed, Direction, KeyState, Operation, Refusal, Revision,
     TimeMs, Transition, VersionNumber, Written, limits,

@@ -1,8 +1,8 @@
 //! DISABLED blocks every use and can be left again. Neither it nor a cancelled destruction brings back more than there was.
 
-use crate::cluster::{Cluster, create, destroy, key, transition, transition_of};
-use crate::restore::replay;
-use crate::rules::add;
+use crate::incidents::cluster::{Cluster, create, destroy, key, transition, transition_of};
+use crate::incidents::restore::replay;
+use crate::incidents::rules::add;
 use conclave_core::Transition::{
     CancelDestruction, Deactivate, Disable, Enable, MarkCompromised, Suspend,
 };

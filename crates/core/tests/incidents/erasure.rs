@@ -1,7 +1,7 @@
 //! Each node erases what was destroyed, and has the time for it.
 
-use crate::cluster::{Cluster, DAY, create, destroy};
-use crate::destruction::deactivated;
+use crate::incidents::cluster::{Cluster, DAY, create, destroy};
+use crate::incidents::destruction::deactivated;
 use conclave_core::{Body, Change, KeyState, NodeId, Refusal, Revision, TimeMs, Written};
 
 pub(crate) fn erased(cluster: &mut Cluster, node: u64, through: u64) -> Result<Written, Refusal> {

@@ -1,6 +1,6 @@
 //! Tests what ends or begins at a certain time.
 
-use crate::cluster::{
+use crate::incidents::cluster::{
     Cluster, DAY, HOUR, create, create_as, destroy, key, key_spec, rotate, set_rotation,
     transition, transition_of,
 };

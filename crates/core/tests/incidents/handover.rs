@@ -1,6 +1,6 @@
 //! A handover needs a quorum, takes effect at one entry, and loses no key.
 
-use crate::cluster::{CUSTODIANS, Cluster, DAY, PROOF, create, key, who, wrapped};
+use crate::incidents::cluster::{CUSTODIANS, Cluster, DAY, PROOF, create, key, who, wrapped};
 use conclave_core::custody::{Backup, BackupStep, Drawn, HandoverKind, HandoverStep};
 use conclave_core::refusal::HandoverRefusal;
 use conclave_core::{
@@ -42,7 +42,7 @@ pub(crate) fn proposed() -> (Cluster, Box<Drawn>) {
     };
     cluster.must("root", Change::Handover(step));
     assert_eq!(
-        cluster.write("dora", crate::cluster::join("dora")),
+        cluster.write("dora", crate::incidents::cluster::join("dora")),
         Err(HandoverRefusal::SameRecipient.into())
     );
     assert_eq!(

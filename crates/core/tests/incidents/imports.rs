@@ -1,8 +1,10 @@
 //! Attacks on imports and exports. An import job works once, for one keyring and for a limited time. Only exportable keys can
 //! leave.
 
-use crate::cluster::{Cluster, HOUR, create, create_as, key, key_spec, transition, who, wrapped};
-use crate::rules::add;
+use crate::incidents::cluster::{
+    Cluster, HOUR, create, create_as, key, key_spec, transition, who, wrapped,
+};
+use crate::incidents::rules::add;
 use conclave_core::{
     Body, Call, Change, Denial, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
     KeyName, KeyringName, Later, NewImportJob, Protection, Refusal, SetId, State, Transition,

@@ -1,6 +1,6 @@
 //! Tests loading the state. Rows that are damaged, or that do not fit each other, give an error that names the row.
 
-use crate::cluster::{Cluster, Rows, batch, create, key};
+use crate::incidents::cluster::{Cluster, Rows, batch, create, key};
 use conclave_core::{
     CorruptRow, KeyId, KeyInfo, KeyState, Later, Level, Pairs, State, Table, TimeMs, limits,
 };

@@ -1,8 +1,10 @@
 //! A lent key works only while its owner lends the material, and never with other material.
 
-use crate::cluster::{Cluster, HOUR, create, destroy, key, set_rotation, transition, wrapped};
-use crate::restore::replay;
-use crate::rules::add;
+use crate::incidents::cluster::{
+    Cluster, HOUR, create, destroy, key, set_rotation, transition, wrapped,
+};
+use crate::incidents::restore::replay;
+use crate::incidents::rules::add;
 use conclave_core::audit::Replayed;
 use conclave_core::{
     Change, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId, KeyState, KeyringName,

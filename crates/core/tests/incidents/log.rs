@@ -1,7 +1,9 @@
 //! Attacks on uses, batches and the audit log.
 
-use crate::cluster::{Cluster, batch, create, custody, transition, transition_of, use_record};
-use crate::rules::{add, remove};
+use crate::incidents::cluster::{
+    Cluster, batch, create, custody, transition, transition_of, use_record,
+};
+use crate::incidents::rules::{add, remove};
 use conclave_core::{
     AuditOutcome, Change, CustodyEvent, Outcome, Revision, Scope, State, Transition, Verdict,
     limits,

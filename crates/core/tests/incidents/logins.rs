@@ -1,8 +1,8 @@
 //! Attacks on logins, credentials and revocations. Nodes verify tokens, so there are none here.
 
-use crate::cluster::{Cluster, key, who};
-use crate::restore::replay;
-use crate::rules::{add, remove, rule};
+use crate::incidents::cluster::{Cluster, key, who};
+use crate::incidents::restore::replay;
+use crate::incidents::rules::{add, remove, rule};
 use conclave_core::access::LoginStep;
 use conclave_core::audit::Replayed;
 use conclave_core::limits::LOGIN_KEPT_MS;

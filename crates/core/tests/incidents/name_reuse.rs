@@ -1,7 +1,7 @@
 //! A name that is used again gives nobody the old key, and takes no guard away from it.
 
-use crate::cluster::{Cluster, create, destroy, key};
-use crate::rules::{add, remove};
+use crate::incidents::cluster::{Cluster, create, destroy, key};
+use crate::incidents::rules::{add, remove};
 use conclave_core::{Change, KeyId, KeyState, Level};
 use conclave_record::released_name;
 
@@ -46,7 +46,7 @@ fn a_restore_does_not_take_the_new_key_for_the_old_one() {
     restored.restore(&mut it, None);
     let old = released_name("a/k", &[1; 16]);
     assert_eq!(restored.key_state(&old), KeyState::DestroyScheduled);
-    restored.tick_at(8 * 24 * crate::cluster::HOUR);
+    restored.tick_at(8 * 24 * crate::incidents::cluster::HOUR);
     assert_eq!(restored.key_state(&old), KeyState::DestroyScheduled);
 }
 

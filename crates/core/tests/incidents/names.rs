@@ -1,7 +1,7 @@
 //! Attacks with names, lists and sizes.
 
-use crate::cluster::{Cluster, ENCRYPT, create, key, permits, ring};
-use crate::rules::add;
+use crate::incidents::cluster::{Cluster, ENCRYPT, create, key, permits, ring};
+use crate::incidents::rules::add;
 use conclave_core::{
     Act, Body, Change, Command, ExpectedAlias, KeyName, KeyringName, NodeId, Pairs, PrincipalName,
     Refusal, Scope, TimeMs, limits,

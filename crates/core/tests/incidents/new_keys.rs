@@ -1,6 +1,6 @@
 //! Writes that share an entry are judged, remembered and recorded one by one.
 
-use crate::cluster::{Cluster, create, key, transition, write_of};
+use crate::incidents::cluster::{Cluster, create, key, transition, write_of};
 use conclave_core::{Body, Change, Level, Outcome, Transition};
 
 /// The reason of each refusal, or nothing.

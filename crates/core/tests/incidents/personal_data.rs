@@ -1,7 +1,7 @@
 //! Personal data that was forgotten must not come back, and must not be guessed from what remains.
 
-use crate::cluster::{Cluster, batch, use_record};
-use crate::rules::add;
+use crate::incidents::cluster::{Cluster, batch, use_record};
+use crate::incidents::rules::add;
 use conclave_core::audit::Reach;
 use conclave_core::{
     Act, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,

@@ -1,8 +1,8 @@
 //! Attacks that use keys for what they were not made for, such as a decryption that gives away a signature, or a key agreement with
 //! a key that is only for decryption.
 
-use crate::cluster::{Cluster, create, transition};
-use crate::rules::add;
+use crate::incidents::cluster::{Cluster, create, transition};
+use crate::incidents::rules::add;
 use conclave_core::{
     Algorithm, Change, Direction, KeyState, Operation, Protection, Purpose, Refusal, Transition,
     UseRefusal,

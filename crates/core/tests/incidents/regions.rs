@@ -1,10 +1,12 @@
 //! What a region must not miss while it is away, and what a restored home must not forget. The tests play the nodes between the states.
 
-use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, custody, key, ring, transition};
-use crate::data_key_lives::change;
-use crate::logins::{BINDING, LOGIN};
-use crate::restore::DATA_KEY;
-use crate::rules::{add, remove};
+use crate::incidents::cluster::{
+    CUSTODIANS, Cluster, PROOF, create, custody, key, ring, transition,
+};
+use crate::incidents::data_key_lives::change;
+use crate::incidents::logins::{BINDING, LOGIN};
+use crate::incidents::restore::DATA_KEY;
+use crate::incidents::rules::{add, remove};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{LinkEvent, LinkState, Offer, RegionStep, Timer, Trust, Update, Vote};
 use conclave_core::{
@@ -152,7 +154,7 @@ fn a_binding_that_was_removed_and_added_again_ends_its_logins_in_a_region_that_w
         .expect("it has come")
         .revision;
     let login = conclave_core::access::LoginStep::LogIn {
-        binding: crate::rules::rule(BINDING).into(),
+        binding: crate::incidents::rules::rule(BINDING).into(),
         audience: Some(ClusterId([1; 16]).to_string()),
         keys,
         authority: [9; 32],

@@ -1,7 +1,7 @@
 //! Nodes of two versions apply the same log, and their states differ: a new version has changed what an old level does.
 
-use crate::cluster::recording::replay;
-use crate::cluster::verify;
+use crate::incidents::cluster::verify;
+use crate::incidents::recording::replay;
 use conclave_core::{AuditRecord, Body, Command, State, Table};
 use prost::Message as _;
 use std::collections::BTreeSet;

@@ -1,8 +1,10 @@
 //! A restore ends nothing that somebody may have saved, or whose replacement is lost.
 
-use crate::cluster::{Cluster, DAY, create, destroy, key, rotate, transition, transition_of};
-use crate::data_key_lives::{change, is_recorded, registration};
-use crate::rules::{add, remove};
+use crate::incidents::cluster::{
+    Cluster, DAY, create, destroy, key, rotate, transition, transition_of,
+};
+use crate::incidents::data_key_lives::{change, is_recorded, registration};
+use crate::incidents::rules::{add, remove};
 use conclave_core::audit::details::{Restore, StateChange};
 use conclave_core::audit::{Replayed, UnreadableRecord};
 use conclave_core::members::Member;

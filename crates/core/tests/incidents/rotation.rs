@@ -1,6 +1,6 @@
 //! No data is encrypted under a version that no backup has, if the operator asks for this.
 
-use crate::cluster::{
+use crate::incidents::cluster::{
     Cluster, HOUR, create, custody, key, rotate, set_rotation, transition_of, wrapped,
 };
 use conclave_core::custody::{Backup, BackupStep};

@@ -1,7 +1,9 @@
 //! Attacks on rules, closed keyrings and quotas.
 
-use crate::cluster::{Cluster, HOUR, batch, create, key, permits, ring, use_record, who};
-use crate::restore::replay;
+use crate::incidents::cluster::{
+    Cluster, HOUR, batch, create, key, permits, ring, use_record, who,
+};
+use crate::incidents::restore::replay;
 use conclave_core::{
     Act, Authentication, Call, Change, Direction, ExpectedAlias, KeyListing, Labels, Operation,
     Outcome, Rule, RulesChange, TimeMs, UseRecord, Verdict,

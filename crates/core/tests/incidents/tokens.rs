@@ -1,9 +1,9 @@
 //! A token never has more than its source: no more rights, and no longer life.
 
-use crate::approvals::suspend;
-use crate::cluster::{Cluster, HOUR};
-use crate::logins::{CREDENTIAL, credential};
-use crate::rules::{add, remove};
+use crate::incidents::approvals::suspend;
+use crate::incidents::cluster::{Cluster, HOUR};
+use crate::incidents::logins::{CREDENTIAL, credential};
+use crate::incidents::rules::{add, remove};
 use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
 use conclave_core::refusal::LoginRefusal;
 use conclave_core::{Act, Authentication, Change, Refusal};

@@ -1,9 +1,9 @@
 //! Compares the state with the reference model.
 
-use crate::finding::check_aliases;
-use crate::grant::Grant;
-use crate::reference::{Model, roles};
-use crate::steps::principal;
+use crate::model::finding::check_aliases;
+use crate::model::grant::Grant;
+use crate::model::reference::{Model, roles};
+use crate::model::steps::principal;
 use conclave_core::{
     Act, Body, Call, Command, Destruction, Direction, KeyName, KeyState, NodeId, Operation,
     Outcome, Revision, RotationPeriod, Scope, State, Target, Verdict,

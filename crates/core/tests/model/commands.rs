@@ -1,9 +1,9 @@
 //! Turns steps into commands, as a node would make them.
 
-use crate::finding;
-use crate::grant::{Grant, Role};
-use crate::reference::Model;
-use crate::steps::{DataKeyStep, Kind, Step, UseStep, key_name, principal};
+use crate::model::finding;
+use crate::model::grant::{Grant, Role};
+use crate::model::reference::Model;
+use crate::model::steps::{DataKeyStep, Kind, Step, UseStep, key_name, principal};
 use conclave_core::{
     Actor, Algorithm, AttemptId, AuditSequence, Authentication, BatchId, Body, Change, ClusterId,
     Command, Custodian, Custody, CustodyEvent, DataKeyId, EncryptionContext, Generation, KekNumber,

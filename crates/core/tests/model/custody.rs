@@ -1,6 +1,6 @@
 //! The reference model's rules for custody.
 
-use crate::reference::Model;
+use crate::model::reference::Model;
 use conclave_core::{Custody, CustodyEvent, SetId};
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! The reference model's rules for registered data keys.
 
-use crate::reference::{Model, ModelKey};
+use crate::model::reference::{Model, ModelKey};
 use conclave_core::limits::{DATA_KEY_WRAPPED_BYTES_MAX, REWRAPS_PER_COMMAND_MAX};
 use conclave_core::{
     DataKeyId, DataKeyUse, KeyName, KeyState, Revision, Rewrapped, State, UseRecord, VersionNumber,

@@ -1,7 +1,7 @@
 //! The reference model's rules for labels and aliases.
 
-use crate::reference::{Model, alias_class};
-use crate::steps::{FindingStep, NAMES, key_name};
+use crate::model::reference::{Model, alias_class};
+use crate::model::steps::{FindingStep, NAMES, key_name};
 use conclave_core::{
     Call, Change, ExpectedAlias, KeyName, KeyState, Labels, Scope, State, UsedKey,
 };

@@ -1,7 +1,7 @@
 //! Compares the histories of keys with the records of the audit log.
 
-use crate::reference::Model;
-use crate::replica::Rows;
+use crate::model::reference::Model;
+use crate::model::replica::Rows;
 use conclave_core::audit::history::{Erasure, record_of, record_row};
 use conclave_core::{AuditOutcome, AuditRecord, AuditSequence, KeyId, NodeId, Revision, Table};
 use prost::Message as _;

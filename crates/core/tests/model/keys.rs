@@ -1,6 +1,6 @@
 //! The reference model's rules for keys and their versions.
 
-use crate::reference::{Model, ModelKey, ModelVersion};
+use crate::model::reference::{Model, ModelKey, ModelVersion};
 use conclave_core::limits::WRAPPED_BYTES_MAX;
 use conclave_core::{
     Algorithm, KeyId, KeyName, KeySpec, KeyState, Material, Protection, RotationPeriod, SetId,

@@ -1,6 +1,6 @@
 //! Tests that keys can be listed page by page while others are created.
 
-use crate::cluster::{Cluster, create_as, key_spec, who};
+use crate::incidents::cluster::{Cluster, create_as, key_spec, who};
 use conclave_core::{
     Algorithm, Call, Change, KeyFilter, KeyListing, KeyName, KeyPage, KeySpec, KeyState,
     LabelFilter, Labels, Protection, Purpose,

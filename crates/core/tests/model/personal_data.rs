@@ -1,7 +1,7 @@
 //! Compares the personal data beside the audit log with the records, and with what was forgotten.
 
-use crate::reference::Model;
-use crate::replica::Rows;
+use crate::model::reference::Model;
+use crate::model::replica::Rows;
 use conclave_core::audit::forgotten_by;
 use conclave_core::{AuditRecord, AuditSequence, Table, sha256};
 use prost::Message as _;

@@ -1,7 +1,7 @@
 //! The reference model: the rules of the state, written as simply as possible, with plain maps, no indexes and no rows.
 
-use crate::data_keys::ModelDataKey;
-use crate::grant::{Grant, Role};
+use crate::model::data_keys::ModelDataKey;
+use crate::model::grant::{Grant, Role};
 use conclave_core::limits::{
     BATCHES_PER_NODE_MAX, RECORDS_PER_BATCH_MAX, REQUEST_MEMORY_MS, TEXT_BYTES_MAX,
 };

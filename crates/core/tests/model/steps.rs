@@ -1,6 +1,6 @@
 //! Random steps for the model test. They use few names, so that they affect each other.
 
-use crate::grant::Role;
+use crate::model::grant::Role;
 use conclave_core::{ExpectedAlias, KeyName, PrincipalName, Transition, limits};
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
 //! Random steps that change and use two keys, which a principal may use from the beginning.
 
-use crate::steps::{DataKeyStep, FindingStep, Kind, Step, UseStep, expected_alias};
+use crate::model::steps::{DataKeyStep, FindingStep, Kind, Step, UseStep, expected_alias};
 use conclave_core::Transition;
 use proptest::prelude::*;
 

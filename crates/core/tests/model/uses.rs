@@ -1,6 +1,6 @@
 //! Turns the uses of a step into records, as a node would make them.
 
-use crate::steps::{NAMES, UseStep, key_name, principal};
+use crate::model::steps::{NAMES, UseStep, key_name, principal};
 use conclave_core::{
     Authentication, Call, DataKeyId, DataKeyUse, Direction, EncryptionContext, Later, NewDataKey,
     Operation, RequestId, State, UseRecord, UseRefusal, UsedKey, VersionNumber,

@@ -1,7 +1,7 @@
 //! The reference model's rules for writes.
 
-use crate::grant::{Grant, Role};
-use crate::reference::{Answered, Model, ModelKey, key_class};
+use crate::model::grant::{Grant, Role};
+use crate::model::reference::{Answered, Model, ModelKey, key_class};
 use conclave_core::limits::{REQUEST_MEMORY_MS, TEXT_BYTES_MAX};
 use conclave_core::{Actor, Change, CustodyEvent, KeyName, RotationPeriod, Scope, Write};
 

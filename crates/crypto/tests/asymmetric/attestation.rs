@@ -1,6 +1,6 @@
 //! Attestations of import jobs. The tests play the HSM, with the certificates in `vectors/attestation`.
 
-use crate::keys::{der, signing_key};
+use crate::asymmetric::keys::{der, signing_key};
 use conclave_core::sha256;
 use conclave_crypto::attestation::{Attestation, is_certificate};
 use conclave_crypto::sign::{Hash, Input, Scheme, SigningKey, SigningKind};

@@ -1,6 +1,6 @@
 //! Tests that signatures verify, and that nothing else does.
 
-use crate::keys::{HASHES, material, schemes, signing_key};
+use crate::asymmetric::keys::{HASHES, material, schemes, signing_key};
 use conclave_crypto::limits::SIGNED_MESSAGE_BYTES_MAX;
 use conclave_crypto::sign::{
     EcdsaForm, Hash, Input, Scheme, SigningKey, SigningKind, VerifyingKey, der_to_raw, generate,

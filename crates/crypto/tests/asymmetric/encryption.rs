@@ -1,6 +1,6 @@
 //! Tests encryption and encapsulation: what went in comes back, and nothing else does.
 
-use crate::keys::{RSA_SIZES, rsa_material};
+use crate::asymmetric::keys::{RSA_SIZES, rsa_material};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::{CryptoError, OaepHash, PrivateMaterial, PublicKey, RsaSize, kem};
 use proptest::prelude::*;

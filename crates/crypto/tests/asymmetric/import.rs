@@ -1,6 +1,6 @@
 //! The forms of imported material, as `wrapped_key` in docs/reference/key.md lists them.
 
-use crate::keys::material;
+use crate::asymmetric::keys::material;
 use conclave_core::Algorithm;
 use conclave_core::Protection::{Hsm, Software};
 use conclave_crypto::PrivateMaterial;

@@ -1,9 +1,9 @@
 //! Tests AES-KWP and RSA-AES wrapping: alone, with OpenSSL as in the manuals of others, and with Python.
 
-use crate::desk::{Desk, OAEP_SHA256};
-use crate::encryption::decrypting;
-use crate::keys::{RSA_SIZES, rsa_material};
-use crate::python::ask;
+use crate::asymmetric::desk::{Desk, OAEP_SHA256};
+use crate::asymmetric::encryption::decrypting;
+use crate::asymmetric::keys::{RSA_SIZES, rsa_material};
+use crate::asymmetric::python::ask;
 use conclave_crypto::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{CryptoError, KeyMaterial, PrivateMaterial, RsaSize, kwp, rsa_aes};

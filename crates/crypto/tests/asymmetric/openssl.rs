@@ -1,7 +1,7 @@
 //! OpenSSL verifies the signatures that are made here, and its signatures verify here.
 
-use crate::desk::Desk;
-use crate::keys::{material, schemes, signing_key};
+use crate::asymmetric::desk::Desk;
+use crate::asymmetric::keys::{material, schemes, signing_key};
 use conclave_crypto::sign::{EcdsaForm, Hash, Input, Scheme, SigningKind, VerifyingKey};
 
 const MESSAGE: &[u8] = b"attack at dawn";

@@ -1,9 +1,9 @@
 //! OpenSSL agrees on the same secrets. It opens what is encrypted here, and what it encrypts opens here.
 
-use crate::agreement::key;
-use crate::desk::{Desk, OAEP_SHA256};
-use crate::encryption::decrypting;
-use crate::keys::{RSA_SIZES, rsa_material};
+use crate::asymmetric::agreement::key;
+use crate::asymmetric::desk::{Desk, OAEP_SHA256};
+use crate::asymmetric::encryption::decrypting;
+use crate::asymmetric::keys::{RSA_SIZES, rsa_material};
 use conclave_crypto::agree::AgreementKind;
 use conclave_crypto::oaep::{EncryptingKey, OaepHash};
 

@@ -1,6 +1,6 @@
 //! Assertions with a valid signature, but with fields that a relying party must check (Web Authentication, section 7.2).
 
-use crate::keys::signing_key;
+use crate::asymmetric::keys::signing_key;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_core::{Signature, sha256};

@@ -1,6 +1,6 @@
 //! Public keys in the forms that other programs read and write.
 
-use crate::keys::signing_key;
+use crate::asymmetric::keys::signing_key;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_core::algorithm::KemSet;

@@ -1,7 +1,7 @@
 //! Compares with Python's `cryptography` what OpenSSL's command does not support.
 
-use crate::encryption::decapsulation;
-use crate::keys::{material, signing_key};
+use crate::asymmetric::encryption::decapsulation;
+use crate::asymmetric::keys::{material, signing_key};
 use conclave_crypto::kem::EncapsulationKey;
 use conclave_crypto::sign::{Input, Scheme, SigningKind, VerifyingKey};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Imports private keys from OpenSSL, and exports private keys to it.
 
-use crate::desk::Desk;
-use crate::keys::material;
+use crate::asymmetric::desk::Desk;
+use crate::asymmetric::keys::material;
 use conclave_crypto::sign::{SigningKey, SigningKind, export, import};
 use conclave_crypto::{CryptoError, PrivateMaterial};
 

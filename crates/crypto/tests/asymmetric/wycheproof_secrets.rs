@@ -1,6 +1,6 @@
 //! Project Wycheproof's tests of agreement, encapsulation and encryption.
 
-use crate::agreement::key;
+use crate::asymmetric::agreement::key;
 use conclave_crypto::agree::AgreementKind;
 use conclave_crypto::kem::KemSet;
 use conclave_crypto::oaep::DecryptingKey;

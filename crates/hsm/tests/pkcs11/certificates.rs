@@ -1,7 +1,7 @@
 //! The key of a node's certificate, inside the module.
 
-use crate::objects::{expected_uses, look, uses};
-use crate::{config, in_own_process};
+use crate::pkcs11::objects::{expected_uses, look, uses};
+use crate::pkcs11::{config, in_own_process};
 use conclave_env::hsm::EcCurve;
 use conclave_env::{Audience, Expect, Hsm, HsmError, HsmKeyKind, Network as _};
 use conclave_hsm::Pkcs11Hsm;

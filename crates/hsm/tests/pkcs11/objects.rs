@@ -1,6 +1,6 @@
 //! What another session of the same process sees in the module.
 
-use crate::{config, in_own_process};
+use crate::pkcs11::{config, in_own_process};
 use conclave_env::hsm::RsaSize;
 use conclave_env::limits::KEK_BYTES;
 use conclave_env::{Hsm as _, HsmKeyKind};

@@ -1,7 +1,7 @@
 //! Tokens without key wrap, where a seal key encrypts the secrets KEK.
 
-use crate::objects::look;
-use crate::{config, with_mechanisms};
+use crate::pkcs11::objects::look;
+use crate::pkcs11::{config, with_mechanisms};
 use aes_kw::{KeyInit as _, KwpAes256};
 use conclave_env::{Hsm as _, HsmError, HsmKey};
 use conclave_hsm::{Pkcs11Config, Pkcs11Hsm, Residency};

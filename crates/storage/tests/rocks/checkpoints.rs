@@ -1,6 +1,6 @@
 //! Checkpoints, and what a broken disk makes of them.
 
-use crate::{DATABASE, batch, wal, written};
+use crate::rocks::{DATABASE, batch, wal, written};
 use conclave_contract::checkpoint;
 use conclave_env::store::Checkpoint;
 use conclave_env::{Storage as _, StoreError};

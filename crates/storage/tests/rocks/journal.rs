@@ -1,6 +1,6 @@
 //! A journal frees its files, survives torn writes, notices damage, and takes over the log of an earlier version.
 
-use crate::{DATABASE, batch, find, written};
+use crate::rocks::{DATABASE, batch, find, written};
 use conclave_contract::{erase, sync};
 use conclave_env::{Batch, Storage, StoreError, Tables};
 use conclave_storage::RocksStorage;

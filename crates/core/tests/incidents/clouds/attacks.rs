@@ -1,10 +1,10 @@
 //! Attacks by the bridge, by one administrator, and by a node that is cut off.
 
 use super::{KEY, TARGET, add_target, exportable, place, step};
-use crate::approvals::{COUNTS, DONE};
-use crate::cluster::{Cluster, destroy, key, rotate, transition, who};
-use crate::restore::{reincarnate, replay};
-use crate::rules::remove;
+use crate::incidents::approvals::{COUNTS, DONE};
+use crate::incidents::cluster::{Cluster, destroy, key, rotate, transition, who};
+use crate::incidents::restore::{reincarnate, replay};
+use crate::incidents::rules::remove;
 use conclave_core::audit::Replayed;
 use conclave_core::clouds::{
     Cloud, CloudStep, CloudTarget, CopyReport, ObservedKey, RemoteState, Trust, Wanted,

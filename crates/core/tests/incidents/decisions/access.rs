@@ -8,8 +8,8 @@ mod powers;
 mod quotas;
 mod regions;
 
-use crate::cluster::{Cluster, Rows};
-use crate::rules::rule;
+use crate::incidents::cluster::{Cluster, Rows};
+use crate::incidents::rules::rule;
 use conclave_core::{Access, Table};
 
 /// Semicolons separate the rules.

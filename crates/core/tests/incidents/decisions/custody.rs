@@ -2,8 +2,8 @@
 
 mod handover;
 
-use crate::cluster::{Cluster, HOUR, Rows, join, who};
-use crate::handover::proposed;
+use crate::incidents::cluster::{Cluster, HOUR, Rows, join, who};
+use crate::incidents::handover::proposed;
 use conclave_core::custody::{Backup, BackupStep};
 use conclave_core::limits::{CUSTODIAN_CHAIN_BYTES_MAX, JOINED_MAX};
 use conclave_core::{Body, Change, CorruptRow, Level, LogIndex, Refusal, State, Table, TimeMs};

@@ -5,9 +5,9 @@ mod dates;
 mod restore;
 mod sharing;
 
-use crate::cluster::{Cluster, DAY, ENCRYPT, destroy, transition, use_record, who};
-use crate::data_key_lives::registration;
-use crate::restore::DATA_KEY;
+use crate::incidents::cluster::{Cluster, DAY, ENCRYPT, destroy, transition, use_record, who};
+use crate::incidents::data_key_lives::registration;
+use crate::incidents::restore::DATA_KEY;
 use conclave_core::{
     Call, DataKeyFields, DataKeyLife, DataKeyUse, Denial, Direction, Operation, Pairs, Refusal,
     TimeMs, Transition,

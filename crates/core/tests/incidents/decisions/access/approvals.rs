@@ -1,9 +1,9 @@
 //! Who can meet a `require` rule, and what ends a proposal.
 
-use crate::approvals::{DONE, enrol, suspend};
-use crate::cluster::{Cluster, who};
-use crate::logins::{LOGIN, credential};
-use crate::rules::{add, remove};
+use crate::incidents::approvals::{DONE, enrol, suspend};
+use crate::incidents::cluster::{Cluster, who};
+use crate::incidents::logins::{LOGIN, credential};
+use crate::incidents::rules::{add, remove};
 use conclave_core::access::ApprovalStep;
 use conclave_core::{ProposalId, Signature};
 

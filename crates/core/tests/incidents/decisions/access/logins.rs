@@ -1,10 +1,10 @@
 //! Logins, and the terms of tokens.
 
 use super::check_listed_rows;
-use crate::cluster::{Cluster, DAY, HOUR, who};
-use crate::logins::{BINDING, LOGIN, refresh};
-use crate::rules::rule;
-use crate::tokens::CERTIFICATE;
+use crate::incidents::cluster::{Cluster, DAY, HOUR, who};
+use crate::incidents::logins::{BINDING, LOGIN, refresh};
+use crate::incidents::rules::rule;
+use crate::incidents::tokens::CERTIFICATE;
 use conclave_core::access::{TokenStep, TokenTerms, Verified};
 use conclave_core::refusal::LoginRefusal;
 use conclave_core::{Change, Refusal, Rule, Table};

@@ -1,8 +1,8 @@
 //! The accounts of the console (docs/operate/console.md).
 
-use crate::cluster::{Cluster, HOUR, who};
-use crate::console::{CODE, REFUSED, fingerprint, invite, passkey, revoke};
-use crate::rules::add;
+use crate::incidents::cluster::{Cluster, HOUR, who};
+use crate::incidents::console::{CODE, REFUSED, fingerprint, invite, passkey, revoke};
+use crate::incidents::rules::add;
 use conclave_core::access::{Account, ConsoleStep, PublicPasskey};
 use conclave_core::limits::INVITATION_LIFE_MS;
 use conclave_core::{Authentication, Change, Later, Rule, State, Table, TimeMs};

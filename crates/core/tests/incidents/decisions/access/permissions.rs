@@ -1,9 +1,9 @@
 //! What a set of rules allows, and which changes of rules a cluster accepts.
 
 use super::rules;
-use crate::cluster::{Cluster, ring, who};
-use crate::logins::credential;
-use crate::rules::{add, remove};
+use crate::incidents::cluster::{Cluster, ring, who};
+use crate::incidents::logins::credential;
+use crate::incidents::rules::{add, remove};
 use conclave_core::{Act, Call, Level, Standing, Target};
 
 #[test]

@@ -1,8 +1,8 @@
 //! The report of who can do what agrees with the meaning of the rules.
 
 use super::rules;
-use crate::cluster::key;
-use crate::rules::rule;
+use crate::incidents::cluster::key;
+use crate::incidents::rules::rule;
 use conclave_core::{Act, Labels, Target};
 
 /// Asks about the key `a/k`, which has the label `env = dev`, and then about its keyring.

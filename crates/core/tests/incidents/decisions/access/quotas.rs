@@ -1,9 +1,9 @@
 //! What a limit counts, what its refusals say, and how its counts are stored.
 
 use super::{check_listed_rows, rules};
-use crate::cluster::{Cluster, key, who};
-use crate::regions::{Pair, sharing};
-use crate::rules::{add, remove, rule};
+use crate::incidents::cluster::{Cluster, key, who};
+use crate::incidents::regions::{Pair, sharing};
+use crate::incidents::rules::{add, remove, rule};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::{Act, AuditOperation, Call, Refusal, State, Table, Target, TimeMs};
 

@@ -1,10 +1,12 @@
 //! Home's callers and the region's own callers, in a region (docs/operate/regions.md).
 
-use crate::cluster::{CUSTODIANS, Cluster, ENCRYPT, PROOF, custody, key, use_record, who};
-use crate::logins::{credential, refresh};
-use crate::regions::{Pair, step};
-use crate::rules::{add, remove};
-use crate::tokens::CERTIFICATE;
+use crate::incidents::cluster::{
+    CUSTODIANS, Cluster, ENCRYPT, PROOF, custody, key, use_record, who,
+};
+use crate::incidents::logins::{credential, refresh};
+use crate::incidents::regions::{Pair, step};
+use crate::incidents::rules::{add, remove};
+use crate::incidents::tokens::CERTIFICATE;
 use conclave_core::regions::{RegionStep, Vote};
 use conclave_core::{Act, Authentication, Change, CredentialId, Rule, UseRecord};
 

@@ -1,8 +1,8 @@
 //! What a handover may propose and generate, and when the new KEK takes over.
 
 use super::load;
-use crate::cluster::{CUSTODIANS, Cluster, PROOF, create, custody, who, wrapped};
-use crate::handover::{ID, KEK, NEW, by_node, confirm_share, drawn, proposed};
+use crate::incidents::cluster::{CUSTODIANS, Cluster, PROOF, create, custody, who, wrapped};
+use crate::incidents::handover::{ID, KEK, NEW, by_node, confirm_share, drawn, proposed};
 use conclave_core::custody::HandoverKind::{self, Reshare, RotateKek, RotateRoot};
 use conclave_core::custody::{Drawn, HandoverStep};
 use conclave_core::limits::{OLD_SETS_MAX, REWRAPS_PER_COMMAND_MAX};

@@ -1,7 +1,7 @@
 //! What a restore learns about copies in clouds from the later records.
 
-use crate::clouds::{KEY, TARGET, step};
-use crate::cluster::{Cluster, key};
+use crate::incidents::clouds::{KEY, TARGET, step};
+use crate::incidents::cluster::{Cluster, key};
 use conclave_core::clouds::{CloudStep, Wanted};
 use conclave_core::{Change, VersionNumber};
 

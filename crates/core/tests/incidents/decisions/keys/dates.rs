@@ -1,7 +1,9 @@
 //! When rotations, destructions and expiries are due, also after a correction of time.
 
-use crate::cluster::{Cluster, DAY, HOUR, create, destroy, key, rotate, set_rotation, wrapped};
-use crate::imports::{JOB, job};
+use crate::incidents::cluster::{
+    Cluster, DAY, HOUR, create, destroy, key, rotate, set_rotation, wrapped,
+};
+use crate::incidents::imports::{JOB, job};
 use conclave_core::{
     Change, ImportLife, KeyId, KeyState, Level, Table, TimeMs, VersionNumber, Written,
 };

@@ -1,12 +1,12 @@
 //! What a restore does with the later records (docs/operate/disaster-recovery.md).
 
 use super::with_life;
-use crate::cluster::{
+use crate::incidents::cluster::{
     Cluster, DAY, ENCRYPT, create, destroy, rotate, transition, transition_of, use_record,
 };
-use crate::data_key_lives::{change, registration};
-use crate::erasure::erased;
-use crate::restore::{DATA_KEY, deactivate_old_versions, replay};
+use crate::incidents::data_key_lives::{change, registration};
+use crate::incidents::erasure::erased;
+use crate::incidents::restore::{DATA_KEY, deactivate_old_versions, replay};
 use conclave_core::KeyState::{
     Active, Deactivated, DestroyScheduled, Destroyed, Disabled, PreActive,
 };

@@ -1,7 +1,7 @@
 //! Keys in a keyring that home shares with a region.
 
-use crate::cluster::{Cluster, create, key, rotate, wrapped};
-use crate::regions::{Pair, sharing};
+use crate::incidents::cluster::{Cluster, create, key, rotate, wrapped};
+use crate::incidents::regions::{Pair, sharing};
 use conclave_core::Change;
 use conclave_core::limits::{KEY_BYTES, VERSION_BYTES, WRAPPED_BYTES_MAX};
 use conclave_core::refusal::RegionRefusal;

@@ -1,8 +1,8 @@
 //! Which writes become proposals, and which signatures count for them.
 
-use crate::approvals::{COUNTS, DONE, enrol, suspend};
-use crate::cluster::{Cluster, create, destroy, key, verify, who, write_of};
-use crate::rules::{add, rule};
+use crate::incidents::approvals::{COUNTS, DONE, enrol, suspend};
+use crate::incidents::cluster::{Cluster, create, destroy, key, verify, who, write_of};
+use crate::incidents::rules::{add, rule};
 use conclave_core::access::{ApprovalStep, ConsoleStep, Export};
 use conclave_core::limits::{APPROVALS_MAX, FORGOTTEN_RECORDS_MAX};
 use conclave_core::members::{Member, Membership};

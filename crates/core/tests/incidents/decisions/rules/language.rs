@@ -1,6 +1,6 @@
 //! Which lines are rules, and when their conditions hold.
 
-use crate::cluster::{Cluster, DAY, HOUR, ring, who};
+use crate::incidents::cluster::{Cluster, DAY, HOUR, ring, who};
 use conclave_core::rules::RuleError;
 use conclave_core::{Act, Call, Pairs, Rule, TimeMs};
 

@@ -1,8 +1,8 @@
 //! What home's rules and home's callers can do in a region.
 
-use crate::cluster::{Cluster, create, who, write_of};
-use crate::logins::{BINDING, refresh};
-use crate::rules::rule;
+use crate::incidents::cluster::{Cluster, create, who, write_of};
+use crate::incidents::logins::{BINDING, refresh};
+use crate::incidents::rules::rule;
 use conclave_core::access::ConsoleStep;
 use conclave_core::limits::RULES_PER_CHANGE_MAX;
 use conclave_core::regions::{RegionStep, Reply, Trust, Update};

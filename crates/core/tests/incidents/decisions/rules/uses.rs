@@ -1,7 +1,7 @@
 //! Decisions on uses, and the records that `apply` accepts.
 
-use crate::cluster::{Cluster, DAY, batch, create_as, key_spec, use_record, who};
-use crate::data_key_lives::registration;
+use crate::incidents::cluster::{Cluster, DAY, batch, create_as, key_spec, use_record, who};
+use crate::incidents::data_key_lives::registration;
 use conclave_core::limits::TEXT_BYTES_MAX;
 use conclave_core::{
     Algorithm, Call, Change, DataKeyId, DataKeyUse, Direction, Operation, Outcome, Pairs,

@@ -1,10 +1,10 @@
 //! Where a write needs its permission, and what a refused caller learns.
 
-use crate::approvals::suspend;
-use crate::cluster::{Cluster, HOUR, PROOF, custody, join, key, wrapped};
-use crate::data_key_lives::registration;
-use crate::logins::LOGIN;
-use crate::rules::{add, label};
+use crate::incidents::approvals::suspend;
+use crate::incidents::cluster::{Cluster, HOUR, PROOF, custody, join, key, wrapped};
+use crate::incidents::data_key_lives::registration;
+use crate::incidents::logins::LOGIN;
+use crate::incidents::rules::{add, label};
 use conclave_core::clouds::CloudStep;
 use conclave_core::rules::Why;
 use conclave_core::{

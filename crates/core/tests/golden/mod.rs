@@ -6,13 +6,12 @@ mod clouds;
 mod cluster;
 mod commands;
 mod console;
-#[path = "../incidents/recording.rs"]
-mod recording;
 mod refusals;
 mod rules;
 mod values;
 
-use crate::refusals::{finding_refusals, full_keyrings, refusals};
+use crate::golden::refusals::{finding_refusals, full_keyrings, refusals};
+use crate::incidents::recording;
 use conclave_core::Transition::{Disable, Enable};
 use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
 use conclave_core::{

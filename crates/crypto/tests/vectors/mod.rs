@@ -3,13 +3,9 @@
 //! `CONCLAVE_WRITE_VECTORS=1` writes the files again. Use it only to add vectors, never to make a test pass.
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
-#[path = "vectors/approval.rs"]
 mod approval;
-#[path = "vectors/message.rs"]
 mod message;
-#[path = "vectors/stream.rs"]
 mod stream;
-#[path = "vectors/vault.rs"]
 mod vault;
 
 use serde::Serialize;

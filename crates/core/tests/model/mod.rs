@@ -1,9 +1,6 @@
 //! Compares the state with a reference model and with a second replica, while random commands are applied to all of them.
 
 mod checks;
-#[path = "../incidents/cluster.rs"]
-#[expect(dead_code, reason = "the incidents use more of it")]
-mod cluster;
 mod commands;
 mod custody;
 mod data_keys;

@@ -6,7 +6,7 @@ mod certificates;
 mod objects;
 mod seals;
 
-use crate::objects::look;
+use crate::pkcs11::objects::look;
 use conclave_contract::hsm_contract;
 use conclave_env::hsm::{EcCurve, Hash, OaepHash, RsaSize, SignatureScheme};
 use conclave_env::limits::{KEK_BYTES, KEY_BYTES};
@@ -27,7 +27,7 @@ const MODULES: [&str; 3] = [
 ];
 
 /// SoftHSM finds its tokens by an environment variable, and a process loads SoftHSM only once. So each test runs itself again in a
-/// process that has the variable. `test` is the test's name with its module.
+/// process that has the variable. `test` is the test's path below this module.
 fn in_own_process(test: &str, labels: &[&str]) -> Option<PathBuf> {
     with_mechanisms(test, labels, "ALL")
 }
@@ -64,7 +64,8 @@ fn with_mechanisms(test: &str, labels: &[&str], mechanisms: &str) -> Option<Path
         assert!(made.status.success(), "{made:?}");
     }
     let run = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", &format!("pkcs11::{test}")])
+        .args(["--include-ignored", "--nocapture"])
         .env("SOFTHSM2_CONF", &config)
         .env("CONCLAVE_TEST_TOKENS", &tokens)
         .output()

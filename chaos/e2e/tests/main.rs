@@ -1,0 +1,7 @@
+//! The end-to-end tests. They share one program, because each program takes long to build.
+
+mod access;
+mod cluster;
+mod dev;
+mod guides;
+mod reference;

@@ -1,0 +1,7 @@
+//! The integration tests of the cryptography. They share one program, because each program takes long to build.
+
+mod asymmetric;
+mod incidents;
+mod message;
+mod stream;
+mod vectors;
