@@ -72,7 +72,7 @@ impl Workload {
                     plaintexts: Arc::clone(&plaintexts),
                     weights: kinds().map(|_| 1).collect(),
                     keys: NUMBERS,
-                    is_newest: true,
+                    has_all_algorithms: true,
                     memory: NUMBERS * CALLS_PER_NUMBER,
                     destroys: false,
                     now: Now::default(),

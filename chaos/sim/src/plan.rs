@@ -216,7 +216,7 @@ fn millis(rng: &mut ChaCha8Rng, range: std::ops::RangeInclusive<u64>) -> Duratio
 }
 
 impl Plan {
-    /// Regions need the newest level, and links that are quick enough for short leases.
+    /// Regions run at the newest level, and need links that are quick enough for short leases.
     pub(crate) fn for_regions(self) -> Self {
         Self {
             founders: 0,
@@ -306,7 +306,12 @@ impl Plan {
 
     /// Whether automatic rotations wait for a backup. Only seeds with a disaster take backups.
     pub fn rotations_wait(&self) -> bool {
-        self.has_disaster && self.upgrades.is_empty() && !self.seed.is_multiple_of(5)
+        self.has_disaster && self.always_has(Level::THIRD) && !self.seed.is_multiple_of(5)
+    }
+
+    /// Whether the cluster begins at this level or a higher one.
+    pub(crate) fn always_has(&self, level: Level) -> bool {
+        self.upgrades.is_empty() || self.old_level >= level
     }
 
     pub fn healing_from(&self) -> Duration {
@@ -339,13 +344,15 @@ fn draw_upgrades(wish: &Wish, nodes: u64) -> Vec<Duration> {
     (0..nodes).map(draw).collect()
 }
 
-/// The levels below the newest take turns, each for 32 seeds. So a new level leaves the first seeds of `seeds.txt` as they are.
+/// The levels below the newest take turns, each for 32 seeds. Levels from 3 on share two turns in eight. So a new level leaves the
+/// other turns as they are, and with them the seeds in `seeds.txt` that found bugs.
 fn old_level(seed: u64) -> Level {
     let highest = Level::NEWEST.number() - 1;
-    let number = if cfg!(feature = "next-level") {
-        highest
-    } else {
-        1 + u32::try_from(seed / 32 % u64::from(highest)).expect("less than a level")
+    let number = match seed / 32 % 8 {
+        _ if cfg!(feature = "next-level") => highest,
+        0 | 4 | 6 => 1,
+        1 | 3 | 5 => 2,
+        _ => 3 + u32::try_from(seed / 256 % u64::from(highest - 2)).expect("less than a level"),
     };
     Level::new(number).expect("levels begin at 1")
 }

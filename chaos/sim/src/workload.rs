@@ -74,7 +74,7 @@ fn worker(shared: &Shared, number: u64) -> Worker {
         plaintexts: shared.plaintexts.clone(),
         weights: shared.plan.weights.clone(),
         keys: shared.plan.keys,
-        is_newest: shared.plan.upgrades.is_empty(),
+        has_all_algorithms: shared.plan.always_has(conclave_core::Level::THIRD),
         memory: usize::MAX,
         destroys: !shared.plan.leaps.is_empty(),
         now: Now::default(),

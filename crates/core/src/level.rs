@@ -13,11 +13,13 @@ impl Level {
     pub const SECOND: Self = Self(2);
     /// The level of release 0.2.0. It is frozen, too.
     pub const THIRD: Self = Self(3);
+    /// The open level. Everything that is new since release 0.2.0 belongs to it.
+    pub const FOURTH: Self = Self(4);
     /// The highest level that this version of the program supports.
     #[cfg(not(feature = "next-level"))]
-    pub const NEWEST: Self = Self::THIRD;
+    pub const NEWEST: Self = Self::FOURTH;
     #[cfg(feature = "next-level")]
-    pub const NEWEST: Self = Self::THIRD.next();
+    pub const NEWEST: Self = Self::FOURTH.next();
     /// The row of the level in [`crate::Table::Meta`]. Missing at the first level. This row never changes its format, so that
     /// every version can read it.
     pub const ROW: &[u8] = b"level";

@@ -42,8 +42,8 @@ pub struct Worker {
     pub weights: Vec<u32>,
     /// How many numbers the names of keys end with.
     pub keys: usize,
-    /// Whether the cluster begins at the newest level, and so has all algorithms.
-    pub is_newest: bool,
+    /// Whether the cluster begins at level 3 or higher.
+    pub has_all_algorithms: bool,
     /// Keys are looked for in this many of the newest calls.
     pub memory: usize,
     /// Whether destructions reach their dates. Then there are more of them.
@@ -212,7 +212,7 @@ impl Worker {
         let number = self.now.first_key + self.rng.random_range(0..self.keys);
         let kind =
             ["k", "k", "k", "k", "k", "mac-", "sign-", "agree-", "kem-"].choose(&mut self.rng);
-        let new = if self.is_newest && number % 3 == 1 {
+        let new = if self.has_all_algorithms && number % 3 == 1 {
             NEW
         } else {
             ""

@@ -79,7 +79,7 @@ impl State {
 
     fn save_adopted(&mut self, adopted: Adopted) {
         (self.cluster, self.time) = (Some(adopted.cluster), adopted.time);
-        self.shared.set_level(Level::THIRD);
+        self.shared.set_level(Level::NEWEST);
         self.custodians
             .set_custody(&mut self.shared, adopted.custody);
         self.shared.rows.save(

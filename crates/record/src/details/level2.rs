@@ -224,7 +224,7 @@ impl FromText for Export {
     }
 }
 
-/// An upgraded cluster begins at level 3.
+/// An upgraded cluster begins at level 3 or higher.
 impl FromText for Upgrade {
     fn from_text(_: &str) -> Option<Self> {
         None
