@@ -1,34 +1,80 @@
-//! Finds the programs under test.
+//! Finds the programs under test. Cargo builds no other package's programs for a test, so a test builds them itself.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 
-/// Names the directory of the programs, if they are not where the test was built.
+/// Names a directory with programs that are built already.
 const BIN_DIR: &str = "CONCLAVE_BIN_DIR";
+/// Tests also need the client's examples and the PKCS#11 module.
+const PROGRAMS: [&str; 5] = [
+    "conclaved",
+    "conclave",
+    "conclave-kms-plugin",
+    "havoc",
+    "siege",
+];
+/// Cargo sets these for a test. Build scripts such as ring's watch them, and would run again.
+const TEST_VARIABLE_PREFIXES: [&str; 3] = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
 
-/// The path of a built program, such as `conclaved`.
+/// The path of a program, such as `conclaved`. Fails if the program is missing or does not compile.
+///
+/// Unless `CONCLAVE_BIN_DIR` is set, the first call in a test's process runs cargo, which can take minutes.
 pub fn binary(name: &str) -> Result<PathBuf> {
-    let dir = if let Some(dir) = env::var_os(BIN_DIR) {
-        PathBuf::from(dir)
-    } else {
-        let this = env::current_exe().context("the path of this program")?;
-        let here = this.parent().context("a program is in a directory")?;
-        // Tests are in target/release/deps, and programs are in the directory above.
-        let built = if here.ends_with("deps") {
-            here.parent()
-        } else {
-            Some(here)
-        };
-        built
-            .context("the test is not in a target directory")?
-            .to_owned()
-    };
-    let path = dir.join(name);
+    let path = directory_of(name)?.join(name);
     ensure!(
         path.is_file(),
-        "{} is missing: run `make programs`, or set {BIN_DIR}",
+        "{} is missing: build it, or set {BIN_DIR} to its directory",
         path.display()
     );
     Ok(path)
+}
+
+fn directory_of(name: &str) -> Result<PathBuf> {
+    static BUILT: OnceLock<Result<()>> = OnceLock::new();
+    if let Some(dir) = env::var_os(BIN_DIR) {
+        return Ok(dir.into());
+    }
+    let this = env::current_exe().context("the path of this program")?;
+    let here = this.parent().context("a program is in a directory")?;
+    // Tests are in TARGET/PROFILE/deps. A program such as `havoc` uses the programs beside it.
+    let Some(dir) = here.parent().filter(|_| here.ends_with("deps")) else {
+        return Ok(here.to_owned());
+    };
+    ensure!(
+        PROGRAMS.contains(&name),
+        "add {name} to PROGRAMS in {}",
+        file!()
+    );
+    match BUILT.get_or_init(|| build_into(dir)) {
+        Ok(()) => Ok(dir.to_owned()),
+        Err(error) => Err(anyhow!("cannot build the programs: {error:#}")),
+    }
+}
+
+fn build_into(dir: &Path) -> Result<()> {
+    let parts = dir.parent().zip(dir.file_name());
+    let (target, profile) = parts.context("the test is not in a target directory")?;
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // With --workspace, the dependencies have the same features as for `make up`.
+    cargo
+        .args(["build", "--workspace", "--locked", "--lib", "--examples"])
+        .args(PROGRAMS.map(|name| format!("--bin={name}")))
+        .arg("--target-dir")
+        .arg(target);
+    if profile != "debug" {
+        cargo.arg("--profile").arg(profile);
+    }
+    for (name, _) in env::vars_os() {
+        let has_prefix = |prefix| name.to_string_lossy().starts_with(prefix);
+        if TEST_VARIABLE_PREFIXES.into_iter().any(has_prefix) {
+            cargo.env_remove(name);
+        }
+    }
+    let status = cargo.stdin(Stdio::null()).status();
+    let status = status.context("cargo does not start")?;
+    ensure!(status.success(), "cargo ended with {status}");
+    Ok(())
 }

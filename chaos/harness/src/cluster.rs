@@ -1,7 +1,8 @@
-//! A cluster of three `conclaved` processes in a temporary directory. All tests with real nodes use it.
+//! A cluster of three `conclaved` processes in a temporary directory.
 
 use super::ceremony::Ceremony;
 use super::cli::{Cli, Ran};
+use super::isolation::admit_cluster;
 use super::layout::{Layout, Options};
 use super::network;
 use super::node::Node;
@@ -49,6 +50,7 @@ pub struct Cluster {
 impl Cluster {
     /// Writes a cluster's files and starts nothing.
     pub fn prepare(options: Options) -> Result<Self> {
+        admit_cluster()?;
         let dir = TempDir::with_prefix("conclave-chaos-")?;
         let layout = Layout::create(dir.path(), options)?;
         Ok(Self {

@@ -3,7 +3,7 @@
 use crate::access::add;
 use crate::access::logins::World;
 use anyhow::{Result, ensure};
-use conclave_harness::{free_address, until};
+use conclave_harness::{free_address, python_with, until};
 use tokio::process::Command;
 
 /// `provider.py` signs with RSA and with ECDSA, by another library than ours.
@@ -17,8 +17,7 @@ async fn a_person_and_a_workflow_log_in() -> Result<()> {
         hex::encode(layout.cluster_id()),
         layout.dir().join("pki"),
     );
-    let python = std::env::var("CONCLAVE_PYTHON").unwrap_or("python3".to_owned());
-    let mut provider = Command::new(python);
+    let mut provider = Command::new(python_with("cryptography")?);
     provider
         .args(["tests/access/provider.py", &address])
         .args([pki.join("node1.pem"), pki.join("node1.key")]);

@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::{Client, v1};
-use conclave_harness::{Cluster, Options, PRIMES_DEADLINE, refusal, requests};
+use conclave_harness::{Cluster, Options, PRIMES_DEADLINE, python_with, refusal, requests};
 use std::fs;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
@@ -101,12 +101,10 @@ fn openssl(arguments: &[&str]) -> Result<()> {
 
 /// A secret and its ciphertext from Python's `cryptography`, or `None` if that is too old.
 fn encapsulated_by_python(spki: &[u8]) -> Result<Option<(Vec<u8>, Vec<u8>)>> {
-    let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
-    let output = Command::new(python)
+    let output = Command::new(python_with("cryptography")?)
         .args(["-c", ENCAPSULATE, &hex::encode(spki)])
         .stdin(Stdio::null())
-        .output()
-        .context("no Python; name one that has the package cryptography by CONCLAVE_PYTHON")?;
+        .output()?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{said}");
     let made: Option<(String, String)> = serde_json::from_slice(&output.stdout)?;

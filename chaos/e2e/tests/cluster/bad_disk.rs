@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use conclave_client::v1::{self, RaftRole};
 use conclave_harness::{
-    Cluster, History, LoopDisk, MemoryDisk, NODES, Options, can_mount, requests, until,
+    Cluster, History, LoopDisk, MemoryDisk, NODES, Options, can_mount, requests, run_alone, until,
 };
 use std::process::Command;
 use std::time::Duration;
@@ -16,6 +16,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_takes_its_node_out_until_there_is_room() -> Result<()> {
+    run_alone();
     if !can_mount("a full disk") {
         return Ok(());
     }
@@ -57,6 +58,7 @@ async fn a_full_disk_takes_its_node_out_until_there_is_room() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_tenant_cannot_fill_the_disks_of_all() -> Result<()> {
+    run_alone();
     if !can_mount("a tenant who fills the disks") {
         return Ok(());
     }
@@ -117,6 +119,7 @@ async fn one_tenant_cannot_fill_the_disks_of_all() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_goes_read_only_takes_its_node_out() -> Result<()> {
+    run_alone();
     if !can_mount("a read-only disk") {
         return Ok(());
     }

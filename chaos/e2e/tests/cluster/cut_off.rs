@@ -5,7 +5,7 @@ use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::{Client, v1};
 use conclave_harness::{
     Bearer, Cluster, Door, NODES, Options, Refusal, WebConnection, audit_log, records_of, requests,
-    until,
+    run_alone, until,
 };
 use futures::future::try_join_all;
 use std::time::Duration;
@@ -21,6 +21,7 @@ const JWKS: &str = "GET /jwks/demo HTTP/1.1\r\nhost: node\r\n\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_quorum_refuses_to_decrypt() -> Result<()> {
+    run_alone();
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.create_key("demo/cut").await?;
     let sealed = cluster.encrypt("demo/cut", b"hidden").await?;
@@ -84,6 +85,7 @@ async fn refuses_alone(cluster: &mut Cluster, alone: u64, ciphertext: &[u8]) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
+    run_alone();
     let mut cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client("admin")?;
     admin.create_key(requests::create_key("demo/cut")).await?;
@@ -130,6 +132,7 @@ async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_suspend_is_acknowledged_no_encrypt_succeeds_anywhere() -> Result<()> {
+    run_alone();
     let cluster = Cluster::start(Options::default()).await?;
     cluster.grant("racer", "demo", "user").await?;
     let clients = Clients::of(&cluster)?;
@@ -215,6 +218,7 @@ async fn races(clients: &Clients, track: usize) -> Result<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_is_usable_through_another_node_at_once() -> Result<()> {
+    run_alone();
     let cluster = Cluster::start(Options::default()).await?;
     cluster.grant("racer", "demo", "user").await?;
     let clients = Clients::of(&cluster)?;

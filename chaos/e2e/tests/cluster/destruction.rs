@@ -4,7 +4,9 @@ use anyhow::{Context as _, Result, ensure};
 use conclave_client::{Client, v1};
 use conclave_core::Table;
 use conclave_env::{Database, Storage as _};
-use conclave_harness::{Cluster, NODES, Options, audit_log, refusal, requests, until_in};
+use conclave_harness::{
+    Cluster, NODES, Options, audit_log, python_with, refusal, requests, until_in,
+};
 use conclave_raft::inspect::STATE_DATABASE;
 use conclave_storage::RocksStorage;
 use std::fs;
@@ -176,16 +178,9 @@ async fn certificates_hold(cluster: &Cluster, admin: &Client) -> Result<()> {
 
 /// What `verify.py` prints, or `None` if it finds something wrong.
 fn python(path: &str, key: &str) -> Result<Option<String>> {
-    let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
-    let ran = Command::new(python)
+    let ran = Command::new(python_with("cryptography")?)
         .args(["tests/cluster/destruction/verify.py", path, key])
-        .output()
-        .context("install Python 3, or name it by CONCLAVE_PYTHON")?;
-    let said = String::from_utf8(ran.stderr)?;
-    ensure!(
-        !said.contains("ModuleNotFoundError"),
-        "install Python's package 'cryptography' (Debian: python3-cryptography)"
-    );
+        .output()?;
     Ok(ran
         .status
         .success()

@@ -1,7 +1,7 @@
 //! Runs a few trials of the kinds that every machine can do. The program `havoc` can run thousands: see docs/internals/fault-injection.md.
 
 use anyhow::{Context as _, Result, ensure};
-use conclave_harness::binary;
+use conclave_harness::{binary, run_alone};
 use serde_json::Value;
 use std::env;
 use std::process::Command;
@@ -78,6 +78,7 @@ fn havoc(kind: &str, trials: u64) -> Result<Value> {
 
 /// Returns what was counted in trials that found nothing, or null if this machine cannot do them.
 fn havoc_with(kind: &str, trials: u64, options: &[&str]) -> Result<Value> {
+    run_alone();
     let trials = env::var(ROUNDS).map_or(Ok(trials), |text| text.parse())?;
     let ran = Command::new(binary("havoc")?)
         .args([kind, "--trials", &trials.to_string(), "--json"])

@@ -2,23 +2,18 @@
 
 use anyhow::{Context as _, Result, ensure};
 use conclave_crypto::{Hash, KeyMaterial, mac};
-use conclave_harness::{Canary, Cli, Cluster, Options, Ran};
+use conclave_harness::{Canary, Cli, Cluster, Options, Ran, python_with};
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 fn python(arguments: &[&str]) -> Result<()> {
-    let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
-    let status = Command::new(python)
+    let status = Command::new(python_with("cryptography")?)
         .arg("tests/cluster/imports/transport.py")
         .args(arguments)
-        .status()
-        .context("install Python 3, or name it by CONCLAVE_PYTHON")?;
-    ensure!(
-        status.success(),
-        "install Python's package 'cryptography' (Debian: python3-cryptography)"
-    );
+        .status()?;
+    ensure!(status.success(), "transport.py ended with {status}");
     Ok(())
 }
 

@@ -4,7 +4,8 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use conclave_harness::{
-    Cluster, Options, audit_log, binary, records_of, refusal, requests, until, until_in,
+    Cluster, Options, audit_log, binary, python_with, records_of, refusal, requests, until,
+    until_in,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -52,12 +53,6 @@ fn command(cluster: &Cluster, socket: &PathBuf) -> Result<Command> {
 
 impl Plugin {
     async fn start(cluster: &Cluster) -> Result<Self> {
-        let found = Command::new("../../cluster/dev/prerequisites.sh")
-            .args(["python", "grpc"])
-            .output()
-            .await?;
-        let why = String::from_utf8_lossy(&found.stderr);
-        ensure!(found.status.success(), "{why}");
         let socket = cluster.layout().dir().join("kms.sock");
         let child = command(cluster, &socket)?.spawn()?;
         until("the plugin's socket", async || {
@@ -67,7 +62,7 @@ impl Plugin {
         Ok(Self {
             child,
             socket,
-            python: String::from_utf8(found.stdout)?.trim().to_owned(),
+            python: python_with("grpc")?,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::SealState;
-use conclave_harness::{Acknowledged, Cluster, History, Options};
+use conclave_harness::{Acknowledged, Cluster, History, Options, run_alone};
 use std::env;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,6 +14,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() -> Result<()> {
+    run_alone();
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.create_key("demo/work").await?;
     let rounds = env::var(ROUNDS).map_or(Ok(20), |text| text.parse::<u32>())?;

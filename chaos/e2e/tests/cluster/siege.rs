@@ -3,11 +3,12 @@
 
 use anyhow::{Context as _, Result, ensure};
 use conclave_abuse::Report;
-use conclave_harness::binary;
+use conclave_harness::{binary, run_alone};
 use std::process::Command;
 
 #[test]
 fn attackers_get_nothing_and_keep_nobody_out() -> Result<()> {
+    run_alone();
     let ran = Command::new(binary("siege")?)
         .args(["--seconds", "1", "--json"])
         .output()?;

@@ -1,32 +1,13 @@
 //! An archive with witnesses. The operator of the cluster forks its log with a copy of the disk (P5).
 
-use crate::dev::{Dev, start};
 use anyhow::{Context as _, Result, ensure};
-use conclave_harness::{binary, free_address, requests, until};
+use conclave_harness::{Dev, binary, free_address, spawn_until, until};
 use conclave_tls::{HttpAnswer, serve_http};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use std::future::ready;
 use std::path::Path;
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
-
-impl Dev {
-    pub(crate) async fn encrypt(&self, count: usize) -> Result<()> {
-        let client = self.client()?;
-        let uses =
-            stream::iter(0..count).map(|_| client.encrypt(requests::encrypt("demo/first", b"x")));
-        Ok(uses.buffer_unordered(64).map_ok(drop).try_collect().await?)
-    }
-
-    async fn verifier_key(&self) -> Result<String> {
-        let root = self
-            .client()?
-            .audit_root(conclave_client::v1::AuditRootRequest::default())
-            .await?;
-        Ok(root.verifier_key)
-    }
-}
 
 /// The process, the option for `archive`, and the option for `verify`.
 async fn witness(dir: &Path, name: &str, log: &str) -> Result<(Child, String, String)> {
@@ -44,7 +25,7 @@ async fn witness(dir: &Path, name: &str, log: &str) -> Result<(Child, String, St
         log,
         "--dir",
     ]);
-    let (process, printed) = start(command.arg(dir.join(name)), "{").await?;
+    let (process, printed) = spawn_until(command.arg(dir.join(name)), "{").await?;
     let printed: Value = serde_json::from_str(&printed)?;
     Ok((
         process,

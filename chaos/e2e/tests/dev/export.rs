@@ -1,8 +1,7 @@
 //! `conclave audit export`.
 
-use crate::dev::Dev;
 use anyhow::{Context as _, Result, ensure};
-use conclave_harness::{requests, until};
+use conclave_harness::{Dev, requests, until};
 use futures::future::join_all;
 use serde_json::Value;
 use std::collections::BTreeSet;

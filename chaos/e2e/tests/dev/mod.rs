@@ -5,130 +5,9 @@ mod export;
 mod regions;
 mod watching;
 
-use anyhow::{Context as _, Result, ensure};
-use conclave_client::{Client, ClientConfig};
-use conclave_harness::binary;
-use rustix::process::{Pid, Signal, kill_process};
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::{Output, Stdio};
-use std::time::Duration;
-use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
-
-const RUN_MAX: Duration = Duration::from_secs(120);
-
-/// A running `conclaved dev`, and a shell with what it has printed.
-struct Dev {
-    process: Child,
-    printed: String,
-    variables: BTreeMap<String, String>,
-    /// The directory of the shell.
-    work: TempDir,
-}
-
-/// Starts a program, and reads its output up to a line that begins with `last`.
-async fn start(command: &mut Command, last: &str) -> Result<(Child, String)> {
-    let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let (mut lines, mut printed) = (
-        BufReader::new(process.stdout.take().context("a pipe")?).lines(),
-        String::new(),
-    );
-    loop {
-        let line = lines.next_line().await?.context("the program has ended")?;
-        printed = printed + &line + "\n";
-        if line.starts_with(last) {
-            return Ok((process, printed));
-        }
-    }
-}
-
-impl Dev {
-    async fn start(options: &[&str]) -> Result<Self> {
-        let (work, mut command) = (tempfile::tempdir()?, Command::new(binary("conclaved")?));
-        command
-            .args(["dev", "--port", "0"])
-            .args(options)
-            .env("TMPDIR", work.path());
-        let (process, printed) = start(&mut command, "# Ready").await?;
-        let exports = printed
-            .lines()
-            .filter_map(|it| it.strip_prefix("export CONCLAVE_")?.split_once('='));
-        let variables = exports
-            .map(|(name, value)| (name.to_owned(), value.trim_matches('\'').to_owned()))
-            .collect();
-        Ok(Self {
-            process,
-            printed,
-            variables,
-            work,
-        })
-    }
-
-    /// Returns the directory of the shell.
-    async fn stop(mut self) -> Result<TempDir> {
-        let pid = self
-            .process
-            .id()
-            .and_then(|it| Pid::from_raw(it.try_into().ok()?));
-        kill_process(pid.context("it runs")?, Signal::TERM)?;
-        ensure!(self.process.wait().await?.success());
-        Ok(self.work)
-    }
-
-    fn shell(&self, script: &str) -> Command {
-        let mut shell = Command::new("bash");
-        shell.args([
-            "-euo",
-            "pipefail",
-            "-c",
-            &format!("{}{script}", self.printed),
-        ]);
-        shell
-            .current_dir(&self.work)
-            .env("HOME", self.work.path())
-            .stdin(Stdio::null());
-        shell
-    }
-
-    async fn output(&self, script: &str) -> Result<Output> {
-        let ran = timeout(RUN_MAX, self.shell(script).kill_on_drop(true).output()).await;
-        Ok(ran.with_context(|| format!("{script} does not end"))??)
-    }
-
-    async fn run(&self, script: &str) -> Result<String> {
-        let ran = self.output(script).await?;
-        ensure!(
-            ran.status.success(),
-            "{script}: {}",
-            String::from_utf8_lossy(&ran.stderr)
-        );
-        Ok(String::from_utf8(ran.stdout)?)
-    }
-
-    async fn must_fail(&self, script: &str, hint: &str) -> Result<()> {
-        let ran = self.output(script).await?;
-        let said = String::from_utf8_lossy(&ran.stderr);
-        ensure!(
-            !ran.status.success() && said.contains(hint),
-            "{script}: {said}"
-        );
-        Ok(())
-    }
-
-    fn client(&self) -> Result<Client> {
-        let [ca, cert, key] = ["CA", "CERT", "CERT_KEY"].map(|it| Path::new(&self.variables[it]));
-        let endpoints = self.variables["ENDPOINTS"]
-            .split(',')
-            .map(str::to_owned)
-            .collect();
-        Ok(Client::connect(ClientConfig::from_files(
-            endpoints, ca, cert, key,
-        )?)?)
-    }
-}
+use anyhow::{Result, ensure};
+use conclave_harness::{Dev, binary};
+use tokio::process::Command;
 
 #[tokio::test]
 async fn the_printed_commands_work_and_nothing_is_left() -> Result<()> {
@@ -178,7 +57,7 @@ async fn three_nodes_keep_their_keys_and_rules_also_after_a_kill() -> Result<()>
         "add --port 0",
     )
     .await?;
-    dev.process.kill().await?;
+    dev.kill().await?;
     dev.must_fail(
         &format!("conclaved dev --data \"{data}\" --nodes 1"),
         "has 3 node(s)",

@@ -1,11 +1,10 @@
 //! A client of a home and its region, with real TLS. `docs/guides/regions.md` has the command line.
 
 use crate::dev::watching::sum;
-use crate::dev::{Dev, start};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::batch_encrypt_response::result::Result as Item;
 use conclave_client::{Client, ClientConfig, v1};
-use conclave_harness::binary;
+use conclave_harness::{Dev, binary};
 use std::path::Path;
 use std::time::Duration;
 use tokio::process::Command;
@@ -190,11 +189,8 @@ async fn no_two_clusters_get_the_same_free_port() -> Result<()> {
         eprintln!("SKIPPED: few free ports: there are no network namespaces here");
         return Ok(());
     }
-    let (work, mut command) = (tempfile::tempdir()?, apart());
-    command
-        .arg(binary("conclaved")?)
-        .args(["dev", "--port", "0", "--regions", "3"])
-        .env("TMPDIR", work.path());
-    let (mut process, _) = start(&mut command, "# Ready").await?;
-    Ok(process.kill().await?)
+    let mut command = apart();
+    command.arg(binary("conclaved")?);
+    let mut dev = Dev::start_by(command, &["--regions", "3"]).await?;
+    dev.kill().await
 }

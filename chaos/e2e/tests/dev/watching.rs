@@ -1,8 +1,7 @@
 //! Metrics, probes, traces, and the bundle for support. `cluster/monitoring` tests the alerts.
 
-use crate::dev::Dev;
 use anyhow::{Context as _, Result, ensure};
-use conclave_harness::{requests, until};
+use conclave_harness::{Dev, requests, until};
 use conclave_tls::{HttpAnswer, HttpRequest, serve_http};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -11,13 +10,6 @@ use std::future::ready;
 use std::path::Path;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-
-impl Dev {
-    /// The whole answer of the port for metrics.
-    pub(crate) async fn get(&self, path: &str) -> Result<String> {
-        self.run(&format!("exec 3<>/dev/tcp/${{CONCLAVE_METRICS/://}}; printf 'GET {path} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3")).await
-    }
-}
 
 /// The sum of the series whose lines have all these words.
 pub(crate) fn sum(metrics: &str, words: &[&str]) -> u64 {

@@ -3,7 +3,7 @@
 use crate::guides::guide::{Guide, Step};
 use crate::guides::matching::matches;
 use anyhow::{Context as _, Result, ensure};
-use conclave_harness::{Cluster, NODES, binary};
+use conclave_harness::{Cluster, NODES, binary, prerequisite};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -31,7 +31,7 @@ pub(crate) async fn follow(cluster: &Cluster, guide: &Guide) -> Result<Vec<Strin
         records.path().join("script"),
         script(guide, records.path())?,
     )?;
-    let run = shell(cluster, home.path())?
+    let run = shell(cluster, home.path(), records.path())?
         .env("CONCLAVE_CONFIG", profiles)
         .arg(records.path().join("script"))
         .output();
@@ -84,23 +84,23 @@ fn script(guide: &Guide, records: &Path) -> Result<String> {
 }
 
 /// A shell as after `. cluster/dev/run/env`.
-fn shell(cluster: &Cluster, home: &Path) -> Result<Command> {
+fn shell(cluster: &Cluster, home: &Path, target: &Path) -> Result<Command> {
     let layout = cluster.layout();
     let admin = layout.principal("admin")?;
     let conclave = binary("conclave")?;
     let bin = conclave.parent().context("a program is in a directory")?;
+    // The guides name the files of a release build, whichever build is tested.
+    std::os::unix::fs::symlink(bin, target.join("release"))?;
+    let clients = prerequisite(&["clients"])?;
     let path = std::env::var("PATH").unwrap_or_default();
     let endpoints: Vec<&str> = NODES.map(|id| layout.api(id)).collect();
     let web: Vec<&str> = NODES.map(|id| layout.web(id)).collect();
     let mut shell = Command::new("bash");
     shell
         .env_clear()
-        .env(
-            "PATH",
-            format!("{}:{path}:{}", bin.display(), door_clients()?),
-        )
+        .env("PATH", format!("{}:{path}:{clients}", bin.display()))
         .env("EXAMPLES", bin.join("examples"))
-        .env("CARGO_TARGET_DIR", bin.join(".."))
+        .env("CARGO_TARGET_DIR", target)
         .env("HOME", home)
         .env("LC_ALL", "C.UTF-8")
         .env("CONCLAVE_ENDPOINTS", endpoints.join(","))
@@ -114,15 +114,6 @@ fn shell(cluster: &Cluster, home: &Path) -> Result<Command> {
         .stderr(Stdio::piped())
         .kill_on_drop(true);
     Ok(shell)
-}
-
-/// The folder with `aws` and `sops`.
-fn door_clients() -> Result<String> {
-    let mut script = std::process::Command::new("../../cluster/dev/prerequisites.sh");
-    let found = script.arg("clients").output()?;
-    let said = String::from_utf8_lossy(&found.stderr);
-    ensure!(found.status.success(), "{said}");
-    Ok(String::from_utf8(found.stdout)?.trim().to_owned())
 }
 
 fn write_profiles(cluster: &Cluster, path: &Path) -> Result<()> {

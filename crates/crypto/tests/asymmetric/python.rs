@@ -7,26 +7,30 @@ use conclave_crypto::sign::{Input, Scheme, SigningKind, VerifyingKey};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 const MESSAGE: &[u8] = b"attack at dawn";
 
+static PYTHON: LazyLock<String> = LazyLock::new(|| {
+    let mut script = Command::new("../../cluster/dev/prerequisites.sh");
+    let found = script.args(["python", "cryptography"]).output().unwrap();
+    assert!(found.status.success(), "{found:?}");
+    String::from_utf8(found.stdout).unwrap().trim().to_owned()
+});
+
 /// Asks `agree.py`. `None` if this `cryptography` is too old to answer.
 pub(crate) fn ask(question: &Value) -> Option<Value> {
-    let python = std::env::var_os("CONCLAVE_PYTHON").unwrap_or_else(|| "python3".into());
-    let how = "install Python 3 and its package 'cryptography' (Debian: python3-cryptography; \
-               elsewhere: pip install cryptography), and name another interpreter by \
-               CONCLAVE_PYTHON";
-    let mut child = Command::new(python)
+    let mut child = Command::new(&*PYTHON)
         .arg("tests/asymmetric/agree.py")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect(how);
+        .unwrap();
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(question.to_string().as_bytes()).unwrap();
     drop(stdin);
     let output = child.wait_with_output().unwrap();
-    assert!(output.status.success(), "{how}");
+    assert!(output.status.success(), "agree.py: {output:?}");
     let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
     if answer.is_null() {
         eprintln!(
