@@ -73,7 +73,8 @@ class Suite:
 
     def run(self, program: Path, name: str, cpu_seconds_max: int, **variables: str) -> tuple[int, float, str]:
         """Returns the exit code, the CPU seconds and the output."""
-        command = ["prlimit", "--core=0", f"--cpu={cpu_seconds_max}:", f"--as={MEMORY_BYTES_MAX}", str(program), "--exact", name]
+        command = ["prlimit", "--core=0", f"--cpu={cpu_seconds_max}:", f"--as={MEMORY_BYTES_MAX}", str(program)]
+        command += ["--include-ignored", "--exact", name]
         with subprocess.Popen(
             command, cwd=self.folders[program], env=self.environment | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
         ) as process:

@@ -97,8 +97,7 @@ def mirror(files: dict[str, bytes], folder: Path) -> None:
 def test_targets(package: str) -> str:
     """Names a package's tests, so that a build can select them without `--package`, which changes the dependencies' features."""
     folder = CHECKOUT / package
-    roots = [folder / "src/lib.rs", *sorted(folder.glob("tests/*.rs")), *sorted(folder.glob("tests/*/main.rs"))]
-    named = {root.parent.name if root.stem == "main" else root.stem: root.relative_to(folder) for root in roots}
+    named = {"lib": Path("src/lib.rs")} | {root.parent.name: root.relative_to(folder) for root in folder.glob("tests/**/main.rs")}
     return "".join(f'\n[[test]]\nname = "mutated_{folder.name}_{name}"\npath = "{path}"\n' for name, path in named.items())
 
 

@@ -1,21 +1,16 @@
 //! Finds the programs under test. Cargo builds no other package's programs for a test, so a test builds them itself.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
+use std::sync::{Mutex, PoisonError};
 
 /// Names a directory with programs that are built already.
 const BIN_DIR: &str = "CONCLAVE_BIN_DIR";
-/// Tests also need the client's examples and the PKCS#11 module.
-const PROGRAMS: [&str; 5] = [
-    "conclaved",
-    "conclave",
-    "conclave-kms-plugin",
-    "havoc",
-    "siege",
-];
+/// One build makes these, the client's examples and the PKCS#11 module. Any other program is built when a test asks for it.
+const USUAL: [&str; 3] = ["conclaved", "conclave", "conclave-kms-plugin"];
 /// Cargo sets these for a test. Build scripts such as ring's watch them, and would run again.
 const TEST_VARIABLE_PREFIXES: [&str; 3] = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
 
@@ -33,7 +28,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
 }
 
 fn directory_of(name: &str) -> Result<PathBuf> {
-    static BUILT: OnceLock<Result<()>> = OnceLock::new();
+    static BUILT: Mutex<BTreeMap<Option<String>, Result<()>>> = Mutex::new(BTreeMap::new());
     if let Some(dir) = env::var_os(BIN_DIR) {
         return Ok(dir.into());
     }
@@ -43,25 +38,28 @@ fn directory_of(name: &str) -> Result<PathBuf> {
     let Some(dir) = here.parent().filter(|_| here.ends_with("deps")) else {
         return Ok(here.to_owned());
     };
-    ensure!(
-        PROGRAMS.contains(&name),
-        "add {name} to PROGRAMS in {}",
-        file!()
-    );
-    match BUILT.get_or_init(|| build_into(dir)) {
+    let extra = (!USUAL.contains(&name)).then_some(name);
+    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+    let outcome = built.entry(extra.map(str::to_owned));
+    match outcome.or_insert_with(|| build_into(dir, extra)) {
         Ok(()) => Ok(dir.to_owned()),
         Err(error) => Err(anyhow!("cannot build the programs: {error:#}")),
     }
 }
 
-fn build_into(dir: &Path) -> Result<()> {
+fn build_into(dir: &Path, extra: Option<&str>) -> Result<()> {
     let parts = dir.parent().zip(dir.file_name());
     let (target, profile) = parts.context("the test is not in a target directory")?;
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // With --workspace, the dependencies have the same features as for `make up`.
     cargo
         .args(["build", "--workspace", "--locked", "--lib", "--examples"])
-        .args(PROGRAMS.map(|name| format!("--bin={name}")))
+        .args(
+            USUAL
+                .into_iter()
+                .chain(extra)
+                .map(|name| format!("--bin={name}")),
+        )
         .arg("--target-dir")
         .arg(target);
     if profile != "debug" {

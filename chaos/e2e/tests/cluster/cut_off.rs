@@ -84,6 +84,7 @@ async fn refuses_alone(cluster: &mut Cluster, alone: u64, ciphertext: &[u8]) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
     run_alone();
     let mut cluster = Cluster::start(Options::default()).await?;
@@ -131,6 +132,7 @@ async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn after_a_suspend_is_acknowledged_no_encrypt_succeeds_anywhere() -> Result<()> {
     run_alone();
     let cluster = Cluster::start(Options::default()).await?;

@@ -196,11 +196,13 @@ async fn a_reshare_survives_a_crash_after_each_step() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_new_root_key_survives_a_crash_after_each_step() -> Result<()> {
     survives_crashes(&format!("rotate-root {CHOICE}"), &NEW, (2, 2)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_new_kek_survives_a_crash_after_each_step() -> Result<()> {
     survives_crashes("rotate-kek", &[], (1, 2)).await
 }

@@ -20,6 +20,7 @@ async fn start() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_node_is_exchanged_twice_and_no_call_fails() -> Result<()> {
     let mut cluster = start().await?;
     // These clients know only the first three nodes.

@@ -144,6 +144,7 @@ async fn must_be_whole(client: &Client, drawn: &[Drawn]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn none_is_lost_and_none_left_behind() -> Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     for id in NODES {

@@ -7,6 +7,7 @@ use conclave_harness::{binary, run_alone};
 use std::process::Command;
 
 #[test]
+#[ignore = "slow"]
 fn attackers_get_nothing_and_keep_nobody_out() -> Result<()> {
     run_alone();
     let ran = Command::new(binary("siege")?)

@@ -134,9 +134,14 @@ fn run_with_two_keys(steps: Vec<Step>) {
     run(&all);
 }
 
+fn cases() -> u32 {
+    let runs_all = std::env::var("ALL_TESTS").is_ok_and(|all| all == "yes");
+    if runs_all { 2_048 } else { 512 }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 512,
+        cases: cases(),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

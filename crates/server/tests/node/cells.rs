@@ -153,6 +153,7 @@ async fn grant(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_cell_is_as_documented() {
     let world = World::unsealed().await;
     grant(&world).await;

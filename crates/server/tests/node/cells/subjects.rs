@@ -274,7 +274,7 @@ pub(super) async fn target(world: &World) -> Subject {
     subject
 }
 
-/// Such keys take long to make. They are ACTIVE only, and the RSA keys of 2,048 bits have the other states.
+/// Such keys take long to make.
 pub(super) fn is_large(algorithm: Algorithm) -> bool {
     let name = algorithm.as_str();
     name.contains("3072") || name.contains("4096")
@@ -294,10 +294,7 @@ pub(super) async fn create(
     let all = wanted.flat_map(|(algorithm, protection)| {
         let one = KEY_STATES.map(|state| (algorithm, protection, state, false));
         let rotated = (algorithm, protection, KeyState::Active, true);
-        let all = one.into_iter().chain([rotated]);
-        all.filter(|(algorithm, _, state, rotated)| {
-            !is_large(*algorithm) || (*state == KeyState::Active && !rotated)
-        })
+        one.into_iter().chain([rotated])
     });
     let all = all.enumerate().map(|(number, it)| async move {
         let (algorithm, protection, state, rotated) = it;
