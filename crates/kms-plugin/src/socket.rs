@@ -39,9 +39,14 @@ pub(crate) fn listen(path: &Path) -> Result<UnixListener, PluginError> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+    use tokio::sync::Mutex;
+
+    /// `listen` changes the umask of all threads.
+    static UMASK: Mutex<()> = Mutex::const_new(());
 
     #[tokio::test]
     async fn only_this_user_can_connect() {
+        let _alone = UMASK.lock().await;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("kms.sock");
         let _listener = listen(&path).unwrap();
@@ -51,6 +56,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_dead_socket_is_replaced_and_a_live_one_is_not() {
+        let _alone = UMASK.lock().await;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("kms.sock");
         drop(listen(&path).unwrap());
@@ -62,6 +68,7 @@ mod tests {
 
     #[tokio::test]
     async fn other_files_stay() {
+        let _alone = UMASK.lock().await;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notes.txt");
         fs::write(&path, "x").unwrap();
