@@ -201,7 +201,8 @@ test_planned_nodes() {
 }
 
 test_backups() {
-    wait_until is_all_right
+    # If the schedule has tried during the ceremony, it tries again only after a minute.
+    wait_s=150 wait_until is_all_right
     expect 0 .backup on kms1 ls /var/lib/conclave-backup/repository
     expect 3 inactive on kms2 systemctl is-active conclaved-backup
     say 'the first node has taken a backup, and all is right'
@@ -470,12 +471,12 @@ test_planned_cluster() {
     test_guide
     pids=$(node_pids)
     test_planned_nodes
-    test_under_load
+    slow test_under_load
     test_backups
     test_enrol_again
-    test_move_all
+    slow test_move_all
     [[ $(node_pids) == "$pids" ]] || fail 'a node has restarted'
-    test_restart_moved_node
-    test_backups_follow
+    slow test_restart_moved_node
+    slow test_backups_follow
     test_no_secret_is_logged
 }

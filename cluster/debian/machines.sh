@@ -30,11 +30,20 @@ expect() {
         fail "${*:3}: expected status $1 and \"$2\", but got status $status and:"$'\n'"$output"
 }
 
-# wait_until COMMAND…
+# slow TEST: runs the test only with ALL_TESTS=yes.
+slow() {
+    if [[ ${ALL_TESTS:-} == yes ]]; then
+        "$1"
+    else
+        echo "SKIPPED $1: \`make test-all\` runs it"
+    fi
+}
+
+# [wait_s=SECONDS] wait_until COMMAND…
 wait_until() {
-    local deadline=$((SECONDS + wait_deadline_s)) said=$work/waited.$BASHPID
+    local deadline=$((SECONDS + ${wait_s:-$wait_deadline_s})) said=$work/waited.$BASHPID
     until "$@" >"$said" 2>&1; do
-        ((SECONDS < deadline)) || fail "waited $wait_deadline_s s for: $*"$'\n'"$(cat "$said")"
+        ((SECONDS < deadline)) || fail "waited ${wait_s:-$wait_deadline_s} s for: $*"$'\n'"$(cat "$said")"
         sleep 0.2
     done
 }
@@ -84,7 +93,6 @@ isolate() {
         exit 0
     fi
     "$repository/cluster/dev/prerequisites.sh" packages
-    "$repository/cluster/dev/prerequisites.sh" tool cargo-deb >/dev/null
     CONCLAVE_TEST_WORK=$(mktemp -d /tmp/conclave-test.XXXXXX)
     CONCLAVE_TEST_CGROUP=$(own_cgroup)/${CONCLAVE_TEST_WORK##*/}
     export CONCLAVE_TEST_WORK CONCLAVE_TEST_CGROUP
@@ -198,9 +206,9 @@ show_journals() {
 
 # --- a cluster on the machines -----------------------------------------------------------------
 
-# make_packages PROGRAMS VERSION: into $work/VERSION.
+# make_packages PROGRAMS VERSION [NAME…]: into $work/VERSION.
 make_packages() {
-    "$repository/cluster/debian/package.sh" "$1" "$work/$2" --deb-version "$2" --fast --compress-type gz >/dev/null
+    DEB_VERSION=$2 DEB_COMPRESSION=none "$repository/cluster/debian/package.sh" "$1" "$work/$2" "${@:3}" >/dev/null
 }
 
 # install_packages MACHINE VERSION

@@ -1,43 +1,99 @@
 #!/usr/bin/env bash
 # Makes the Debian packages from programs that are built already.
 #
-#   package.sh PROGRAMS OUT [OPTION…]
+#   package.sh PROGRAMS OUT [NAME…]
 #
-# PROGRAMS is the folder with conclaved and conclave. If it has the PKCS#11 module, the module gets a package, too.
-# The options go to cargo-deb, for example --deb-version 1.2.3-1.
+# PROGRAMS is their folder. Without a NAME, it must have all programs of cluster/release/programs.sh.
+# DEB_VERSION replaces the version, as in 1.2.3-1, and DEB_COMPRESSION replaces xz. With SOURCE_DATE_EPOCH, the packages are reproducible.
 set -euo pipefail
+shopt -s inherit_errexit
+umask 022
 
-programs=$(realpath "${1:?usage: package.sh PROGRAMS OUT [OPTION…]}")
-out=$(realpath -m "${2:?usage: package.sh PROGRAMS OUT [OPTION…]}")
-shift 2
+programs=$(realpath "${1:?usage: package.sh PROGRAMS OUT [NAME…]}")
+out=$(realpath -m "${2:?usage: package.sh PROGRAMS OUT [NAME…]}")
 cd "$(dirname "$0")/../.."
-cargo_deb=$(cluster/dev/prerequisites.sh tool cargo-deb)
+rows=$(cluster/release/programs.sh --list "${@:3}")
+version=${DEB_VERSION:-$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml | tr - '~')-1}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+# dpkg-shlibdeps wants this file.
+install -D /dev/null "$work/debian/control"
 
-# cargo-deb looks for `target/release/…` in CARGO_TARGET_DIR, so generated files never get into the real target folder.
-CARGO_TARGET_DIR=$(mktemp -d)
-export CARGO_TARGET_DIR
-trap 'rm -rf "$CARGO_TARGET_DIR"' EXIT
-readonly stage=$CARGO_TARGET_DIR/release
-mkdir -p "$stage/man" "$out"
+# put PATH [MODE]: writes the standard input into the package.
+put() {
+    install -D -m "${2:-644}" /dev/stdin "$root/$1"
+}
 
-for program in conclaved conclave; do
+# put_man_pages SECTION
+put_man_pages() {
+    local folder=$root/usr/share/man/man$1
+    mkdir -p "$folder"
+    "$program" manual "$folder" >/dev/null
+    chmod 644 "$folder"/*
+    gzip -9 --no-name "$folder"/*
+}
+
+# The service has a user, a unit and maintainer scripts.
+put_service() {
+    local script
+    put "usr/lib/sysusers.d/$name.conf" <"cluster/debian/$name/sysusers.conf"
+    put "lib/systemd/system/$name.service" <"cluster/deploy/$name.service"
+    for script in postinst prerm postrm; do
+        put "DEBIAN/$script" 755 <"cluster/debian/$name/$script"
+    done
+}
+
+put_files() {
+    cluster/release/dependencies.py licenses "$name" | gzip -9 --no-name | put "usr/share/doc/$name/licenses.txt.gz"
+    put "usr/share/doc/$name/copyright" <cluster/debian/copyright
+    case $name in
+    conclaved)
+        put_man_pages 8
+        put_service
+        put lib/systemd/system/conclaved-backup.service <cluster/deploy/conclaved-backup.service
+        put usr/sbin/conclaved-setup 755 <cluster/debian/conclaved/conclaved-setup
+        put usr/share/conclaved/node.toml <cluster/deploy/node.toml
+        put etc/needrestart/conf.d/conclaved.conf <cluster/debian/conclaved/needrestart.conf
+        put DEBIAN/conffiles <<</etc/needrestart/conf.d/conclaved.conf
+        ;;
+    conclave)
+        put_man_pages 1
+        "$program" completions bash | put usr/share/bash-completion/completions/conclave
+        "$program" completions fish | put usr/share/fish/vendor_completions.d/conclave.fish
+        "$program" completions zsh | put usr/share/zsh/vendor-completions/_conclave
+        cluster/release/manual.py "$root/usr/share/doc/conclave"
+        put usr/share/doc/conclave/examples/conclave-backup.service <cluster/deploy/conclave-backup.service
+        ;;
+    conclave-kms-plugin) put_service ;;
+    esac
+}
+
+put_control() {
+    local libraries size_kib
+    libraries=$(cd "$work" && dpkg-shlibdeps --warnings=0 -O "$program")
+    # The answer of du would depend on the file system.
+    size_kib=$(find "$root" -type f -printf '%s\n' | awk '{ sum += int(($1 + 2047) / 1024) } END { print sum }')
+    put DEBIAN/control <<END
+$(awk -v RS= -v name="$name" '$2 == name' cluster/debian/control | sed "s/\${shlibs:Depends}/${libraries#*=}/")
+Version: $version
+Architecture: $(dpkg --print-architecture)
+Priority: optional
+Maintainer: The Conclave developers
+Installed-Size: $size_kib
+END
+}
+
+mkdir -p "$out"
+while read -r -u 3 name file _; do
+    root=$work/debian/$name
+    program=$root/usr/bin/$file mode=755
+    [[ $file != *.so ]] || program=$root/usr/lib/conclave/$file mode=644
+    mkdir -p "$root/DEBIAN" "${program%/*}"
     # The symbols stay, so that backtraces name functions.
-    strip --strip-debug -o "$stage/$program" "$programs/$program"
-    "$stage/$program" manual "$stage/man" >/dev/null
-    cluster/release/dependencies.py licenses "$program" >"$stage/$program.licenses.txt"
-done
-crates=(conclave-server conclave-cli)
-if [[ -e $programs/libconclave_pkcs11.so ]]; then
-    strip --strip-debug -o "$stage/libconclave_pkcs11.so" "$programs/libconclave_pkcs11.so"
-    cluster/release/dependencies.py licenses conclave-pkcs11 >"$stage/conclave-pkcs11.licenses.txt"
-    crates+=(conclave-pkcs11)
-fi
-gzip -9 --no-name "$stage"/man/* "$stage"/*.licenses.txt
-cluster/release/manual.py "$stage/manual"
-for shell in bash fish zsh; do
-    "$stage/conclave" completions "$shell" >"$stage/completions.$shell"
-done
-
-for crate in "${crates[@]}"; do
-    "$cargo_deb" --package "$crate" --locked --no-build --no-strip --compress-system --output "$out/" "$@"
-done
+    strip --strip-debug -o "$program" "$programs/$file"
+    chmod "$mode" "$program"
+    put_files
+    put_control
+    dpkg-deb --root-owner-group "-Z${DEB_COMPRESSION:-xz}" --build "$root" "$out"
+    rm -r "$root"
+done 3<<<"$rows"

@@ -40,8 +40,8 @@ roots_are_equal() {
 }
 
 release=$(cat "$(printf '%s\n' "$repository"/chaos/releases/*.*/commit | sort --version-sort | tail -n 1)")
-make_packages "$old" 1.0-1
-make_packages "$new" 2.0-1
+make_packages "$old" 1.0-1 conclaved conclave
+make_packages "$new" 2.0-1 conclaved conclave
 make_network
 for node in "${nodes[@]}"; do
     boot "$node"

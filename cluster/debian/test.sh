@@ -3,7 +3,7 @@
 #
 #   test.sh PROGRAMS
 #
-# PROGRAMS is the folder with conclaved, conclave and the PKCS#11 module.
+# PROGRAMS is the folder with all programs of cluster/release/programs.sh. ALL_TESTS=yes adds the slow tests.
 set -euo pipefail
 # shellcheck source-path=SCRIPTDIR source=machines.sh
 source "$(dirname "$0")/machines.sh"
@@ -13,20 +13,21 @@ source "$(dirname "$0")/guide.sh"
 readonly programs=${1:?usage: test.sh PROGRAMS}
 isolate "$@"
 
-# repack FROM TO: gives the packages another version, much faster than make_packages.
+# repack FROM TO NAME…: gives these packages another version, much faster than make_packages.
 repack() {
-    local package files
+    local name files
     mkdir "$work/$2"
-    for package in "$work/$1"/*.deb; do
+    for name in "${@:3}"; do
         files=$(mktemp -d)
-        dpkg-deb --raw-extract "$package" "$files"
+        dpkg-deb --raw-extract "$work/$1/$name"_*.deb "$files"
         sed -i "s/^Version: .*/Version: $2/" "$files/DEBIAN/control"
         dpkg-deb -Znone --build "$files" "$work/$2" >/dev/null
+        rm -r "$files"
     done
 }
 
 test_install() {
-    local file
+    local name file
     expect 0 'run conclaved-setup' install_packages 1 1.0-1
     expect 1 disabled on 1 systemctl is-enabled conclaved
     expect 3 inactive on 1 systemctl is-active conclaved
@@ -35,12 +36,16 @@ test_install() {
     expect 0 'root conclave 640' on 1 stat --format '%U %G %a' /etc/conclave/node.toml
     expect 0 libc6 on 1 dpkg-query --show --showformat "\${Depends}" conclaved
     for file in man/man1/conclave-key.1.gz man/man8/conclaved.8.gz bash-completion/completions/conclave \
-        doc/conclave/operate/incidents.md doc/conclave/guides/signing.md doc/conclave/source/cluster/monitoring/alerts.yml \
-        doc/conclaved/licenses.txt.gz; do
+        doc/conclave/operate/incidents.md doc/conclave/guides/signing.md doc/conclave/source/cluster/monitoring/alerts.yml; do
         expect 0 '' on 1 test -s "/usr/share/$file"
     done
+    "$repository/cluster/release/programs.sh" --list | while read -r name file _; do
+        expect 0 "$name contains" on 1 zgrep -m1 contains "/usr/share/doc/$name/licenses.txt.gz"
+        [[ $file == *.so ]] || expect 0 "$name " on 1 "/usr/bin/$file" --version
+    done
+    expect 1 disabled on 1 systemctl is-enabled conclave-kms-plugin
     expect 1 'CONCLAVE_ENDPOINTS is not set' on 1 env --unset CONCLAVE_ENDPOINTS pkcs11-tool --module /usr/lib/conclave/libconclave_pkcs11.so --show-info
-    say 'the packages install, and start nothing'
+    say 'the packages install and start nothing, and each program runs'
 }
 
 # A stand-in for conclaved reports what it gets. The loader warns once for each program that gets LD_PRELOAD.
@@ -77,6 +82,25 @@ test_start() {
     say 'three nodes run under the unit, and use a key'
 }
 
+plugin_serves() {
+    on 1 journalctl --unit conclave-kms-plugin --output cat | grep 'serves at /run/conclave/kms.sock'
+}
+
+# As in docs/guides/kubernetes.md.
+test_plugin() {
+    expect 0 '' as admin key create platform/etcd --protection hsm
+    on 1 install -m 0644 "$work/pki/admin.pem" /etc/conclave/kms.pem
+    on 1 install -o conclave-kms -m 0400 "$work/pki/admin.key" /etc/conclave/kms.key
+    guide_in docs/guides/kubernetes.md '## The plugin' | sed "s/kms1.example.*/$endpoints/" | on 1 tee /etc/conclave/kms.env >/dev/null
+    on 1 systemctl --quiet enable --now conclave-kms-plugin
+    wait_until plugin_serves
+    expect 0 conclave-kms on 1 stat --format %U /run/conclave/kms.sock
+    expect 0 '' on 1 dpkg --purge conclave-kms-plugin
+    expect 1 '' on 1 pgrep --uid conclave-kms
+    [[ -z $(on 1 find /etc/systemd /lib/systemd/ -name 'conclave-kms*') ]] || fail "the purge left the plugin's unit or a link to it"
+    say 'the plugin for Kubernetes uses its key under its unit, and a purge stops it'
+}
+
 test_upgrade() {
     local pid config
     pid=$(main_pid 1)
@@ -110,7 +134,7 @@ test_remove() {
 }
 
 make_packages "$programs" 1.0-1
-repack 1.0-1 1.0-2
+repack 1.0-1 1.0-2 conclaved conclave conclave-pkcs11
 make_network
 # The other tests keep only one core busy.
 test_planned_cluster 1.0-1 &
@@ -121,6 +145,7 @@ done
 test_install
 test_setup_keeps_root_apart
 test_start
+test_plugin
 test_upgrade
 test_remove
 wait "$planned"

@@ -6,7 +6,7 @@
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh test-clients      for `make test-clients`
 #   prerequisites.sh packages          for making and testing Debian packages
-#   prerequisites.sh tool NAME         prints the path of cargo-deb, cargo-deny, cargo-mutants, cargo-nextest, minio, mongod, vault, tofu,
+#   prerequisites.sh tool NAME         prints the path of cargo-deny, cargo-mutants, cargo-nextest, minio, mongod, vault, tofu,
 #                                      cosign, age, openssl-3.5, etcd, helm, kubectl, kube-apiserver, kube-apiserver-old or kube-controller-manager
 #   prerequisites.sh providers         prints the folders with Terraform's providers for AWS and Vault, one a line
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
@@ -260,7 +260,6 @@ case $purpose in
 up | check | test | test-clients | packages) ;;
 tool)
     case ${2:-} in
-    cargo-deb) cargo_tool cargo-deb 3.8.0 --debug --no-default-features --features gzip ;;
     cargo-deny) prebuilt_tool cargo-deny 0.19.0 ;;
     cargo-mutants) cargo_tool cargo-mutants 27.1.0 --debug ;;
     cargo-nextest) command -v cargo-nextest || prebuilt_tool cargo-nextest "$nextest" ;;

@@ -45,38 +45,45 @@ for pair in "${CARGO_HOME:-$HOME/.cargo}=/cargo" "$folder=/build" \
     c_flags+=" -ffile-prefix-map=$pair"
 done
 
-unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
+unset FIPS DEB_COMPRESSION RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
 export SOURCE_DATE_EPOCH LC_ALL=C.UTF-8 TZ=UTC CARGO_TARGET_DIR=$folder/target CARGO_INCREMENTAL=0 CFLAGS=$c_flags CXXFLAGS=$c_flags
 
 # One package at a time, so that no program gets features that only another package needs. `--config` adds to the flags in
 # .cargo/config.toml. With `--target`, build scripts and macros do not get the flags, so both builds of the node share them.
 host=$(rustc --print host-tuple)
 node=$folder/target/$host/release/conclaved clients=$folder/target/clients
-options=(--release --locked --target "$host" --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
-build_node() {
-    cargo build "${options[@]}" --config "build.rustflags=['$1']" --package conclave-server --bin conclaved
+options=(--target "$host" --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
+# build_with FLAG NAME
+build_with() {
+    cluster/release/programs.sh "$2" -- "${options[@]}" --config "build.rustflags=['$1']"
 }
-nice cargo build "${options[@]}" --target-dir "$clients" --package conclave-cli --bin conclave &
+nice cluster/release/programs.sh conclave -- "${options[@]}" --target-dir "$clients" &
 making_cli=$!
 profile=$folder/out/conclaved.profdata
 if [[ -n $given ]]; then
     cp "$given" "$profile"
 else
-    build_node "-Cprofile-generate=$folder/counts"
+    build_with "-Cprofile-generate=$folder/counts" conclaved
     wait "$making_tools"
     "$checkout/benches/versus/train.py" "$node" "$tools"
     "$profdata" merge --sparse --output "$profile" "$folder/counts"
     [[ $("$profdata" show --function conclave_door_vault "$profile") == *conclave_door_vault* ]] ||
         fail 'the leader has recorded no profile, because it did not end by itself: begin again'
 fi
-# The path is an input of the compiler, so it must be the same in every folder.
-build_node -Cprofile-use=/dev/fd/9 9<"$profile"
-wait "$making_cli"
-cargo build "${options[@]}" --target-dir "$clients" --package conclave-pkcs11
-cp "$node" "$clients/$host/release"/{conclave,libconclave_pkcs11.so} "$folder/programs"
 
-cluster/debian/package.sh "$folder/programs" "$folder/out" --deb-version "$version-1"
-for program in conclaved conclave conclave-pkcs11; do
-    cluster/release/dependencies.py sbom "$program" "$version" >"$folder/out/$program.cdx.json"
-    cluster/release/dependencies.py licenses "$program" >"$folder/out/$program.licenses.txt"
-done
+rows=$(cluster/release/programs.sh --list)
+while read -r -u 8 name file _; do
+    # conclave-upgrade contains the node's libraries. With the node's flags, they are not compiled again.
+    if [[ $name == conclaved || $name == conclave-upgrade ]]; then
+        # The path is an input of the compiler, so it must be the same in every folder.
+        build_with -Cprofile-use=/dev/fd/9 "$name" 9<"$profile"
+        cp "${node%/*}/$file" "$folder/programs"
+    else
+        [[ $name != conclave ]] || wait "$making_cli"
+        cluster/release/programs.sh "$name" -- "${options[@]}" --target-dir "$clients"
+        cp "$clients/$host/release/$file" "$folder/programs"
+    fi
+    cluster/release/dependencies.py sbom "$name" "$version" >"$folder/out/$name.cdx.json"
+    cluster/release/dependencies.py licenses "$name" >"$folder/out/$name.licenses.txt"
+done 8<<<"$rows"
+DEB_VERSION=$version-1 cluster/debian/package.sh "$folder/programs" "$folder/out"

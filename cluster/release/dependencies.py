@@ -14,7 +14,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = {"conclaved": "conclave-server", "conclave": "conclave-cli", "conclave-pkcs11": "conclave-pkcs11"}
+PROGRAMS = str(ROOT / "cluster/release/programs.sh")
 LICENSE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.(rs|py|sh|c|h)$)", re.IGNORECASE)
 
 Crate = tuple[str, str]  # name and version
@@ -24,15 +24,19 @@ def run(*command: str) -> str:
     return subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+def workspaces() -> dict[str, Path]:
+    return {row.split()[0]: ROOT / row.split()[3] for row in run(PROGRAMS, "--list").splitlines()}
+
+
 def linked(program: str) -> dict[Crate, set[Crate]]:
     """Each crate with its direct dependencies, the program's own crate first.
 
     `cargo metadata` cannot say this, because it merges the features of the whole workspace.
     """
-    options = ["--locked", "--edges", "normal,no-proc-macro", "--prefix", "depth", "--color", "never"]
+    options = ["--edges", "normal,no-proc-macro", "--prefix", "depth", "--color", "never"]
     graph: dict[Crate, set[Crate]] = {}
     path: list[Crate] = []
-    for line in run("cargo", "tree", "--package", PACKAGES[program], *options).splitlines():
+    for line in run(PROGRAMS, "--tree", program, "--", *options).splitlines():
         depth, name, version = re.match(r"(\d+)(\S+) v(\S+)", line).groups()
         path[int(depth) :] = [(name, version)]
         graph.setdefault(path[-1], set())
@@ -41,8 +45,12 @@ def linked(program: str) -> dict[Crate, set[Crate]]:
     return graph
 
 
-def manifests() -> dict[Crate, dict]:
+def manifests(program: str) -> dict[Crate, dict]:
     options = ["--locked", "--format-version", "1", "--filter-platform", run("rustc", "--print", "host-tuple").strip()]
+    workspace = workspaces()[program]
+    options += ["--manifest-path", str(workspace / "Cargo.toml")]
+    if os.environ.get("FIPS") == "yes" and workspace == ROOT:
+        options += ["--features", "fips"]
     return {(it["name"], it["version"]): it for it in json.loads(run("cargo", "metadata", *options))["packages"]}
 
 
@@ -55,8 +63,8 @@ def expression(manifest: dict) -> str:
 
 def sbom(program: str, version: str | None = None) -> str:
     """Has no time and no serial number, so that one commit always gives the same bytes."""
-    graph, known = linked(program), manifests()
-    locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
+    graph, known = linked(program), manifests(program)
+    locked = tomllib.loads((workspaces()[program] / "Cargo.lock").read_text())["package"]
     checksums = {(it["name"], it["version"]): it.get("checksum") for it in locked}
 
     def component(crate: Crate) -> dict:
@@ -87,7 +95,7 @@ def sbom(program: str, version: str | None = None) -> str:
 
 def licenses(program: str) -> str:
     """Searches all folders of a crate, because some crates contain C libraries with licences of their own."""
-    known = manifests()
+    known = manifests(program)
     lines = [
         f"{program} contains Rust's standard library (MIT OR Apache-2.0) and these crates. All their licence files follow.",
         "Some of these files offer a choice of licences, or cover only tools and tests that the program does not contain.",
@@ -113,9 +121,9 @@ def licenses(program: str) -> str:
 
 def main() -> None:
     match sys.argv[1:]:
-        case ["sbom", program, *version] if program in PACKAGES and len(version) <= 1:
+        case ["sbom", program, *version] if program in workspaces() and len(version) <= 1:
             print(sbom(program, *version))
-        case ["licenses", program] if program in PACKAGES:
+        case ["licenses", program] if program in workspaces():
             print(licenses(program))
         case _:
             sys.exit(__doc__)
