@@ -1,7 +1,7 @@
 """Times a round of the bridge with many keys on three targets, and counts its calls. See docs/integrations/cloud-byok.md.
 
-    make test-bridge
-    "$(cluster/dev/prerequisites.sh clouds)" benches/clouds/run.py [KEYS]
+    make build bridge
+    chaos/harness/run bench "$(cluster/dev/prerequisites.sh clouds)" benches/clouds/run.py [KEYS]
 """
 
 import bisect

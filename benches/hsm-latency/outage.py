@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
+from harness import PROGRAMS, Failed, until
+
 from chaos.hsm.cluster import Cluster, Node
-from chaos.hsm.tokens import Remote, SoftHsm, until
-from chaos.releases.programs import PROGRAMS, Failed
+from chaos.hsm.tokens import Remote, SoftHsm
 
 KEY = "bench/load"
 

@@ -8,10 +8,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import Failed, run
+
 from chaos.hsm.cluster import Cluster
 from chaos.hsm.pkcs11 import Module, mechanism
 from chaos.hsm.tokens import Imitation
-from chaos.releases.programs import Failed, run
 
 GENERIC_SECRET_KEY_GEN, SHA256_HMAC, SIGN, VALUE_LEN = 0x350, 0x251, 0x108, 0x161
 

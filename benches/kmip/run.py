@@ -1,6 +1,6 @@
 """Times requests of KMIP against three nodes of Conclave, and against PyKMIP's server, with the same client.
 
-    make build && $(cluster/dev/prerequisites.sh clients)/python benches/kmip/run.py [OBJECTS]
+    make build && chaos/harness/run bench $(cluster/dev/prerequisites.sh clients)/python benches/kmip/run.py [OBJECTS]
 
 PyKMIP's server is one process with SQLite: it neither replicates nor keeps an audit log.
 """

@@ -3,59 +3,38 @@
 import ctypes
 import http.client
 import json
-import os
-import shlex
 import ssl
-import subprocess
 import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from conclave import Client
 from far import Relay
+from harness import dev_cluster, run, until
 from namespaces import Namespace
 
 BODY = '{"plaintext":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="}'
 
 
-def until(what: str, holds: Callable[[], bool], pause_s: float = 0.05) -> None:
-    """Waits for a minute at most."""
-    end = time.monotonic() + 60
-    while not holds():
-        if time.monotonic() > end:
-            raise TimeoutError(what)
-        time.sleep(pause_s)
-
-
 class Cluster:
     """Three nodes in one process, in a network namespace of their own."""
 
-    def __init__(self, stack: ExitStack, binaries: Path, folder: Path) -> None:
-        self.folder, self._binaries = folder, binaries
-        self.namespace = Namespace(stack, folder.name)
-        command = [str(binaries / "conclaved"), "dev", "--nodes", "3", "--port", "0", "--data", str(folder)]
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
+        self.name, self.folder = folder.name, folder / "cluster"
+        self.namespace = Namespace(stack, self.name)
+        folder.mkdir()
         with self.namespace.entered():
-            self._process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
-        stack.callback(self._process.terminate)
-        self.variables: dict[str, str] = {}
-        for line in self._process.stdout or []:
-            if line.startswith("export CONCLAVE_"):
-                name, value = shlex.split(line)[1].split("=", 1)
-                self.variables[name] = value
-            elif line.startswith("# Ready"):
-                break
+            dev = stack.enter_context(dev_cluster(folder, nodes=3))
+        self._process, self.variables = dev.process.child, dev.variables
         self.web = self.variables["CONCLAVE_WEB"].split(",")
         self.tls = ssl.create_default_context(cafile=self.variables["CONCLAVE_CA"])
 
     def run(self, *words: str, who: str = "admin") -> Any:
         """Runs `conclave`, and returns its JSON."""
         identity = {"CONCLAVE_CERT": f"{who}.pem", "CONCLAVE_CERT_KEY": f"{who}.key"}
-        command = [str(self._binaries / "conclave"), "--output", "json", *words]
-        env = os.environ | self.variables | identity
         with self.namespace.entered():
-            return json.loads(subprocess.check_output(command, env=env, cwd=self.folder))
+            return json.loads(run(["conclave", "--output", "json", *words], folder=self.folder, variables=self.variables | identity).stdout)
 
     def admin(self) -> Client:
         """The Python client. gRPC connects from threads of its own, so all calls must come from this cluster's namespace."""
@@ -67,7 +46,7 @@ class Cluster:
 
         `conclaved dev` listens only on loopback, and its certificates name only loopback. So each end of the veth pair has a relay.
         """
-        name, host = region.folder.name, self.namespace.join(region.namespace, number)
+        name, host = region.name, self.namespace.join(region.namespace, number)
         with self.namespace.entered():
             link = Relay(host, self.web, round_trip_s)
         with region.namespace.entered():
@@ -80,14 +59,14 @@ class Cluster:
         for who in ("alice", "bob"):
             share = ["--share", f"{who}.share", "--identity", f"{who}.identity"]
             self.run("region", "approve", name, followed["fingerprint"], *share, who=who)
-        until("home hears the region", lambda: all(it["round_trip_ms"] for it in self.run("region", "status")["regions"]))
+        until(lambda: all(it["round_trip_ms"] for it in self.run("region", "status")["regions"]), "home hears the region")
         return link
 
     def cpu_s(self) -> float:
         """The CPU time of all nodes so far."""
         clock = ctypes.c_int()
         if error := ctypes.CDLL(None).clock_getcpuclockid(self._process.pid, ctypes.byref(clock)):
-            raise OSError(error, f"the cluster {self.folder.name} has no CPU clock")
+            raise OSError(error, f"the cluster {self.name} has no CPU clock")
         return time.clock_gettime(clock.value)
 
 

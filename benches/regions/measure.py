@@ -19,7 +19,8 @@ from statistics import mean, median
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from clusters import BODY, Caller, Cluster, until
+from clusters import BODY, Caller, Cluster
+from harness import until
 
 ROUND_TRIP_S = 0.15
 SHORT_LEASE_S = 2
@@ -36,9 +37,9 @@ PROBED = "short/probed"
 class World:
     """A home, and two regions that have its keyrings. The benchmark itself runs in home's namespace."""
 
-    def __init__(self, stack: ExitStack, binaries: Path) -> None:
+    def __init__(self, stack: ExitStack) -> None:
         self.folder = Path(stack.enter_context(TemporaryDirectory()))
-        self.home, *self.regions = (Cluster(stack, binaries, self.folder / it) for it in ("home", "eu", "us"))
+        self.home, *self.regions = (Cluster(stack, self.folder / it) for it in ("home", "eu", "us"))
         stack.enter_context(self.home.namespace.entered())
         self.admin = stack.enter_context(self.home.admin())
         self.admin.add_rules("allow bench user on *")
@@ -52,14 +53,14 @@ class World:
     def share(self, key: str, lease: str) -> None:
         """Shares the key's keyring with both regions."""
         for region in self.regions:
-            self.home.run("region", "share", key.split("/")[0], region.folder.name, "--lease", lease)
+            self.home.run("region", "share", key.split("/")[0], region.name, "--lease", lease)
         self.wait_for(key)
 
     def wait_for(self, key: str) -> None:
         """Waits until each node of each region serves the key."""
         for region in self.regions:
             for node in range(3):
-                until(f"a region serves {key}", partial(Caller(region, node, self.token).encrypts, key))
+                until(partial(Caller(region, node, self.token).encrypts, key), f"a region serves {key}")
 
 
 class Window(NamedTuple):
@@ -124,11 +125,11 @@ def window(world: World, alone: Cluster, seconds: int, is_loaded: bool) -> Windo
     return Window(uses / took_s, *((it.cpu_s() - cpu_s) / took_s for it, cpu_s in before))
 
 
-def load(world: World, binaries: Path, count: int, seconds: int) -> None:
+def load(world: World, count: int, seconds: int) -> None:
     """What regions cost their home. A cluster without regions runs beside it, and also shows what a busy machine alone changes."""
     rounds = []
     with ExitStack() as stack:
-        alone = Cluster(stack, binaries, world.folder / "alone")
+        alone = Cluster(stack, world.folder / "alone")
         for _ in range(count):
             # The region's last report of a load must not count as idle work.
             time.sleep(REPORTS_APART_S)
@@ -167,7 +168,7 @@ def cut(world: World, probe: Caller) -> float:
     """Cuts the first region off, and returns for how long the probed node goes on serving."""
     world.links[0].cut()
     began = time.monotonic()
-    until("the region stops", lambda: not probe.encrypts(PROBED))
+    until(lambda: not probe.encrypts(PROBED), "the region stops")
     return time.monotonic() - began
 
 
@@ -194,7 +195,7 @@ def ready_callers(world: World, key: str) -> list[Caller]:
     """One caller in each cluster, which has just used the key. The region that will be cut off is first."""
     callers = [Caller(it, random.randrange(3), world.token) for it in (*world.regions, world.home)]
     for caller in callers:
-        until(f"a node serves {key}", partial(caller.encrypts, key))
+        until(partial(caller.encrypts, key), f"a node serves {key}")
     return callers
 
 
@@ -218,7 +219,7 @@ def commits(world: World) -> list[tuple[float, float]]:
         before = asked
         return len(seen) == len(RACED)
 
-    until("home lists the suspensions", look, pause_s=0.005)
+    until(look, "home lists the suspensions", pause_s=0.005)
     return [seen[it] for it in RACED]
 
 
@@ -261,12 +262,10 @@ def stop(number: int, _: object) -> None:
 def main() -> bool:
     """Whether a use has followed a revocation."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--binaries", type=Path, default=Path("target/release"), help="the folder with conclave and conclaved")
     parser.add_argument("--rounds", type=int, default=4, help="alternating rounds, for the latency and for the CPU")
     parser.add_argument("--seconds", type=int, default=12, help="how long each round is idle, and how long it is loaded")
     parser.add_argument("--races", type=int, default=1_000, help=f"{len(RACED)} races share one cut of the link")
     arguments = parser.parse_args()
-    binaries = arguments.binaries.resolve()
     if min(arguments.rounds, arguments.seconds, arguments.races) < 1:
         parser.error("--rounds, --seconds and --races must be at least 1")
     if os.geteuid() != 0:
@@ -277,9 +276,9 @@ def main() -> bool:
     for it in STOP_SIGNALS:
         signal.signal(it, stop)
     with ExitStack() as stack:
-        world = World(stack, binaries)
+        world = World(stack)
         latency(world, arguments.rounds)
-        load(world, binaries, arguments.rounds, arguments.seconds)
+        load(world, arguments.rounds, arguments.seconds)
         revocations(world)
         world.share(PROBED, f"{SHORT_LEASE_S}s")
         outages(world)

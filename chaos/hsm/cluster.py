@@ -1,58 +1,29 @@
 """Sets up a cluster on given tokens by hand, as an operator does, and runs its nodes."""
 
-import random
 import secrets
-import signal
-import socket
-import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from chaos.releases.programs import PATIENCE_S, PROGRAMS, Done, Failed, documents, run
+import harness
+from harness import Done, Process, documents, run, until
 
-from .tokens import Token, until
+from .tokens import Token
 
 CUSTODIANS = ("alice", "bob")
 MESSAGE = b"a secret"
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-# Below the ports of outgoing connections, so that none of these takes the port of a stopped node.
-PORTS = iter(random.sample(range(20_000, 32_000), 12_000))
 
 
-def free_port() -> int:
-    for port in PORTS:
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-            return port
-    raise Failed("no port is free")
-
-
-class Node:
+class Node(harness.Node):
     def __init__(self, cluster: "Cluster", number: int, token: Token, settings: str) -> None:
+        super().__init__(f"node{number}", cluster.folder / f"node{number}.toml", token.variables)
         self.cluster, self.number, self.token, self.settings = cluster, number, token, settings
-        self.name = f"node{number}"
-        self.api, self.peer = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
         self.pin_file = cluster.folder / f"{self.name}.pin"
-        self.log = cluster.folder / f"{self.name}.log"
         self.names = f"URI:conclave://{cluster.id}/node/{number},IP:127.0.0.1"
-        self.process: subprocess.Popen[bytes] | None = None
 
-    def configure(self, key: str) -> None:
-        members = ", ".join(
-            f'{{ id = {it.number}, name = "{it.name}", api = "{it.api}", peer = "{it.peer}" }}' for it in self.cluster.nodes
-        )
-        (self.cluster.folder / f"{self.name}.toml").write_text(f"""
-            [cluster]
-            id = "{self.cluster.id}"
-            admins = ["admin"]
-            members = [{members}]
-            [node]
-            id = {self.number}
-            data_dir = "{self.name}"
+    def use_tls_key(self, key: str) -> None:
+        sections = f"""
             [tls]
             ca = "ca.pem"
             cert = "{self.name}.pem"
@@ -64,41 +35,32 @@ class Node:
             pin_file = "{self.pin_file.name}"
             residency = "token"
             {self.settings}
-        """)
+        """
+        self.configure(self.cluster.id, "admin", self.cluster.nodes, self.name, sections)
 
     def conclaved(self, line: str, check: bool = False) -> Done:
         return run(f"conclaved {line} --config {self.name}.toml", folder=self.cluster.folder, variables=self.token.variables, check=check)
 
     def move_tls_key_to_hsm(self) -> bool:
         """For a stopped node. If the HSM makes no such key, the node keeps its file."""
-        self.configure(f"hsm:{self.name}")
+        self.use_tls_key(f"hsm:{self.name}")
         request = self.conclaved("certificate-request")
         if request.returncode != 0:
             with self.log.open("ab") as log:
                 log.write(request.stderr)
-            self.configure(f"{self.name}.key")
+            self.use_tls_key(f"{self.name}.key")
             return False
         (self.cluster.folder / f"{self.name}.csr").write_bytes(request.stdout)
         self.cluster.certify(self.name, self.names, f"-in {self.name}.csr")
         (self.cluster.folder / f"{self.name}.key").unlink()
         return True
 
-    def start(self) -> None:
+    def start(self) -> Process:
         """Returns when the node answers."""
-        command = [str(PROGRAMS / "conclaved"), "--config", f"{self.name}.toml"]
-        with self.log.open("ab") as log:
-            process = self.process = subprocess.Popen(command, cwd=self.cluster.folder, env=self.token.variables, stdout=log, stderr=log)
-        until(lambda: process.poll() is not None or self.state(), f"{self.name} answers")
-        if process.returncode is not None:
-            raise Failed(f"{self.name} does not start: exit code {process.returncode}")
+        return super().start().until(self.state, "it answers")
 
-    def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
-        if self.process:
-            self.process.send_signal(how)
-            self.process.wait(PATIENCE_S)
-
-    def restart(self, how: signal.Signals = signal.SIGTERM) -> None:
-        self.stop(how)
+    def restart(self) -> None:
+        self.process.stop()
         self.start()
 
     def attempt(self, line: str, stdin: bytes = b"", timeout: str = "60s") -> Done:
@@ -143,7 +105,7 @@ class Cluster:
             self.certify(node.name, node.names, f"{NEW_KEY} -keyout {node.name}.key")
             node.pin_file.touch(mode=0o600)
             node.pin_file.write_text(node.token.pin)
-            node.configure(f"{node.name}.key")
+            node.use_tls_key(f"{node.name}.key")
             node.conclaved("format", check=True)
 
     def __enter__(self) -> Self:
@@ -151,7 +113,7 @@ class Cluster:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         for node in self.nodes:
-            node.stop(signal.SIGKILL)
+            node.kill()
             if error and node.log.exists():
                 error.add_note("\n".join([f"--- {node.name}", *node.log.read_text(errors="replace").splitlines()[-15:]]))
 

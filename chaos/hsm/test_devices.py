@@ -2,8 +2,8 @@
 
 import json
 import os
-import signal
-import unittest
+
+from harness import slow
 
 from . import table
 from .case import Case
@@ -29,10 +29,11 @@ class Life(Case):
             has_hsm_keys = works["aes-256-gcm", "HSM"]
             ciphertexts = [node.encrypt(f"{keyring}/aes-256-gcm") for keyring in ["software", "hsm"][: 1 + has_hsm_keys]]
             self.assert_opens(node, ciphertexts)
-            node.restart(signal.SIGKILL)
+            node.kill()
+            node.start()
             self.assert_opens(node, ciphertexts)
 
-            node.stop()
+            node.process.stop()
             if has_hsm_keys:
                 node.conclaved("check --hsm-contract", check=True)
             has_tls_key = node.move_tls_key_to_hsm()
@@ -105,9 +106,11 @@ class AsRoot(Life):
 
 def imitate(file):
     name = file.read_text().splitlines()[0].removeprefix("# ")
-    is_left_out = file.stem in ONLY_WITH_ALL and os.environ.get("ALL_DEVICES") != "yes"
-    skip = unittest.skipIf(is_left_out, "`make test-all` runs this device")
-    return skip(lambda self: self.live(name, self.token(Imitation, file.stem)))
+
+    def test(self):
+        self.live(name, self.token(Imitation, file.stem))
+
+    return slow(test) if file.stem in ONLY_WITH_ALL else test
 
 
 for file in DEVICES.glob("*.txt"):

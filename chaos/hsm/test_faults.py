@@ -2,8 +2,10 @@
 
 from contextlib import contextmanager
 
+from harness import until
+
 from .case import Case
-from .tokens import Imitation, Remote, SoftHsm, until
+from .tokens import Imitation, Remote, SoftHsm
 
 WRONG_PIN = 3
 
@@ -71,7 +73,7 @@ class Away(Faults):
         with self.unsealed(token) as cluster:
             node = cluster.nodes[0]
             ciphertext = self.new_ciphertext(node, "a/k", protection)
-            node.stop()
+            node.process.stop()
             token.cut()
             node.start()
             cluster("cluster members")

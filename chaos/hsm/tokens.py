@@ -6,25 +6,16 @@ import signal
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import Self
 
-from chaos.releases.programs import PATIENCE_S, ROOT, Failed, run
+from harness import ROOT, Failed, run, until
 
 HERE = Path(__file__).resolve().parent
 DEVICES = HERE / "devices"
 PIN, OFFICERS_PIN = "Pin-1234", "87654321"
-
-
-def until(condition: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise Failed(f"waited in vain until {what}")
-        time.sleep(0.05)
 
 
 def quoted(path: Path) -> str:
@@ -203,7 +194,7 @@ class OpenCryptoki(Token):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
         if not os.path.ismount("/var/lib/opencryptoki"):
-            raise Failed("openCryptoki would change this machine's token: use `run opencryptoki`")
+            raise Failed("openCryptoki would change this machine's token: use `chaos/harness/run opencryptoki`")
         self.module = installed("opencryptoki/libopencryptoki.so.0")
         tool = f"pkcs11-tool --module {self.module} --slot 3"
         self.run(f"{tool} --init-token --label {self.label} --so-pin {OFFICERS_PIN}")

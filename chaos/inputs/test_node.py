@@ -8,10 +8,9 @@ import unittest
 from pathlib import Path
 
 from forms import BOM
+from harness import PATIENCE_S, PROGRAMS, dev_cluster
 from producers import PASSPHRASE, Authority, ec_key, openssl, private, stranger
 from world import Refused, said, shared
-
-from chaos.releases.programs import PATIENCE_S, PROGRAMS, started
 
 
 class Check(unittest.TestCase):
@@ -80,11 +79,11 @@ class Check(unittest.TestCase):
 class RunningNode(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        cls.cli = cls.enterClassContext(started(cls.folder, "--port 0 --log info"))
+        cls.cli = cls.enterClassContext(dev_cluster(log="info"))
+        cls.folder = cls.cli.folder
 
     def log(self):
-        return (self.folder / "conclaved.log").read_text()
+        return self.cli.process.said
 
     def logs(self, words, action, repeat=False):
         """Returns what the node logs from the action on, when this has the words."""

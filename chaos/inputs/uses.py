@@ -12,10 +12,9 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
+from harness import Done, documents
 from producers import OAEP, PASSPHRASE, armor, load, openssl, private, public, rsa_key, unwrap
 from world import MESSAGE, NEXT_YEAR, Refused, World, said
-
-from chaos.releases.programs import Done, documents
 
 SECRET = bytes(range(200, 232))
 WHOAMI, MAC = "conclave access whoami", "mac demo/{new} --in message"

@@ -3,26 +3,22 @@
 # The environment of the linters lacks `cryptography`.
 # mypy: disable-error-code="import-not-found"
 
-import atexit
 import base64
 import itertools
 import json
 import os
 import re
 import shutil
-import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import cache, cached_property
-from pathlib import Path
 from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import PrivateFormat
+from harness import ROOT, Cluster, Done, Failed, dev_cluster, run, share, until_exit
 from producers import PASSPHRASE, Authority, der, ec_key, jwk, jwt, load, openssl, private
-
-from chaos.releases.programs import ROOT, Cluster, Done, Failed, run, share, started
 
 ISSUER, TRUST_DOMAIN = "https://issuer.invalid", "spiffe://example.org"
 APPROVERS = ("ann", "ben", "cay")
@@ -300,8 +296,5 @@ kind = 'software'
 
 @cache
 def shared() -> World:
-    stack = ExitStack()
-    atexit.register(stack.close)
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="inputs-", ignore_cleanup_errors=True)))
     os.umask(0o077)
-    return World(stack.enter_context(started(folder, "--port 0")))
+    return World(until_exit(dev_cluster()))

@@ -1,11 +1,8 @@
 """Backups and archives work with a real S3 server, also in a bucket with Object Lock."""
 
-import socket
-import subprocess
-
 import boto3
-from programs import ROOT, run
-from test_recovery import Case, until
+from harness import Process, free_address, prerequisite, run
+from test_recovery import Case
 
 USER, PASSWORD = "conclave", "for-tests-only"
 
@@ -13,15 +10,13 @@ USER, PASSWORD = "conclave", "for-tests-only"
 class Minio(Case):
     def setUp(self):
         super().setUp()
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
-        program = subprocess.check_output([ROOT / "cluster/dev/prerequisites.sh", "tool", "minio"], text=True).strip()
         settings = {"ROOT_USER": USER, "ROOT_PASSWORD": PASSWORD, "UPDATE": "off", "BROWSER": "off", "CI_CD": "on"}
         variables = {f"MINIO_{name}": it for name, it in settings.items()} | {"HOME": str(self.folder)}
-        command = [program, "server", "--quiet", "--address", f"127.0.0.1:{port}", self.folder / "store"]
-        self.addCleanup(self.enterContext(subprocess.Popen(command, env=variables, stderr=subprocess.DEVNULL)).kill)
-        endpoint = f"http://127.0.0.1:{port}"
-        until(lambda: run(f"curl --fail {endpoint}/minio/health/cluster", check=False).returncode == 0)
+        address = free_address()
+        command, endpoint = [prerequisite("tool", "minio"), "server", "--quiet", "--address", address, "store"], f"http://{address}"
+        server = Process(command, self.folder / "minio.log", variables)
+        self.addCleanup(server.kill)
+        server.until(lambda: run(f"curl --fail {endpoint}/minio/health/cluster", check=False).returncode == 0, "it is healthy")
         self.aws = {"AWS_ENDPOINT": endpoint, "AWS_ALLOW_HTTP": "true", "AWS_ACCESS_KEY_ID": USER, "AWS_SECRET_ACCESS_KEY": PASSWORD}
         self.s3 = boto3.client("s3", "us-east-1", endpoint_url=endpoint, aws_access_key_id=USER, aws_secret_access_key=PASSWORD)
 

@@ -6,40 +6,26 @@ import pty
 import re
 import subprocess
 import tempfile
-import time
 import unittest
-from contextlib import contextmanager
 from pathlib import Path
 
 import probes
-from programs import PATIENCE_S, PROGRAMS, certify, is_all_right, restore, run, share, started
+from harness import PATIENCE_S, PROGRAMS, Process, dev_cluster, run, share, until
+from programs import certify, is_all_right, restore
 
 DAY_S = 86_400
 
 
-def until(condition):
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline, "it does not happen"
-        time.sleep(0.1)
-
-
-@contextmanager
 def schedule(cli, options):
-    command = [PROGRAMS / "conclave", "cluster", "backup", "--every", "1d", "--records-every", "1s", *options.split()]
-    with subprocess.Popen(command, cwd=cli.folder, env=cli.variables, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            yield
-        finally:
-            process.terminate()
+    return Process(f"conclave cluster backup --every 1d --records-every 1s {options}", cli.folder / "schedule.log", cli.variables)
 
 
 class Case(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def start(self, options="--port 0", behind_s=0):
-        return started(self.folder, options, behind_s)
+    def start(self, **options):
+        return dev_cluster(self.folder, **options)
 
     def papers(self, cli):
         """Saves a checkpoint, and returns the options for a restore."""
@@ -61,7 +47,7 @@ class Restore(Case):
             papers = self.papers(cli)
         self.assertNotIn(b"would be refused", run(f"conclaved drill --file monday.backup {papers}", folder=self.folder).stdout)
         restore(self.folder, f"--file monday.backup {papers}")
-        with self.start("") as cli:
+        with self.start() as cli:
             self.assertEqual(cli.run("conclave decrypt", ciphertext), b"secret")
 
     def test_a_repository_that_began_in_clear_restores_its_newest_encrypted_backup(self):
@@ -80,7 +66,7 @@ class Restore(Case):
         refused = run(f"conclaved drill --file repository {papers}", folder=self.folder, check=False)
         self.assertTrue(refused.returncode != 0 and b"--identity" in refused.stderr, refused)
         restore(self.folder, f"--file repository {papers} --identity identity")
-        with self.start("") as cli:
+        with self.start() as cli:
             self.assertEqual(cli.run("conclave decrypt", ciphertext), b"secret")
 
     def test_a_data_key_opens_although_the_rotation_of_its_key_is_lost(self):
@@ -98,7 +84,7 @@ class Restore(Case):
         changes = json.loads(cli.read("report"))["changes"]
         self.assertEqual([it["operation"] for it in changes["lost"]], ["RotateKey", "RewrapDataKeys"])
         self.assertEqual([(it["operation"], it["version"]) for it in changes["withheld"]], [("DeactivateKey", 1)])
-        with self.start("") as cli:
+        with self.start() as cli:
             self.assertEqual(cli.run(opening), data_key)
 
     def test_until_goes_back_to_just_before_a_mistake(self):
@@ -117,7 +103,7 @@ class Restore(Case):
             papers = self.papers(cli)
         restore(self.folder, f"--file repository {papers} --until {mistake} --report report")
         self.assertEqual(len(re.findall("DeactivateKey|UpdateKeyLabels", cli.read("report").decode())), 31)
-        with self.start("") as cli:
+        with self.start() as cli:
             self.assertEqual(cli.run(opening), data_key)
             self.assertEqual(cli("key get a/other")["state"], "SUSPENDED")
             self.assertIn(b"DeactivateKey", cli.data(f"audit list --start {mistake} --limit 1"))
@@ -140,7 +126,7 @@ class Restore(Case):
             cli.write("records", cli.data("audit list --start 0 --limit 9999"))
             papers = self.papers(cli)
         restore(self.folder, f"--file before --records records {papers} --accept-loss")
-        with self.start("") as cli:
+        with self.start() as cli:
             cli("key enable a/k --version 1")
             cli.write("records", cli.data("audit list --start 0 --limit 9999"))
             line = f"conclaved drill --records records {self.papers(cli)} --file"
@@ -165,7 +151,7 @@ class Warnings(Case):
         return float(re.findall(rf"^conclave_{name}\S* (\S+)", text, re.MULTILINE)[0])
 
     def test_all_right_needs_a_backup_with_every_version_and_a_schedule_takes_it(self):
-        with self.start("--nodes 3 --port 0") as cli:
+        with self.start(nodes=3) as cli:
             self.assert_warns(cli, "the cluster has no backup")
             self.assertEqual(self.metric(cli, "backup_age_seconds"), float("inf"))
             cli("cluster backup --out first.backup")
@@ -179,7 +165,7 @@ class Warnings(Case):
                 until(lambda: len(list(self.folder.glob("repository/*.backup"))) == 2)
                 cli.wait_for("status", is_all_right)
                 until(lambda: list(self.folder.glob("repository/*.early")))
-        with self.start("", behind_s=-2 * DAY_S) as cli:
+        with self.start(behind_s=-2 * DAY_S) as cli:
             self.assert_warns(cli, "the newest backup is 48 hours old")
 
     def test_no_backup_is_advised_while_the_cluster_refuses_one(self):

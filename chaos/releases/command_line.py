@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
-from programs import Done, documents, run
+from harness import Done, documents, run
 
 PROGRAMS = ("conclave", "conclaved", "conclave-kms-plugin")
 # A flag or an argument, with all lines of its text.

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import interface
 import stored
-from programs import HERE, ROOT, prerequisite, run
+from harness import ROOT, prerequisite, run
+from programs import HERE
 
 # Only lines that each of these tours shows are promises. So no line depends on luck.
 TOURS = 3
@@ -37,7 +38,7 @@ def record(into: Path, work: Path) -> None:
     subprocess.run(make, cwd=ROOT, env=os.environ | {"CONCLAVE_FREEZE_INTO": str(work)}, check=True)
     write(into / "types.txt", (work / "types.txt").read_text().splitlines())
     write(into / "logs.txt", logs(work))
-    buf = [str(prerequisite("modules") / ".bin/buf"), "build", "proto", "--exclude-source-info", "--output", str(into / "proto.binpb")]
+    buf = [prerequisite("modules") + "/.bin/buf", "build", "proto", "--exclude-source-info", "--output", str(into / "proto.binpb")]
     subprocess.run(buf, cwd=ROOT, check=True)
     write(into / "interface.txt", sorted(set.intersection(*(interface.listing(set()) for _ in range(TOURS)))))
     (work / "stored").mkdir()

@@ -12,8 +12,9 @@ import command_line
 import libraries
 import probes
 import tour
+from harness import ROOT, Cluster, dev_cluster, documents, run
 from populate import Population
-from programs import HERE, ROOT, Cluster, documents, run, started
+from programs import HERE
 
 
 def settings(value: Any, path: str = "") -> Iterator[str]:
@@ -75,14 +76,13 @@ def sources(released: set[str]) -> Iterator[str]:
 
 
 def of_cluster(folder: Path, commands: set[str]) -> Iterator[str]:
-    options = "--nodes 3 --port 0"
-    with started(folder, options):
+    with dev_cluster(folder, nodes=3):
         pass
     # Some metrics exist only with these sections. Nothing is traced, so nothing is sent.
     for file in folder.glob("cluster/node?.toml"):
         more = "[traces]\nendpoint = 'http://127.0.0.1:7655'\n[archive]\nplace = '../archive'\nkeep_personal_data_days = 30\n"
         file.write_text(file.read_text() + more)
-    with started(folder) as cluster:
+    with dev_cluster(folder) as cluster:
         Population(cluster).make()
         yield from metrics(cluster)
         tour.make(cluster)

@@ -7,7 +7,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from programs import HERE, ROOT, TARGET, Failed, prerequisite
+from harness import ROOT, TARGET, Failed, prerequisite
+from programs import HERE
 
 DOCS = TARGET / "doc/conclave_client"
 MEMBER = re.compile(r'id="structfield\.[^"]*".*?<code>(.*?)</code>|id="variant\.\w+".*?<h3 class="code-header">(.*?)</h3>', re.DOTALL)

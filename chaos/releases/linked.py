@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+from harness import Cluster, Failed, dev_cluster
 from probes import answer, difference, refusal
-from programs import Cluster, Failed, started
 
 MESSAGE = b"from a linked cluster\n"
 # Home's `app` in the region, and the region's own administrator.
@@ -17,7 +17,7 @@ LINK = ("name", "cluster_id", "fingerprint", "state", "audit_verifier_key")
 def make(folder: Path, port: int) -> None:
     """`carry_on` of each later version must work with what this leaves."""
     folder.mkdir()
-    with started(folder, f"--regions 1 --port {port}") as cli:
+    with dev_cluster(folder, regions=1, port=port) as cli:
         cli("access add 'limit app encrypt 100000/day on demo'")
         cli("access add 'deny app decrypt on demo when context.tenant = other'")
         cli("key create demo/disabled")
@@ -46,7 +46,7 @@ def make(folder: Path, port: int) -> None:
 def carry_on(folder: Path, behind_s: int) -> None:
     """Uses what the region has received, and then changes it over the old link."""
     saved = json.loads((folder / "saved.json").read_text())
-    with started(folder, "--regions 1", behind_s) as cli:
+    with dev_cluster(folder, regions=1, behind_s=behind_s) as cli:
         expect("the link", link(cli), saved["link"])
         expect("the proof", answer(cli, saved["verify"]), saved["proved"])
         opening = ["decrypt --in new", f"decrypt --in own {LOCAL}"]

@@ -5,14 +5,13 @@ Its folder has the authority, open invitations, enrolled profiles with their sha
 
 import json
 import secrets
-import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from harness import PATIENCE_S, Cluster, Done, Failed, Process, clock
 from probes import difference
-from programs import PATIENCE_S, PROGRAMS, Cluster, Done, Failed, clock
 
 PASSPHRASE = "one of everything"
 CUSTODIANS = ("alice", "bob")
@@ -107,13 +106,6 @@ class Planned:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        command = [str(PROGRAMS / "conclaved"), "--config", "node.toml"]
-        log = self.folder / "conclaved.log"
-        with log.open("w") as errors, subprocess.Popen(command, cwd=self.folder, env=clock(self.behind_s), stderr=errors) as node:
-            try:
-                yield
-            except Failed as failure:
-                raise Failed(f"{failure}\nThe node's log:\n{log.read_text()}") from None
-            finally:
-                node.terminate()
-        log.unlink()
+        with Process("conclaved --config node.toml", self.folder / "conclaved.log", clock(self.behind_s)) as node:
+            yield
+        node.log.unlink()

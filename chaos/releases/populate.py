@@ -8,10 +8,11 @@ from collections.abc import Callable
 from typing import Any
 
 import probes
+from harness import ROOT, Cluster, Failed, documents, prerequisite, share
 from kmip.core import enums
 from kmip.pie import objects
 from probes import answer, b64, member, output, refusal
-from programs import ROOT, Cluster, Failed, documents, prerequisite, sha256, share
+from programs import sha256
 
 CIPHERS = ["aes-256-gcm", "chacha20-poly1305", "aes-128-gcm", "xchacha20-poly1305", "aes-256-gcm-siv"]
 MACS = ["hmac-sha-256", "hmac-sha-384", "hmac-sha-512"]

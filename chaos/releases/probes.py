@@ -13,10 +13,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from harness import Cluster, Failed, documents
 from kmip.core.utils import BytearrayStream
 from kmip.pie.client import ProxyKmipClient
 from kmip.pie.exceptions import KmipOperationFailure
-from programs import Cluster, Failed, documents, sha256
+from programs import sha256
 
 # Members that change while nobody changes anything, and sentences for people.
 UNSTEADY = {

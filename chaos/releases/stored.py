@@ -7,17 +7,18 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 import linked
+from harness import Cluster, dev_cluster, run
 from planned import Planned
 from populate import Population
 from probes import PROBES, difference, steady
-from programs import Cluster, restore, run, started
+from programs import restore
 
 # A node's address is part of its data. This port and the five that follow from it are below those that the system gives away.
 PORT = 7651
 
 
 def make(folder: Path, archive: Path) -> None:
-    with started(folder, f"--port {PORT}") as cluster:
+    with dev_cluster(folder, port=PORT) as cluster:
         population = Population(cluster)
         population.make()
         cluster("cluster backup --to repository")
@@ -44,7 +45,7 @@ class Stored:
         self.behind_s = int(time.time()) - saved["time"] - 1
 
     def start(self) -> AbstractContextManager[Cluster]:
-        return started(self.folder, behind_s=self.behind_s)
+        return dev_cluster(self.folder, behind_s=self.behind_s)
 
     def problems(self, cluster: Cluster, *, is_restored: bool = False) -> list[str]:
         found = []

@@ -12,8 +12,9 @@ import command_line
 import interface
 import linked
 import populate
+from harness import ROOT, prerequisite
 from planned import Planned
-from programs import HERE, ROOT, prerequisite
+from programs import HERE
 from stored import Stored
 
 RELEASES = sorted(it.parent for it in HERE.glob("*/commit"))
@@ -45,7 +46,7 @@ class Interface(Case):
             # 0.1.0 reserved two fields of the first release, which are back with their old meaning.
             breaking = {"use": ["FILE"], "ignore_only": {"RESERVED_MESSAGE_NO_DELETE": ["conclave/store/v1/audit.proto"]}}
             rules = json.dumps({"version": "v2", "modules": [{"path": "."}], "breaking": breaking})
-            command = [prerequisite("modules") / ".bin/buf", "breaking", "--config", rules, "--against", release / "proto.binpb"]
+            command = [prerequisite("modules") + "/.bin/buf", "breaking", "--config", rules, "--against", release / "proto.binpb"]
             done = subprocess.run(command, cwd=ROOT / "proto", capture_output=True, text=True, check=False)
             advice = f"proto/ breaks programs of release {release.name}. Put the old definition back, and add the new one beside it:"
             problems = (done.stdout + done.stderr).splitlines() if done.returncode else []

@@ -10,10 +10,11 @@ import tarfile
 import tempfile
 import time
 import unittest
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from programs import HERE, PATIENCE_S, PROGRAMS, Cluster, clock, run, sha256
+from harness import PROGRAMS, Cluster, Process, clock, run
+from programs import HERE, sha256
 
 NODES = ("node1", "node2", "node3")
 CUSTODIANS = ("alice", "carol", "erin")
@@ -60,19 +61,15 @@ class Upgrade(unittest.TestCase):
         profiles = self.folder / "cluster/profiles.toml"
         profiles.write_text(f"default = 'admin'\n{profiles.read_text()}")
         cli = Cluster(self.folder, variables | {"CONCLAVE_CONFIG": str(profiles)}, self.behind_s)
-        commands = ([PROGRAMS / "conclaved", "--config", f"cluster/{it}/config.toml"] for it in NODES)
-        nodes = [subprocess.Popen(it, cwd=self.folder, env=variables, stderr=subprocess.DEVNULL) for it in commands]
-        try:
+        with ExitStack() as stack:
+            for node in NODES:
+                stack.enter_context(Process(f"conclaved --config cluster/{node}/config.toml", self.folder / f"{node}.log", variables))
             cli.wait_for("status", lambda it: [node.get("seal") for node in it["nodes"]] == ["sealed"] * 3)
             for who in CUSTODIANS:
                 own = f"--cert cluster/pki/{who}.pem --cert-key cluster/pki/{who}.key"
                 cli(f"custody unseal {own} {shares(who)}")
             cli.wait_for("status", lambda it: [node.get("not_ready") for node in it["nodes"]] == [""] * 3)
             yield cli
-        finally:
-            for node in nodes:
-                node.terminate()
-                node.wait(PATIENCE_S)
 
     def upgrade(self):
         report = self.attempt(UPGRADE, check=True).stdout.decode()

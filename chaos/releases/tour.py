@@ -3,13 +3,13 @@
 import json
 import shlex
 import signal
-import socket
 import subprocess
 from typing import Any
 
 import probes
+from harness import PATIENCE_S, PROGRAMS, Cluster, free_address, share
 from planned import PASSPHRASE, Planned
-from programs import PATIENCE_S, PROGRAMS, Cluster, is_all_right, share
+from programs import is_all_right
 
 
 def keys(cli: Cluster) -> None:
@@ -79,9 +79,7 @@ def audit(cli: Cluster) -> None:
     for form in ("", "--format ocsf"):
         cli(f"audit export {form}")
     first_line(cli, "audit tail --start 0")
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    first_line(cli, f"audit witness --name witness.invalid --dir witness --listen 127.0.0.1:{port} --log {key}")
+    first_line(cli, f"audit witness --name witness.invalid --dir witness --listen {free_address()} --log {key}")
     cli("evidence --framework pci-dss --from 2020-01-01 --to 2099-12-31 --sample 5 --seed 7 --out pack.tar")
     cli(f"evidence verify pack.tar --verifier-key {key}")
     cli("evidence records pack.tar --population exports")

@@ -22,16 +22,10 @@ class ByHand:
             (ops.home / name).write_text(text)
         for action in (f"-revoke {self.former.home}/cert.pem", "-gencrl -out crl.pem"):
             ops.run(f"openssl ca -config ca.cnf -cert ca.pem -keyfile ca.key {action}")
-        members = "".join(
-            f'[[cluster.members]]\nid = {number}\nname = "{it.name}"\napi = "{it.api}"\npeer = "{it.peer}"\n'
-            for number, it in enumerate(world.nodes, 1)
-        )
+        tls = f'[tls]\nca = "trusted.pem"\ncert = "cert.pem"\nkey = "key.pem"\ncrl = ["{ops.home}/crl.pem"]\n'
         for number, node in enumerate(world.nodes, 1):
             self.certify(node, f"node/{number},IP:{node.host}", "serverAuth,clientAuth")
-            node.config.write_text(
-                f'[cluster]\nid = "{self.cluster}"\nadmins = ["ops"]\n{members}[node]\nid = {number}\ndata_dir = "data"\n'
-                f'[hsm]\nkind = "software"\n[tls]\nca = "trusted.pem"\ncert = "cert.pem"\nkey = "key.pem"\ncrl = ["{ops.home}/crl.pem"]\n'
-            )
+            node.configure(self.cluster, "ops", world.nodes, "data", f'[hsm]\nkind = "software"\n{tls}')
 
     def certify(self, owner: Machine, names: str, usages: str) -> None:
         ca = self.world.ops.home

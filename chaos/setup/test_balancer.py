@@ -4,8 +4,8 @@ import re
 import textwrap
 import unittest
 
-from programs import ROOT, documents
-from world import METRICS_ABOVE_API, World, listens, split
+from harness import ROOT, documents, listens, split
+from world import METRICS_ABOVE_API, World
 
 PAGE = (ROOT / "docs/operate/load-balancer.md").read_text()
 DOCUMENTED = textwrap.dedent(re.search(r"(?m)^ +listen conclave\n(?: .*\n)+", PAGE)[0])

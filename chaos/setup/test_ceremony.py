@@ -6,7 +6,8 @@ import select
 import subprocess
 import termios
 
-from world import PASSPHRASE, PATIENCE_S, Case, until
+from harness import PATIENCE_S, PROGRAMS, until
+from world import PASSPHRASE, Case
 
 CEREMONY, ATTEND = "conclave custody ceremony --yes", "conclave custody attend --yes"
 
@@ -141,7 +142,7 @@ class Terminal(Case):
         self.addCleanup(os.close, ours)
         self.addCleanup(os.close, theirs)
         variables = {name: it for name, it in ops.variables.items() if name != "CONCLAVE_PASSPHRASE_FILE"}
-        command = ["setsid", "--ctty", "--wait", "conclave", "cluster", "plan"]
+        command = ["setsid", "--ctty", "--wait", PROGRAMS / "conclave", "cluster", "plan"]
         child = self.enterContext(subprocess.Popen(command, cwd=ops.home, env=variables, stdin=theirs, stdout=theirs, stderr=theirs))
         self.addCleanup(child.kill)
         screen = ""

@@ -3,7 +3,7 @@
 import re
 import shutil
 
-from programs import Failed, clock
+from harness import Failed, clock
 from world import DAY_S, SOFTHSM, Case, Node, blocks
 
 
@@ -130,7 +130,7 @@ class Members(Case):
         ops, away = world.ops, world.nodes[2]
         thief, second = world.issued("thief"), world.issued("second")
         copy = shutil.copytree(ops.authority, world.folder / "copy")
-        away.stop()
+        away.kill()
         self.assertRegex(ops.refused("conclave authority revoke thief"), "(?s)kms3: .*conclave authority admit")
         away.restart()
         self.assertEqual([thief.is_locked_out(it) for it in world.nodes], [True, True, False])
@@ -150,7 +150,7 @@ class Members(Case):
         world = self.world().plan().start()
         ops, away = world.ops, world.nodes[2]
         ops("authority renew ops --days 1")
-        away.stop()
+        away.kill()
         ops.refused("conclave authority renew ops")
         ends = ops("renew")["ends_at"]
         ops.refused("conclave authority admit")
@@ -182,7 +182,7 @@ class Members(Case):
         new.start()
         ops("authority admit")
         ops.status_says(r"(?m)\A(?![\s\S]*^kms3 )[\s\S]*^kms4 +\d+ +(follower|leader) +sealed")
-        world.nodes[2].stop()
+        world.nodes[2].kill()
         for who in (ops, *world.custodians):
             world.tell_endpoints(who, [*world.nodes[:2], new])
         world.unseal()
@@ -190,6 +190,6 @@ class Members(Case):
         self.assertTrue(thief.is_locked_out(new))
         ops("authority renew")
 
-        world.nodes[0].stop()
-        world.nodes[1].stop()
+        world.nodes[0].kill()
+        world.nodes[1].kill()
         ops.status_says("restore --survivor")

@@ -9,8 +9,8 @@ from functools import partial
 from urllib.parse import unquote
 
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from programs import ROOT, clock
-from world import Case, World, blocks, opened, pem, until
+from harness import ROOT, clock, until
+from world import Case, World, blocks, opened, pem
 
 OK, PERMISSION_DENIED, UNIMPLEMENTED, UNAUTHENTICATED = "0", "7", "12", "16"
 AUTHORITY_CALLS = ["CertificateService/InspectCertificates", "CertificateService/InstallCertificates"]
@@ -207,14 +207,14 @@ class Nodes(Case):
         node.start()
         world.ops("authority invite --node kms1")
         self.assertRegex(world.ops.refused("conclave authority admit"), "kms1: .*withdrawn")
-        node.stop()
+        node.kill()
         world.start()
 
     def test_a_node_that_has_lost_its_data_cannot_use_its_invitation_again(self):
         world = self.world(1).plan().start()
         node = world.nodes[0]
         key = (node.tls / "key.pem").read_bytes()
-        node.stop()
+        node.kill()
         shutil.rmtree(node.home / "data")
         node.tls.mkdir(parents=True)
         (node.tls / "key.pem").touch(0o600)
@@ -225,6 +225,6 @@ class Nodes(Case):
         self.assertRegex(world.ops.refused("conclave authority admit"), "kms1: it was refused: .*used")
         self.assertFalse((node.tls / "cert.pem").exists())
         self.assertIn("id is never used twice", world.ops.refused("conclave authority invite --node kms1"))
-        node.stop()
+        node.kill()
         shutil.copy(world.ops.authority / "nodes/kms1.pem", node.tls / "cert.pem")
         self.assertIn("has not admitted this data directory", node.refused("conclaved --config node.toml"))

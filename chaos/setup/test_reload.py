@@ -5,7 +5,8 @@ import signal
 import socket
 import unittest
 
-from world import SOFTHSM, Case, World, blocks, listens, split, until
+from harness import listens, split, until
+from world import SOFTHSM, Case, World, blocks
 
 
 class Reload(unittest.TestCase):
@@ -176,7 +177,7 @@ class Moves(Case):
         self.move(world, world.nodes)
         world.ops("cluster reload")
         for node in world.nodes:
-            node.stop()
+            node.kill()
         for node in world.nodes:
             node.restart()
         for who in world.custodians:

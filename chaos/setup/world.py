@@ -3,63 +3,25 @@
 import base64
 import itertools
 import json
-import os
 import random
 import re
-import shlex
-import signal
 import socket
 import ssl
-import subprocess
 import tempfile
-import time
 import unittest
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-from programs import PROGRAMS, Failed, documents  # type: ignore[import-not-found]  # `run` finds it in chaos/releases.
+import harness
+from harness import PATIENCE_S, Done, Failed, Process, documents, free_port, run, split, until
 
-# Only a test that fails waits for so long.
-PATIENCE_S = 400
 DAY_S = 86_400
 PASSPHRASE = "correct horse battery"
 SOFTHSM = "/usr/lib/softhsm/libsofthsm2.so"
 METRICS_ABOVE_API = 300
 # These clusters are small and have no backups, and the disk of this machine may really be nearly full.
 EXPECTED_FINDINGS = ("the disk of ", "the cluster has no backup", "the cluster has only one voter", "only 2 custodians are left")
-# Below the range from which Linux takes the ports of outgoing connections, so a port stays free while its node is down.
-PORTS = itertools.count(20_000)
-
-T = TypeVar("T")
-
-
-def until(condition: Callable[[], T], what: Callable[[], str] | str) -> T:
-    deadline = time.monotonic() + PATIENCE_S
-    while not (found := condition()):
-        if time.monotonic() > deadline:
-            raise Failed(f"still waiting for {what if isinstance(what, str) else what()}")
-        time.sleep(0.03)
-    return found
-
-
-def split(address: str) -> tuple[str, int]:
-    host, _, port = address.rpartition(":")
-    return host, int(port)
-
-
-def listens(address: str) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(split(address)) == 0
-
-
-def is_free(host: str, port: int) -> bool:
-    try:
-        socket.create_server((host, port)).close()
-    except OSError:
-        return False
-    return True
 
 
 def pem(label: str, data: bytes) -> str:
@@ -75,73 +37,17 @@ def opened(invitation: Path) -> Any:
     return json.loads(blocks(invitation.read_text(), "CONCLAVE INVITATION")[0])
 
 
-class Process:
-    """A program in the background. `said` has both of its outputs."""
-
-    def __init__(self, machine: "Machine", line: str, variables: dict[str, str]) -> None:
-        self.line, self.log = line, machine.home / f"{next(machine.world.numbers)}.log"
-        with self.log.open("w") as log:
-            environment = machine.variables | variables
-            self.child = subprocess.Popen(
-                shlex.split(line), cwd=machine.home, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
-        machine.world.stack.callback(self.kill)
-
-    @property
-    def said(self) -> str:
-        return self.log.read_text(errors="replace")
-
-    def until(self, condition: Callable[[], object], what: str) -> "Process":
-        def is_met() -> bool:
-            has_ended = self.child.poll() is not None
-            if condition():
-                return True
-            if has_ended:
-                raise Failed(f"`{self.line}` has ended before {what}: {self.said}")
-            return False
-
-        until(is_met, lambda: f"{what}, from `{self.line}`: {self.said}")
-        return self
-
-    def says(self, pattern: str) -> "Process":
-        return self.until(lambda: re.search(pattern, self.said), f"'{pattern}'")
-
-    def ends(self, well: bool = True) -> str:
-        until(lambda: self.child.poll() is not None, lambda: f"the end of `{self.line}`: {self.said}")
-        if (self.child.returncode == 0) != well:
-            raise Failed(f"`{self.line}` has ended with {self.child.returncode}: {self.said}")
-        return self.said
-
-    def pause(self) -> None:
-        self.child.send_signal(signal.SIGSTOP)
-
-    def resume(self) -> None:
-        self.child.send_signal(signal.SIGCONT)
-
-    def kill(self) -> None:
-        self.child.kill()
-        self.child.wait()
-
-
 class Machine:
     def __init__(self, world: "World", name: str) -> None:
         self.world, self.name, self.home = world, name, world.folder / name
         self.home.mkdir()
-        self.variables = {
-            "PATH": f"{PROGRAMS}:{os.environ['PATH']}:/usr/sbin",
-            "HOME": str(self.home),
-            "CONCLAVE_PASSPHRASE_FILE": str(world.folder / "passphrase"),
-        }
+        self.variables: dict[str, str] = {"HOME": str(self.home), "CONCLAVE_PASSPHRASE_FILE": str(world.folder / "passphrase")}
 
-    def attempt(self, line: str, stdin: bytes = b"", **variables: str) -> subprocess.CompletedProcess[bytes]:
-        command, environment = shlex.split(line), self.variables | variables
-        return subprocess.run(command, cwd=self.home, env=environment, input=stdin, capture_output=True, timeout=PATIENCE_S, check=False)
+    def attempt(self, line: str, stdin: bytes = b"", **variables: str) -> Done:
+        return run(line, folder=self.home, variables=self.variables | variables, stdin=stdin, check=False)
 
     def data(self, line: str, stdin: bytes = b"", **variables: str) -> bytes:
-        done = self.attempt(line, stdin, **variables)
-        if done.returncode != 0:
-            raise Failed(f"{self.name}: `{line}` has failed: {(done.stdout + done.stderr).decode(errors='replace')}")
-        return done.stdout
+        return run(line, folder=self.home, variables=self.variables | variables, stdin=stdin).stdout
 
     def run(self, line: str, **variables: str) -> str:
         return self.data(line, b"", **variables).decode()
@@ -155,7 +61,9 @@ class Machine:
         return said
 
     def spawn(self, line: str, **variables: str) -> Process:
-        return Process(self, line, variables)
+        process = Process(line, self.home / f"{next(self.world.numbers)}.log", self.variables | variables)
+        self.world.stack.callback(process.kill)
+        return process
 
     def make_token(self, label: str) -> None:
         """The PIN is the passphrase, and is also in the file `pin`."""
@@ -218,13 +126,15 @@ class Person(Machine):
         assert self.data(f"conclave decrypt {options}", ciphertext) == b"hello"
 
 
-class Node(Machine):
+class Node(Machine, harness.Node):
     def __init__(self, world: "World", name: str) -> None:
-        super().__init__(world, name)
-        self.host = world.host()
-        self.api, self.peer = world.address(self.host), world.address(self.host)
-        self.config, self.tls = self.home / "node.toml", self.home / "data/tls"
-        self.process: Process
+        Machine.__init__(self, world, name)
+        self.host, self.tls = world.host(), self.home / "data/tls"
+        harness.Node.__init__(self, name, self.home / "node.toml", self.variables)
+        world.stack.callback(self.kill)
+
+    def new_address(self) -> str:
+        return self.world.address(self.host)
 
     @property
     def place(self) -> str:
@@ -233,15 +143,8 @@ class Node(Machine):
     def enrolment(self, invitation: Path | None = None) -> str:
         return f"conclaved enrol --config node.toml --data-dir data {invitation or self.world.invitation(self.name)}"
 
-    def start(self, program: str = "conclaved") -> Process:
-        self.process = self.spawn(f"{program} --config node.toml")
-        return self.process.until(lambda: listens(self.api), "it listens")
-
-    def stop(self) -> None:
-        self.process.kill()
-
     def restart(self) -> None:
-        self.stop()
+        self.kill()
         self.start().says("the node runs")
 
     def shown(self, address: str | None = None) -> bytes:
@@ -271,8 +174,7 @@ class World:
         return f"{self.network}.{next(self.hosts)}"
 
     def address(self, host: str) -> str:
-        port = next(it for it in PORTS if is_free(host, it) and is_free(host, it + METRICS_ABOVE_API))
-        return f"{host}:{port}"
+        return f"{host}:{free_port(METRICS_ABOVE_API)}"
 
     def person(self, name: str) -> Person:
         return Person(self, name if not (self.folder / name).exists() else f"{name}-{next(self.numbers)}")

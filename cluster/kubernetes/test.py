@@ -1,40 +1,30 @@
-"""Installs the chart into a real API server, and runs a node with its configuration. Part of `make test`.
+"""Installs the chart into a real API server, and runs a node with its configuration.
 
-    test.py PROGRAMS
-
-PROGRAMS is the folder with conclave and conclaved. The controller of StatefulSets makes real Pod objects, but no kubelet runs
+The controller of StatefulSets makes real Pod objects, but no kubelet runs
 them. cert-manager does not run either: its kinds are stand-ins that accept any field.
 """
 
 import json
-import os
 import re
 import secrets
-import shlex
 import socket
 import ssl
-import subprocess
-import sys
 import tempfile
-import time
 import tomllib
 import unittest
 import urllib.error
 import urllib.request
-from collections.abc import Callable
-from contextlib import ExitStack
-from functools import cache
 from pathlib import Path
 from string import Template
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[2]
+import harness
+from harness import PROGRAMS, ROOT, Process, free_address, free_port, prerequisite, until
+
 CHART = ROOT / "cluster/kubernetes/chart"
-PROGRAMS = Path(sys.argv.pop(1)).resolve()
 WORK = Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
 # Nothing of the user's environment may lead helm or kubectl to another cluster.
-ENVIRONMENT = {"PATH": os.environ["PATH"], "HOME": str(WORK), "KUBECONFIG": str(WORK / "kubeconfig")}
-DEADLINE_S = 120
+ENVIRONMENT = {"HOME": str(WORK), "KUBECONFIG": str(WORK / "kubeconfig")}
 NEW_KEY = "openssl req -x509 -days 90 -noenc -newkey ec -pkeyopt ec_paramgen_curve:P-256"
 
 CLUSTER_ID = "00112233445566778899001122334455"
@@ -82,7 +72,7 @@ class Chart(unittest.TestCase):
         return {f"{item['kind']}/{item['metadata']['name']}": item for item in items}
 
     def admitted(self, *nodes: str) -> dict[str, Any]:
-        wait_for(f"the pods of {nodes}", lambda: {f"Pod/{node}-0" for node in nodes} <= self.objects().keys())
+        until(lambda: {f"Pod/{node}-0" for node in nodes} <= self.objects().keys(), f"the pods of {nodes}")
         return self.objects()
 
     def check_notes(self, output: str, *expected: str) -> None:
@@ -92,9 +82,8 @@ class Chart(unittest.TestCase):
         for command in commands:
             # `--help` would hide a missing option. So the command runs, and fails for want of an endpoint.
             with self.subTest(command), tempfile.TemporaryDirectory() as folder:
-                arguments = [str(PROGRAMS / "conclave"), *shlex.split(command)]
-                done = subprocess.run(arguments, env=ENVIRONMENT, cwd=folder, capture_output=True, text=True, check=False)
-                self.assertNotRegex(done.stderr, r"Usage:|For more information")
+                done = harness.run(f"conclave {command}", folder=Path(folder), variables=ENVIRONMENT, check=False)
+                self.assertNotRegex(done.stderr.decode(), r"Usage:|For more information")
 
     def test_lint(self) -> None:
         self.helm("lint --strict")
@@ -243,13 +232,13 @@ class Chart(unittest.TestCase):
         (folder / "node.toml").write_text(text)
         command = PROGRAMS / "conclaved", "--config", folder / "node.toml"
         run(*command, "format")
-        node = start(*command, cleanup=self.addCleanup)
+        node = self.enterContext(start(*command))
         settings = tomllib.loads(text)
 
         def probe(name: str, host: str = "127.0.0.1") -> int | None:
             return get("http://" + settings["metrics"]["listen"].replace("[::]", host) + container[name]["httpGet"]["path"])
 
-        wait_for("the startup probe", lambda: probe("startupProbe") == 200, node)
+        node.until(lambda: probe("startupProbe") == 200, "the startup probe")
         for host in ["127.0.0.1", "[::1]"] if has_ipv6() else ["127.0.0.1"]:
             self.assertEqual([probe(name, host) for name in ("startupProbe", "livenessProbe", "readinessProbe")], [200, 200, 503])
 
@@ -265,7 +254,7 @@ class Chart(unittest.TestCase):
 
 
 def setUpModule() -> None:
-    etcd, peer, api = (f"127.0.0.1:{port}" for port in free_ports(3))
+    etcd, peer, api = free_address(), free_address(), free_address()
     token = secrets.token_hex()
     (WORK / "tokens").write_text(f"{token},test,test,system:masters\n")
     run(*f"{NEW_KEY} -subj /CN=api -addext subjectAltName=IP:127.0.0.1 -keyout api.key -out api.crt".split())
@@ -279,13 +268,13 @@ def setUpModule() -> None:
 
     options = f"--listen-client-urls http://{etcd} --advertise-client-urls http://{etcd} --listen-peer-urls http://{peer}"
     store = start(tool("etcd"), *options.split())
-    wait_for("etcd", lambda: get(f"http://{etcd}/health") == 200, store)
+    store.until(lambda: get(f"http://{etcd}/health") == 200, "etcd")
     options = f"""--etcd-servers http://{etcd} --bind-address 127.0.0.1 --secure-port {api.split(":")[1]}
         --advertise-address 127.0.0.1 --endpoint-reconciler-type none --service-cluster-ip-range 10.0.0.0/24
         --tls-cert-file api.crt --tls-private-key-file api.key --token-auth-file tokens --authorization-mode RBAC
         --service-account-issuer test --service-account-key-file api.crt --service-account-signing-key-file api.key"""
     server = start(tool("kube-apiserver"), *options.split())
-    wait_for("the API server", lambda: get(f"https://{api}/readyz") == 200, server)
+    server.until(lambda: get(f"https://{api}/readyz") == 200, "the API server")
     options = "--kubeconfig kubeconfig --controllers statefulset,serviceaccount --leader-elect=false --secure-port 0"
     start(tool("kube-controller-manager"), *options.split())
 
@@ -299,41 +288,24 @@ def setUpModule() -> None:
         }
         metadata = {"name": f"{kind.lower()}s.cert-manager.io"}
         create({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec})
-    wait_for("the stand-ins", lambda: run(tool("kubectl"), "api-resources", "-o", "name").count(".cert-manager.io") == 2)
+    until(lambda: run(tool("kubectl"), "api-resources", "-o", "name").count(".cert-manager.io") == 2, "the stand-ins")
 
 
-@cache
 def tool(name: str) -> str:
-    return subprocess.check_output([ROOT / "cluster/dev/prerequisites.sh", "tool", name], text=True).strip()
+    return prerequisite("tool", name)
 
 
 def run(*command: str | Path, stdin: str = "", cwd: Path = WORK) -> str:
-    done = subprocess.run(command, input=stdin, env=ENVIRONMENT, cwd=cwd, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    done = harness.run(command, folder=cwd, variables=ENVIRONMENT, stdin=stdin.encode(), check=False)
     if done.returncode != 0:
-        raise RuntimeError(done.stdout + done.stderr)
-    return done.stdout
+        raise RuntimeError((done.stdout + done.stderr).decode())
+    return done.stdout.decode()
 
 
-def start(*command: str | Path, cleanup: Callable[[Callable[[], object]], None] = unittest.addModuleCleanup) -> Callable[[], None]:
-    """Starts a server. Returns a function that fails with the server's log if the server has ended."""
-    log = WORK / f"{Path(command[0]).name}.log"
-    with log.open("w") as output:
-        process = subprocess.Popen(command, env=ENVIRONMENT, cwd=WORK, stdout=output, stderr=output)
-    cleanup(process.wait)
-    cleanup(process.kill)
-
-    def check() -> None:
-        assert process.poll() is None, log.read_text()[-4000:]
-
-    return check
-
-
-def wait_for(what: str, is_done: Callable[[], bool], check: Callable[[], None] = lambda: None) -> None:
-    deadline = time.monotonic() + DEADLINE_S
-    while not is_done():
-        check()
-        assert time.monotonic() < deadline, f"waited {DEADLINE_S} s for {what}"
-        time.sleep(0.1)
+def start(*command: str | Path) -> Process:
+    process = Process(command, WORK / f"{Path(command[0]).name}.log", ENVIRONMENT)
+    unittest.addModuleCleanup(process.kill)
+    return process
 
 
 def create(item: object) -> None:
@@ -362,14 +334,8 @@ def on_this_host(text: str, folder: Path) -> str:
     """Replaces the pod's volumes with the folder, its name and ports with local ones, and the HSM with the one in the process."""
     text = re.sub("/etc/conclave|/var/lib/conclave", str(folder), text)
     text = re.sub(r"[\w.-]+\.cluster\.local", "127.0.0.1", text)
-    ports = free_ports(len(re.findall(r':\d+"', text)))
-    text = re.sub(r':\d+"', lambda _: f':{ports.pop()}"', text)
+    text = re.sub(r':\d+"', lambda _: f':{free_port()}"', text)
     return re.sub(r"\[hsm\]\n(.+\n)+", '[hsm]\nkind = "software"\n', text)
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as held:
-        return [held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 def has_ipv6() -> bool:
@@ -389,6 +355,3 @@ def get(url: str) -> int | None:
         return error.code
     except OSError:
         return None
-
-
-unittest.main()

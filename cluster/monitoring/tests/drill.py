@@ -1,6 +1,6 @@
 """Fires each alert by its real cause, on three node processes, and then repairs the cause.
 
-    unshare --map-root-user --mount python3 cluster/monitoring/tests/drill.py [--pause] [SCENE…]
+    unshare --map-root-user --mount chaos/harness/run bench python3 cluster/monitoring/tests/drill.py [--pause] [SCENE…]
 
 The drill mounts a small disk for each node, so it needs `unshare` or root.
 It runs the rules of alerts.yml with shorter durations.
@@ -10,13 +10,13 @@ import argparse
 import os
 import re
 import shutil
-import signal
 import subprocess
 import tempfile
 import time
 from contextlib import contextmanager
 
-from processes import ALERTS, KEY, PROGRAMS, RULES, Cluster, Processes, Prometheus, stop, until
+from harness import PROGRAMS
+from processes import ALERTS, KEY, RULES, Cluster, Processes, Prometheus, until
 
 SECONDS = {"1m": 2, "2m": 4, "5m": 10, "10m": 10, "1h": 20, "6h": 20, "1d": 30, "7d": 600}
 DISK_BYTES = 1 << 30
@@ -37,7 +37,7 @@ class Drill:
         self.processes, self.pause, self.fired, self.nodes = processes, pause, set(), {}
         self.cluster = Cluster(processes)
         self.directory = self.cluster.directory
-        stop(self.cluster.process)
+        self.cluster.process.stop()
         for node in NODES:
             data = self.directory / f"node{node}"
             old = data.rename(data.with_suffix(".old"))
@@ -52,7 +52,7 @@ class Drill:
         """Starts nodes, and unseals them."""
         for node in nodes:
             command = [PROGRAMS / "conclaved", "--config", self.directory / f"node{node}.toml"]
-            self.nodes[node] = self.processes.start(f"node{node}", command)[0]
+            self.nodes[node] = self.processes.start(f"node{node}", command)
         self.unseal()
 
     def unseal(self):
@@ -71,17 +71,16 @@ class Drill:
         """Ends nodes with SIGKILL."""
         for node in nodes:
             self.nodes[node].kill()
-            self.nodes[node].wait()
 
     @contextmanager
     def load(self, rate):
         """Meanwhile, a client encrypts so many times a second through node 1."""
         node = self.cluster.env["CONCLAVE_ENDPOINTS"].split(",")[0]
         options = ["--node", node, "--rate", str(rate), "--seconds", "3600", "--deadline-seconds", "1"]
-        process = self.processes.start("load", [*LOAD, *options], env=self.cluster.env)[0]
+        process = self.processes.start("load", [*LOAD, *options], env=self.cluster.env)
         self.wait_for(f'rate(conclave_uses_total{{outcome="done"}}[2s]) > {rate / 2}')
         yield
-        stop(process)
+        process.stop()
 
     def wait_for(self, expression):
         """Waits until this query has a result."""
@@ -134,9 +133,9 @@ def frozen(drill):
     """Sends SIGSTOP to a follower under load."""
     drill.cluster.run("cluster", "transfer-leader", "node1")
     with drill.load(rate=200):
-        drill.nodes[3].send_signal(signal.SIGSTOP)
+        drill.nodes[3].pause()
         drill.expect("ConclaveNodeLags")
-    drill.nodes[3].send_signal(signal.SIGCONT)
+    drill.nodes[3].resume()
 
 
 def disk(drill):
@@ -184,7 +183,7 @@ def archive(drill):
     for node in NODES:
         with (drill.directory / f"node{node}.toml").open("a") as config:
             config.write(f"[archive]\nplace = '{place}'\nkeep_personal_data_days = 1\n")
-        stop(drill.nodes[node])
+        drill.nodes[node].stop()
         drill.start(node)
     subprocess.run([*LOAD, "--requests", "65536"], env=drill.cluster.env, capture_output=True, check=True)
     drill.expect("ConclaveArchiveLags")

@@ -1,49 +1,30 @@
 """Real nodes and a real Prometheus, for the test and for the drill."""
 
 import json
-import os
 import re
-import signal
-import subprocess
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
 
+import harness
+
 MONITORING = Path(__file__).resolve().parents[1]
 RULES = (MONITORING / "alerts.yml").read_text()
 ALERTS = set(re.findall(r"- alert: (\w+)", RULES))
-PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).resolve().parents[3] / "target")).resolve() / "release"
 KEY = "demo/first"
-PATIENCE_SECONDS = 120
 
 
 def until(missing):
-    """Calls `missing` until it returns nothing. If this takes too long, fails with what it returned last."""
-    end = time.monotonic() + PATIENCE_SECONDS
-    while last := missing():
-        if time.monotonic() > end:
-            raise AssertionError(f"after {PATIENCE_SECONDS} s: {last}")
-        time.sleep(0.25)
+    """Calls `missing` until it returns nothing. If this takes too long, fails with what it returns."""
+    harness.until(lambda: not missing(), missing, pause_s=0.25)
 
 
 def get(url):
     """The body of the answer. Uses no proxy."""
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30) as answer:
         return answer.read().decode()
-
-
-def stop(process):
-    """Ends a process, even if it got SIGSTOP."""
-    process.terminate()
-    process.send_signal(signal.SIGCONT)
-    try:
-        process.wait(30)
-    except subprocess.TimeoutExpired:
-        process.kill()
-        process.wait()
 
 
 class Processes(ExitStack):
@@ -53,21 +34,8 @@ class Processes(ExitStack):
         super().__init__()
         self.directory = Path(directory)
 
-    def start(self, name, command, ready=None, env=None):
-        """Returns the process, and the match of the pattern `ready` in its log."""
-        log = self.directory / f"{name}.log"
-        with log.open("w") as out:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=env)
-        self.callback(stop, process)
-
-        def missing():
-            assert process.poll() is None, f"{name} has ended: {log.read_text()}"
-            return not re.search(ready, log.read_text()) and f"{name} is not ready: {log.read_text()}"
-
-        if ready is None:
-            return process, None
-        until(missing)
-        return process, re.search(ready, log.read_text())
+    def start(self, name, command, env=None):
+        return self.enter_context(harness.Process(command, self.directory / f"{name}.log", env))
 
 
 class Cluster:
@@ -75,9 +43,8 @@ class Cluster:
 
     def __init__(self, processes):
         self.directory = processes.directory / "cluster"
-        command = [PROGRAMS / "conclaved", "dev", "--nodes", "3", "--port", "0", "--data", self.directory]
-        self.process, output = processes.start("dev", command, ready=r"(?s).*# Ready")
-        self.env = os.environ | dict(re.findall(r"export (\w+)='(.*)'", output[0]))
+        dev = processes.enter_context(harness.dev_cluster(processes.directory, nodes=3))
+        self.process, self.env = dev.process, dev.variables
         self.metrics = self.env["CONCLAVE_METRICS"].split(",")
         self.back_up()
 
@@ -87,9 +54,7 @@ class Cluster:
 
     def run(self, *arguments, stdin=b"", fails=False):
         """Runs `conclave`, and returns its output."""
-        done = subprocess.run(
-            [PROGRAMS / "conclave", *arguments], input=stdin, env=self.env, capture_output=True, check=False
-        )
+        done = harness.run(["conclave", *arguments], variables=self.env, stdin=stdin, check=False)
         assert (done.returncode != 0) == fails, f"conclave {arguments}: exit {done.returncode}, {done.stderr.decode()}"
         return done.stdout
 
@@ -118,6 +83,7 @@ class Prometheus:
 
     def __init__(self, processes, targets, rules):
         directory = processes.directory
+        address = harness.free_address()
         config = (MONITORING / "prometheus.yml").read_text()
         config = re.sub(r"targets: .*", f"targets: {json.dumps(targets)}", config)
         (directory / "prometheus.yml").write_text(re.sub(r"_interval: .*", "_interval: 500ms", config))
@@ -126,10 +92,10 @@ class Prometheus:
             "prometheus",
             f"--config.file={directory}/prometheus.yml",
             f"--storage.tsdb.path={directory}/series",
-            "--web.listen-address=127.0.0.1:0",
+            f"--web.listen-address={address}",
         ]
-        ready = r'(?s)(?=.*Server is ready).*"Listening on".*?address=(\S+)'
-        self.url = "http://" + processes.start("prometheus", command, ready)[1][1]
+        processes.start("prometheus", command).says("Server is ready")
+        self.url = f"http://{address}"
 
     def ask(self, path, **parameters):
         """The data in an answer of the API."""

@@ -5,6 +5,7 @@ import itertools
 from fakes.wire import Refused
 from places import AtAws
 from world import FAST, PATIENCE_S, Case, clouds, conclave, in_each_cloud
+from harness import slow
 
 
 class Faults(Case):
@@ -43,10 +44,12 @@ class Faults(Case):
             if not came:
                 return self.assertGreater(moment, 10)
 
+    @slow
     @in_each_cloud
     def test_kill_9_at_every_call_of_a_push_and_a_rotation(self, place):
         self.at_every_moment(type(place), kills=True)
 
+    @slow
     @in_each_cloud
     def test_the_answer_to_each_call_gets_lost(self, place):
         self.at_every_moment(type(place), kills=False, step=2)

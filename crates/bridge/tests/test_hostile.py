@@ -7,6 +7,7 @@ from fakes.google import attestation
 from fakes.wire import b64, der, pem, rsa_key
 from places import AtAws, AtAzure, AtGoogle
 from world import PRINCIPAL, Case, attempt, call, conclave, identity, in_each_cloud
+from harness import slow
 
 
 def changed(it: dict, change) -> dict:
@@ -64,6 +65,7 @@ class Hostile(Case):
         ]:
             self.assertIn("PERMISSION_DENIED", attempt(*command, "--output", "json", environment=identity(PRINCIPAL)).stderr, command)
 
+    @slow
     def test_a_tag_cannot_stop_the_reports(self):
         place = self.target(AtAzure)
         place.vault.add("evil", bytes(32), tags={"conclave-copy": "\x1b[2J\u202e" * 60})
@@ -103,6 +105,7 @@ class Hostile(Case):
         self.assertIn("lacks the tag", self.round(fails=True))
         self.assertEqual(place.key("payroll")["KeyState"], "Enabled")
 
+    @slow
     def test_a_flood_of_versions_hides_none_of_ours(self):
         place = self.target(AtGoogle)
         [key] = self.push(place, "k")

@@ -11,9 +11,11 @@ from fakes import aws
 from fakes.wire import Refused, der, rsa_key
 from places import PLACES, AtAws, AtAzure, AtGoogle
 from world import FAST, PATIENCE_S, Case, attempt, clouds, conclave, identity, in_each_cloud, run
+from harness import slow
 
 
 class Life(Case):
+    @slow
     def test_the_inventory_only_reads(self):
         places = [kind(clouds(), self.keyring, self.directory) for kind in PLACES]
         for it in places:
@@ -85,6 +87,7 @@ class Life(Case):
         self.assertEqual([(it["principal"], it["detail"]) for it in self.records("DeliverKey")], arrivals)
         self.assertEqual(self.records("CloudDrift"), [])
 
+    @slow
     @in_each_cloud
     def test_other_algorithms(self, place):
         names = ["ecdsa-p256", "ecdsa-p384", "rsa-2048", "rsa-oaep-2048", "rsa-oaep-2048-sha-1"] + ["hmac-sha-256"] * (place.cloud != "azure")

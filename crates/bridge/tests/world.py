@@ -22,7 +22,7 @@ from places import PLACES
 sys.path.append(str(Path(__file__).parents[2] / "doors/tests"))
 from cluster import PATIENCE_S, PROGRAMS, conclave, run, variables  # noqa: E402
 
-BRIDGE = PROGRAMS.parent / "debug/conclave-bridge"
+BRIDGE = PROGRAMS / "conclave-bridge"
 # The principal `app` of `conclaved dev` plays the bridge.
 PRINCIPAL = "app"
 FAST = ["--quota-percent", "1000000"]

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
-const PROGRAMS = join(process.env.CARGO_TARGET_DIR ?? join(import.meta.dirname, "../../../target"), "release");
+const PROGRAMS = process.env.CONCLAVE_BIN_DIR;
 export const run = async (program, words, options) => (await promisify(execFile)(program, words, options)).stdout;
 
 const varint = (it) => (it < 128 ? [it] : [(it % 128) + 128, ...varint(Math.floor(it / 128))]);

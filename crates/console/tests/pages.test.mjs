@@ -8,7 +8,8 @@ import { Cluster } from "./cluster.mjs";
 
 const PICTURES = new URL("../../../docs/operate/console/", import.meta.url).pathname;
 const PAGE_BYTES_MAX = 50_000;
-const KEYS = 100_000;
+const KEYS = process.env.ALL_TESTS === "yes" ? 100_000 : 1_000;
+const LAST = String(KEYS - 1).padStart(6, "0");
 const CARDS = "/key?name=payments%2Fcard-pan";
 let cluster, browser, urls, admin, alice, bob;
 const figures = [];
@@ -256,13 +257,13 @@ test("the clouds show what differs, and no markup of theirs", async () => {
   assert.doesNotMatch(await bob.page.locator("main").innerText(), /legacy-backups/);
 });
 
-test("a key is found among 100,000", async () => {
+test(`a key is found among ${KEYS}`, async () => {
   await cluster.many(KEYS, (it) => `/v1/tenants/keys/customer-${String(it).padStart(6, "0")}`, {});
   await alice.follow("Keys");
   await inspect(alice, "keys");
   await alice.follow("Next page");
   await alice.reads(/^tenants\/customer-000045$/, "tbody tr:first-child th");
-  for (const [text, name] of [["MER-099999", "tenants/customer-099999"], ["team=cards", "payments/card-pan"]]) {
+  for (const [text, name] of [[`MER-${LAST}`, `tenants/customer-${LAST}`], ["team=cards", "payments/card-pan"]]) {
     await alice.page.getByRole("searchbox").fill(text);
     await alice.press("Find");
     assert.deepEqual(await alice.page.locator("tbody th").allInnerTexts(), [name]);
@@ -271,7 +272,7 @@ test("a key is found among 100,000", async () => {
 
 test("each page is small", async (t) => {
   await alice.open(urls[1]);
-  const paths = ["/", "/custody", "/approvals", "/keys", "/keys?find=099999", CARDS, "/audit", "/audit?principal=nobody", "/audit/7"];
+  const paths = ["/", "/custody", "/approvals", "/keys", `/keys?find=${LAST}`, CARDS, "/audit", "/audit?principal=nobody", "/audit/7"];
   for (const path of [...paths, "/access?key=payments/card-pan", "/clouds", "/clouds?target=clouds/aws-prod", "/evidence", "/account"]) await weigh(alice, path);
   figures.forEach((it) => t.diagnostic(it));
 });

@@ -1,59 +1,34 @@
 """One `conclaved dev` with three nodes for all tests, and its administrator."""
 
-import atexit
 import itertools
 import json
-import os
-import shlex
-import subprocess
-import threading
 import unittest
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-PROGRAMS = Path(os.environ.get("CARGO_TARGET_DIR") or Path(__file__).resolve().parents[3] / "target", "release")
+import harness
+from harness import PROGRAMS, dev_cluster, slow, until_exit
+
 # Only a test that fails waits for so long.
 PATIENCE_S = 120
 
-needs_download = unittest.skipUnless(os.environ.get("ALL_CLIENTS") == "yes", "`make test-clients` runs this client")
+needs_download = slow
 _numbers = itertools.count()
 
 
 @cache
 def variables() -> dict[str, str]:
     """Starts the cluster, which runs until the tests end."""
-    return start("--nodes", "3")[1]
-
-
-def start(*options: str | Path) -> tuple[subprocess.Popen, dict[str, str]]:
-    """Starts a cluster, and returns its process and its variables."""
-    command = [PROGRAMS / "conclaved", "dev", "--port", "0", *options]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-    atexit.register(process.communicate)
-    atexit.register(process.terminate)
-    watchdog = threading.Timer(PATIENCE_S, process.kill)
-    watchdog.start()
-    found = {}
-    try:
-        for line in process.stdout:
-            if line.startswith("# Ready"):
-                return process, found
-            if line.startswith("export CONCLAVE_"):
-                name, _, value = shlex.split(line)[1].partition("=")
-                found[name] = value
-    finally:
-        watchdog.cancel()
-    raise RuntimeError("conclaved dev has ended before it was ready")
+    return until_exit(dev_cluster(nodes=3)).variables
 
 
 def run(*command: str | Path, **variables: str) -> str:
     """Runs a program with these variables, and without the user's own settings. Returns what it prints."""
-    environment = {"PATH": os.environ["PATH"], **variables}
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=PATIENCE_S)
+    done = harness.run(command, folder=Path.cwd(), variables=variables, check=False)
     if done.returncode != 0:
-        raise AssertionError(f"{Path(command[0]).name} failed: {done.stderr}")
-    return done.stdout
+        raise AssertionError(f"{Path(command[0]).name} failed: {done.stderr.decode()}")
+    return done.stdout.decode().replace("\r\n", "\n")
 
 
 def conclave(*arguments: str | Path) -> str:

@@ -9,7 +9,8 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from cluster import PROGRAMS, run, start
+from cluster import PROGRAMS, run
+from harness import dev_cluster
 
 SECOND = Path(__file__).parents[2] / "evidence/verify.py"
 FRAMEWORKS = sorted(it.stem for it in SECOND.with_name("frameworks").iterdir())
@@ -38,9 +39,7 @@ class Packs(unittest.TestCase):
         cls.addClassCleanup(directory.cleanup)
         cls.directory = Path(directory.name)
         data, text = cls.directory / "cluster", cls.directory / "text"
-        process, cls.variables = start("--data", data)
-        cls.addClassCleanup(process.wait)
-        cls.addClassCleanup(process.terminate)
+        cls.variables = cls.enterClassContext(dev_cluster(cls.directory)).variables
         text.write_text("x")
 
         def use(key: str, times: int) -> None:
@@ -205,9 +204,8 @@ class Packs(unittest.TestCase):
         ours = self.verifiers(self.pack)[0]
         run(*ours, "--checkpoint", self.directory / "earlier")
         self.assert_refused([*ours, "--checkpoint", self.directory / "too-early"], "does not have this record")
-        process, other = start()
-        other_key = json.loads(run(PROGRAMS / "conclave", "audit", "root", "--output", "json", **other))["verifier_key"]
-        process.terminate()
+        with dev_cluster() as other:
+            other_key = other("audit root")["verifier_key"]
         for command in self.verifiers(self.pack):
             self.assert_refused([*command[:-1], other_key], "differs from yours|has not signed")
         self.assertIn("comes from the pack itself", subprocess.run(ours[:-2], env={}, capture_output=True, text=True).stderr)

@@ -10,8 +10,9 @@ from cluster import conclave
 from kmip.core import enums
 from kmip.core.enums import BlockCipherMode, ObjectType, Tags
 from ttlv import ACTIVE, BYTES, ENUMERATION, FORMATS, INTEGER, STRUCTURE, TEXT, Client, Item, KmipCase, Refused, T, aes, custom, key_block, name, parameters
+from harness import ALL_TESTS, dev_cluster
 
-MUTATIONS = 30_000 if os.environ.get("ALL_CLIENTS") == "yes" else 1_000
+MUTATIONS = 30_000 if ALL_TESTS else 1_000
 
 
 class Restarts(cluster.Case):
@@ -24,8 +25,9 @@ class Restarts(cluster.Case):
         return client
 
     def test_a_node_that_stops_answers_its_batch_and_starts_again_without_tls_1_2(self):
-        process, variables = cluster.start("--data", self.directory)
-        cluster.run(cluster.PROGRAMS / "conclave", "key", "create", "admin/kmip", **variables)
+        dev = self.enterContext(dev_cluster(self.directory))
+        process, variables = dev.process.child, dev.variables
+        dev("key create admin/kmip")
         kmip, watcher = self.connect(variables), self.connect(variables, ssl.TLSVersion.TLSv1_2)
         id = kmip.create(ACTIVE, name("kept"))
         before = kmip.attributes(id)
@@ -38,11 +40,9 @@ class Restarts(cluster.Case):
         self.assertIn("stop", refused.RESULT_MESSAGE)
         process.wait()
 
-        config = self.directory / "node1.toml"
+        config = self.directory / "cluster/node1.toml"
         config.write_text(config.read_text().replace("allow_tls_1_2 = true", ""))
-        process, variables = cluster.start("--data", self.directory)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.terminate)
+        self.enterContext(dev_cluster(self.directory))
         self.assertRaises(ssl.SSLError, self.connect, variables, ssl.TLSVersion.TLSv1_2)
         kmip = self.connect(variables)
         self.assertEqual((kmip.locate(name("kept")), kmip.attributes(id)), ([id], before))

@@ -2,47 +2,29 @@
 
 import base64
 import json
-import os
 import secrets
-import socket
 import ssl
-import subprocess
-import time
 import urllib.request
 from collections.abc import Callable
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from harness import Process, free_port, prerequisite
+
 from cluster import PATIENCE_S, PROGRAMS, Case, conclave, needs_download, run, variables
 
-PREREQUISITES = Path(__file__).resolve().parents[3] / "cluster/dev/prerequisites.sh"
 NAMESPACE = "/api/v1/namespaces/default"
-
-
-def tool(name: str) -> str:
-    return subprocess.check_output([PREREQUISITES, "tool", name], text=True).strip()
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as held:
-        return [held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 def b64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
-def stop(process: subprocess.Popen[bytes]) -> None:
-    process.kill()
-    process.wait()
-
-
 @needs_download
 class ApiServers(Case):
     def setUp(self) -> None:
         super().setUp()
-        etcd, peer, self.port = free_ports(3)
+        etcd, peer, self.port = free_port(), free_port(), free_port()
         self.etcd, self.api, self.token = f"http://127.0.0.1:{etcd}", f"https://127.0.0.1:{self.port}", secrets.token_hex()
         (self.directory / "tokens").write_text(f"{self.token},test,test,system:masters\n")
         self.certificate = self.directory / "api.crt"
@@ -50,25 +32,21 @@ class ApiServers(Case):
         names = "-addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
         run(*new.split(), *names.split(), "-keyout", self.directory / "api.key", "-out", self.certificate)
         options = f"--listen-client-urls {self.etcd} --advertise-client-urls {self.etcd} --listen-peer-urls http://127.0.0.1:{peer}"
-        self.start([tool("etcd"), *options.split(), "--unsafe-no-fsync"], lambda: self.answers(f"{self.etcd}/health"))
+        self.start([prerequisite("tool", "etcd"), *options.split(), "--unsafe-no-fsync"], lambda: self.answers(f"{self.etcd}/health"))
 
-    def start(self, command: list[str], is_ready: Callable[[], bool], **more: str) -> subprocess.Popen[bytes]:
-        log = self.directory / f"{Path(command[0]).name}.log"
-        with log.open("w") as output:
-            process = subprocess.Popen(command, env={"PATH": os.environ["PATH"], **more}, cwd=self.directory, stdout=output, stderr=output)
-        self.addCleanup(stop, process)
-        deadline = time.monotonic() + PATIENCE_S
-        while not is_ready():
-            self.assertTrue(process.poll() is None and time.monotonic() < deadline, log.read_text()[-4000:])
-            time.sleep(0.1)
-        return process
+    def start(self, command: list[str], is_ready: Callable[[], bool], **more: str) -> Process:
+        process = Process(command, self.directory / f"{Path(command[0]).name}.log", more)
+        self.addCleanup(process.kill)
+        return process.until(is_ready, "it is ready")
 
-    def start_api_server(self, name: str, *more: str) -> subprocess.Popen[bytes]:
+    def start_api_server(self, name: str, *more: str) -> Process:
         options = f"""--etcd-servers {self.etcd} --bind-address 127.0.0.1 --secure-port {self.port}
             --advertise-address 127.0.0.1 --endpoint-reconciler-type none --service-cluster-ip-range 10.0.0.0/24
             --tls-cert-file api.crt --tls-private-key-file api.key --token-auth-file tokens --authorization-mode RBAC
             --service-account-issuer {self.api} --service-account-key-file api.crt --service-account-signing-key-file api.key"""
-        return self.start([tool(name), *options.split(), *more], lambda: self.answers(f"{self.api}/readyz", self.api + NAMESPACE))
+        return self.start(
+            [prerequisite("tool", name), *options.split(), *more], lambda: self.answers(f"{self.api}/readyz", self.api + NAMESPACE)
+        )
 
     def ask(self, url: str, body: object = None) -> bytes:
         tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.certificate))
@@ -104,7 +82,7 @@ class ApiServers(Case):
         self.assertTrue(stored.startswith(b"k8s:enc:kms:v2:conclave:"))
         self.assertNotIn(password, stored)
 
-        stop(server)
+        server.kill()
         conclave("key", "rotate", key)
         self.start_api_server(name, "--encryption-provider-config=encryption.json")
         self.assertEqual(self.call("/secrets/database")["data"], {"password": b64(password)})

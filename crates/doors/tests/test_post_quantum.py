@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_der_public_key
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
+from harness import dev_cluster, prerequisite
 from test_aws import SECRET, AwsCase, der
-from test_vault_logins import tool
 
 import cluster
 from cluster import conclave, needs_download, run
@@ -140,7 +140,7 @@ class Doors(AwsCase):
 @needs_download
 class OpenSsl(Case):
     def openssl(self, *arguments: str | Path) -> str:
-        return run(tool("tool", "openssl-3.5"), *arguments)
+        return run(prerequisite("tool", "openssl-3.5"), *arguments)
 
     def pair(self, algorithm: str, *options: str) -> tuple[str, Path, Path]:
         """OpenSSL makes the key, and Conclave imports it. Returns its name, the private key, and Conclave's public key."""
@@ -199,13 +199,11 @@ class OpenSsl(Case):
         recipient = conclave("custody", "keygen", "--post-quantum", "--out", identity).strip()
         conclave("cluster", "backup", "--out", backup, "--recipient", recipient)
         self.assertIn(b"-> mlkem768x25519 ", backup.read_bytes()[:100])
-        run(tool("tool", "age"), "--decrypt", "--identity", identity, "--output", self.file("plain"), backup)
+        run(prerequisite("tool", "age"), "--decrypt", "--identity", identity, "--output", self.file("plain"), backup)
         conclave("backup", "verify", self.file("plain"), "--verifier-key", self.conclave_json("audit", "root")["verifier_key"])
 
     def test_every_port_prefers_the_hybrid_group_and_can_require_it(self):
-        data = self.file("cluster")
-        process, variables = cluster.start("--data", data)
-        self.addCleanup(process.terminate)
+        data, variables = self.directory / "cluster", self.enterContext(dev_cluster(self.directory)).variables
         config, settings = data / "node1.toml", tomllib.loads((data / "node1.toml").read_text())
         ports = {it: settings["cluster"]["members"][0][it] for it in ["api", "peer"]}
         ports |= {it: settings[it]["listen"] for it in ["web", "kmip", "console"]}
@@ -213,7 +211,16 @@ class OpenSsl(Case):
         def groups(*options: str) -> dict[str, str | None]:
             def group(port: str) -> str | None:
                 who = data / ("node1" if port == "peer" else "app")
-                command = [tool("tool", "openssl-3.5"), "s_client", "-connect", ports[port], "-cert", f"{who}.pem", "-key", f"{who}.key"]
+                command = [
+                    prerequisite("tool", "openssl-3.5"),
+                    "s_client",
+                    "-connect",
+                    ports[port],
+                    "-cert",
+                    f"{who}.pem",
+                    "-key",
+                    f"{who}.key",
+                ]
                 said = subprocess.run([*command, "-brief", *options], input="", capture_output=True, text=True, check=False).stderr
                 found = re.search(r"(?:Negotiated TLS1.3 group|Peer Temp Key): (\w+)", said)
                 return found[1] if found and "CONNECTION ESTABLISHED" in said else None

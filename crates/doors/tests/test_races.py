@@ -3,7 +3,6 @@
 The races of the door for Vault are in test_vault_hostile.py.
 """
 
-import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -16,8 +15,9 @@ from test_azure import AzureCase
 from test_kmip import BLOCK, ECB
 from test_xks import XksCase
 from ttlv import ACTIVE, KmipCase, T
+from harness import ALL_TESTS
 
-KEY_RACES, ACCESS_RACES = (940, 30) if os.environ.get("ALL_CLIENTS") == "yes" else (8, 2)
+KEY_RACES, ACCESS_RACES = (940, 30) if ALL_TESTS else (8, 2)
 ATTEMPTS_MAX = 100
 # A busy machine can cause an election. Such a failure proves nothing.
 UNAVAILABLE = 500

@@ -2,7 +2,6 @@
 
 import json
 import os
-import time
 import tomllib
 import unittest
 from base64 import b64decode, b64encode
@@ -16,6 +15,7 @@ import boto3
 import hvac
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from harness import dev_cluster, until, until_exit
 from hvac.exceptions import VaultError
 from kmip.core import enums
 from kmip.pie.client import ProxyKmipClient
@@ -111,7 +111,7 @@ DOORS = Aws, Vault, Kmip
 
 @cache
 def home() -> Site:
-    site = Site(Path(cluster.start("--regions", "1")[1]["CONCLAVE_CA"]).parent)
+    site = Site(until_exit(dev_cluster(regions=1)).folder / "cluster")
     site.run("access", "add", f"allow app admin,user on {LONG}")
     for keyring, lease in (LONG, "1h"), (SHORT, "1s"):
         for name in "aws", "vault", "kmip", "kmip/disk":
@@ -121,13 +121,6 @@ def home() -> Site:
         site.run(*create, site.folder / f"{keyring}.aws", "--aws")
         site.run("region", "share", keyring, "region1", "--lease", lease)
     return site
-
-
-def until(holds) -> None:
-    end = time.monotonic() + cluster.PATIENCE_S
-    while not holds():
-        assert time.monotonic() < end, "the condition never held"
-        time.sleep(0.05)
 
 
 class Regions(unittest.TestCase):
@@ -182,7 +175,7 @@ class Regions(unittest.TestCase):
         home().run("key", "resume", f"{LONG}/kmip/disk")
 
     def test_a_region_without_credentials_serves_only_certificates(self):
-        region = Site(Path(cluster.start()[1]["CONCLAVE_CA"]).parent)
+        region = Site(until_exit(dev_cluster()).folder / "cluster")
         followed, offer = region.follow(home().web), region.folder / "offer"
         offer.write_text(followed["offer"])
         home().run("region", "add", "wary", offer, "--without-credentials")

@@ -2,14 +2,12 @@
 
 import json
 import re
-import socket
-import subprocess
 
+from harness import Process, free_port, prerequisite
 from pymongo import MongoClient
 from pymongo.encryption import Algorithm, ClientEncryption
 from test_aws import REGION, AwsCase, keys_in
 from test_vault import MESSAGE, VaultCase
-from test_vault_logins import tool
 
 import cluster
 from cluster import needs_download, run
@@ -116,7 +114,7 @@ PLAYBOOK = """
 def follow_a_life(case: cluster.Case, configuration: str, **variables: str) -> None:
     """Applies, changes, destroys and applies again. After each apply, the plan is empty."""
     (case.directory / "main.tf").write_text(configuration)
-    program = [tool("tool", "tofu"), f"-chdir={case.directory}"]
+    program = [prerequisite("tool", "tofu"), f"-chdir={case.directory}"]
 
     def tofu(*arguments: str, changed: str = "false") -> str:
         return run(*program, *arguments, "-no-color", **variables | {"HOME": str(case.directory), "TF_VAR_changed": changed})
@@ -127,7 +125,7 @@ def follow_a_life(case: cluster.Case, configuration: str, **variables: str) -> N
         case.assertIn("No changes.", tofu("plan", changed=changed))
         return printed
 
-    tofu("init", *[f"-plugin-dir={it}" for it in tool("providers").splitlines()])
+    tofu("init", *[f"-plugin-dir={it}" for it in prerequisite("providers").splitlines()])
     case.assertIn("5 added" if "vault" in configuration else "4 added", apply("false"))
     case.assertIn("0 added, 2 changed, 0 destroyed", apply("true"))
     tofu("destroy", "-auto-approve", changed="true")
@@ -155,7 +153,7 @@ class ForAws(AwsCase):
         self.assertEqual(self.states(), ["Enabled", "Enabled", "PendingDeletion", "PendingDeletion"])
 
     def test_ansible(self) -> None:
-        playbook, programs = self.directory / "playbook.yml", tool("ansible")
+        playbook, programs = self.directory / "playbook.yml", prerequisite("ansible")
         playbook.write_text(PLAYBOOK)
 
         def changes(state: str) -> int:
@@ -166,12 +164,9 @@ class ForAws(AwsCase):
         self.assertEqual([changes("absent"), self.states()], [1, ["PendingDeletion"]])
 
     def test_mongodb(self) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
-        command = [tool("tool", "mongod"), "--dbpath", self.directory, "--port", str(port), "--nounixsocket"]
-        server = subprocess.Popen(command, stdout=subprocess.DEVNULL)
-        self.addCleanup(server.wait)
-        self.addCleanup(server.kill)
+        port = free_port()
+        command = [prerequisite("tool", "mongod"), "--dbpath", self.directory, "--port", str(port), "--nounixsocket"]
+        self.addCleanup(Process(command, self.directory / "mongod.log").kill)
         mongo, keys = self.enterContext(MongoClient("127.0.0.1", port)), keys_in(self.file)
         providers = {"aws": {"accessKeyId": keys["aws_access_key_id"], "secretAccessKey": keys["aws_secret_access_key"]}}
         master = {"region": REGION, "key": self.key, "endpoint": self.urls[0].removeprefix("https://")}
@@ -209,7 +204,7 @@ def sign_with_cosign(case: cluster.Case, key: str, **variables: str) -> None:
     config.write_text(json.dumps({"mediaType": "application/vnd.dev.sigstore.signingconfig.v0.2+json"}))
     root = case.directory / "root"
     root.write_text(json.dumps({"mediaType": "application/vnd.dev.sigstore.trustedroot+json;version=0.1"}))
-    cosign, offline = tool("tool", "cosign"), ["--bundle", bundle, "--trusted-root", root]
+    cosign, offline = prerequisite("tool", "cosign"), ["--bundle", bundle, "--trusted-root", root]
     run(cosign, "generate-key-pair", "--kms", key, "--output-key-prefix", public.with_suffix(""), **variables)
     run(cosign, "sign-blob", "--yes", "--key", key, "--signing-config", config, *offline, blob, **variables)
     for verifier in [key, public]:

@@ -1,8 +1,6 @@
 """Vault's logins and tokens, with hvac and with Vault's own agent."""
 
 import json
-import os
-import subprocess
 import time
 from base64 import urlsafe_b64encode
 from functools import partial
@@ -10,6 +8,7 @@ from pathlib import Path
 
 import hvac
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from harness import prerequisite
 from hvac.exceptions import Forbidden, InvalidRequest, RateLimitExceeded, VaultError
 from test_races import ACCESS_RACES, Races
 from test_vault import MESSAGE, TEXT, Transit, VaultCase, b64
@@ -23,12 +22,6 @@ ACCOUNT = "system:serviceaccount:shop:api"
 
 def base64url(data: bytes) -> str:
     return urlsafe_b64encode(data).decode().rstrip("=")
-
-
-def tool(*arguments: str) -> str:
-    """Installs a program if it is missing, and returns its path."""
-    script = Path(__file__).resolve().parents[3] / "cluster/dev/prerequisites.sh"
-    return subprocess.run([script, *arguments], env=os.environ, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
 class LoginCase(VaultCase):
@@ -199,7 +192,7 @@ class Agent(LoginCase):
         children = Children(self.directory)
         self.addCleanup(children.stop)
         with log.open("w") as file:
-            command = [tool("tool", "vault"), "agent", f"-config={self.directory}/agent.json"]
+            command = [prerequisite("tool", "vault"), "agent", f"-config={self.directory}/agent.json"]
             agent = children.start(command, env={"HOME": str(self.directory)}, stdout=file, stderr=file)
         deadline = time.monotonic() + cluster.PATIENCE_S
         while not (rendered.exists() and "renewed auth token" in log.read_text()):

@@ -1,7 +1,6 @@
 """The real OpenBao: as a client of the door, and as a server that the door unseals."""
 
 import json
-import socket
 import subprocess
 import sys
 import time
@@ -11,6 +10,7 @@ import hvac
 import requests
 
 import cluster
+from harness import free_address
 from test_vault import TEXT, VaultCase
 
 sys.path.append(str(Path(__file__).resolve().parents[3] / "benches" / "versus"))
@@ -18,11 +18,6 @@ from binaries import bao_binary
 from processes import Children
 
 POLL_S = 0.05
-
-
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return f"127.0.0.1:{free.getsockname()[1]}"
 
 
 class OpenBaoCase(cluster.Case):

@@ -19,7 +19,8 @@ class TimedResult(unittest.TextTestResult):
 
 
 class TimedRunner(unittest.TextTestRunner):
-    resultclass = TimedResult
+    def _makeResult(self) -> TimedResult:
+        return TimedResult(self.stream, self.descriptions, self.verbosity)
 
 
 unittest.main(module=None, testRunner=TimedRunner, verbosity=2)

@@ -27,9 +27,9 @@ class Node:
             text += f'[[cluster.members]]\nid = {number}\nname = "{node.name}"\napi = "{node.api}"\npeer = "{node.peer}"\n'
         self.config.write_text(f'{text}[node]\nid = {members.index(self) + 1}\ndata_dir = "{data_dir}"\n{sections}')
 
-    def start(self, program: str = "conclaved") -> Process:
+    def start(self) -> Process:
         """Returns when the node listens."""
-        self.process = Process(f"{program} --config {self.config.name}", self.log, self.variables)
+        self.process = Process(f"conclaved --config {self.config.name}", self.log, self.variables)
         return self.process.until(lambda: listens(self.api), "it listens")
 
     def kill(self) -> None:

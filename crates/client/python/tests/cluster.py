@@ -1,15 +1,11 @@
 """One `conclaved dev` for all tests, and an issuer of tokens that it trusts."""
 
-import atexit
 import base64
 import json
 import os
-import shlex
-import subprocess
-import threading
 import time
 import unittest
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -18,12 +14,10 @@ from typing import TypeVar
 from unittest import mock
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from harness import dev_cluster, until_exit
 
 from conclave import Client, ConclaveError, v1
 
-ROOT = Path(__file__).resolve().parents[4]
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target")
-PROGRAMS = Path(os.environ.get("CONCLAVE_BIN_DIR") or TARGET / "release")
 ISSUER = "https://login.example.com"
 # Only a test that fails waits for so long.
 PATIENCE_S = 60
@@ -66,29 +60,7 @@ class ClusterCase(Case):
 @cache
 def variables() -> dict[str, str]:
     """Starts the shared cluster, which runs until the tests end."""
-    return start_cluster(atexit.register)
-
-
-def start_cluster(
-    add_cleanup: Callable[[Callable[[], object]], object], options: Sequence[str] = ("--nodes", "3")
-) -> dict[str, str]:
-    command = [str(PROGRAMS / "conclaved"), "dev", "--port", "0", *options]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-    add_cleanup(process.communicate)
-    add_cleanup(process.terminate)
-    watchdog = threading.Timer(PATIENCE_S, process.kill)
-    watchdog.start()
-    found: dict[str, str] = {}
-    try:
-        for line in process.stdout or ():
-            if line.startswith("# Ready"):
-                return found
-            if line.startswith("export CONCLAVE_"):
-                name, _, value = shlex.split(line)[1].partition("=")
-                found[name] = value
-    finally:
-        watchdog.cancel()
-    raise RuntimeError("conclaved dev has ended before it was ready")
+    return until_exit(dev_cluster(nodes=3)).variables
 
 
 def binding(name: str) -> str:

@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from unittest import mock
 
-from cluster import PATIENCE_S, PROGRAMS, ClusterCase, start_cluster
+from cluster import PATIENCE_S, ClusterCase
 from grpc import RpcError
+from harness import PROGRAMS, dev_cluster
 
 from conclave import Client, v1
 from conclave._retry import Failure
@@ -32,7 +33,7 @@ listen conclave
 class Balancer(ClusterCase):
     def cluster(self) -> dict[str, str]:
         """The other tests cannot use a cluster with a sealed node."""
-        return start_cluster(self.addCleanup)
+        return self.enterContext(dev_cluster(nodes=3)).variables
 
     def test_calls_and_streams_leave_a_sealed_node(self) -> None:
         client = Client(self.haproxy())

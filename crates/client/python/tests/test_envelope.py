@@ -8,7 +8,8 @@ import sys
 from io import BytesIO
 from itertools import cycle, islice
 
-from cluster import PATIENCE_S, PROGRAMS, ROOT, Case, ClusterCase
+from cluster import PATIENCE_S, Case, ClusterCase
+from harness import PROGRAMS, ROOT
 
 from conclave import StreamSummary, errors
 from conclave._envelope import _write

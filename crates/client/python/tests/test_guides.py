@@ -6,7 +6,8 @@ from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path
 
-from cluster import ROOT, ClusterCase, bound_token
+from cluster import ClusterCase, bound_token
+from harness import ROOT
 
 BLOCK = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 PRINTS = re.compile(r"# prints: (.*)")

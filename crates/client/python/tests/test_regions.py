@@ -1,18 +1,16 @@
 """A client with regions: its decisions with scripted clusters, and its calls to a real home and a real region."""
 
 import os
-import subprocess
 import threading
-from collections.abc import Callable
 from itertools import count
 from math import inf
 from pathlib import Path
-from time import monotonic, sleep
 from typing import Any, ClassVar
 from unittest import mock
 
-from cluster import PATIENCE_S, PROGRAMS, Case, ClusterCase, start_cluster
+from cluster import PATIENCE_S, Case, ClusterCase
 from conclave._services import CryptoService
+from harness import dev_cluster, run, until
 
 from conclave import Client, ConclaveError, errors, v1
 from conclave._caller import Caller
@@ -92,7 +90,7 @@ class Regions(ClusterCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.variables = start_cluster(cls.addClassCleanup, ["--regions", "1"])
+        cls.variables = cls.enterClassContext(dev_cluster(regions=1)).variables
 
     def cluster(self) -> dict[str, str]:
         return self.variables
@@ -203,12 +201,4 @@ class Regions(ClusterCase):
 
 
 def conclave(*arguments: str | Path) -> None:
-    done = subprocess.run([PROGRAMS / "conclave", *arguments], capture_output=True, timeout=PATIENCE_S, check=False)
-    assert done.returncode == 0, done.stderr
-
-
-def until(holds: Callable[[], bool]) -> None:
-    end = monotonic() + PATIENCE_S
-    while not holds():
-        assert monotonic() < end, "the condition never held"
-        sleep(0.02)
+    run(["conclave", *arguments], variables=Regions.variables)
