@@ -2,7 +2,7 @@
 
 use crate::guides::guide::{Guide, Step};
 use crate::guides::matching::matches;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use conclave_harness::{Cluster, NODES, binary, prerequisite};
 use std::fmt::Write as _;
 use std::fs;
