@@ -40,7 +40,7 @@ fn forged(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(forged)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_finds_out_that_its_disk_was_changed() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose(1, grant(1)).await.unwrap();
@@ -65,7 +65,7 @@ async fn a_node_finds_out_that_its_disk_was_changed() {
 }
 
 /// The node replays its log. An earlier comparison in that log is right, but the entries after it are forged.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_finds_out_that_its_log_was_changed() {
     let mut cluster = Cluster::start(3).await;
     cluster.assert_confirmed(&[1, 2, 3]).await;

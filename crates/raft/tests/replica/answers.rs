@@ -163,7 +163,7 @@ fn turncoat(lie: impl Fn(&Frame) -> Frame + Send + Sync + 'static) -> (Script, A
     (Script::at_once(answer), lies)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn no_node_believes_the_last_term_in_an_answer() {
     let script = Script::at_once(|asked| refuse(asked, ((LAST_TERM, 3), false)));
     let (cluster, _script) = script.join(Server::builder()).await;

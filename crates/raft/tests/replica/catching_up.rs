@@ -37,7 +37,7 @@ impl Cluster {
 }
 
 /// A node applies entries that others have committed, even if its own log has not written them yet.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_catches_up_from_a_leader_whose_state_was_ahead_of_its_log() {
     let (mut cluster, away, here) = Cluster::with_one_left_behind(10).await;
     cluster.grant_all(here, 10..20).await;
@@ -64,7 +64,7 @@ async fn a_node_catches_up_from_a_leader_whose_state_was_ahead_of_its_log() {
 }
 
 /// Several newer snapshots are taken before the first one has arrived.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_behind_a_slow_link_catches_up_while_writes_go_on() {
     let (mut cluster, slow, here) = Cluster::with_one_left_behind(600).await;
     let link = cluster.wires.clone();
@@ -95,7 +95,7 @@ async fn a_node_behind_a_slow_link_catches_up_while_writes_go_on() {
     cluster.assert_confirmed(&[slow]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_transfer_that_breaks_goes_on_where_it_ended() {
     let (mut cluster, away, here) = Cluster::with_one_left_behind(4_000).await;
     let (link, node) = (cluster.wires.clone(), NodeId(away));
@@ -209,7 +209,7 @@ async fn a_node_that_lags_compares_its_state_once_it_has_caught_up() {
 }
 
 /// A few entries can be long, and the log must still not fill the disk.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_log_is_purged_however_few_its_entries_are() {
     let cluster = Cluster::start(1).await;
     for _ in 0..24 {

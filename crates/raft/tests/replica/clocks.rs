@@ -7,7 +7,7 @@ use conclave_core::{Command, TimeMs};
 const FAR: TimeMs = TimeMs(4_102_444_800_000 - 86_400_000);
 
 /// Recorded time never runs backwards by itself. So one command with the time of a wrong clock would stop recorded time for years.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_wrong_clock_does_not_move_recorded_time() {
     let cluster = Cluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.followers().await[0]);
@@ -43,7 +43,7 @@ async fn one_wrong_clock_does_not_move_recorded_time() {
 
 /// With two clocks, nobody can tell which one is right. A node that knew the time before goes on. A node that starts now waits for
 /// the third clock.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_majority_of_clocks_time_goes_on_where_it_was() {
     let mut cluster = Cluster::start(3).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);

@@ -61,8 +61,7 @@ async fn many_proposals_share_one_stream() {
 async fn proposals_that_wait_for_a_dead_leader_share_its_connections() {
     let mut cluster = Cluster::start(3).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
-    cluster.kill(leader).await;
-    cluster.kill(followers[1]).await;
+    cluster.kill_together(&[leader, followers[1]]).await;
     let node = NodeId(followers[0]);
     let before = cluster.wires.attempts(node);
     let answers = (1..=100).map(async |number: u32| {
@@ -93,7 +92,7 @@ async fn a_read_on_a_follower_sees_what_was_acknowledged() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_others_go_on_when_the_leader_dies_and_it_catches_up() {
     let mut cluster = Cluster::start(3).await;
     let mut number = 0;
@@ -128,9 +127,7 @@ async fn power_failure_of_all_loses_nothing_acknowledged() {
                 .await
                 .unwrap();
         }
-        for id in 1..=3 {
-            cluster.kill(id).await;
-        }
+        cluster.kill_together(&[1, 2, 3]).await;
         cluster.run_all().await;
         let (size, _) = cluster.converge().await;
         assert_eq!(size, 1 + (round + 1) * 50);
@@ -174,7 +171,7 @@ async fn a_node_that_lags_far_is_sent_a_snapshot() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_ends_leadership_and_the_node_comes_back_in_the_same_process() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -244,14 +241,12 @@ async fn a_replica_that_stops_too_late_takes_further_calls_without_a_panic() {
     replica.trigger_snapshot().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn without_a_quorum_nothing_is_acknowledged_and_no_read_succeeds() {
     let mut cluster = Cluster::start(3).await;
     let followers = cluster.followers().await;
     let leader = cluster.leader().await;
-    for id in &followers {
-        cluster.kill(*id).await;
-    }
+    cluster.kill_together(&followers).await;
     let deadline = Instant::now() + Duration::from_secs(2);
     let replica = cluster.replica(leader);
     let command = by(leader, grant(7));
@@ -272,7 +267,7 @@ async fn without_a_quorum_nothing_is_acknowledged_and_no_read_succeeds() {
     cluster.converge().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_command_that_is_too_long_is_refused_and_a_second_form_is_nothing() {
     let cluster = Cluster::start(3).await;
     let huge = long(120_000);
@@ -287,7 +282,7 @@ async fn a_command_that_is_too_long_is_refused_and_a_second_form_is_nothing() {
 }
 
 /// Otherwise, the node would skip entries that the log no longer has, and nobody would know.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_state_that_ends_before_its_log_begins_is_damaged() {
     let mut cluster = Cluster::prepare(1).await;
     (cluster.snapshot_every, cluster.keep) = (10, 0);
@@ -317,7 +312,7 @@ async fn a_state_that_ends_before_its_log_begins_is_damaged() {
     assert!(is_damage, "{error}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_wrong_address_in_one_nodes_file_can_be_corrected() {
     let mut cluster = Cluster::prepare(3).await;
     cluster.mistake = Some((1, 3));

@@ -31,7 +31,7 @@ pub(crate) fn frame_to(target: u64, source: u64, kind: Kind, payload: &impl Seri
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nobody_stands_for_election_in_the_name_of_another_node() {
     let cluster = Cluster::start(3).await;
     let mut peer = client(&cluster, 2, 1).await;
@@ -51,7 +51,7 @@ async fn nobody_stands_for_election_in_the_name_of_another_node() {
     cluster.converge().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nobody_leads_in_the_name_of_another_node() {
     let cluster = Cluster::start(3).await;
     let mut peer = client(&cluster, 2, 1).await;
@@ -85,7 +85,7 @@ async fn nobody_leads_in_the_name_of_another_node() {
 
 /// In the name of another node, an attacker could end that node's batches, report erasures that never happened, and have the audit
 /// log blame that node for the attacker's actions.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nobody_proposes_in_the_name_of_another_node() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

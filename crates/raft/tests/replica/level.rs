@@ -45,7 +45,7 @@ impl Cluster {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_level_rises_when_the_last_node_supports_it() {
     let new = OLD.next();
     let mut cluster = Cluster::of_levels([new, new, OLD]).await;
@@ -63,7 +63,7 @@ async fn the_level_rises_when_the_last_node_supports_it() {
     assert_eq!([1, 2, 3].map(|id| cluster.level(id)), [new; 3]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_level_does_not_rise_while_a_node_is_away() {
     let mut cluster = Cluster::of_levels([OLD.next(); 3]).await;
     cluster.hears([OLD.next(); 3]).await;
@@ -87,7 +87,7 @@ async fn the_level_does_not_rise_while_a_node_is_away() {
 }
 
 /// A node that goes back to the old version must not apply what it may not understand.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_too_old_takes_no_part_and_says_why() {
     let new = OLD.next();
     let mut cluster = Cluster::of_levels([new; 3]).await;

@@ -31,8 +31,17 @@ async fn refuses(cluster: &Cluster, node: u64, append: &impl Serialize) {
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
 }
 
+/// Waits until the nodes of a new cluster add no more entries of their own, and returns the last entry of their logs.
+async fn last_entry(cluster: &Cluster) -> LogId {
+    cluster.assert_confirmed(&[1, 2, 3]).await;
+    cluster.converge().await;
+    let leader = cluster.leader().await;
+    let status = cluster.replica(leader).status();
+    ((status.term, leader), status.last_log)
+}
+
 /// After the last term there can be no election, and no node forgets a term.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn no_node_believes_a_term_that_elections_cannot_have_reached() {
     let mut cluster = Cluster::start(3).await;
     let leader: Vote = ((LAST_TERM, 3), true);
@@ -59,7 +68,7 @@ async fn no_node_believes_a_term_that_elections_cannot_have_reached() {
 }
 
 /// The attacker can depose leaders, but however often he lies, there is room for the next election.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_highest_term_that_is_believed_leaves_room_for_elections() {
     let mut cluster = Cluster::start(3).await;
     cluster.kill(3).await;
@@ -87,13 +96,10 @@ async fn the_highest_term_that_is_believed_leaves_room_for_elections() {
 }
 
 /// A node with such an entry in its log would stop there, again after each start.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_entry_that_cannot_be_read_does_not_enter_a_log() {
     let mut cluster = Cluster::start(3).await;
-    cluster.converge().await;
-    let leader = cluster.leader().await;
-    let status = cluster.replica(leader).status();
-    let last: LogId = ((status.term, leader), status.last_log);
+    let last = last_entry(&cluster).await;
     let next: LogId = ((LATER, 3), last.1 + 1);
     for (node, payload) in [(1, vec![0xff_u8; 8]), (2, Vec::new())] {
         let entry = (next, COMMAND, payload);
@@ -110,19 +116,13 @@ async fn an_entry_that_cannot_be_read_does_not_enter_a_log() {
 
 /// A follower that catches up gets many appends at once. If it refused one whose predecessor it has confirmed, the leader would
 /// conclude that the follower has lost entries, and would stop.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_burst_of_appends_is_taken_in_order() {
     const BLANK: u8 = 0;
     let mut cluster = Cluster::start(3).await;
-    cluster.converge().await;
-    let leader = cluster.leader().await;
-    let status = cluster.replica(leader).status();
-    // The others would elect a leader of a still later term meanwhile.
-    for node in [1, 3] {
-        cluster.kill(node).await;
-    }
-    // Only now, because the leader also adds entries by itself.
-    let mut last: LogId = ((status.term, leader), cluster.replica(2).status().last_log);
+    let mut last = last_entry(&cluster).await;
+    // Both at once: two nodes would elect a leader, whose first entry would follow `last`.
+    cluster.kill_together(&[1, 3]).await;
     let appends = (0..2_000).map(move |_| {
         let next: LogId = ((LATER, 3), last.1 + 1);
         let before = std::mem::replace(&mut last, next);

@@ -1,4 +1,7 @@
 //! Tests replicas that talk to each other, in one process.
+//!
+//! Tests run on a paused clock, so that a busy machine causes no election. Real time and threads are for tests with real disks, and
+//! for tests that hold whichever node leads.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -44,7 +44,7 @@ pub(crate) async fn replace(cluster: &mut Cluster, old: u64) -> u64 {
     new.0
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_follows_although_all_that_it_knew_were_replaced() {
     let mut cluster = Cluster::start(3).await;
     cluster.converge().await;
@@ -75,7 +75,7 @@ async fn a_node_follows_although_all_that_it_knew_were_replaced() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_only_member_is_replaced() {
     let mut cluster = Cluster::start(1).await;
     let new = replace(&mut cluster, 1).await;
@@ -83,7 +83,7 @@ async fn the_only_member_is_replaced() {
     cluster.must(new, grant(1)).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_move_that_stops_halfway_cuts_nobody_off() {
     let mut cluster = Cluster::start(3).await;
     let unopened = |id| {

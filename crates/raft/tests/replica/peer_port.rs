@@ -43,7 +43,7 @@ fn frame() -> Frame {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn frames_for_or_from_somebody_else_are_refused() {
     let cluster = Cluster::start(3).await;
     let mut peer = client(&cluster, 2, 1).await;
@@ -78,7 +78,7 @@ async fn frames_for_or_from_somebody_else_are_refused() {
     cluster.converge().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn strangers_and_stopped_replicas() {
     let mut cluster = Cluster::start(3).await;
     let mut stranger = client(&cluster, 99, 1).await;
@@ -126,7 +126,7 @@ async fn strangers_and_stopped_replicas() {
     cluster.stop(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_to_the_wrong_node_is_certainly_not_proposed() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];
@@ -153,7 +153,7 @@ async fn a_proposal_to_the_wrong_node_is_certainly_not_proposed() {
     assert!(!has_grant(cluster.replica(follower), 1));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn only_its_own_formatted_data_directory_is_a_nodes() {
     let cluster = Cluster::prepare(3).await;
     let other = conclave_core::ClusterId([1; 16]);
@@ -188,7 +188,7 @@ async fn only_its_own_formatted_data_directory_is_a_nodes() {
 }
 
 /// A process may end between a write and its sync. The next process then reads data that a power failure could still take.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn what_a_start_finds_in_the_log_is_durable_before_anybody_hears_of_it() {
     let cluster = Cluster::prepare(3).await;
     let disk = &cluster.disks[&2];

@@ -223,19 +223,26 @@ impl Cluster {
     }
 
     /// The power fails: the node says nothing to the others, and loses what was not synced.
+    ///
+    /// For a leader this can take so long that the others have elected a new one.
     pub(crate) async fn kill(&mut self, id: u64) {
-        let Node {
-            replica,
-            server,
-            stop,
-        } = self.nodes.remove(&id).unwrap();
-        self.wires.cut(NodeId(id));
-        self.disks[&id].crash(id);
-        assert_eq!(stop.send(()), Ok(()), "the server ended by itself");
-        server.await.unwrap();
-        // This only frees the tasks. It can no longer change the disk.
-        replica.shutdown(Duration::from_secs(1)).await;
-        self.wires.mend(NodeId(id));
+        self.kill_together(&[id]).await;
+    }
+
+    /// The power of these nodes fails at the same moment.
+    pub(crate) async fn kill_together(&mut self, ids: &[u64]) {
+        for id in ids {
+            self.wires.cut(NodeId(*id));
+            self.disks[id].crash(*id);
+        }
+        for id in ids {
+            let node = self.nodes.remove(id).unwrap();
+            assert_eq!(node.stop.send(()), Ok(()), "the server ended by itself");
+            node.server.await.unwrap();
+            // This only frees the tasks. It can no longer change the disk.
+            node.replica.shutdown(Duration::from_secs(1)).await;
+            self.wires.mend(NodeId(*id));
+        }
     }
 
     pub(crate) fn replica(&self, id: u64) -> &Replica {
