@@ -13,7 +13,8 @@ documents: [its file](../../chaos/hsm/devices/README.md) names the sources, and 
 `conclaved check` tells you about yours. [The manual](../operate/hsm.md) explains the columns, and has the settings of each device.
 
 A test (`chaos/hsm/test_devices.py`) runs one node on each token, with `hsm.residency = "token"`. With `CONCLAVE_REWRITE_GOLDEN=1`, the
-test rewrites this page. The row of openCryptoki needs root, and comes from `chaos/harness/run opencryptoki`.
+test rewrites this page. `make test` runs it on SoftHSM, and `make test-all` on the other tokens.
+The row of openCryptoki needs root, and comes from `chaos/harness/run opencryptoki`.
 
 | device | real or imitation | start | ceremony | restart without custodians | SOFTWARE keys | HSM keys | TLS key | seal |
 |---|---|---|---|---|---|---|---|---|

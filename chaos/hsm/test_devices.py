@@ -13,8 +13,6 @@ from .tokens import DEVICES, Imitation, Nss, OpenCryptoki, Remote, SoftHsm, Tpm
 # Besides encryption, one algorithm with another kind of secret key, and one with a pair.
 USES = {"aes-256-gcm": "encrypt", "hmac-sha-512": "mac", "ecdsa-p256": "sign"}
 MUST_HAVE_HSM_KEYS = {"SoftHSM", "Thales Luna 7, Key Export partition", "Entrust nShield"}
-# Each takes up to a minute. test_faults.py runs nShield anyway.
-ONLY_WITH_ALL = {"kwp", "luna-cloud", "nshield", "securosys", "utimaco"}
 
 
 class Life(Case):
@@ -83,18 +81,22 @@ class Real(Life):
     def test_softhsm(self):
         self.live("SoftHSM", self.token(SoftHsm))
 
+    @slow
     def test_p11_kit(self):
         self.live("SoftHSM behind `p11-kit server`", self.token(Remote))
 
+    @slow
     def test_nss(self):
         self.live("NSS software token", self.token(Nss))
 
+    @slow
     def test_tpm(self):
         self.live("tpm2-pkcs11 on swtpm", self.token(Tpm))
 
 
+@slow
 class Imitated(Life):
-    """Has one test for each file in `devices`."""
+    """Has one test for each file in `devices`. Each takes up to a minute. test_faults.py always runs Luna 7 and nShield."""
 
 
 class AsRoot(Life):
@@ -106,11 +108,7 @@ class AsRoot(Life):
 
 def imitate(file):
     name = file.read_text().splitlines()[0].removeprefix("# ")
-
-    def test(self):
-        self.live(name, self.token(Imitation, file.stem))
-
-    return slow(test) if file.stem in ONLY_WITH_ALL else test
+    return lambda self: self.live(name, self.token(Imitation, file.stem))
 
 
 for file in DEVICES.glob("*.txt"):

@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager
 
-from harness import until
+from harness import slow, until
 
 from .case import Case
 from .tokens import Imitation, Remote, SoftHsm
@@ -63,6 +63,7 @@ class Away(Faults):
         node.restart()
         node.wait_until_unsealed()
 
+    @slow
     def test_a_node_waits_for_a_network_hsm(self):
         self.waits(self.token(Remote), "software")
 
@@ -108,6 +109,7 @@ class Small(Faults):
         self.serves_40_keys(token)
         self.assertGreater(token.count("full"), 0)
 
+    @slow
     def test_keys_max_keeps_a_device_from_filling(self):
         token = self.token(Imitation, None, "keys 20")
         self.serves_40_keys(token, "keys_max = 8")
@@ -131,6 +133,7 @@ class Shared(Faults):
         with self.unsealed(token) as one, self.unsealed(token) as other:
             self.leaves_alone(one.nodes[0], other.nodes[0])
 
+    @slow
     def test_sealing_a_node_leaves_another_alone(self):
         token = self.token(SoftHsm)
         with self.unsealed(token, token, self.token(SoftHsm)) as cluster:

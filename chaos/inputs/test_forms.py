@@ -8,6 +8,7 @@ import unittest
 from command_line import ENTRY, ask
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from forms import BOM, KINDS, LOCKED, encoded, forms, powershell
+from harness import slow
 from others import ELSEWHERE, NO_PATHS, OUTPUTS, PASSED_ON, RAW, STATE
 from places import NODE_PLACES, PLACES
 from uses import SECRET, check, wrap
@@ -84,8 +85,17 @@ class Forms(unittest.TestCase):
                 self.assertEqual(check(world, files | {key: world.write(data) for key, (_, data) in chosen.items()}), expected)
 
 
+def forms_test(place):
+    """Only the first place of each kind of file is in the first tier."""
+
+    def test(self):
+        self.all_forms(place)
+
+    return test if place is next(other for other in PLACES if other.kind == place.kind) else slow(test)
+
+
 for number, place in enumerate(PLACES):
-    setattr(Forms, f"test_{number:02}_" + re.sub(r"\W+", "_", place.name), lambda self, place=place: self.all_forms(place))
+    setattr(Forms, f"test_{number:02}_" + re.sub(r"\W+", "_", place.name), forms_test(place))
 
 
 class RawData(unittest.TestCase):

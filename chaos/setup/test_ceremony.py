@@ -6,7 +6,7 @@ import select
 import subprocess
 import termios
 
-from harness import PATIENCE_S, PROGRAMS, until
+from harness import PATIENCE_S, PROGRAMS, slow, until
 from world import PASSPHRASE, Case
 
 CEREMONY, ATTEND = "conclave custody ceremony --yes", "conclave custody attend --yes"
@@ -37,6 +37,7 @@ def finish(world):
 
 
 class Interruptions(Case):
+    @slow
     def test_each_step_can_be_killed_and_repeated(self):
         world = self.world().plan()
         ops, alice, bob = world.ops, world.alice, world.bob

@@ -3,6 +3,7 @@
 import re
 
 from by_hand import ByHand
+from harness import slow
 from world import Case
 
 
@@ -10,6 +11,7 @@ class Import(Case):
     def test_an_ecdsa_authority(self):
         self.adopt(self.start(3, "EC -pkeyopt ec_paramgen_curve:P-256"))
 
+    @slow
     def test_an_rsa_authority(self):
         self.adopt(self.start(1, "RSA -pkeyopt rsa_keygen_bits:2048"))
 
