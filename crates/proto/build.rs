@@ -1,9 +1,11 @@
 //! Generates the messages and services of `/proto`, and what else its descriptors say: which fields `Debug` hides and
-//! `Zeroize` wipes (those with the option `debug_redact`), which requests have an id, and what a session carries.
+//! `Zeroize` wipes (those with the option `debug_redact`), which requests have an id, which methods there are, and what a session carries.
 
-use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
+use heck::{ToShoutySnakeCase as _, ToSnakeCase as _, ToUpperCamelCase as _};
 use protox::Compiler;
-use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
+use protox::prost_reflect::{
+    DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor, ServiceDescriptor,
+};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::PathBuf;
@@ -47,7 +49,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         list("for_each_request", &requests(&pool)),
         list("for_each_key_call", &key_calls(&pool)),
         list("for_each_use", &uses(&pool)),
+        list(
+            "for_each_service",
+            &api(&pool).map(|service| service_row(&service)).collect(),
+        ),
     ];
+    let methods: String = api(&pool).map(|service| unary_methods(&service)).collect();
+    fs::write(out.join("methods.rs"), methods)?;
     fs::write(out.join("derived.rs"), wiping + &lists.concat())?;
     let builder = tonic_prost_build::configure()
         .bytes(".conclave.peer.v1")
@@ -122,10 +130,55 @@ fn list(name: &str, rows: &BTreeSet<String>) -> String {
     )
 }
 
+fn api(pool: &DescriptorPool) -> impl Iterator<Item = ServiceDescriptor> {
+    pool.services()
+        .filter(|service| service.package_name() == API)
+}
+
+/// `key` for `KeyService`.
+fn short_name(service: &ServiceDescriptor) -> String {
+    service.name().trim_end_matches("Service").to_snake_case()
+}
+
+/// As tonic names it.
+fn kind(method: &MethodDescriptor) -> &'static str {
+    match (method.is_client_streaming(), method.is_server_streaming()) {
+        (false, false) => "unary",
+        (false, true) => "server_streaming",
+        (true, false) => "client_streaming",
+        (true, true) => "streaming",
+    }
+}
+
+/// `key: key_service_server::KeyService { unary get_key "GetKey"; }`
+fn service_row(service: &ServiceDescriptor) -> String {
+    let methods = service.methods().map(|method| {
+        let name = method.name();
+        format!("{} {} {name:?};", kind(&method), name.to_snake_case())
+    });
+    let (short, name) = (short_name(service), service.name());
+    let methods: String = methods.collect();
+    format!("{short}: {short}_service_server::{name} {{ {methods} }}")
+}
+
+/// A module with a constant for each method that has no stream.
+fn unary_methods(service: &ServiceDescriptor) -> String {
+    let unary = service.methods().filter(|method| kind(method) == "unary");
+    let constants = unary.map(|method| {
+        let name = method.name().to_shouty_snake_case();
+        let (request, answer) = (method.input(), method.output());
+        let types = format!("v1::{}, v1::{}", request.name(), answer.name());
+        let path = format!("/{}/{}", service.full_name(), method.name());
+        format!("pub const {name}: Method<{types}> = Method::new({path:?});\n")
+    });
+    let (module, constants): (_, String) = (short_name(service), constants.collect());
+    format!("pub mod {module} {{ use crate::{{grpc::Method, v1}}; {constants} }}\n")
+}
+
 /// `JoinRequest: request_id;`, or `GetKeyRequest: ;` for a request without an id.
 fn requests(pool: &DescriptorPool) -> BTreeSet<String> {
     let mut rows = BTreeSet::new();
-    for service in pool.services().filter(|it| it.package_name() == API) {
+    for service in api(pool) {
         for call in service.methods().filter(|it| !it.is_client_streaming()) {
             let request = call.input();
             let id = request.get_field_by_name("request_id");

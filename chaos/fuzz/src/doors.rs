@@ -110,10 +110,14 @@ fn ask(key: [u8; 3], head: &[u8], body: &[u8]) -> Option<(Answer, Calls)> {
         cluster.answer(call, request)
     });
     let doors: [&dyn WebDoor; 4] = [
-        &conclave_door_vault::Door::new(node.clone(), node.clone(), Box::new(AnyLogin)),
-        &conclave_door_aws::XksDoor::new(node.clone(), node.clone()),
-        &conclave_door_aws::Door::new(node.clone(), node.clone()),
-        &conclave_door_azure::Door::new(node.clone(), node),
+        &conclave_door_vault::Door::new(
+            Box::new(node.clone()),
+            Box::new(node.clone()),
+            Box::new(AnyLogin),
+        ),
+        &conclave_door_aws::XksDoor::new(Box::new(node.clone()), Box::new(node.clone())),
+        &conclave_door_aws::Door::new(Box::new(node.clone()), Box::new(node.clone())),
+        &conclave_door_azure::Door::new(Box::new(node.clone()), Box::new(node)),
     ];
     let door = doors
         .into_iter()

@@ -4,11 +4,10 @@ pub(crate) mod tree;
 
 use crate::input::{occurrences, shows};
 use crate::node::{Cluster, NOW};
+use conclave_door_kit::{Crypto, Keys};
 use conclave_door_kmip::ttlv::{Item, Kind};
-use conclave_door_kmip::{Node, answer};
+use conclave_door_kmip::{Memory, Node, Work, answer};
 use conclave_proto::Presented;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{Algorithm, KeyState};
 use futures::executor::block_on;
 use tonic::Status;
@@ -86,14 +85,13 @@ struct StandIn {
     is_busy: bool,
 }
 
+#[tonic::async_trait]
 impl Node for StandIn {
-    type Memory = ();
-
-    fn crypto(&self) -> &impl CryptoService {
+    fn crypto(&self) -> &Crypto {
         &self.services
     }
 
-    fn keys(&self) -> &impl KeyService {
+    fn keys(&self) -> &Keys {
         &self.services
     }
 
@@ -109,17 +107,18 @@ impl Node for StandIn {
         false
     }
 
-    fn hold(&self, _bytes: usize) -> Result<(), Status> {
-        Ok(())
+    fn hold(&self, _bytes: usize) -> Result<Memory, Status> {
+        Ok(Box::new(()))
     }
 
-    async fn run_on_cpu_pool<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+    async fn run_slow(&self, work: Work<'_>) -> Result<(), Status> {
         (!self.is_busy)
             .then(work)
             .ok_or_else(|| Status::resource_exhausted("busy"))
     }
 
-    async fn compute<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
-        Ok(work())
+    async fn run_quick(&self, work: Work<'_>) -> Result<(), Status> {
+        work();
+        Ok(())
     }
 }

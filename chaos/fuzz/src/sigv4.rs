@@ -18,9 +18,12 @@ pub(crate) fn run(input: &[u8]) {
     let [head, body] = parts(input);
     let Some(head) = http_head(head) else { return };
     let doors: [(&dyn WebDoor, _); 2] = [
-        (&Door::new(Node::default(), Node::default()), "kms"),
         (
-            &XksDoor::new(Node::default(), Node::default()),
+            &Door::new(Box::<Node>::default(), Box::<Node>::default()),
+            "kms",
+        ),
+        (
+            &XksDoor::new(Box::<Node>::default(), Box::<Node>::default()),
             "kms-xks-proxy",
         ),
     ];

@@ -8,7 +8,7 @@ use crate::report::Reports;
 use crate::round::{Round, Summary};
 use conclave_client::Client;
 use conclave_client::v1::{CloudTarget, CloudTargetStatus};
-use conclave_core::Reason;
+use conclave_proto::Reason;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::plan;
 use conclave_client::v1::{CloudCopy, CloudKey, RemoteState, Sighting, WantedState};
-use conclave_core::limits::{CLOUD_ID_BYTES_MAX, TEXT_BYTES_MAX};
+use conclave_types::limits::{CLOUD_ID_BYTES_MAX, TEXT_BYTES_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[expect(clippy::struct_excessive_bools, reason = "each has its own source")]

@@ -13,7 +13,7 @@ mod round;
 use bridge::Bridge;
 use clap::Parser;
 use conclave_client::{Client, ClientConfig, harden_process};
-use conclave_core::KeyringName;
+use conclave_types::KeyringName;
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::process::ExitCode;

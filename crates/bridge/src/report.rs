@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::limits::REPORT_BYTES_MAX;
 use conclave_client::Client;
 use conclave_client::v1::{CloudTarget, CopyReport, RemoteState, ReportCloudRequest, Sighting};
-use conclave_core::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX};
+use conclave_types::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX};
 use prost::Message as _;
 
 pub(crate) struct Reports<'a> {

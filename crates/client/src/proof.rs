@@ -19,12 +19,12 @@
 use crate::limits::PROOF_HASHES_MAX;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_core::audit::{Hash, root_by_path};
-use conclave_core::sha256;
 use conclave_crypto::CryptoError;
 use conclave_crypto::audit::verify_checkpoint;
 use conclave_proto::store::v1::{AuditRecord, Outcome, PersonalData};
 use conclave_proto::v1;
+use conclave_types::audit::{Hash, root_by_path};
+use conclave_types::sha256;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::fmt;

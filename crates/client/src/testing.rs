@@ -2,9 +2,9 @@
 
 use crate::{Client, ClientConfig, v1};
 use async_trait::async_trait;
-use conclave_core::NodeId;
 use conclave_env::os::OsEntropy;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
+use conclave_types::NodeId;
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};

@@ -3,10 +3,10 @@
 //! Enums grow only at their end, and structs only in their field `later`. A node uses new variants and fields only when the
 //! level of the cluster allows them (docs/adr/0024).
 
+use conclave_types::sha256;
 use serde::de::{DeserializeOwned, Visitor};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest, Sha256};
 use std::fmt;
 use std::marker::PhantomData;
 use thiserror::Error;
@@ -52,10 +52,6 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
     } else {
         Err(DecodeError::Trailing(trailing.len()))
     }
-}
-
-pub fn sha256(bytes: &[u8]) -> [u8; 32] {
-    Sha256::digest(bytes).into()
 }
 
 /// Half of the SHA-256 of a value's bytes. 128 bits are enough to distinguish the requests of one

@@ -2,7 +2,7 @@
 
 use crate::ids::{NodeId, Revision, TimeMs};
 use conclave_record::Signature;
-use serde::{Deserialize, Serialize};
+use conclave_types::Signed;
 
 /// Where and when a command is applied.
 #[derive(Clone, Copy)]
@@ -25,17 +25,4 @@ pub type Verify = fn(&Signature, &str) -> Option<Signed>;
 /// A [`Verify`] that accepts nothing.
 pub fn no_signatures(_: &Signature, _: &str) -> Option<Signed> {
     None
-}
-
-/// What a valid signature proves.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Signed {
-    /// As in an `enrol` rule.
-    pub fingerprint: String,
-    /// SHA-256 of the bare public key. One key can have several fingerprints, because it can be encoded in several ways.
-    pub key: [u8; 32],
-    /// `None` for a key in a file.
-    pub touched: Option<bool>,
-    /// For a passkey: the host that served the page. In a proposal: [`crate::members::Member::page`].
-    pub page: Option<String>,
 }

@@ -19,26 +19,21 @@
 )]
 
 pub mod access;
-pub mod algorithm;
 pub mod audit;
 mod capacity;
 pub mod change;
 pub mod clouds;
 mod codec;
 pub mod command;
-pub mod context;
 pub mod custody;
 mod descriptor;
 mod entry;
 pub mod erasure;
-mod ids;
 pub mod keys;
-mod level;
 pub mod lifecycle;
 pub mod limits;
 mod material;
 pub mod members;
-mod names;
 pub mod outcome;
 mod period;
 pub mod proposal;
@@ -51,18 +46,21 @@ mod shared;
 mod state;
 pub mod uses;
 
+use conclave_types::{ids, level, names};
+
 pub use access::{Access, RulesChange};
 pub use algorithm::{Algorithm, Protection, Purpose};
 pub use audit::{AuditTree, Handling};
 pub use change::Change;
 pub use clouds::TargetKeys;
-pub use codec::{DecodeError, Later, sha256};
+pub use codec::{DecodeError, Later};
 pub use command::{Body, Command, Write};
 pub use conclave_record::Signature;
 pub use conclave_record::{AuditOperation, AuditOutcome, AuditRecord, CreatedKey, Reason};
+pub use conclave_types::{Signed, algorithm, context, sha256};
 pub use context::{EncryptionContext, Labels, Pairs, PairsError};
 pub use custody::{Custodian, Custody, CustodyEvent, RootWrapped};
-pub use entry::{Signed, Verify, no_signatures};
+pub use entry::{Verify, no_signatures};
 pub use ids::{
     AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Fingerprint, Generation,
     ImportJobId, KekNumber, KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId,

@@ -1,14 +1,7 @@
 //! All limits of the replicated state.
 
+pub use conclave_types::limits::*;
 use std::ops::RangeInclusive;
-
-/// For an encryption context, for the labels of a data key, and before level 3 for a key's labels.
-pub const PAIRS_MAX: usize = 32;
-/// For all names and values of these pairs together.
-pub const PAIRS_BYTES_MAX: usize = 8 * 1024;
-/// A key's labels have room for the 50 tags and the description that AWS allows.
-pub const KEY_LABELS_MAX: usize = 64;
-pub const KEY_LABELS_BYTES_MAX: usize = 30 * 1024;
 
 /// The memory that all keys, versions and registered data keys may take on every node (docs/operate/setup.md says how much
 /// memory a node needs). The memory of each is not measured but computed from the constants below and the length of its
@@ -22,8 +15,6 @@ pub const VERSION_BYTES: usize = 384;
 pub const DATA_KEY_BYTES: usize = 1_024;
 /// Memory of the life of a data key, and of each of its unique labels in their index.
 pub const LIFE_BYTES: usize = 96;
-/// Memory of a pair without its texts.
-pub const PAIR_BYTES: usize = 96;
 /// A keyring needs this much free memory for one more key, version or registered data key. The largest take twice as much.
 pub const ENTRY_BYTES_MAX: usize = 32 * 1024;
 pub const VERSIONS_PER_KEY_MAX: u32 = 10_000;
@@ -81,8 +72,6 @@ pub const PATTERNS_COMPARED_MAX: usize = 16;
 pub const WRAPPED_BYTES_MAX: usize = 4 * 1024;
 /// A public key of ML-DSA-65 has 1,974 bytes.
 pub const PUBLIC_KEY_BYTES_MAX: usize = 4 * 1024;
-/// For any text in a command that is not a name, such as a source address or a reason.
-pub const TEXT_BYTES_MAX: usize = 512;
 pub const CUSTODIANS_MAX: usize = 255;
 /// Principals who have joined. A ceremony chooses its custodians from them.
 pub const JOINED_MAX: usize = 1_024;
@@ -104,16 +93,10 @@ pub const DESTRUCTION_ROUNDS_APART_MS: u64 = 600_000;
 /// Nodes erase forgotten personal data in rounds, too. A round rewrites all personal data, and a node takes no snapshot
 /// meanwhile.
 pub const FORGETTING_ROUNDS_APART_MS: u64 = 3_600_000;
-pub const KEY_NAME_BYTES_MAX: usize = 255;
-pub const KEY_NAME_SEGMENTS_MAX: usize = 8;
-/// For one segment of a key's name, and for the names of keyrings and principals.
-pub const SEGMENT_BYTES_MAX: usize = 63;
 pub const MEMBERS_MAX: usize = 24;
 pub const VOTERS_MAX: usize = 9;
 /// The ids of removed members are kept for ever.
 pub const REMOVED_MEMBERS_MAX: usize = 100_000;
-/// The longest name in the DNS, and a port.
-pub const ADDRESS_BYTES_MAX: usize = 259;
 /// With an X25519 recipient, an encrypted share has about 900 bytes.
 pub const ENCRYPTED_SHARE_BYTES_MAX: usize = 4 * 1024;
 /// Sets of shares that were replaced or abandoned. They are kept for ever.
@@ -172,18 +155,13 @@ pub const CLOUD_TARGETS_MAX: usize = 1_000;
 pub const CLOUD_TARGETS_PER_KEYRING_MAX: usize = 64;
 /// Copies and other keys in all clouds together.
 pub const CLOUD_KEYS_MAX: usize = 200_000;
-/// Versions of one key in a cloud.
-pub const CLOUD_VERSIONS_MAX: usize = 128;
 /// Memory of a key in a cloud, without its texts and versions.
 pub const CLOUD_KEY_BYTES: usize = 1_280;
 /// Memory of a version in a cloud, without its id.
 pub const CLOUD_VERSION_BYTES: usize = 128;
 /// Google takes no longer name for a key.
 pub const CLOUD_NAME_BYTES_MAX: usize = 63;
-/// For the id of a version in a cloud, the name of an algorithm, and the value of a tag.
-pub const CLOUD_ID_BYTES_MAX: usize = 64;
 pub const CLOUD_ROOTS_MAX: usize = 4;
-pub const CLOUD_REPORT_KEYS_MAX: usize = 64;
 /// Differences that one audit record names.
 pub const CLOUD_DRIFT_RECORDED_MAX: usize = 8;
 /// The first material of a key, and 25 rotations.

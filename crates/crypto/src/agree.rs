@@ -9,8 +9,8 @@ use crate::error::CryptoError;
 use crate::public_key::PublicKey;
 use crate::secret::{PrivateMaterial, SecretBytes};
 use aws_lc_rs::agreement::{self, UnparsedPublicKey};
-pub use conclave_core::algorithm::AgreementKind;
-use conclave_core::algorithm::ReceivingKind;
+pub use conclave_types::algorithm::AgreementKind;
+use conclave_types::algorithm::ReceivingKind;
 
 fn algorithm(kind: AgreementKind) -> &'static agreement::Algorithm {
     match kind {

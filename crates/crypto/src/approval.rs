@@ -8,7 +8,8 @@ use aws_lc_rs::signature::{
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
-use conclave_core::{Signature, Signed, sha256};
+use conclave_record::Signature;
+use conclave_types::{Signed, sha256};
 
 /// For `ssh-keygen -n`. A signature for another purpose, such as a commit, is no approval.
 pub const NAMESPACE: &str = "conclave-approval";
@@ -17,7 +18,7 @@ pub const ED25519_PREFIX: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21
 const P256_PREFIX: &[u8] = b"\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x42\x00";
 const USER_PRESENT: u8 = 1;
 
-/// A [`conclave_core::Verify`].
+/// Checks a signature of a statement, and returns what it proves. This is the state machine's `Verify`.
 pub fn verify(signature: &Signature, statement: &str) -> Option<Signed> {
     if signature.ssh.is_empty() {
         return passkey(signature, statement);

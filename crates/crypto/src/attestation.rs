@@ -8,7 +8,7 @@
 //! ```
 
 use crate::public_key::PublicKey;
-use conclave_core::sha256;
+use conclave_types::sha256;
 use ring::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 use std::collections::BTreeMap;
 use x509_parser::certificate::X509Certificate;

@@ -1,6 +1,6 @@
 //! The canonical form of an encryption context (`docs/internals/format/message.md`).
 
-use conclave_core::EncryptionContext;
+use conclave_types::EncryptionContext;
 use ring::digest;
 
 /// Format: u32 count, then for each pair, in the order of the names: u32 length, name, u32 length, value. All numbers

@@ -12,7 +12,7 @@ use crate::limits::PROVED_CREDENTIALS_MAX;
 use crate::root::derive;
 use crate::secret::{IntegrityKey, PrivateMaterial, Secret};
 use crate::sign::{SigningKey, SigningKind};
-use conclave_core::{CredentialId, PrincipalName, sha256};
+use conclave_types::{CredentialId, PrincipalName, sha256};
 use data_encoding::BASE32_NOPAD;
 use ring::hmac;
 use std::collections::BTreeMap;

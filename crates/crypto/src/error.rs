@@ -1,6 +1,6 @@
 //! The errors of this crate. Each text says what to do, and no error contains a secret.
 
-use conclave_core::{Generation, NameError, SetId};
+use conclave_types::{Generation, NameError, SetId};
 use thiserror::Error;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use crate::limits::HMAC_KEY_BYTES;
 use crate::{PrivateMaterial, sign};
-use conclave_core::algorithm::{AgreementKind, Hash, Mechanism, ReceivingKind};
-use conclave_core::{Algorithm, Protection};
+use conclave_types::algorithm::{AgreementKind, Hash, Mechanism, ReceivingKind};
+use conclave_types::{Algorithm, Protection};
 
 /// Describes the bytes to wrap for an import, for error messages.
 pub fn takes(algorithm: Algorithm, protection: Protection) -> &'static str {

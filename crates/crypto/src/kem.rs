@@ -8,7 +8,7 @@ use crate::error::CryptoError;
 use crate::public_key::{PublicKey, PublicKind};
 use crate::secret::{PrivateMaterial, Secret, SecretBytes};
 use aws_lc_rs::kem::{self, AlgorithmId, Ciphertext, ML_KEM_768, ML_KEM_1024};
-pub use conclave_core::algorithm::KemSet;
+pub use conclave_types::algorithm::KemSet;
 use ml_kem::{DecapsulationKey768, DecapsulationKey1024, KeyExport as _, Seed};
 use zeroize::Zeroize;
 

@@ -58,7 +58,7 @@ pub use age_file::{
     check_recipient, check_recipients, decrypt_with, encrypt_to, generate_identity,
     generate_post_quantum_identity, recipient_of,
 };
-pub use conclave_core::algorithm::{Hash, OaepHash, RsaSize};
+pub use conclave_types::algorithm::{Hash, OaepHash, RsaSize};
 pub use error::{CryptoError, ShareError};
 pub use message::{Header, OVERHEAD_BYTES, Suite};
 pub use public_key::{PublicKey, PublicKind};

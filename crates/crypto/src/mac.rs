@@ -4,7 +4,7 @@
 use crate::error::{CryptoError, check_size};
 use crate::limits::PLAINTEXT_BYTES_MAX;
 use crate::secret::Symmetric;
-use conclave_core::algorithm::Hash;
+use conclave_types::algorithm::Hash;
 use ring::hmac;
 
 pub fn generate(

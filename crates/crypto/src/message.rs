@@ -9,7 +9,7 @@ use crate::error::{CryptoError, check_size};
 use crate::hkdf;
 use crate::limits::{AAD_BYTES_MAX, PLAINTEXT_BYTES_MAX};
 use crate::secret::{MessagePrk, Secret, SecretBytes, Symmetric};
-use conclave_core::{EncryptionContext, KeyId, VersionNumber};
+use conclave_types::{EncryptionContext, KeyId, VersionNumber};
 use ring::aead;
 use subtle::ConstantTimeEq;
 

@@ -14,8 +14,8 @@ use aws_lc_rs::rsa::{
     OAEP_SHA1_MGF1SHA1, OAEP_SHA256_MGF1SHA256, OaepAlgorithm, OaepPrivateDecryptingKey,
     OaepPublicEncryptingKey, PrivateDecryptingKey, PublicEncryptingKey,
 };
-use conclave_core::algorithm::ReceivingKind;
-pub use conclave_core::algorithm::{OaepHash, RsaSize};
+use conclave_types::algorithm::ReceivingKind;
+pub use conclave_types::algorithm::{OaepHash, RsaSize};
 
 pub fn plaintext_bytes_max(size: RsaSize, hash: OaepHash) -> usize {
     // OAEP takes two hashes and two bytes of the modulus.

@@ -4,7 +4,7 @@ use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P256K1_SHA256_ASN1, ECDSA_P384_SHA384_ASN1,
     ECDSA_P521_SHA512_ASN1, EcdsaVerificationAlgorithm,
 };
-use conclave_core::algorithm::{AgreementKind, Algorithm, KemSet, RsaSize};
+use conclave_types::algorithm::{AgreementKind, Algorithm, KemSet, RsaSize};
 
 /// The kind does not show the purpose: a P-256 key can be for signatures or for agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

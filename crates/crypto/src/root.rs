@@ -5,7 +5,7 @@ use crate::encoding::fields;
 use crate::error::CryptoError;
 use crate::hkdf;
 use crate::secret::{KeyMaterial, RootKey, Secret};
-use conclave_core::{ClusterId, Generation, SetId};
+use conclave_types::{ClusterId, Generation, SetId};
 use ring::hmac;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;

@@ -7,7 +7,7 @@ use crate::secret::{PrivateMaterial, SecretBytes};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::{KeyPair, KeySize};
 use aws_lc_rs::signature::KeyPair as _;
-use conclave_core::algorithm::RsaSize;
+use conclave_types::algorithm::RsaSize;
 use subtle::ConstantTimeEq;
 
 /// The public exponent is 65537. The library draws the primes from the operating system. A call takes 0.1 to several

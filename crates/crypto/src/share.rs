@@ -10,7 +10,7 @@
 use crate::context::sha256;
 use crate::error::ShareError;
 use crate::secret::{RootKey, Secret};
-use conclave_core::{Generation, SetId};
+use conclave_types::{Generation, SetId};
 use shamirsecretsharing::{DATA_SIZE, SHARE_SIZE, combine_shares, create_shares};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;

@@ -6,7 +6,7 @@ use crate::error::{CryptoError, check_size};
 use crate::limits::SHARE_FILE_BYTES_MAX;
 use crate::secret::{Secret, SecretBytes};
 use crate::share::{SHARE_BYTES, Share, ShareSet};
-use conclave_core::{ClusterId, Generation, PrincipalName, SetId};
+use conclave_types::{ClusterId, Generation, PrincipalName, SetId};
 use std::fmt::Write as _;
 
 const TITLE: &str = "conclave-share-v1";

@@ -25,7 +25,7 @@ mod signing_key;
 mod transport;
 mod verifying_key;
 
-pub use conclave_core::algorithm::{Hash, SigningKind};
+pub use conclave_types::algorithm::{Hash, SigningKind};
 pub use ecdsa::{der_to_raw, raw_to_der};
 pub use generate::{generate, generate_rsa};
 pub use scheme::{EcdsaForm, Input, Scheme};

@@ -5,7 +5,7 @@ use crate::hkdf;
 use crate::secret::{KeyMaterial, PrivateMaterial, Secret, SecretBytes};
 use aws_lc_rs::hmac;
 use chacha20poly1305::{AeadInOut as _, KeyInit as _, XChaCha20Poly1305};
-use conclave_core::algorithm::Mechanism;
+use conclave_types::algorithm::Mechanism;
 use ring::aead::{self, Aad, LessSafeKey, Nonce, UnboundKey};
 
 /// The longest nonce.

@@ -8,7 +8,7 @@ use crate::error::{CryptoError, check_size};
 use crate::limits::PRIVATE_MATERIAL_BYTES_MAX;
 use crate::root;
 use crate::secret::{IntegrityKey, PrivateMaterial, RootKey, Secret, SecretBytes, SoftwareKek};
-use conclave_core::{ClusterId, Generation, KekNumber, KeyId, VersionNumber};
+use conclave_types::{ClusterId, Generation, KekNumber, KeyId, VersionNumber};
 use ring::{aead, hmac};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;

@@ -1,7 +1,6 @@
 //! Kinds of bugs that were exploited in systems like this one, as far as they concern this crate.
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
-use conclave_core::{EncryptionContext, Generation, KeyId, SetId, VersionNumber};
 use conclave_crypto::message::{encrypt, open, prk_software};
 use conclave_crypto::share::{combine, split};
 use conclave_crypto::wrap::{unwrap_private, wrap_private};
@@ -9,6 +8,7 @@ use conclave_crypto::{
     Binding, CryptoError, KeyMaterial, RootKey, Share, ShareFile, ShareSet, SoftwareKek, Suite,
     decrypt_with, encrypt_to, generate_identity,
 };
+use conclave_types::{EncryptionContext, Generation, KeyId, SetId, VersionNumber};
 
 const CANARY: &str = "CANARYCANARYCANARYCANARYCANARY01";
 
@@ -54,7 +54,7 @@ fn secrets_in_debug_output_and_errors() {
     assert_silent(&encrypt_to(&identity, b"").err().unwrap());
 
     let binding = Binding {
-        cluster: conclave_core::ClusterId([1; 16]),
+        cluster: conclave_types::ClusterId([1; 16]),
         key: KeyId([1; 16]),
         version: VersionNumber(1),
         algorithm: "AES-256-GCM",

@@ -1,9 +1,9 @@
 //! Tests the message format through the public API: what was encrypted opens, and nothing else does.
 #![allow(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 
-use conclave_core::{EncryptionContext, KeyId, VersionNumber};
 use conclave_crypto::message::{encrypt, open, prk_hsm_message, prk_software};
 use conclave_crypto::{CryptoError, Header, KeyMaterial, MessagePrk, OVERHEAD_BYTES, Suite};
+use conclave_types::{EncryptionContext, KeyId, VersionNumber};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use std::collections::BTreeMap;

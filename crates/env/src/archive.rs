@@ -1,7 +1,7 @@
 //! The interface to the archive of the audit log (docs/adr/0035).
 
 use crate::store::StoreError;
-use conclave_core::audit::Hash;
+use conclave_types::audit::Hash;
 use std::ops::Range;
 
 /// A node only reads the archive, and trusts nothing in it. Calls block for some seconds at most, and fail with

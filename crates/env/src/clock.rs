@@ -1,6 +1,6 @@
 //! The interface to the clocks.
 
-use conclave_core::{TimeMs, UptimeMs};
+use conclave_types::{TimeMs, UptimeMs};
 
 /// Tells the time of day. For timeouts, use tokio's time instead.
 pub trait Clock: Send + Sync + 'static {

@@ -5,7 +5,7 @@
 
 mod scheme;
 
-pub use conclave_core::algorithm::{EcCurve, Hash, HsmKeyKind, OaepHash, RsaSize};
+pub use conclave_types::algorithm::{EcCurve, Hash, HsmKeyKind, OaepHash, RsaSize};
 pub use scheme::SignatureScheme;
 
 use crate::limits::{KEK_BYTES, KEY_BYTES};

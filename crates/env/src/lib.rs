@@ -10,6 +10,7 @@
 extern crate aws_lc_rs as ring;
 
 mod archive;
+pub mod blocking;
 pub mod checkpoint;
 pub mod clock;
 pub mod entropy;

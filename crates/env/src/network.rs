@@ -1,8 +1,8 @@
 //! Connections. The node at the end of a connection has proved its identity. So has its caller, except on the port for strangers.
 
 use async_trait::async_trait;
-use conclave_core::regions::Trust;
-use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName, TimeMs};
+use conclave_types::Trust;
+use conclave_types::{Authentication, ClusterId, NodeId, PrincipalName, TimeMs};
 use futures::stream::BoxStream;
 use std::collections::BTreeMap;
 use std::pin::Pin;

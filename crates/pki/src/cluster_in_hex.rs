@@ -1,6 +1,6 @@
 //! For `#[serde(with)]`: a cluster's id, as people know it.
 
-use conclave_core::ClusterId;
+use conclave_types::ClusterId;
 use serde::de::Error as _;
 use serde::{Deserialize as _, Deserializer, Serializer};
 

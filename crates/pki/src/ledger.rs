@@ -6,9 +6,9 @@ use crate::error::PkiError;
 use crate::invitation::{Node, NodeHsm};
 use crate::key::Token;
 use crate::limits::LEDGER_BYTES_MAX;
-use conclave_core::{ClusterId, PrincipalName, TimeMs};
 use conclave_env::RemoteIdentity;
 use conclave_input::{Input, Kind};
+use conclave_types::{ClusterId, PrincipalName, TimeMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -82,7 +82,7 @@ pub struct Issued {
 pub(crate) struct Invited {
     pub(crate) certificate: Certificate,
     pub(crate) principal: Option<PrincipalName>,
-    pub(crate) node: Option<conclave_core::NodeId>,
+    pub(crate) node: Option<conclave_types::NodeId>,
     pub(crate) state: InvitationState,
 }
 

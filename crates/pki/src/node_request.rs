@@ -3,8 +3,8 @@
 use crate::error::PkiError;
 use crate::key::Signer;
 use crate::params;
-use conclave_core::{ClusterId, NodeId};
 use conclave_env::RemoteIdentity;
+use conclave_types::{ClusterId, NodeId};
 use rcgen::IsCa;
 use std::time::Duration;
 

@@ -4,9 +4,9 @@ use crate::certificate::{Certificate, now};
 use crate::error::PkiError;
 use crate::key::{Signer, random};
 use crate::limits::{AUTHORITY_LIFE, BACKDATED};
-use conclave_core::{ClusterId, TimeMs};
 use conclave_env::RemoteIdentity;
 use conclave_tls::{uri_of_node, uri_of_principal};
+use conclave_types::{ClusterId, TimeMs};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,

@@ -2,8 +2,8 @@ use crate::limits::DAY;
 use crate::{
     Admission, Authority, Certificate, Invitation, Invitee, KeySource, PkiError, Signer, pem,
 };
-use conclave_core::{ClusterId, PrincipalName};
 use conclave_input::Input;
+use conclave_types::{ClusterId, PrincipalName};
 use tempfile::TempDir;
 
 async fn authority() -> (TempDir, Authority) {

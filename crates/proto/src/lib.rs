@@ -11,6 +11,7 @@
 #![allow(unused_qualifications, reason = "generated code")]
 
 pub mod csr;
+pub mod grpc;
 pub mod inventory;
 pub mod jose;
 mod presented;
@@ -38,9 +39,14 @@ pub mod store {
     }
 }
 
-// `Zeroize` for the messages of `v1`, which wipes the fields with the option `debug_redact`, and three lists:
-// `for_each_request!(m)`, `for_each_key_call!(m)` and `for_each_use!(m)` call the macro `m` with all requests, with the calls of
-// `KeyService`, and with what a session carries.
+/// The methods of `v1` that have no stream, by service: [`methods::key::GET_KEY`].
+pub mod methods {
+    include!(concat!(env!("OUT_DIR"), "/methods.rs"));
+}
+
+// `Zeroize` for the messages of `v1`, which wipes the fields with the option `debug_redact`, and four lists:
+// `for_each_request!(m)`, `for_each_key_call!(m)`, `for_each_use!(m)` and `for_each_service!(m)` call the macro `m` with all
+// requests, with the calls of `KeyService`, with what a session carries, and with the methods of each service.
 include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
 // After the lists, because it uses them.

@@ -4,7 +4,7 @@ use crate::v1;
 use zeroize::Zeroize;
 
 /// A request of `conclave.v1`. `zeroize` wipes only its secret fields.
-pub trait ApiRequest: Clone + Zeroize {
+pub trait ApiRequest: prost::Message + Clone + Zeroize + 'static {
     /// Empty if the request has no such field.
     fn request_id(&self) -> &[u8] {
         &[]

@@ -8,7 +8,6 @@
 //! §6.4; openraft's storage contract for what must be durable when.
 
 mod addresses;
-mod blocking;
 mod codec;
 mod config;
 mod dialer;

@@ -25,14 +25,15 @@ use conclave_proto::ApiRequest;
 use conclave_proto::v1::{ReadConsistency, SealState};
 use conclave_raft::{Agreement, Replica};
 use conclave_tls::invitation_of;
-use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use http::{Extensions, HeaderMap};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
+use tonic::metadata::MetadataMap;
 
 /// The reason that a node gives when it seals itself after a ceremony on another node.
 pub(crate) const ROOT_KEY_REPLACED: &str = "the root key was replaced by another ceremony";
@@ -147,16 +148,33 @@ impl NodeContext {
         &self,
         request: &tonic::Request<T>,
     ) -> Result<Caller, ServiceError> {
+        let request_id = request.get_ref().request_id();
+        self.admit_call(request.extensions(), request.metadata(), request_id)
+    }
+
+    fn admit_call(
+        &self,
+        extensions: &Extensions,
+        headers: &MetadataMap,
+        request_id: &[u8],
+    ) -> Result<Caller, ServiceError> {
         self.admit_one(
-            &self.party(request)?,
-            &Terms::of(request, request.get_ref().request_id()),
+            &self.party_of(extensions, headers)?,
+            &Terms::of(headers, request_id),
         )
     }
 
     pub(crate) fn party<T>(&self, request: &tonic::Request<T>) -> Result<Party, ServiceError> {
+        self.party_of(request.extensions(), request.metadata())
+    }
+
+    fn party_of(
+        &self,
+        extensions: &Extensions,
+        headers: &MetadataMap,
+    ) -> Result<Party, ServiceError> {
         // A rule for `*` must not reach an invitation.
-        if request
-            .extensions()
+        if extensions
             .get()
             .is_some_and(|it: &Remote| invitation_of(&it.identity).is_some())
         {
@@ -166,10 +184,10 @@ impl NodeContext {
             });
         }
         // Only the web port sets this, for a caller of a door.
-        if let Some(party) = request.extensions().get::<Party>() {
+        if let Some(party) = extensions.get::<Party>() {
             return Ok(party.clone());
         }
-        self.party_at(request.extensions().get(), request.metadata().as_ref())
+        self.party_at(extensions.get(), headers.as_ref())
     }
 
     /// Names the caller by the connection's certificate. If it has none, by the credential in the headers.

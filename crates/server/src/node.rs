@@ -140,21 +140,23 @@ impl Node {
 
     /// Stops in order: takes no new calls, finishes those under way, hands over leadership, and syncs the
     /// storage.
-    pub async fn shutdown(mut self) {
-        self.stop.send_replace(true);
-        let ended = async { while self.tasks.join_next().await.is_some() {} };
-        if timeout(SHUTDOWN_MAX / 2, ended).await.is_err() {
-            tracing::warn!("some calls did not end in time and were cut off");
-            self.tasks.abort_all();
-        }
-        if let Slot::Running(replica) = self.context.replica.peek() {
-            replica.shutdown(SHUTDOWN_MAX / 2).await;
-        }
-        self.peer_port.abort();
-        // Waits until the aborted task has freed its address.
-        drop(self.peer_port.await);
-        self.context.seal.close("the node stopped".to_owned());
-        tracing::info!("the node stopped");
+    pub fn shutdown(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.stop.send_replace(true);
+            let ended = async { while self.tasks.join_next().await.is_some() {} };
+            if timeout(SHUTDOWN_MAX / 2, ended).await.is_err() {
+                tracing::warn!("some calls did not end in time and were cut off");
+                self.tasks.abort_all();
+            }
+            if let Slot::Running(replica) = self.context.replica.peek() {
+                replica.shutdown(SHUTDOWN_MAX / 2).await;
+            }
+            self.peer_port.abort();
+            // Waits until the aborted task has freed its address.
+            drop(self.peer_port.await);
+            self.context.seal.close("the node stopped".to_owned());
+            tracing::info!("the node stopped");
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use conclave_core::members::Member;
 use conclave_core::{ClusterId, LogIndex, TimeMs};
 use conclave_env::{Entropy, Storage};
 use conclave_raft::{Identity, RaftError, Restoring, export_survivor};
+use futures::future::LocalBoxFuture;
 use thiserror::Error;
 
 pub struct Restore {
@@ -74,7 +75,15 @@ impl RestoreError {
 
 impl Restore {
     /// `storage` must be empty. After an error it has no identity, so no node starts on it, and the caller must empty it.
-    pub async fn run(
+    pub fn run<'a>(
+        self,
+        storage: &'a dyn Storage,
+        entropy: &'a dyn Entropy,
+    ) -> LocalBoxFuture<'a, Result<(JoinFile, Report), RestoreError>> {
+        Box::pin(self.fill(storage, entropy))
+    }
+
+    async fn fill(
         self,
         storage: &dyn Storage,
         entropy: &dyn Entropy,

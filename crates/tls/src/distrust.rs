@@ -1,6 +1,6 @@
 //! Why we do not trust the certificate of a server.
 
-use conclave_core::TimeMs;
+use conclave_types::TimeMs;
 use rustls::CertificateError;
 use std::io;
 use thiserror::Error;

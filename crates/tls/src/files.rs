@@ -3,8 +3,8 @@
 use crate::TlsError;
 use crate::certificate_key::CertificateKey;
 use crate::identity::time_of;
-use conclave_core::TimeMs;
 use conclave_input::{Input, Kind};
+use conclave_types::TimeMs;
 use rustls_pki_types::CertificateDer;
 use std::fmt;
 use std::os::unix::fs::MetadataExt as _;

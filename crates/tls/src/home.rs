@@ -3,8 +3,8 @@
 
 use crate::identity::subject_of;
 use crate::provider::{ALPN, provider};
-use conclave_core::ClusterId;
-use conclave_core::regions::Trust;
+use conclave_types::ClusterId;
+use conclave_types::Trust;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;

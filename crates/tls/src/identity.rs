@@ -1,8 +1,8 @@
 //! Reads from a certificate whom it names and when it ends. Verifies nothing.
 
-use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName, TimeMs, sha256};
 use conclave_env::network::LOGIN_AUTHORITY;
 use conclave_env::{Remote, RemoteIdentity};
+use conclave_types::{Authentication, ClusterId, NodeId, PrincipalName, TimeMs, sha256};
 use der::Encode;
 use der::Tag;
 use der::asn1::AnyRef;

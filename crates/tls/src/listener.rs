@@ -12,8 +12,8 @@ use crate::limits::{
 };
 use crate::provider::{is_post_quantum, offers_hybrid, post_quantum_provider, provider};
 use crate::proxy;
-use conclave_core::Authentication;
 use conclave_env::{Audience, Io, Remote, RemoteIdentity, Turns};
+use conclave_types::Authentication;
 use rustls::HandshakeKind;
 use rustls::server::Acceptor;
 use std::fmt::Display;

@@ -16,12 +16,12 @@ use crate::provider::{is_post_quantum, provider};
 use crate::proxy::Proxies;
 use crate::tls_error::TlsError;
 use async_trait::async_trait;
-use conclave_core::regions::Trust;
-use conclave_core::{Authentication, ClusterId};
 use conclave_env::network::{
     Audience, ClassicalConnections, Credential, Expect, Incoming, Io, LoginAuthority, Network,
     Port, RemoteIdentity,
 };
+use conclave_types::Trust;
+use conclave_types::{Authentication, ClusterId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rustls::ClientConfig;

@@ -9,15 +9,15 @@ use crate::v1;
 use crate::v1::audit_service_client::AuditServiceClient;
 use tonic::Streaming;
 
-unary! { AuditServiceClient<_>:
+unary! { audit:
     /// One page of records.
-    list_audit = list(ListAuditRequest) -> ListAuditResponse;
+    list_audit = LIST(ListAuditRequest) -> ListAuditResponse;
     /// The size and the root of the log.
-    audit_root = root(AuditRootRequest) -> AuditRoot;
+    audit_root = ROOT(AuditRootRequest) -> AuditRoot;
     /// Records, with proofs that they are in the log (see [`crate::proof`]).
-    prove_records = prove_records(ProveRecordsRequest) -> RecordProofs;
+    prove_records = PROVE_RECORDS(ProveRecordsRequest) -> RecordProofs;
     /// Forgets the personal data of records. Nobody can undo this.
-    forget_personal_data = forget_personal_data(ForgetPersonalDataRequest) -> ForgetPersonalDataResponse;
+    forget_personal_data = FORGET_PERSONAL_DATA(ForgetPersonalDataRequest) -> ForgetPersonalDataResponse;
 }
 
 impl Client {

@@ -1,13 +1,12 @@
 //! `CertificateService`. Each call concerns the node that answers: choose it with [`Client::node`](crate::Client::node).
 
 use super::unary;
-use crate::v1::certificate_service_client::CertificateServiceClient;
 
-unary! { CertificateServiceClient<_>:
+unary! { certificate:
     /// Returns the certificate that the authority has left for the caller's key.
-    collect_certificate = collect_certificate(CollectCertificateRequest) -> CollectCertificateResponse;
+    collect_certificate = COLLECT_CERTIFICATE(CollectCertificateRequest) -> CollectCertificateResponse;
     /// Returns a node's certificates, and the requests that wait there. Only for the authority.
-    inspect_certificates = inspect_certificates(InspectCertificatesRequest) -> NodeCertificates;
+    inspect_certificates = INSPECT_CERTIFICATES(InspectCertificatesRequest) -> NodeCertificates;
     /// Gives a node its authorities, its revocation lists and its certificate. Only for the authority.
-    install_certificates = install_certificates(InstallCertificatesRequest) -> InstallCertificatesResponse;
+    install_certificates = INSTALL_CERTIFICATES(InstallCertificatesRequest) -> InstallCertificatesResponse;
 }

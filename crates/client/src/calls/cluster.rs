@@ -5,32 +5,33 @@ use crate::limits::BACKUP_SILENCE_MAX;
 use crate::limits::limited;
 use crate::v1::cluster_service_client::ClusterServiceClient;
 use crate::{CallFailure, Client, ClientError, v1};
+use conclave_proto::ApiRequest as _;
 use tonic::{Status, Streaming};
 
-unary! { ClusterServiceClient<_>:
+unary! { cluster:
     /// The status of the node that answers. Choose the node with
     /// [`Client::node`](crate::Client::node).
-    cluster_status = status(ClusterStatusRequest) -> NodeStatus;
+    cluster_status = STATUS(ClusterStatusRequest) -> NodeStatus;
     /// The nodes of the cluster.
-    members = members(MembersRequest) -> MembersResponse;
+    members = MEMBERS(MembersRequest) -> MembersResponse;
     /// Gives a new node its id and its join file.
-    add_member = add_member(AddMemberRequest) -> AddMemberResponse;
+    add_member = ADD_MEMBER(AddMemberRequest) -> AddMemberResponse;
     /// Promotes, demotes or removes members. The leader carries this out as soon as it is safe.
-    change_members = change_members(ChangeMembersRequest) -> MembersResponse;
+    change_members = CHANGE_MEMBERS(ChangeMembersRequest) -> MembersResponse;
     /// Gives members other addresses. Call it on each node, and first on those that move.
-    move_members = move_members(MoveMembersRequest) -> MembersResponse;
+    move_members = MOVE_MEMBERS(MoveMembersRequest) -> MembersResponse;
     /// Makes the node that answers read its configuration file again.
-    reload = reload(ReloadRequest) -> ReloadResponse;
+    reload = RELOAD(ReloadRequest) -> ReloadResponse;
     /// Makes another voter the leader.
-    transfer_leader = transfer_leader(TransferLeaderRequest) -> MembersResponse;
+    transfer_leader = TRANSFER_LEADER(TransferLeaderRequest) -> MembersResponse;
     /// Sets recorded time back after the clocks of most nodes were ahead.
-    correct_time = correct_time(CorrectTimeRequest) -> CorrectTimeResponse;
+    correct_time = CORRECT_TIME(CorrectTimeRequest) -> CorrectTimeResponse;
     /// The level of the cluster, and the highest level that each node supports.
-    level = level(LevelRequest) -> LevelResponse;
+    level = LEVEL(LevelRequest) -> LevelResponse;
     /// Raises the level of the cluster by one.
-    raise_level = raise_level(RaiseLevelRequest) -> RaiseLevelResponse;
+    raise_level = RAISE_LEVEL(RaiseLevelRequest) -> RaiseLevelResponse;
     /// Says that a backup is stored and verified.
-    confirm_backup = confirm_backup(ConfirmBackupRequest) -> ConfirmBackupResponse;
+    confirm_backup = CONFIRM_BACKUP(ConfirmBackupRequest) -> ConfirmBackupResponse;
 }
 
 impl Client {
@@ -40,8 +41,9 @@ impl Client {
     /// [`ClientError::Call`] if the cluster refuses, or no unsealed node answers in time.
     pub async fn take_backup(
         &self,
-        request: v1::TakeBackupRequest,
+        mut request: v1::TakeBackupRequest,
     ) -> Result<BackupStream, ClientError> {
+        request.identify(|| self.request_id().to_vec());
         let invoke = |channel, request: tonic::Request<_>| async move {
             // No deadline on the wire, because the stream lasts longer than the attempt.
             limited!(ClusterServiceClient<_>, channel)
@@ -49,7 +51,7 @@ impl Client {
                 .await
         };
         Ok(BackupStream {
-            pieces: self.call(request, invoke).await?,
+            pieces: Box::pin(self.attempts(|| request.clone(), invoke)).await?,
             client: self.clone(),
         })
     }

@@ -1,79 +1,78 @@
 //! `KeyService`.
 
 use super::unary;
-use crate::v1::key_service_client::KeyServiceClient;
 
-unary! { KeyServiceClient<_>:
+unary! { key:
     /// Creates a key with version 1.
-    create_key = create_key(CreateKeyRequest) -> Key, patient;
+    create_key = CREATE_KEY(CreateKeyRequest) -> Key, patient;
     /// One key.
-    get_key = get_key(GetKeyRequest) -> Key;
+    get_key = GET_KEY(GetKeyRequest) -> Key;
     /// The public half of a version, to verify or encrypt with elsewhere.
-    get_public_key = get_public_key(GetPublicKeyRequest) -> PublicKey;
+    get_public_key = GET_PUBLIC_KEY(GetPublicKeyRequest) -> PublicKey;
     /// One page of the keys whose name starts with a prefix, in the order of their names.
-    list_keys = list_keys(ListKeysRequest) -> ListKeysResponse;
+    list_keys = LIST_KEYS(ListKeysRequest) -> ListKeysResponse;
     /// Sets some labels of a key and removes others.
-    update_key_labels = update_key_labels(UpdateKeyLabelsRequest) -> Key;
+    update_key_labels = UPDATE_KEY_LABELS(UpdateKeyLabelsRequest) -> Key;
     /// Creates an alias for a key.
-    create_alias = create_alias(CreateAliasRequest) -> Alias;
+    create_alias = CREATE_ALIAS(CreateAliasRequest) -> Alias;
     /// Moves an alias to another key, and returns the key that it had before.
-    update_alias = update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
+    update_alias = UPDATE_ALIAS(UpdateAliasRequest) -> UpdateAliasResponse;
     /// Deletes an alias. The key stays.
-    delete_alias = delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
+    delete_alias = DELETE_ALIAS(DeleteAliasRequest) -> DeleteAliasResponse;
     /// One page of the aliases whose name starts with a prefix, in the order of their names.
-    list_aliases = list_aliases(ListAliasesRequest) -> ListAliasesResponse;
+    list_aliases = LIST_ALIASES(ListAliasesRequest) -> ListAliasesResponse;
     /// One page of a key's history: all changes, without uses, the earliest first.
-    get_key_history = get_key_history(GetKeyHistoryRequest) -> GetKeyHistoryResponse;
+    get_key_history = GET_KEY_HISTORY(GetKeyHistoryRequest) -> GetKeyHistoryResponse;
     /// Makes a new primary version.
-    rotate_key = rotate_key(RotateKeyRequest) -> Key, patient;
+    rotate_key = ROTATE_KEY(RotateKeyRequest) -> Key, patient;
     /// Moves a key or a version from `PRE_ACTIVE` to `ACTIVE`.
-    activate_key = activate_key(TransitionRequest) -> Key;
+    activate_key = ACTIVATE_KEY(TransitionRequest) -> Key;
     /// Moves a key or a version from `ACTIVE` to `SUSPENDED`.
-    suspend_key = suspend_key(TransitionRequest) -> Key;
+    suspend_key = SUSPEND_KEY(TransitionRequest) -> Key;
     /// Moves a key or a version from `SUSPENDED` to `ACTIVE`.
-    resume_key = resume_key(TransitionRequest) -> Key;
+    resume_key = RESUME_KEY(TransitionRequest) -> Key;
     /// Moves a key or a version from `ACTIVE` or `SUSPENDED` to `DISABLED`, which allows no use.
-    disable_key = disable_key(TransitionRequest) -> Key;
+    disable_key = DISABLE_KEY(TransitionRequest) -> Key;
     /// Moves a key or a version from `DISABLED` back to `ACTIVE` or `SUSPENDED`, whichever it was before.
-    enable_key = enable_key(TransitionRequest) -> Key;
+    enable_key = ENABLE_KEY(TransitionRequest) -> Key;
     /// Moves a key or a version to `DEACTIVATED`.
-    deactivate_key = deactivate_key(TransitionRequest) -> Key;
+    deactivate_key = DEACTIVATE_KEY(TransitionRequest) -> Key;
     /// Moves a key or a version to `COMPROMISED`.
-    mark_key_compromised = mark_key_compromised(TransitionRequest) -> Key;
+    mark_key_compromised = MARK_KEY_COMPROMISED(TransitionRequest) -> Key;
     /// Schedules the destruction of a key or a version.
-    schedule_key_destruction = schedule_key_destruction(ScheduleKeyDestructionRequest) -> Key;
+    schedule_key_destruction = SCHEDULE_KEY_DESTRUCTION(ScheduleKeyDestructionRequest) -> Key;
     /// Moves a key or a version from `DESTROY_SCHEDULED` to `DISABLED`. If it was `PRE_ACTIVE`, `DEACTIVATED` or
     /// `COMPROMISED` before, it returns to that state.
-    cancel_key_destruction = cancel_key_destruction(TransitionRequest) -> Key;
+    cancel_key_destruction = CANCEL_KEY_DESTRUCTION(TransitionRequest) -> Key;
     /// Sets what happens to a key's registered data keys after a rotation.
-    set_rewrap_policy = set_rewrap_policy(SetRewrapPolicyRequest) -> Key;
+    set_rewrap_policy = SET_REWRAP_POLICY(SetRewrapPolicyRequest) -> Key;
     /// Re-wraps a key's registered data keys under its primary version.
-    request_rewrap = request_rewrap(RequestRewrapRequest) -> Key;
+    request_rewrap = REQUEST_REWRAP(RequestRewrapRequest) -> Key;
     /// Deprecated: use [`request_rewrap`](Self::request_rewrap).
-    rewrap_data_keys = rewrap_data_keys(RewrapDataKeysRequest) -> Key;
+    rewrap_data_keys = REWRAP_DATA_KEYS(RewrapDataKeysRequest) -> Key;
     /// The metadata of a registered data key.
-    get_data_key = get_data_key(GetDataKeyRequest) -> DataKey;
+    get_data_key = GET_DATA_KEY(GetDataKeyRequest) -> DataKey;
     /// One page of the registered data keys of a key, in the order of their ids.
-    list_data_keys = list_data_keys(ListDataKeysRequest) -> ListDataKeysResponse;
+    list_data_keys = LIST_DATA_KEYS(ListDataKeysRequest) -> ListDataKeysResponse;
     /// Changes the labels or the state of a registered data key that has a life.
-    change_data_key = change_data_key(ChangeDataKeyRequest) -> ChangeDataKeyResponse;
+    change_data_key = CHANGE_DATA_KEY(ChangeDataKeyRequest) -> ChangeDataKeyResponse;
     /// Deletes a registered data key.
-    delete_data_key = delete_data_key(DeleteDataKeyRequest) -> DeleteDataKeyResponse;
+    delete_data_key = DELETE_DATA_KEY(DeleteDataKeyRequest) -> DeleteDataKeyResponse;
     /// Makes an import job: its public key wraps the material for one import.
-    create_import_job = create_import_job(CreateImportJobRequest) -> ImportJob, patient;
+    create_import_job = CREATE_IMPORT_JOB(CreateImportJobRequest) -> ImportJob, patient;
     /// One import job.
-    get_import_job = get_import_job(GetImportJobRequest) -> ImportJob;
+    get_import_job = GET_IMPORT_JOB(GetImportJobRequest) -> ImportJob;
     /// All import jobs.
-    list_import_jobs = list_import_jobs(ListImportJobsRequest) -> ListImportJobsResponse;
+    list_import_jobs = LIST_IMPORT_JOBS(ListImportJobsRequest) -> ListImportJobsResponse;
     /// A certificate that proves to others that a key or a version is destroyed (see
     /// [`crate::proof`]).
-    get_destruction_certificate = get_destruction_certificate(GetDestructionCertificateRequest) -> DestructionCertificate;
+    get_destruction_certificate = GET_DESTRUCTION_CERTIFICATE(GetDestructionCertificateRequest) -> DestructionCertificate;
     /// Imports wrapped material as a new key or version.
-    import_key = import_key(ImportKeyRequest) -> Key;
+    import_key = IMPORT_KEY(ImportKeyRequest) -> Key;
     /// Removes the material of a lent key, without a waiting period.
-    remove_key_material = remove_key_material(RemoveKeyMaterialRequest) -> Key;
+    remove_key_material = REMOVE_KEY_MATERIAL(RemoveKeyMaterialRequest) -> Key;
     /// Frees the name of a key that is destroyed, or waits for its destruction.
-    release_key_name = release_key_name(ReleaseKeyNameRequest) -> Key;
+    release_key_name = RELEASE_KEY_NAME(ReleaseKeyNameRequest) -> Key;
     /// Gives a key another rotation period, or none.
-    set_key_rotation = set_key_rotation(SetKeyRotationRequest) -> Key;
+    set_key_rotation = SET_KEY_ROTATION(SetKeyRotationRequest) -> Key;
 }

@@ -16,7 +16,7 @@ pub use uses::{DataKey, DataKeyPair, Decrypted, SharedSecret};
 
 /// Writes a method for each unary call of one service.
 macro_rules! unary {
-    ($stub:ty: $(
+    ($service:ident: $(
         $(#[$doc:meta])* $method:ident = $rpc:ident($request:ident) -> $answer:ident $(, $client:ident)?;
     )+) => {
         impl $crate::Client {
@@ -30,10 +30,16 @@ macro_rules! unary {
                     &self,
                     request: $crate::v1::$request,
                 ) -> Result<$crate::v1::$answer, $crate::ClientError> {
-                    let invoke = |channel, request| async move {
-                        $crate::limits::limited!($stub, channel).$rpc(request).await
-                    };
-                    self$(.$client())?.call(request, invoke).await
+                    // Each crate compiles the futures that it awaits. Behind a box, this one compiles only here.
+                    fn send(
+                        client: &$crate::Client,
+                        request: $crate::v1::$request,
+                    ) -> $crate::client::Call<'_, $crate::v1::$answer> {
+                        client.call(conclave_proto::methods::$service::$rpc, request)
+                    }
+                    let client = self;
+                    $(let client = &client.$client();)?
+                    send(client, request).await
                 }
             )+
         }

@@ -1,25 +1,24 @@
 //! `RegionService`.
 
 use super::unary;
-use crate::v1::region_service_client::RegionServiceClient;
 
-unary! { RegionServiceClient<_>:
+unary! { region:
     /// At home, returns the regions. In a region, returns its home.
-    get_regions = get_regions(GetRegionsRequest) -> GetRegionsResponse;
+    get_regions = GET_REGIONS(GetRegionsRequest) -> GetRegionsResponse;
     /// Makes the cluster a region, and returns the offer for its home.
-    follow_home = follow_home(FollowHomeRequest) -> Home;
+    follow_home = FOLLOW_HOME(FollowHomeRequest) -> Home;
     /// At home, proposes a region to the custodians.
-    add_region = add_region(AddRegionRequest) -> Region;
+    add_region = ADD_REGION(AddRegionRequest) -> Region;
     /// At home, approves a region as a custodian.
-    approve_region = approve_region(ApproveRegionRequest) -> Region;
+    approve_region = APPROVE_REGION(ApproveRegionRequest) -> Region;
     /// At home, gives a region the keys and the rules of a keyring, or changes their lease.
-    share_keyring = share_keyring(ShareKeyringRequest) -> Region;
+    share_keyring = SHARE_KEYRING(ShareKeyringRequest) -> Region;
     /// At home, takes a keyring away from a region.
-    unshare_keyring = unshare_keyring(UnshareKeyringRequest) -> UnshareKeyringResponse;
+    unshare_keyring = UNSHARE_KEYRING(UnshareKeyringRequest) -> UnshareKeyringResponse;
     /// At home, takes all keyrings away from a region, and ends its link.
-    remove_region = remove_region(RemoveRegionRequest) -> RemoveRegionResponse;
+    remove_region = REMOVE_REGION(RemoveRegionRequest) -> RemoveRegionResponse;
     /// In a region, erases home's keyrings.
-    leave_home = leave_home(LeaveHomeRequest) -> LeaveHomeResponse;
+    leave_home = LEAVE_HOME(LeaveHomeRequest) -> LeaveHomeResponse;
     /// In a region whose home is lost, decides as a custodian that the region keeps home's keyrings.
-    take_over = take_over(TakeOverRequest) -> Home;
+    take_over = TAKE_OVER(TakeOverRequest) -> Home;
 }

@@ -1,57 +1,10 @@
 //! `CryptoService`. Secrets in answers are in memory that is wiped after use.
 
 use crate::client::Client;
-use crate::client::Use;
 use crate::error::ClientError;
-use crate::limits::REQUEST_BYTES_MAX;
-use crate::limits::limited;
-use crate::v1::crypto_service_client::CryptoServiceClient;
-use crate::v1::{self, use_reply, use_request};
+use crate::v1;
 use conclave_crypto::SecretBytes;
-use prost::Message as _;
 use std::mem;
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
-
-/// tonic would break off the call, which looks like a broken connection.
-fn check_length(bytes: usize) -> Result<(), Status> {
-    if bytes <= REQUEST_BYTES_MAX {
-        return Ok(());
-    }
-    let text = format!("{bytes} bytes, and a request has at most {REQUEST_BYTES_MAX}");
-    Err(Status::out_of_range(text))
-}
-
-macro_rules! uses {
-    ($($rpc:ident: $variant:ident($request:ident) -> $answer:ident;)+) => {
-        $(
-            impl Use for v1::$request {
-                type Answer = v1::$answer;
-
-                fn into_use(self) -> use_request::Use {
-                    use_request::Use::$variant(self)
-                }
-
-                fn answer(result: use_reply::Result) -> Option<v1::$answer> {
-                    match result {
-                        use_reply::Result::$variant(answer) => Some(answer),
-                        _ => None,
-                    }
-                }
-
-                async fn single(
-                    channel: Channel,
-                    request: Request<Self>,
-                ) -> Result<Response<v1::$answer>, Status> {
-                    check_length(request.get_ref().encoded_len())?;
-                    limited!(CryptoServiceClient<_>, channel).$rpc(request).await
-                }
-            }
-        )+
-    };
-}
-
-conclave_proto::for_each_use!(uses);
 
 /// A decrypted ciphertext.
 pub struct Decrypted {

@@ -3,8 +3,7 @@
 use crate::client::Client;
 use crate::client::config::ClientConfig;
 use crate::error::ClientError;
-use crate::limits::limited;
-use crate::v1::{self, login_service_client::LoginServiceClient};
+use crate::v1;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_crypto::credential::credential_id;
@@ -12,6 +11,7 @@ use conclave_crypto::sign::{self, SigningKey, SigningKind};
 use conclave_crypto::{CryptoError, PrivateMaterial, Secret};
 use conclave_env::{Entropy, Network};
 use conclave_input::{Input, InputError, Kind, has_private_key};
+use conclave_proto::methods;
 use futures::future::BoxFuture;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -93,12 +93,7 @@ impl Login {
             public_key,
             principal: self.principal.clone().unwrap_or_default(),
         };
-        let invoke = |channel, request| async move {
-            limited!(LoginServiceClient<_>, channel)
-                .login(request)
-                .await
-        };
-        let answer = client.call(request, invoke).await?;
+        let answer = client.call(methods::login::LOGIN, request).await?;
         let lifetime = answer.lifetime.and_then(|it| it.try_into().ok());
         let lifetime =
             lifetime.filter(|it: &Duration| (1..=u32::MAX.into()).contains(&it.as_secs()));

@@ -5,6 +5,7 @@ mod discovery;
 pub(crate) mod login;
 mod regions;
 mod renewal;
+mod uses;
 
 use crate::channel::{Networks, Node};
 use crate::client::config::ClientConfig;
@@ -12,26 +13,32 @@ use crate::client::discovery::Discovery;
 use crate::client::regions::Clusters;
 use crate::client::renewal::Renewal;
 use crate::error::{CallFailure, ClientError};
-use crate::limits::{ATTEMPTS_MAX, BALANCER_TRIES, SESSION_REQUEST_BYTES_MAX};
+use crate::limits::{ATTEMPTS_MAX, BALANCER_TRIES, REQUEST_BYTES_MAX, limited};
 use crate::pool::Pool;
 use crate::retry::{Verdict, is_about_certificate, is_out_of_service, judge, leaves_open, pause};
-use crate::v1::use_reply;
-use crate::v1::use_request;
-use conclave_core::NodeId;
 use conclave_env::{Entropy, Expect};
+use conclave_proto::grpc::{AnyMethod, Method, Outgoing, Received};
 use conclave_proto::{ApiRequest, Reason};
+use conclave_types::NodeId;
+use futures::future::BoxFuture;
+use prost::Message;
 use std::error::Error as _;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, TimeoutExpired};
+use zeroize::Zeroizing;
 
 /// The header that counts the attempts at one request, from 0.
 const ATTEMPT_HEADER: &str = "conclave-attempt";
 pub(crate) const REQUEST_ID_BYTES: usize = 16;
+
+/// A call with all its attempts.
+pub(crate) type Call<'a, A> = BoxFuture<'a, Result<A, ClientError>>;
 
 /// Calls a cluster. Cheap to clone; clones share their connections.
 #[derive(Clone)]
@@ -201,52 +208,30 @@ impl Client {
 
     /// Makes one call, and tries other nodes if necessary. All attempts send the same message, so also the same request
     /// id. Wipes the message at the end, but cannot wipe the transport's own buffers.
-    pub(crate) async fn call<M, R, F>(
+    pub(crate) fn call<Q: ApiRequest, A: Message + Default + 'static>(
         &self,
-        mut message: M,
-        invoke: impl Fn(Channel, Request<M>) -> F,
-    ) -> Result<R, ClientError>
-    where
-        M: ApiRequest,
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
+        method: Method<Q, A>,
+        mut message: Q,
+    ) -> Call<'_, A> {
         message.identify(|| self.request_id().to_vec());
-        let prepare = || message.clone();
-        // tonic's future has 6 KB. Without the box, each use on a session would copy that much several times.
-        let answer = Box::pin(self.attempts(prepare, invoke)).await;
-        message.zeroize();
-        answer
+        let (bytes, message) = (message.encoded_len(), Zeroizing::new(message));
+        let answer = self.call_erased(method.erase(), Outgoing::new(message), bytes);
+        Box::pin(async { answer.await.map(Received::into_message) })
     }
 
-    /// Makes one use of a key, in the nearest cluster that can serve it.
-    pub(crate) async fn use_key<U: Use>(&self, message: U) -> Result<U::Answer, ClientError> {
-        match &self.clusters {
-            None => self.use_key_here(message).await,
-            Some(clusters) => Box::pin(clusters.use_key(self, message)).await,
-        }
-    }
-
-    /// Uses share one stream, unless they are large or the client is configured for single calls. Tries
-    /// other nodes if necessary, like [`Client::call`].
-    async fn use_key_here<U: Use>(&self, mut message: U) -> Result<U::Answer, ClientError> {
-        let is_large = message.encoded_len() > SESSION_REQUEST_BYTES_MAX;
-        if is_large || !self.shares_stream {
-            return self.call(message, U::single).await;
-        }
-        message.identify(|| self.request_id().to_vec());
-        let ask = |node: &Node, attempt, time| {
-            let (session, message) = (node.session(), &message);
-            async move {
-                let asked = message.clone().into_use();
-                let answer = session.ask(asked, attempt, time, self.traceparent.as_deref());
-                let foreign = || Status::internal("the reply does not belong to any request");
-                let answer = answer.await?;
-                Some(answer.and_then(|result| U::answer(result).ok_or_else(foreign)))
-            }
+    /// All unary calls share this code (docs/adr/0047).
+    fn call_erased(
+        &self,
+        method: AnyMethod,
+        message: Outgoing,
+        bytes: usize,
+    ) -> Call<'_, Received> {
+        let invoke = move |channel, request| async move {
+            check_length(bytes)?;
+            let answer = method.call(limited!(Grpc<_>, channel), request).await;
+            answer.map(Response::new)
         };
-        let answer = self.try_nodes(ask).await;
-        message.zeroize();
-        answer
+        Box::pin(self.attempts(move || message.clone(), invoke))
     }
 
     /// Tries until an attempt succeeds, the cluster finally refuses, or the time is up.
@@ -387,6 +372,15 @@ fn more_telling(earlier: Option<CallFailure>, later: CallFailure) -> CallFailure
         .unwrap_or(later)
 }
 
+/// tonic would break off the call, which looks like a broken connection.
+fn check_length(bytes: usize) -> Result<(), Status> {
+    if bytes <= REQUEST_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!("{bytes} bytes, and a request has at most {REQUEST_BYTES_MAX}");
+    Err(Status::out_of_range(text))
+}
+
 fn stamped<M>(message: M, attempt: u32, time: Duration, traceparent: Option<&str>) -> Request<M> {
     let mut request = Request::new(message);
     if let Some(value) = traceparent.and_then(|it| it.parse().ok()) {
@@ -417,21 +411,4 @@ fn silence(address: &str, time: Duration) -> Status {
         time.as_millis()
     );
     Status::new(Code::DeadlineExceeded, text)
-}
-
-/// A use of keys. It can go through a session, or as a single call.
-pub(crate) trait Use: ApiRequest + prost::Message {
-    type Answer: zeroize::Zeroize + 'static;
-
-    /// The request for a session.
-    fn into_use(self) -> use_request::Use;
-
-    /// The answer in `result`, if it has the right type.
-    fn answer(result: use_reply::Result) -> Option<Self::Answer>;
-
-    /// Makes a single call.
-    fn single(
-        channel: Channel,
-        request: Request<Self>,
-    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>>;
 }

@@ -1,13 +1,14 @@
 //! Sends each use of a key to the nearest cluster, and to another if that one cannot serve it.
 
-use super::{Client, Use};
+use super::Client;
+use super::uses::AnyUse;
 use crate::error::ClientError;
 use crate::limits::NEAREST_KNOWN_FOR;
 use crate::v1;
+use crate::v1::use_reply::Result as Reply;
 use conclave_proto::Reason;
 use futures::future::select_ok;
 use parking_lot::Mutex;
-use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::OnceCell;
@@ -52,13 +53,12 @@ impl Client {
 
 impl Clusters {
     /// `caller` has the deadline and the trace. Each cluster but the last gets half of the time that is left.
-    pub(super) async fn use_key<U: Use>(
+    pub(super) async fn use_key(
         self: &Arc<Self>,
         caller: &Client,
-        mut message: U,
-    ) -> Result<U::Answer, ClientError> {
+        request: &AnyUse,
+    ) -> Result<Reply, ClientError> {
         let end = Instant::now() + caller.deadline;
-        message.identify(|| caller.request_id().to_vec());
         let nearest = self.nearest(caller).await;
         let mut order = std::iter::once(nearest)
             .chain((HOME..self.all.len()).filter(|it| *it != nearest))
@@ -75,13 +75,13 @@ impl Clusters {
                 traceparent: caller.traceparent.clone(),
                 ..self.all[place].clone()
             };
-            let mut answer = client.use_key_here(message.clone()).await;
-            if let Some(batch) = answer
-                .as_mut()
-                .ok()
-                .filter(|it| place != HOME && lacks_item(&**it))
-            {
-                batch.zeroize();
+            let answer = client.use_key_here(request).await;
+            if place != HOME && answer.as_ref().is_ok_and(lacks_item) {
+                v1::UseReply {
+                    result: answer.ok(),
+                    ..Default::default()
+                }
+                .zeroize();
                 continue;
             }
             let is_out = answer.as_ref().is_err_and(is_out_of_service);
@@ -93,7 +93,6 @@ impl Clusters {
                 if has_moved {
                     self.nearest.store(place, Ordering::Relaxed);
                 }
-                message.zeroize();
                 return answer;
             }
             has_moved |= is_out && place == nearest;
@@ -104,7 +103,6 @@ impl Clusters {
                 failure.or(answer.err())
             };
         }
-        message.zeroize();
         Err(failure.expect("home was asked"))
     }
 
@@ -135,26 +133,27 @@ impl Clusters {
 }
 
 /// A batch succeeds as a call, even if the region can serve none of its items.
-fn lacks_item(answer: &dyn Any) -> bool {
+fn lacks_item(reply: &Reply) -> bool {
     let is_elsewhere = |error: &v1::ItemError| {
         let mut reasons = ONLY_AT_HOME.iter().chain(&[Reason::LeaseEnded]);
         reasons.any(|it| error.reason.as_str() == *it)
     };
     macro_rules! any_of {
-        ($($batch:ident in $module:ident),+) => {
-            $(answer.downcast_ref::<v1::$batch>().is_some_and(|batch| batch.results.iter().any(|it| {
-                matches!(&it.result, Some(v1::$module::result::Result::Error(error)) if is_elsewhere(error))
+        ($($Kind:ident in $module:ident),+) => {
+            $(matches!(reply, Reply::$Kind(batch) if batch.results.iter().any(|item| {
+                matches!(&item.result, Some(v1::$module::result::Result::Error(error)) if is_elsewhere(error))
             })))||+
         };
     }
     any_of! {
-        BatchEncryptResponse in batch_encrypt_response,
-        BatchDecryptResponse in batch_decrypt_response,
-        BatchReEncryptResponse in batch_re_encrypt_response,
-        BatchSignResponse in batch_sign_response,
-        BatchVerifyResponse in batch_verify_response,
-        BatchGenerateMacResponse in batch_generate_mac_response,
-        BatchVerifyMacResponse in batch_verify_mac_response
+        BatchEncrypt in batch_encrypt_response,
+        BatchDecrypt in batch_decrypt_response,
+        BatchDecryptForeign in batch_decrypt_response,
+        BatchReEncrypt in batch_re_encrypt_response,
+        BatchSign in batch_sign_response,
+        BatchVerify in batch_verify_response,
+        BatchGenerateMac in batch_generate_mac_response,
+        BatchVerifyMac in batch_verify_mac_response
     }
 }
 

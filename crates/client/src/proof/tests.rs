@@ -1,8 +1,8 @@
 use super::*;
-use conclave_core::AuditTree;
-use conclave_core::audit::{inclusion_path, leaf_hash, root_over};
 use conclave_crypto::AuditSigningSeed;
 use conclave_crypto::audit::{checkpoint, verifier_key};
+use conclave_types::AuditTree;
+use conclave_types::audit::{inclusion_path, leaf_hash, root_over};
 use proptest::prelude::*;
 
 const ORIGIN: &str = "conclave.example/0102";
@@ -56,7 +56,7 @@ fn answer(log: &[AuditRecord], asked: &[u64]) -> v1::RecordProofs {
     for leaf in &leaves {
         tree.append(leaf);
     }
-    let root_of = |subtree: conclave_core::audit::Subtree| {
+    let root_of = |subtree: conclave_types::audit::Subtree| {
         let first = usize::try_from(subtree.index << subtree.level).unwrap();
         let over = &leaves[first..first + (1 << subtree.level)];
         Ok::<_, std::convert::Infallible>(root_over(over.iter().map(|it| leaf_hash(it)).collect()))

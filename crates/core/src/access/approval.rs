@@ -6,13 +6,13 @@ use crate::codec;
 use crate::context::EncryptionContext;
 use crate::custody::Custodians;
 use crate::descriptor::{About, Descriptor};
-use crate::entry::Signed;
 use crate::ids::{ProposalId, VersionNumber};
 use crate::limits::SIGNATURE_BYTES_MAX;
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::ApprovalRefusal;
 use crate::rules::{Act, Rule, Scope};
 use conclave_record::{AuditOperation as Op, Signature};
+use conclave_types::Signed;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,13 +2,14 @@
 //! (docs/adr/0032).
 
 use super::tokens::TokenStep;
-use crate::codec::{Later, sha256};
+use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{Revision, TimeMs};
 use crate::limits::{KEY_SET_BYTES_MAX, RULE_BYTES_MAX};
 use crate::rules::{Act, Rule, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::IssuerKeys;
+use conclave_types::sha256;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

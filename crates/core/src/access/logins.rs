@@ -286,7 +286,7 @@ impl Logins {
     /// The record of a refresh does not have the keys. If they differ from the backup's, the issuer may have withdrawn a stolen key.
     pub(crate) fn refresh_again(&mut self, shared: &mut Shared, keys: &IssuerKeys) -> Replayed {
         let known = self.key_set(&keys.issuer);
-        if known.is_some_and(|it| keys.sha256 == codec::sha256(it.text.as_bytes())) {
+        if known.is_some_and(|it| keys.sha256 == conclave_types::sha256(it.text.as_bytes())) {
             return Replayed::Needless;
         }
         self.forget_key_set(shared, &keys.issuer);

@@ -1,8 +1,8 @@
 //! How much of the audit log is in the archive, so that nodes need not keep it (docs/adr/0035).
 
-use super::proof::SEGMENT_LEVEL;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::NodeId;
+use conclave_types::audit::SEGMENT_LEVEL;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -4,8 +4,6 @@
 use super::archived::{Archived, Reach};
 use super::note::Note;
 use super::personal::{forgotten_mark, personal_data};
-use super::tree::AuditTree;
-use crate::codec::sha256;
 use crate::context::EncryptionContext;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, KeyId, NodeId, Revision};
@@ -13,6 +11,8 @@ use crate::limits::FORGOTTEN_RECORDS_MAX;
 use crate::refusal::{Malformation, Refusal};
 use crate::rows::{Rows, Table};
 use conclave_record::AuditRecord;
+use conclave_types::audit::AuditTree;
+use conclave_types::sha256;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -90,7 +90,7 @@ mod tests {
             let is_empty = source.is_empty() && context.is_empty() && destination_context.is_empty();
             prop_assert_eq!(written.is_none(), is_empty);
             let expected = Published {
-                salt: crate::codec::sha256(&[&seed[..], &sequence.to_be_bytes()].concat()).to_vec(),
+                salt: conclave_types::sha256(&[&seed[..], &sequence.to_be_bytes()].concat()).to_vec(),
                 source_address: source,
                 context: context.clone().into(),
                 destination_context: destination_context.clone().into(),

@@ -2,7 +2,7 @@
 
 use super::step::Wanted;
 use crate::algorithm::{Algorithm, Mechanism, ReceivingKind};
-use crate::codec::{Later, sha256};
+use crate::codec::Later;
 use crate::ids::Revision;
 use crate::limits::{
     AWS_MATERIALS_MAX, CLOUD_NAME_BYTES_MAX, CLOUD_ROOTS_MAX, CLOUD_VERSIONS_MAX,
@@ -10,6 +10,7 @@ use crate::limits::{
 };
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::CloudRefusal;
+use conclave_types::sha256;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

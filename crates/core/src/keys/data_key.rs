@@ -57,16 +57,16 @@ impl DataKey {
     }
 }
 
-impl DataKeyId {
+impl NewDataKey {
     /// The id of the data key that a request registers. The id depends only on the caller and the request, so a
     /// repeated request finds the data key of the first one.
-    pub fn of_request(principal: &PrincipalName, request: RequestId) -> Self {
-        Self(codec::digest(&("data-key", principal, request)))
+    pub fn id_of_request(principal: &PrincipalName, request: RequestId) -> DataKeyId {
+        DataKeyId(codec::digest(&("data-key", principal, request)))
     }
 
     /// The same for a caller's own material. The ids differ, because a repeated `GenerateDataKey` returns its data key in clear.
-    pub fn of_own_material(principal: &PrincipalName, request: RequestId) -> Self {
-        Self(codec::digest(&("own-data-key", principal, request)))
+    pub fn id_of_own_material(principal: &PrincipalName, request: RequestId) -> DataKeyId {
+        DataKeyId(codec::digest(&("own-data-key", principal, request)))
     }
 }
 
@@ -93,7 +93,7 @@ impl DataKeyUse {
 /// A data key to be registered. Its key, version and context are in the record of the use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewDataKey {
-    /// See [`DataKeyId::of_request`].
+    /// See [`Self::id_of_request`].
     pub id: DataKeyId,
     /// At most [`DATA_KEY_WRAPPED_BYTES_MAX`] bytes.
     pub wrapped: Box<[u8]>,

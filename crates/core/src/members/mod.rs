@@ -7,16 +7,15 @@ mod step;
 mod tests;
 
 pub use change::MemberChange;
+pub use conclave_types::{Addresses, is_address};
 pub use step::Step;
 
 use crate::codec::Later;
 use crate::ids::{DiskId, NodeId, Revision};
-use crate::limits::ADDRESS_BYTES_MAX;
 use crate::names::PrincipalName;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::Ipv4Addr;
 
 /// A node of the cluster. Only its addresses can change.
@@ -71,36 +70,6 @@ impl Member {
     pub fn page(&self) -> &str {
         self.host().unwrap_or(&self.name)
     }
-}
-
-/// Where a member is: `host:port` for clients, and for the other nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Addresses {
-    pub api: String,
-    pub peer: String,
-}
-
-impl Addresses {
-    pub fn is_well_formed(&self) -> bool {
-        is_address(&self.api) && is_address(&self.peer) && self.api != self.peer
-    }
-}
-
-impl fmt::Display for Addresses {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} and {}", self.api, self.peer)
-    }
-}
-
-/// Whether the text has the form `host:port`.
-pub fn is_address(text: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte);
-    let has_parts = |(host, port): (&str, &str)| {
-        !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
-    };
-    text.len() <= ADDRESS_BYTES_MAX
-        && text.bytes().all(is_plain)
-        && text.rsplit_once(':').is_some_and(has_parts)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

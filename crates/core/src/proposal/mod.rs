@@ -9,7 +9,6 @@ use crate::access::LostPasskeys;
 use crate::codec::Later;
 use crate::command::Write;
 use crate::descriptor::About;
-use crate::entry::Signed;
 use crate::ids::{ProposalId, Revision, TimeMs};
 use crate::limits::{
     PROPOSAL_KEPT_MS, PROPOSALS_MAX, PROPOSALS_PER_KEYRING_MAX, PROPOSALS_PER_PRINCIPAL_MAX,
@@ -19,6 +18,7 @@ use crate::refusal::{LimitedThing, Refusal};
 use crate::rows::{CorruptRow, RowSink, StoredRow, Table};
 use crate::rules::{Actor, Authentication};
 use crate::shared::Shared;
+use conclave_types::Signed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

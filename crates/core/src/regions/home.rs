@@ -1,10 +1,11 @@
 //! What a region knows of its home. Home's keys are in [`crate::Keys`], and home's rules in [`crate::Access`].
 
-use super::messages::{Contact, Position, Request, Trust};
+use super::messages::{Contact, Position, Request};
 use super::votes::Votes;
 use crate::codec::Later;
 use crate::ids::{ClusterId, Revision};
 use crate::names::KeyringName;
+use conclave_types::Trust;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,6 +12,7 @@ use crate::limits::{
 };
 use crate::names::KeyringName;
 use crate::rules::Rule;
+use conclave_types::Trust;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,13 +129,6 @@ pub struct Contact {
     pub trust: Trust,
 }
 
-/// In DER.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trust {
-    pub authorities: Vec<Vec<u8>>,
-    pub revocation_lists: Vec<Vec<u8>>,
-}
-
 macro_rules! encoded {
     ($($message:ident),+) => {$(
         impl $message {
@@ -188,14 +182,13 @@ impl Contact {
     }
 
     pub(crate) fn is_bounded(&self) -> bool {
-        are_addresses(&self.api) && self.trust.is_bounded()
+        are_addresses(&self.api) && is_trust_bounded(&self.trust)
     }
 }
 
-impl Trust {
-    pub fn is_bounded(&self) -> bool {
-        codec::encoded_bytes(self) <= TRUST_BYTES_MAX
-    }
+/// Whether the authorities and their lists fit into a command.
+pub fn is_trust_bounded(trust: &Trust) -> bool {
+    codec::encoded_bytes(trust) <= TRUST_BYTES_MAX
 }
 
 pub(super) fn are_addresses(all: &[String]) -> bool {

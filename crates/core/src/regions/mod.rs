@@ -15,12 +15,13 @@ mod step;
 mod tracking;
 mod votes;
 
+pub use conclave_types::Trust;
 pub use feed::{Cursor, Item};
 pub use home::Home;
 pub use lease::{Grant, Lease, Leases, Timer};
 pub use link::{Link, LinkState, Share, ShareState};
 pub(crate) use links::unbound;
-pub use messages::{Contact, Grants, Offer, Position, Reply, Request, Trust, Update};
+pub use messages::{Contact, Grants, Offer, Position, Reply, Request, Update, is_trust_bounded};
 pub(crate) use rows::{REGION_ROW, RegionsLoader};
 pub use step::{LinkEvent, RegionStep};
 pub use votes::{Vote, Votes};

@@ -1,6 +1,6 @@
 //! What people and nodes can do about regions.
 
-use super::messages::{Offer, Request, Trust, Update, are_addresses};
+use super::messages::{Offer, Request, Update, are_addresses, is_trust_bounded};
 use super::votes::Vote;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{ClusterId, Fingerprint, Revision};
@@ -10,6 +10,7 @@ use crate::names::{KeyringName, RegionName};
 use crate::rules::{Act, Scope};
 use conclave_record::details::Sharing;
 use conclave_record::{AuditOperation as Op, DurationMs};
+use conclave_types::Trust;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,7 +139,7 @@ impl RegionStep {
                 ..
             } => offer.is_bounded() && QUOTA_PERCENT.contains(quota_percent),
             Self::Share { lease_ms, .. } => LEASE_MS.contains(lease_ms),
-            Self::Follow { web, trust, .. } => are_addresses(web) && trust.is_bounded(),
+            Self::Follow { web, trust, .. } => are_addresses(web) && is_trust_bounded(trust),
             Self::Approve { .. }
             | Self::Remove { .. }
             | Self::Unshare { .. }

@@ -14,9 +14,10 @@ mod words;
 
 pub(crate) use act::On;
 pub use act::{Act, Acts};
-pub use authentication::{Actor, Authentication, Ended, Standing};
+pub use authentication::{Actor, Ended, Standing};
 pub use call::{Call, Target};
 pub use check::RuleError;
+pub use conclave_types::Authentication;
 pub use forbidden::{Forbidden, Why};
 pub use identity::{Identity, SPIFFE, trust_domain};
 pub(crate) use rule::EVERY;

@@ -3,8 +3,7 @@
 use super::State;
 use crate::access::{LoginStep, panels};
 use crate::change::Change;
-use crate::codec::sha256;
-use crate::entry::{Entry, Signed};
+use crate::entry::Entry;
 use crate::level::Level;
 use crate::limits::APPROVALS_MAX;
 use crate::members::Member;
@@ -14,6 +13,8 @@ use crate::refusal::ApprovalRefusal;
 use crate::regions::RegionStep;
 use crate::rules::{ACTS, Act, Effect, Rule, Target};
 use conclave_record::Signature;
+use conclave_types::Signed;
+use conclave_types::sha256;
 use std::collections::BTreeSet;
 
 impl State {

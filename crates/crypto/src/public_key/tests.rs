@@ -2,7 +2,7 @@ use super::*;
 use crate::context::sha256;
 use crate::sign::{SigningKey, SigningKind, generate};
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_core::algorithm::RsaSize;
+use conclave_types::algorithm::RsaSize;
 
 /// RFC 8037, appendix A.
 const ED25519: &str = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";

@@ -4,7 +4,7 @@ use super::PublicKind;
 use crate::error::CryptoError;
 use crate::public_kind::{Form, Layout};
 use aws_lc_rs::signature::{EcdsaVerificationAlgorithm, ParsedPublicKey};
-use conclave_core::algorithm::KemSet;
+use conclave_types::algorithm::KemSet;
 use curve25519_dalek::edwards::CompressedEdwardsY;
 use ml_kem::{EncapsulationKey768, EncapsulationKey1024, TryKeyInit as _};
 

@@ -10,7 +10,7 @@ use aws_lc_rs::signature::{
     EcdsaVerificationAlgorithm, ML_DSA_44, ML_DSA_44_SIGNING, ML_DSA_65, ML_DSA_65_SIGNING,
     ML_DSA_87, ML_DSA_87_SIGNING, PqdsaSigningAlgorithm, PqdsaVerificationAlgorithm,
 };
-use conclave_core::algorithm::{EcCurve, RsaSize};
+use conclave_types::algorithm::{EcCurve, RsaSize};
 
 #[derive(Clone, Copy)]
 pub(super) enum Family {

@@ -4,7 +4,7 @@ use super::family::Family;
 use crate::error::{CryptoError, check_size};
 use crate::limits::SIGNED_MESSAGE_BYTES_MAX;
 use aws_lc_rs::digest;
-use conclave_core::algorithm::{Hash, SigningKind};
+use conclave_types::algorithm::{Hash, SigningKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Scheme {

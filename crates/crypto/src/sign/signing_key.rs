@@ -13,7 +13,7 @@ use aws_lc_rs::signature::{
     RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384,
     RSA_PSS_SHA512, RsaEncoding, RsaKeyPair,
 };
-use conclave_core::algorithm::RsaSize;
+use conclave_types::algorithm::RsaSize;
 
 const FAILED: CryptoError = CryptoError::Library { operation: "sign" };
 

@@ -1,10 +1,10 @@
 //! Attestations of import jobs. The tests play the HSM, with the certificates in `vectors/attestation`.
 
 use crate::asymmetric::keys::{der, signing_key};
-use conclave_core::sha256;
 use conclave_crypto::attestation::{Attestation, is_certificate};
 use conclave_crypto::sign::{Hash, Input, Scheme, SigningKey, SigningKind};
 use conclave_crypto::{PublicKey, PublicKind, RsaSize};
+use conclave_types::sha256;
 use std::collections::BTreeMap;
 
 const JOB: &str = "projects/p/locations/l/keyRings/r/importJobs/j";

@@ -1,11 +1,11 @@
 //! The forms of imported material, as `wrapped_key` in docs/reference/key.md lists them.
 
 use crate::asymmetric::keys::material;
-use conclave_core::Algorithm;
-use conclave_core::Protection::{Hsm, Software};
 use conclave_crypto::PrivateMaterial;
 use conclave_crypto::import::{fits, takes};
 use conclave_crypto::sign::{SigningKind, export};
+use conclave_types::Algorithm;
+use conclave_types::Protection::{Hsm, Software};
 
 #[test]
 fn raw_material_has_the_length_that_the_advice_names() {

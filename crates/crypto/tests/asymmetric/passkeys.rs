@@ -3,9 +3,10 @@
 use crate::asymmetric::keys::signing_key;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_core::{Signature, sha256};
 use conclave_crypto::approval::{is_passkey, verify};
 use conclave_crypto::sign::{Input, Scheme, SigningKind};
+use conclave_record::Signature;
+use conclave_types::sha256;
 
 #[test]
 fn a_passkey_is_a_whole_key_of_p256_or_ed25519() {

@@ -3,12 +3,12 @@
 use crate::asymmetric::keys::signing_key;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_core::algorithm::KemSet;
 use conclave_crypto::audit::{verifier_key, witness_identity, witness_key};
 use conclave_crypto::sign::SigningKind;
 use conclave_crypto::{
     AuditSigningSeed, CryptoError, PublicKey, PublicKind, check_recipient, generate_identity,
 };
+use conclave_types::algorithm::KemSet;
 
 /// RFC 7518, section 6.2.1.
 #[test]

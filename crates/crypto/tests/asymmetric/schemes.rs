@@ -1,9 +1,9 @@
 //! What callers can choose about a signature: the scheme, a digest instead of the message, and the salt.
 
 use crate::asymmetric::keys::{HASHES, signing_key};
-use conclave_core::sha256;
 use conclave_crypto::CryptoError;
 use conclave_crypto::sign::{Hash, Input, Scheme, SigningKind, VerifyingKey};
+use conclave_types::sha256;
 
 const MESSAGE: Input<'_> = Input::Message(b"message");
 

@@ -1,7 +1,7 @@
 //! Signatures of "a statement" by OpenSSH 9.2 with its software FIDO token, and by Chromium with its virtual authenticator.
 
-use conclave_core::Signature;
 use conclave_crypto::approval::verify;
+use conclave_record::Signature;
 
 const STATEMENT: &str = "a statement";
 

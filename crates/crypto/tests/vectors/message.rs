@@ -1,9 +1,9 @@
 //! The vectors of `docs/internals/format/vectors/message-v1.json`.
 
 use super::{array, bytes};
-use conclave_core::{EncryptionContext, KeyId, VersionNumber};
 use conclave_crypto::message::{encrypt, open, prk_hsm_message, prk_software};
 use conclave_crypto::{CryptoError, Header, MessagePrk, PrivateMaterial, Suite};
+use conclave_types::{EncryptionContext, KeyId, VersionNumber};
 use ring::{aead, hkdf, hmac};
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! The formats of Vault's transit engine. Python's `cryptography` made the vectors, by docs/internals/format/foreign.md.
 
-use conclave_core::algorithm::Mechanism;
 use conclave_crypto::vault::{Cipher, HmacHash, Keying, hmac};
 use conclave_crypto::{CryptoError, Hash, PrivateMaterial, mac};
+use conclave_types::algorithm::Mechanism;
 
 #[test]
 fn ciphertexts_have_the_format_of_vault() {

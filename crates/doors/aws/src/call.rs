@@ -5,15 +5,14 @@ use crate::error::DoorError;
 use crate::limits::KEY_ID_CHARS;
 use crate::parameters::Parameter;
 use crate::specs::Spec;
-use conclave_door_kit::uuid;
+use conclave_door_kit::{Crypto, Keys, uuid};
 use conclave_proto::Presented;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, KeyState};
 use tonic::{Code, Status};
 
-pub(crate) struct Call<'a, C, K> {
-    pub(crate) crypto: &'a C,
-    pub(crate) keys: &'a K,
+pub(crate) struct Call<'a> {
+    pub(crate) crypto: &'a Crypto,
+    pub(crate) keys: &'a Keys,
     pub(crate) caller: &'a Presented,
     pub(crate) account: Account,
     /// An operation makes at most one write or use, and gives it this id. So a retry does nothing twice.
@@ -21,7 +20,7 @@ pub(crate) struct Call<'a, C, K> {
     pub(crate) request: Parameter<'a>,
 }
 
-impl<'a, C, K: KeyService> Call<'a, C, K> {
+impl<'a> Call<'a> {
     pub(crate) fn get(&self, name: &'static str) -> Parameter<'a> {
         self.request.member(name)
     }

@@ -8,9 +8,7 @@ use crate::limits::BODY_BYTES_MAX;
 use crate::parameters::Parameter;
 use crate::signature::{ALGORITHM, Authorization, KMS, TARGET, single_header};
 use conclave_door_kit::json::Json;
-use conclave_door_kit::{Answer, Proof, Visit, WebDoor, json, object, uuid};
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
+use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, json, object, uuid};
 use http::request::Parts;
 use http::{Method, Response};
 use std::time::SystemTime;
@@ -18,13 +16,13 @@ use tonic::Status;
 
 const TARGET_PREFIX: &str = "TrentService.";
 
-pub struct Door<C, K> {
-    crypto: C,
-    keys: K,
+pub struct Door {
+    crypto: Box<Crypto>,
+    keys: Box<Keys>,
 }
 
-impl<C: CryptoService, K: KeyService> Door<C, K> {
-    pub fn new(crypto: C, keys: K) -> Self {
+impl Door {
+    pub fn new(crypto: Box<Crypto>, keys: Box<Keys>) -> Self {
         Self { crypto, keys }
     }
 
@@ -41,8 +39,8 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
             Json::parse(&visit.body)?
         };
         let call = Call {
-            crypto: &self.crypto,
-            keys: &self.keys,
+            crypto: &*self.crypto,
+            keys: &*self.keys,
             caller: &visit.caller,
             account: Account::new(keyring, region),
             request_id,
@@ -53,7 +51,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
 }
 
 #[tonic::async_trait]
-impl<C: CryptoService, K: KeyService> WebDoor for Door<C, K> {
+impl WebDoor for Door {
     fn takes(&self, head: &Parts) -> bool {
         let is_signed =
             single_header(head, "authorization").is_some_and(|it| it.starts_with(ALGORITHM));

@@ -15,14 +15,12 @@ mod tags;
 use crate::call::Call;
 use crate::error::DoorError;
 use conclave_door_kit::json::Json;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use std::mem;
 use zeroize::Zeroizing;
 
 macro_rules! operations {
     ($($operation:ident => $method:ident($($argument:expr)?) [$($parameter:ident)*];)+) => {
-        impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+        impl Call<'_> {
             pub(crate) async fn run(&self, operation: &str) -> Result<Json, DoorError> {
                 match operation {
                     $(stringify!($operation) => {
@@ -128,7 +126,7 @@ const REFUSED_PARAMETERS: &[(&str, &str)] = &[
     ("KeyMaterialDescription", DESCRIPTIONS),
 ];
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     /// Only uses have `DryRun`, and they change nothing. A use is made and audited, because even its success tells the caller something.
     fn withhold_if_dry(&self, answer: Json) -> Result<Json, DoorError> {
         if self.get("DryRun").is_off() {

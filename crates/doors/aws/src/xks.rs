@@ -9,10 +9,8 @@ use crate::operations::hand_over;
 use crate::parameters::Parameter;
 use crate::signature::{Authorization, XKS};
 use conclave_door_kit::json::Json;
-use conclave_door_kit::{Answer, Proof, Visit, WebDoor, object, uuid};
+use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, object, uuid};
 use conclave_proto::v1::batch_decrypt_response::result::Result as Opened;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Algorithm, KeyState};
 use conclave_proto::{ERROR_DOMAIN, Presented};
 use exception::respond;
@@ -27,14 +25,14 @@ use zeroize::Zeroizing;
 
 const API: &str = "/kms/xks/v1";
 
-pub struct XksDoor<C, K> {
-    crypto: C,
-    keys: K,
+pub struct XksDoor {
+    crypto: Box<Crypto>,
+    keys: Box<Keys>,
 }
 
 /// One request of a known caller.
-struct Call<'a, C, K> {
-    door: &'a XksDoor<C, K>,
+struct Call<'a> {
+    door: &'a XksDoor,
     caller: &'a Presented,
     request_id: [u8; 16],
     request: Parameter<'a>,
@@ -50,8 +48,8 @@ struct Sealed {
     tag: [u8; 16],
 }
 
-impl<C: CryptoService, K: KeyService> XksDoor<C, K> {
-    pub fn new(crypto: C, keys: K) -> Self {
+impl XksDoor {
+    pub fn new(crypto: Box<Crypto>, keys: Box<Keys>) -> Self {
         Self { crypto, keys }
     }
 
@@ -96,7 +94,7 @@ fn keyring_and_path(visit: &Visit) -> Option<(&str, &str)> {
 }
 
 #[tonic::async_trait]
-impl<C: CryptoService, K: KeyService> WebDoor for XksDoor<C, K> {
+impl WebDoor for XksDoor {
     fn takes(&self, head: &Parts) -> bool {
         head.uri.path().contains(API)
     }
@@ -124,7 +122,7 @@ impl<C: CryptoService, K: KeyService> WebDoor for XksDoor<C, K> {
     }
 }
 
-impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     /// The node has verified the signature, so it is unsealed. It answers the list only if it reaches a quorum.
     async fn health(&self, account: &Account) -> Result<Json, DoorError> {
         let request = v1::ListKeysRequest {

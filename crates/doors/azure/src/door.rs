@@ -5,10 +5,8 @@ use crate::limits::{BODY_BYTES_MAX, VERSIONS_TRIED_MAX};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_door_kit::json::Json;
-use conclave_door_kit::{Answer, Proof, Visit, WebDoor, has_reason, json};
+use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, has_reason, json};
 use conclave_proto::Reason;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Algorithm, KeyState};
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -34,9 +32,9 @@ const ALGORITHMS: [(Algorithm, u32, &str); 6] = [
     (Algorithm::RsaOaep4096Sha1, 4096, "RSA-OAEP"),
 ];
 
-pub struct Door<C, K> {
-    crypto: C,
-    keys: K,
+pub struct Door {
+    crypto: Box<Crypto>,
+    keys: Box<Keys>,
 }
 
 /// `value` borrows from a buffer that is wiped.
@@ -68,8 +66,8 @@ struct Wrapper {
     alg: &'static str,
 }
 
-impl<C: CryptoService, K: KeyService> Door<C, K> {
-    pub fn new(crypto: C, keys: K) -> Self {
+impl Door {
+    pub fn new(crypto: Box<Crypto>, keys: Box<Keys>) -> Self {
         Self { crypto, keys }
     }
 
@@ -244,7 +242,7 @@ impl Asked<'_> {
 }
 
 #[tonic::async_trait]
-impl<C: CryptoService, K: KeyService> WebDoor for Door<C, K> {
+impl WebDoor for Door {
     fn takes(&self, head: &Parts) -> bool {
         head.method == Method::POST && api_version(head).is_some()
     }

@@ -5,13 +5,23 @@ pub mod json;
 pub mod tokens;
 pub mod uuid;
 
+use conclave_proto::v1::UseReply;
+use conclave_proto::v1::crypto_service_server::CryptoService;
+use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::{Presented, Reason};
 use http::Response;
 use http::request::Parts;
 use std::time::SystemTime;
 use tonic::Status;
+use tonic::codegen::BoxStream;
 use tonic_types::StatusExt as _;
 use zeroize::Zeroizing;
+
+/// The node's uses of keys. Doors take their services as trait objects, so that a door's code compiles in its own crate.
+pub type Crypto = dyn CryptoService<SessionStream = BoxStream<UseReply>>;
+
+/// The node's management of keys.
+pub type Keys = dyn KeyService;
 
 /// The node wipes the body after it has sent it.
 pub type Answer = Response<Zeroizing<Vec<u8>>>;

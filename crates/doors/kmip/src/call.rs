@@ -8,24 +8,26 @@ use crate::object::{self, Home, Object, Origin, timestamp};
 use crate::spec::{Enumeration as _, ObjectType, State, Tag};
 use crate::ttlv::{Item, Kind};
 use crate::version::Version;
-use conclave_door_kit::uuid;
+use conclave_door_kit::{Crypto, Keys, uuid};
 use conclave_proto::Presented;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, DataKeyIntent};
 use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
 pub(crate) type Secret = Zeroizing<Vec<u8>>;
 
+/// Counts against the caller until it is dropped.
+pub type Memory = Box<dyn Send>;
+
+/// Keeps a core busy, so the node decides when it runs.
+pub type Work<'a> = Box<dyn FnOnce() + Send + 'a>;
+
 /// What the door needs from the node, for one caller.
+#[tonic::async_trait]
 pub trait Node: Sync {
-    /// Counts against the caller until it is dropped.
-    type Memory: Send;
+    fn crypto(&self) -> &Crypto;
 
-    fn crypto(&self) -> &impl CryptoService;
-
-    fn keys(&self) -> &impl KeyService;
+    fn keys(&self) -> &Keys;
 
     /// In seconds since 1970.
     fn now(&self) -> i64;
@@ -36,23 +38,39 @@ pub trait Node: Sync {
     /// Whether the node stops. It waits only a moment for requests under way.
     fn is_stopping(&self) -> bool;
 
-    fn hold(&self, bytes: usize) -> std::result::Result<Self::Memory, Status>;
+    fn hold(&self, bytes: usize) -> std::result::Result<Memory, Status>;
 
     /// Runs work that takes up to seconds, in a queue that quick work does not wait in.
-    fn run_on_cpu_pool<T>(
-        &self,
-        work: impl FnOnce() -> T + Send,
-    ) -> impl Future<Output = std::result::Result<T, Status>> + Send;
+    async fn run_slow(&self, work: Work<'_>) -> std::result::Result<(), Status>;
 
     /// Runs work that takes milliseconds, when it is the caller's turn.
-    fn compute<T>(
-        &self,
-        work: impl FnOnce() -> T + Send,
-    ) -> impl Future<Output = std::result::Result<T, Status>> + Send;
+    async fn run_quick(&self, work: Work<'_>) -> std::result::Result<(), Status>;
 }
 
-pub(crate) struct Call<'a, N> {
-    pub(crate) node: &'a N,
+impl dyn Node + '_ {
+    /// [`Node::run_slow`], for work with a result.
+    pub(crate) async fn run_on_cpu_pool<T: Send>(
+        &self,
+        work: impl FnOnce() -> T + Send,
+    ) -> std::result::Result<T, Status> {
+        let mut result = None;
+        self.run_slow(Box::new(|| result = Some(work()))).await?;
+        Ok(result.expect("the node has run the work"))
+    }
+
+    /// [`Node::run_quick`], for work with a result.
+    pub(crate) async fn compute<T: Send>(
+        &self,
+        work: impl FnOnce() -> T + Send,
+    ) -> std::result::Result<T, Status> {
+        let mut result = None;
+        self.run_quick(Box::new(|| result = Some(work()))).await?;
+        Ok(result.expect("the node has run the work"))
+    }
+}
+
+pub(crate) struct Call<'a> {
+    pub(crate) node: &'a dyn Node,
     pub(crate) caller: &'a Presented,
     /// The key that wraps the caller's objects.
     pub(crate) wrapping_key: String,
@@ -101,10 +119,10 @@ macro_rules! ask {
 }
 pub(crate) use ask;
 
-impl<'a, N: Node> Call<'a, N> {
+impl<'a> Call<'a> {
     /// The principal's name says its keyring. If rules said it, another tenant could make a client store its keys with him.
     pub(crate) fn new(
-        node: &'a N,
+        node: &'a dyn Node,
         caller: &'a Presented,
         principal: &str,
         version: Version,

@@ -17,5 +17,5 @@ mod spec;
 pub mod ttlv;
 mod version;
 
-pub use call::Node;
+pub use call::{Memory, Node, Work};
 pub use message::{answer, is_request, refuse};

@@ -1,6 +1,6 @@
 //! Reads a message, runs the items of its batch in order, and writes the answer.
 
-use crate::call::{Call, Node};
+use crate::call::{Call, Memory, Node};
 use crate::failure::{Failure, Reason, Result};
 use crate::limits::{
     ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, BATCH_SECONDS_MAX, CHANGE_ANSWER_BYTES, ECHO_BYTES_MAX,
@@ -9,6 +9,7 @@ use crate::spec::{Continuation, Enumeration as _, Operation, Tag, VERSIONS};
 use crate::ttlv::{HEAD_BYTES, Item, Kind, Ttlv, read_head};
 use crate::version::Version;
 use conclave_proto::Presented;
+use futures::future::BoxFuture;
 use tonic::Status;
 
 /// The version of an answer if the request does not say one. Every client can read it.
@@ -32,12 +33,23 @@ pub fn refuse(status: Status, now: i64) -> Ttlv {
 }
 
 /// Carries out a request of this principal. Returns the answer, and the memory that counts for it.
-pub async fn answer<N: Node>(
-    node: &N,
+///
+/// The future is boxed, so that the door's code compiles in this crate.
+pub fn answer<'a>(
+    node: &'a dyn Node,
+    principal: &'a str,
+    caller: &'a Presented,
+    message: &'a [u8],
+) -> BoxFuture<'a, (Ttlv, Vec<Memory>)> {
+    Box::pin(carry_out(node, principal, caller, message))
+}
+
+async fn carry_out(
+    node: &dyn Node,
     principal: &str,
     caller: &Presented,
     message: &[u8],
-) -> (Ttlv, Vec<N::Memory>) {
+) -> (Ttlv, Vec<Memory>) {
     let (began, mut memory) = (node.now(), Vec::new());
     let message = Item::decode(message)
         .map_err(|why| Reason::InvalidMessage.because(format!("the request is not TTLV: {why}")));

@@ -9,7 +9,6 @@ use crate::params::{Bytes, Params};
 use crate::reply::{self, Secret};
 use conclave_door_kit::Answer;
 use conclave_proto::Reason;
-use conclave_proto::v1::key_service_server::KeyService;
 use http::StatusCode;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -287,7 +286,7 @@ impl Operation {
     }
 }
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn finish(&mut self, name: &str, mut batch: Batch) -> Result<Answer> {
         if batch.errors().any(|it| it.has_reason(Reason::KeyState)) {
             self.explain_states(name, &mut batch).await?;

@@ -7,7 +7,6 @@ use crate::{key_view, reply};
 use conclave_door_kit::Answer;
 use conclave_proto::Reason;
 use conclave_proto::v1::import_key_request::Target;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, ImportJob, ImportMethod, Origin, Protection};
 use conclave_proto::vault::NO_ROTATION;
 use http::StatusCode;
@@ -19,7 +18,7 @@ const METHOD: ImportMethod = ImportMethod::RsaOaep4096Sha256Aes256;
 /// Two wrapping keys overlap, and callers may have made one each at the same time.
 const TRIED_JOBS_MAX: usize = 4;
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn wrapping_key(&mut self, mount: &str) -> Result<Answer> {
         let needed_until = Timestamp::from(self.visit.now).seconds + WRAPPING_KEY_LEFT_SECONDS;
         let newest = self.jobs(mount).await?.into_iter().next();

@@ -6,13 +6,11 @@ use crate::key_view;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::Answer;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::sign_request::Input;
 use conclave_proto::{csr, v1};
 use serde_json::json;
 
-impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn csr(&mut self, name: &str) -> Result<Answer> {
         let invalid = || DoorError::invalid("csr", "give a certificate request in PEM");
         let template = self

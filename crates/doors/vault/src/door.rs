@@ -6,22 +6,20 @@ use crate::limits::SETTINGS_BODY_BYTES_MAX;
 use crate::route::{self, Action, Route};
 use crate::{logins, reply, system};
 use conclave_door_kit::tokens::Tokens;
-use conclave_door_kit::{Answer, Proof, Visit, WebDoor};
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
+use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor};
 use http::request::Parts;
 use std::time::SystemTime;
 use tonic::Status;
 use zeroize::Zeroizing;
 
-pub struct Door<C, K> {
-    crypto: C,
-    keys: K,
+pub struct Door {
+    crypto: Box<Crypto>,
+    keys: Box<Keys>,
     tokens: Box<dyn Tokens>,
 }
 
-impl<C: CryptoService, K: KeyService> Door<C, K> {
-    pub fn new(crypto: C, keys: K, tokens: Box<dyn Tokens>) -> Self {
+impl Door {
+    pub fn new(crypto: Box<Crypto>, keys: Box<Keys>, tokens: Box<dyn Tokens>) -> Self {
         Self {
             crypto,
             keys,
@@ -30,7 +28,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
     }
 
     async fn serve(&self, visit: &Visit) -> Result<Answer> {
-        let begin = || Exchange::begin(&self.crypto, &self.keys, visit);
+        let begin = || Exchange::begin(&*self.crypto, &*self.keys, visit);
         let (mount, key, action) = match Route::parse(&visit.head)? {
             Route::Public(public) => return system::tell(public, visit),
             Route::LogIn => return logins::log_in(&*self.tokens, visit).await,
@@ -69,7 +67,7 @@ impl<C: CryptoService, K: KeyService> Door<C, K> {
 }
 
 #[tonic::async_trait]
-impl<C: CryptoService, K: KeyService> WebDoor for Door<C, K> {
+impl WebDoor for Door {
     fn takes(&self, head: &Parts) -> bool {
         head.uri.path().starts_with(route::PREFIX)
     }

@@ -10,8 +10,6 @@ use crate::versioned::{self, Versioned};
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::Answer;
 use conclave_proto::VAULT_CONTEXT;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{
     self, Key, Origin, batch_decrypt_request::Item as Sealed, batch_encrypt_request,
     batch_re_encrypt_request,
@@ -29,7 +27,7 @@ struct DataKey {
     plaintext: Option<Secret>,
 }
 
-impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn encrypt(&mut self, name: &str) -> Result<Answer> {
         let params = &mut self.params;
         check_padding(params)?;

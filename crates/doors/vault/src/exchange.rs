@@ -4,16 +4,15 @@
 use crate::error::{DoorError, Result};
 use crate::params::Params;
 use crate::{key_view, reply};
-use conclave_door_kit::{Answer, Holder, Visit};
-use conclave_proto::v1::key_service_server::KeyService;
+use conclave_door_kit::{Answer, Crypto, Holder, Keys, Visit};
 use conclave_proto::v1::{GetKeyRequest, Key};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use tonic::Request;
 
-pub(crate) struct Exchange<'a, C, K> {
-    pub(crate) crypto: &'a C,
-    pub(crate) keys: &'a K,
+pub(crate) struct Exchange<'a> {
+    pub(crate) crypto: &'a Crypto,
+    pub(crate) keys: &'a Keys,
     pub(crate) visit: &'a Visit,
     pub(crate) holder: &'a Holder,
     pub(crate) params: Params<'a>,
@@ -23,8 +22,8 @@ pub(crate) struct Exchange<'a, C, K> {
     request_ids_used: u32,
 }
 
-impl<'a, C, K: KeyService> Exchange<'a, C, K> {
-    pub(crate) fn begin(crypto: &'a C, keys: &'a K, visit: &'a Visit) -> Result<Self> {
+impl<'a> Exchange<'a> {
+    pub(crate) fn begin(crypto: &'a Crypto, keys: &'a Keys, visit: &'a Visit) -> Result<Self> {
         let holder = visit.holder.as_ref().ok_or(DoorError::Denied)?;
         if visit.node.is_sealed {
             return Err(DoorError::Sealed);

@@ -5,7 +5,6 @@ use crate::exchange::Exchange;
 use crate::params::Params;
 use crate::random::Format;
 use conclave_door_kit::Answer;
-use conclave_proto::v1::key_service_server::KeyService;
 use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
 use std::collections::BTreeMap;
 
@@ -51,7 +50,7 @@ impl Hash {
     }
 }
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) fn hash(&mut self, mount: &str, in_path: Option<&str>) -> Result<Answer> {
         self.check_scope(mount)?;
         let hash = Hash::read(&mut self.params, in_path)?;

@@ -7,7 +7,6 @@ use crate::key_view;
 use crate::limits::VERSION_CHANGES_MAX;
 use crate::params::Params;
 use conclave_door_kit::Answer;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Key, KeyState};
 use conclave_proto::vault::{
     CIPHERTEXT_FORMAT, DELETION_ALLOWED, MIN_AVAILABLE_VERSION, MIN_DECRYPTION_VERSION,
@@ -20,7 +19,7 @@ const HOUR_SECONDS: i64 = 3_600;
 /// A version, its state, and the state that it needs.
 type Change = (u32, KeyState, KeyState);
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn configure_key(&mut self, name: &str) -> Result<Answer> {
         refuse_export(&mut self.params)?;
         let min_decryption = self.params.number("min_decryption_version")?;

@@ -9,7 +9,6 @@ use crate::mounts::SETTINGS_KEY;
 use crate::{params, reply, route};
 use conclave_door_kit::Answer;
 use conclave_proto::Reason;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Algorithm, Key, KeyState, Origin};
 use conclave_proto::vault;
 use http::StatusCode;
@@ -21,7 +20,7 @@ const TOO_MANY_KEYS: DoorError = DoorError::TooMany {
     max: LIST_PAGES_MAX * LIST_PAGE_KEYS as usize,
 };
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn create_key(&mut self, name: &str) -> Result<Answer> {
         let new = self.read_new_key(name)?;
         let key = self.ensure_key(new).await?;

@@ -8,7 +8,6 @@ use crate::route::{self, TokenAction};
 use conclave_door_kit::json::RawJson;
 use conclave_door_kit::tokens::{Evidence, Terms, Tokens};
 use conclave_door_kit::{Answer, Holder, Visit};
-use conclave_proto::v1::key_service_server::KeyService;
 use http::StatusCode;
 use prost_types::Timestamp;
 use serde::Serialize;
@@ -69,7 +68,7 @@ pub(crate) async fn log_in(tokens: &dyn Tokens, visit: &Visit) -> Result<Answer>
     }
 }
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn token(
         &mut self,
         tokens: &dyn Tokens,

@@ -8,7 +8,6 @@ use crate::route::MountAction;
 use crate::{key_view, reply};
 use conclave_door_kit::Answer;
 use conclave_proto::Reason;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, Key};
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -23,7 +22,7 @@ const TTLS: [(&str, &str); 2] = [
 /// A label without a value is removed.
 type Settings = Vec<(&'static str, Option<String>)>;
 
-impl<C, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn list_mounts(&mut self) -> Result<Answer> {
         let keyring = self.holder.keyring.iter();
         let mut mounts: Map<_, _> = keyring

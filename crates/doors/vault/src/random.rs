@@ -7,8 +7,6 @@ use crate::params::{self, Params};
 use crate::reply::Secret;
 use conclave_door_kit::Answer;
 use conclave_proto::v1::GenerateRandomRequest;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
@@ -40,7 +38,7 @@ impl Format {
     }
 }
 
-impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn random(&mut self, mount: &str, in_path: &[&str]) -> Result<Answer> {
         self.check_scope(mount)?;
         let format = Format::read(&mut self.params, Format::Base64)?;

@@ -8,8 +8,6 @@ use crate::reply::Secret;
 use crate::{params, route};
 use conclave_door_kit::Answer;
 use conclave_proto::v1;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -23,7 +21,7 @@ struct SecretView {
     metadata: Value,
 }
 
-impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn read_secret(&mut self, name: String) -> Result<Answer> {
         let wanted = route::query(&self.visit.head, "version");
         let wanted = wanted.map_or(Ok(0), |it| params::number("version", &it))?;

@@ -12,15 +12,13 @@ use crate::versioned::{self, Versioned};
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::Answer;
 use conclave_door_kit::json::RawJson;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{
     self, Algorithm, Key, VaultHash, batch_generate_mac_request, batch_sign_request,
     batch_verify_mac_request, batch_verify_request,
 };
 use std::mem::take;
 
-impl<C: CryptoService, K: KeyService> Exchange<'_, C, K> {
+impl Exchange<'_> {
     pub(crate) async fn sign(&mut self, name: &str, hash: Option<&str>) -> Result<Answer> {
         use batch_sign_request::item::Input;
         let hash = Hash::read(&mut self.params, hash)?;

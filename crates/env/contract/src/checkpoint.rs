@@ -84,7 +84,7 @@ async fn a_checkpoint_is_exact_and_never_changes(storage: Arc<dyn Storage>) {
             .read_checkpoint("snap-1", &file.name, 0, usize::MAX >> 1)
             .unwrap();
         assert_eq!(u64::try_from(all.len()).unwrap(), file.size);
-        assert_eq!(conclave_core::sha256(&all), file.sha256);
+        assert_eq!(conclave_types::sha256(&all), file.sha256);
         assert_eq!(
             store
                 .read_checkpoint("snap-1", &file.name, file.size, 9)

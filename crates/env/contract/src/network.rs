@@ -1,7 +1,7 @@
 //! The test suite for every [`Network`].
 
-use conclave_core::NodeId;
 use conclave_env::network::{Audience, Expect, Io, Network, RemoteIdentity};
+use conclave_types::NodeId;
 use futures::StreamExt;
 use std::io;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! An archive of the audit log in memory.
 
-use conclave_core::audit::{Hash, TILE_LEVEL, leaf_hash, root_over};
 use conclave_env::Archive;
 use conclave_env::store::StoreError;
+use conclave_types::audit::{Hash, TILE_LEVEL, leaf_hash, root_over};
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! A clock that is set by hand, for simulation and tests.
 
-use conclave_core::{TimeMs, UptimeMs};
 use conclave_env::Clock;
+use conclave_types::{TimeMs, UptimeMs};
 use parking_lot::Mutex;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Connections in memory. Identities are not proved, but the rules of the real network decide who may connect.
 
 use async_trait::async_trait;
-use conclave_core::{Authentication, TimeMs};
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
+use conclave_types::{Authentication, TimeMs};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -132,7 +132,7 @@ impl Network for MemNetwork {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_core::{NodeId, PrincipalName};
+    use conclave_types::{NodeId, PrincipalName};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     fn node(id: u64) -> RemoteIdentity {

@@ -2,7 +2,7 @@
 
 use super::check_length;
 use crate::HsmError;
-use conclave_core::algorithm::{Hash, HsmKeyKind};
+use conclave_types::algorithm::{Hash, HsmKeyKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SignatureScheme {

@@ -1,7 +1,7 @@
 //! The system's clock.
 
 use crate::Clock;
-use conclave_core::{TimeMs, UptimeMs};
+use conclave_types::{TimeMs, UptimeMs};
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

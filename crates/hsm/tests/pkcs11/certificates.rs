@@ -81,7 +81,7 @@ async fn a_certificate_key_outlives_seals_sessions_and_restarts() {
     drop(free);
     let mut incoming = node.listen(&address, Audience::Peers).await.unwrap();
     let mut meet = async || {
-        let expected = Expect::Node(conclave_core::NodeId(1));
+        let expected = Expect::Node(conclave_types::NodeId(1));
         let (there, here) = tokio::join!(node.connect(&address, expected), incoming.next());
         (there.unwrap(), here.unwrap().unwrap())
     };

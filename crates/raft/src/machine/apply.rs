@@ -7,7 +7,6 @@ use super::rows::{self, Position};
 use super::runs::{self, Run};
 use super::sending::Sending;
 use super::snapshot::{Held, Loaded, SnapshotBuilder, SnapshotData};
-use crate::blocking::block_in_place;
 use crate::error::RaftError;
 use crate::level::TooOld;
 use crate::limits::{APPLY_ENTRIES_MAX, DIGESTS_KEPT};
@@ -19,6 +18,7 @@ use conclave_core::members::Members;
 use conclave_core::{
     AuditSequence, Body, Command, Level, LogIndex, NodeId, Outcome, Revision, State, Table, Verify,
 };
+use conclave_env::blocking::block_in_place;
 use conclave_env::{Archive, StoreError};
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;

@@ -7,12 +7,12 @@ use super::proof::root_of;
 use super::rows::corrupt;
 use super::runs::Run;
 use super::segments::{SEGMENT_TILES, TILE_LEAVES, count};
-use crate::blocking::block_in_place;
 use crate::limits::ARCHIVE_TILES_AT_ONCE;
 use conclave_core::audit::{
     Archived, Hash, Reach, SEGMENT_LEVEL, Subtree, TILE_LEVEL, leaf_hash, root_over,
 };
 use conclave_core::{AuditSequence, AuditTree, State, Table};
+use conclave_env::blocking::block_in_place;
 use conclave_env::{Archive, Batch, Rows, Store, StoreError};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;

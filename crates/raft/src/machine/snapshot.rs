@@ -3,7 +3,6 @@
 use super::apply::Machine;
 use super::proof::root_of;
 use super::rows::{self, Position, corrupt};
-use crate::blocking::block_in_place;
 use crate::codec;
 use crate::error::RaftError;
 use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT};
@@ -11,6 +10,7 @@ use crate::slot::{Awaited, StoreSlot};
 use crate::standing::Standing;
 use crate::types::{LogId, SnapshotMeta, Types, is_possible};
 use conclave_core::{LogIndex, Revision, State, Table};
+use conclave_env::blocking::block_in_place;
 use conclave_env::store::Checkpoint;
 use conclave_env::{Rows, Store, StoreError};
 use openraft::storage::{RaftSnapshotBuilder, Snapshot};

@@ -4,12 +4,12 @@
 //! transfer has no time limit. It ends when the follower is silent.
 
 use super::out::{Destination, Rpc, garbled, late, unreachable};
-use crate::blocking::run_blocking;
 use crate::codec::{decode_payload, encode_payload};
 use crate::dialer::Dialer;
 use crate::limits::SNAPSHOT_SILENCE_MAX;
 use crate::machine::{SnapshotData, StateMachine};
 use crate::types::{Types, Vote};
+use conclave_env::blocking::run_blocking;
 use conclave_proto::peer::v1::snapshot_reply::Result as Reply;
 use conclave_proto::peer::v1::{Frame, Kind, SnapshotChunk};
 use futures::{StreamExt as _, stream};

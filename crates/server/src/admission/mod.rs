@@ -44,7 +44,6 @@ pub(crate) use strangers::Strangers;
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
-use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
@@ -61,10 +60,6 @@ const ID_BYTES_MAX: usize = 11;
 pub(crate) struct Intake<S> {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) inner: S,
-}
-
-impl<S: NamedService> NamedService for Intake<S> {
-    const NAME: &'static str = S::NAME;
 }
 
 impl<S> Service<Request<Body>> for Intake<S>

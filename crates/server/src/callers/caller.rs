@@ -90,12 +90,12 @@ pub(crate) struct Terms<'a> {
 }
 
 impl<'a> Terms<'a> {
-    pub(crate) fn of<T>(request: &'a tonic::Request<T>, request_id: &'a [u8]) -> Self {
-        let traceparent = request.metadata().get("traceparent");
+    pub(crate) fn of(headers: &'a MetadataMap, request_id: &'a [u8]) -> Self {
+        let traceparent = headers.get("traceparent");
         Self {
             request_id,
-            attempt: parse_attempt(request.metadata()),
-            timeout: asked_time(request.metadata()),
+            attempt: parse_attempt(headers),
+            timeout: asked_time(headers),
             traceparent: traceparent
                 .and_then(|it| it.to_str().ok())
                 .unwrap_or_default(),

@@ -7,12 +7,16 @@ use crate::limits::{
     PRIMES_AT_ONCE, TURN_ITEMS, TURN_LONG_ITEMS, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGE_BYTES_MAX,
     TURNLESS_MESSAGES_MAX,
 };
+use conclave_env::blocking::has_threads;
 use conclave_env::os::lower_priority;
+use parking_lot::Mutex;
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
-use std::sync::LazyLock;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use std::sync::{Arc, LazyLock};
 use tokio::task::yield_now;
+
+/// Each call takes a thread, so the caller must hold a turn.
+pub(crate) use conclave_env::blocking::block_in_place;
 
 /// Threads with a low priority, so that quick uses of others do not wait for them.
 static THREADS: LazyLock<ThreadPool> = LazyLock::new(|| {
@@ -31,10 +35,12 @@ static CORES: LazyLock<Turns> = LazyLock::new(|| {
     )
 });
 
-static PRIMES: LazyLock<Turns> = LazyLock::new(|| {
-    let why = "RSA keys are drawn one at a time, and others came first";
-    Turns::new(why, PRIMES_AT_ONCE, Some(PRIMES_AT_ONCE))
-});
+static PRIMES: LazyLock<Turns> = LazyLock::new(turns_at_primes);
+
+thread_local! {
+    /// A runtime with one thread takes no core from the other runtimes of its process, and may have another clock.
+    static OWN_PRIMES: Arc<Turns> = Arc::new(turns_at_primes());
+}
 
 /// Applies `work` to each item, and returns the results in order. For work that takes microseconds an item.
 pub(crate) async fn each<T: Sync, R: Send>(
@@ -79,24 +85,18 @@ pub(crate) async fn long<R>(asker: &Asker, work: impl FnOnce() -> R) -> Result<R
     Ok(block_in_place(work))
 }
 
-/// Runs `work` while the runtime's other tasks go on. Each call takes a thread, so the caller must hold a turn.
-pub(crate) fn block_in_place<R>(work: impl FnOnce() -> R) -> R {
+/// Waits for a turn at drawing primes, which keeps a core busy for up to seconds.
+pub(crate) async fn turn_at_primes(asker: &Asker) -> Result<Turn, ServiceError> {
     if has_threads() {
-        tokio::task::block_in_place(work)
+        PRIMES.take(asker, 1).await
     } else {
-        work()
+        OWN_PRIMES.with(Arc::clone).take(asker, 1).await
     }
 }
 
-/// Waits for a turn at drawing primes, which keeps a core busy for up to seconds.
-pub(crate) async fn turn_at_primes(asker: &Asker) -> Result<Turn, ServiceError> {
-    PRIMES.take(asker, 1).await
-}
-
-/// False in a simulation, where nothing may run in parallel.
-fn has_threads() -> bool {
-    let flavor = Handle::current().runtime_flavor();
-    matches!(flavor, RuntimeFlavor::MultiThread)
+fn turns_at_primes() -> Turns {
+    let why = "RSA keys are drawn one at a time, and others came first";
+    Turns::new(why, PRIMES_AT_ONCE, Some(PRIMES_AT_ONCE))
 }
 
 async fn turn(asker: &Asker, cores: usize) -> Result<Option<Turn>, ServiceError> {
@@ -123,9 +123,17 @@ async fn in_turns<T: Sync, R: Send>(
         let cores = slice.len().div_ceil(per_core);
         let _turn = turn(asker, cores).await?;
         if has_threads() {
-            let pieces = slice.par_iter().with_min_len(per_core / 2);
-            let work = || pieces.map(&work).collect::<Vec<R>>();
-            results.extend(block_in_place(|| THREADS.install(work)));
+            let pieces = slice.chunks(per_core / 2);
+            let pieces: Vec<_> = pieces
+                .map(|items| (items, Mutex::new(Vec::new())))
+                .collect();
+            on_all_cores(pieces.len(), &|index| {
+                let (items, done) = &pieces[index];
+                done.lock().extend(items.iter().map(&work));
+            });
+            for (_, done) in pieces {
+                results.append(&mut done.into_inner());
+            }
         } else {
             results.extend(slice.iter().map(&work));
         }
@@ -133,12 +141,16 @@ async fn in_turns<T: Sync, R: Send>(
     Ok(results)
 }
 
+/// Calls `work` with each number below `count`. Not generic, so that rayon's code compiles once.
+fn on_all_cores(count: usize, work: &(dyn Fn(usize) + Sync)) {
+    block_in_place(|| THREADS.install(|| (0..count).into_par_iter().for_each(work)));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use conclave_core::PrincipalName;
     use parking_lot::RwLock;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
     use tokio::runtime::Builder;

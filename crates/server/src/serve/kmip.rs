@@ -8,11 +8,10 @@ use crate::limits::{
 };
 use crate::services::{CryptoApi, KeyApi};
 use crate::stopping::stopped;
+use conclave_door_kit::{Crypto, Keys};
 use conclave_door_kmip as door;
 use conclave_env::{Incoming, Io, Remote};
 use conclave_proto::Presented;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_tls::invitation_of;
 use door::limits::REQUEST_BYTES_MAX;
 use door::ttlv::{HEAD_BYTES, Ttlv, read_head};
@@ -175,14 +174,13 @@ async fn send(io: &mut Io, answer: &Ttlv) -> io::Result<()> {
     timeout(MESSAGE_TIME_MAX, send).await?
 }
 
+#[tonic::async_trait]
 impl door::Node for Connection {
-    type Memory = Portion;
-
-    fn crypto(&self) -> &impl CryptoService {
+    fn crypto(&self) -> &Crypto {
         &self.port.crypto
     }
 
-    fn keys(&self) -> &impl KeyService {
+    fn keys(&self) -> &Keys {
         &self.port.keys
     }
 
@@ -198,16 +196,19 @@ impl door::Node for Connection {
         *self.port.context.stopping.borrow()
     }
 
-    fn hold(&self, bytes: usize) -> Result<Portion, Status> {
-        Ok(self.port.context.memory(self.party.principal(), bytes)?)
+    fn hold(&self, bytes: usize) -> Result<door::Memory, Status> {
+        Ok(Box::new(
+            self.port.context.memory(self.party.principal(), bytes)?,
+        ))
     }
 
-    async fn run_on_cpu_pool<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+    async fn run_slow(&self, work: door::Work<'_>) -> Result<(), Status> {
         let _turn = parallel::turn_at_primes(&self.asker()).await?;
-        Ok(parallel::block_in_place(work))
+        parallel::block_in_place(work);
+        Ok(())
     }
 
-    async fn compute<T>(&self, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
+    async fn run_quick(&self, work: door::Work<'_>) -> Result<(), Status> {
         Ok(parallel::long(&self.asker(), work).await?)
     }
 }

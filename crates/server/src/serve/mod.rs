@@ -1,10 +1,12 @@
 //! The ports: for clients, for nodes, for KMIP, for browsers, and the web port for callers without a certificate.
 
 mod console;
+mod dispatcher;
 mod first_certificate;
 mod jwks;
 mod kmip;
 mod ports;
+mod web;
 
 pub use first_certificate::wait_for_certificate;
 pub use ports::ListenError;
@@ -14,7 +16,7 @@ use crate::admission::{CertifiedLayer, Intake, watched};
 use crate::context::NodeContext;
 use crate::limits::{
     CALLS_PER_CONNECTION_MAX, HEADER_BYTES_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-    PENDING_RESETS_MAX, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, WINDOW_BYTES,
+    PENDING_RESETS_MAX, WINDOW_BYTES,
 };
 use crate::services::{
     AccessApi, AuditApi, CertificateApi, CloudApi, ClusterApi, CryptoApi, CustodyApi, KeyApi,
@@ -23,20 +25,14 @@ use crate::services::{
 use crate::stopping::stopped;
 use conclave_env::{Incoming, Io};
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
-use conclave_proto::v1::access_service_server::AccessServiceServer;
-use conclave_proto::v1::audit_service_server::AuditServiceServer;
-use conclave_proto::v1::certificate_service_server::CertificateServiceServer;
-use conclave_proto::v1::cloud_service_server::CloudServiceServer;
-use conclave_proto::v1::cluster_service_server::ClusterServiceServer;
-use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
-use conclave_proto::v1::custody_service_server::CustodyServiceServer;
-use conclave_proto::v1::key_service_server::KeyServiceServer;
-use conclave_proto::v1::region_service_server::RegionServiceServer;
 use conclave_raft::limits::{MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES};
+use dispatcher::Dispatcher;
 use futures::StreamExt as _;
+use std::convert::identity;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tower::layer::layer_fn;
 use tower::layer::util::{Identity, Stack};
@@ -51,16 +47,22 @@ fn server(context: &NodeContext) -> Server<Stack<CertifiedLayer, Identity>> {
         .layer(CertifiedLayer(context.env.clock.clone()))
 }
 
-macro_rules! bounded {
-    ($server:ident, $api:expr) => {
-        $server::new($api)
-            .max_decoding_message_size(REQUEST_BYTES_MAX)
-            .max_encoding_message_size(RESPONSE_BYTES_MAX)
-    };
+fn api(context: &Arc<NodeContext>) -> Routes {
+    let node = || context.clone();
+    let services = [
+        Dispatcher::access(AccessApi(node())),
+        Dispatcher::audit(AuditApi(node())),
+        Dispatcher::certificate(CertificateApi::Running(node())),
+        Dispatcher::cloud(CloudApi::new(node())),
+        Dispatcher::cluster(ClusterApi(node())),
+        Dispatcher::crypto(CryptoApi::new(node())),
+        Dispatcher::custody(CustodyApi(node())),
+        Dispatcher::key(KeyApi(node())),
+        Dispatcher::region(RegionApi(node())),
+    ];
+    let add = |routes, service: Dispatcher| service.add_to(routes, identity);
+    services.into_iter().fold(Routes::default(), add)
 }
-
-// After the macro, because it uses it.
-mod web;
 
 pub(crate) async fn clients(
     context: Arc<NodeContext>,
@@ -83,23 +85,9 @@ pub(crate) async fn clients(
             context: intake.clone(),
             inner,
         }))
+        .add_routes(api(&context))
         .add_service(health)
         .add_optional_service(reflection)
-        .add_service(bounded!(AccessServiceServer, AccessApi(context.clone())))
-        .add_service(bounded!(AuditServiceServer, AuditApi(context.clone())))
-        .add_service(bounded!(
-            CertificateServiceServer,
-            CertificateApi::Running(context.clone())
-        ))
-        .add_service(bounded!(CloudServiceServer, CloudApi::new(context.clone())))
-        .add_service(bounded!(ClusterServiceServer, ClusterApi(context.clone())))
-        .add_service(bounded!(
-            CryptoServiceServer,
-            CryptoApi::new(context.clone())
-        ))
-        .add_service(bounded!(CustodyServiceServer, CustodyApi(context.clone())))
-        .add_service(bounded!(RegionServiceServer, RegionApi(context.clone())))
-        .add_service(bounded!(KeyServiceServer, KeyApi(context)))
         .serve_with_incoming_shutdown(incoming, stopped(stopping))
         .await;
     if let Err(error) = served {

@@ -1,13 +1,14 @@
 //! The web port, for callers without a certificate: logins, uses of keys with a credential, the doors, and regions. It speaks HTTP/1.1 and
 //! HTTP/2.
 
+use super::dispatcher::Dispatcher;
 use crate::admission::{Arriving, CertifiedLayer, Door, Intake, Strangers};
 use crate::config::DoorName;
 use crate::context::NodeContext;
 use crate::limits::{
     HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES_MAX, HTTP1_IDLE_MAX, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, LINK_REQUEST_BYTES_MAX, LOGIN_BYTES_MAX, PENDING_RESETS_MAX,
-    REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
+    WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
 };
 use crate::login::TokenApi;
 use crate::services::{CryptoApi, KeyApi, LinkApi, LoginApi};
@@ -17,8 +18,6 @@ use conclave_door_azure as azure;
 use conclave_door_vault as vault;
 use conclave_env::{Incoming, Io};
 use conclave_proto::peer::v1::link_service_server::LinkServiceServer;
-use conclave_proto::v1::crypto_service_server::CryptoServiceServer;
-use conclave_proto::v1::login_service_server::LoginServiceServer;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode};
 use hyper::service::service_fn;
@@ -52,19 +51,20 @@ pub(crate) async fn web(
     incoming: Incoming,
     stopping: watch::Receiver<bool>,
 ) {
-    let logins = LoginServiceServer::new(LoginApi::new(context.clone()));
     let grpc = Routes::new(Strangers {
-        context: context.clone(),
-        inner: logins.max_decoding_message_size(LOGIN_BYTES_MAX),
-    })
-    .add_service(Strangers {
         context: context.clone(),
         inner: LinkServiceServer::new(LinkApi::new(context.clone()))
             .max_decoding_message_size(LINK_REQUEST_BYTES_MAX),
-    })
-    .add_service(Intake {
+    });
+    let grpc = Dispatcher::login(LoginApi::new(context.clone()))
+        .with_request_bytes_max(LOGIN_BYTES_MAX)
+        .add_to(grpc, |inner| Strangers {
+            context: context.clone(),
+            inner,
+        });
+    let grpc = Dispatcher::crypto(CryptoApi::new(context.clone())).add_to(grpc, |inner| Intake {
         context: context.clone(),
-        inner: bounded!(CryptoServiceServer, CryptoApi::new(context.clone())),
+        inner,
     });
     let names = [
         DoorName::Aws,
@@ -80,7 +80,10 @@ pub(crate) async fn web(
 }
 
 fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
-    let (crypto, keys) = (CryptoApi::new(node.clone()), KeyApi(node.clone()));
+    let (crypto, keys) = (
+        Box::new(CryptoApi::new(node.clone())),
+        Box::new(KeyApi(node.clone())),
+    );
     let (name, protocol): (_, Box<dyn conclave_door_kit::WebDoor>) = match name {
         DoorName::Aws => ("aws", Box::new(aws::Door::new(crypto, keys))),
         DoorName::Xks => ("xks", Box::new(aws::XksDoor::new(crypto, keys))),

@@ -411,7 +411,7 @@ mod tests {
         let last = i32::try_from(Algorithm::ALL.len()).unwrap();
         assert!(
             wire::Algorithm::try_from(last + 1).is_err(),
-            "add the new algorithm to core/src/algorithm.rs"
+            "add the new algorithm to types/src/algorithm.rs"
         );
     }
 }

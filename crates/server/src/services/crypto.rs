@@ -21,6 +21,7 @@ use conclave_proto::v1::{
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 #[derive(Clone)]
@@ -40,17 +41,17 @@ macro_rules! calls {
                 Ok(Response::new(self.$call(&caller, request.into_inner()).await?))
             })+
 
-            type SessionStream = session::Session;
+            type SessionStream = BoxStream<wire::UseReply>;
 
             async fn session(
                 &self,
                 request: Request<Streaming<wire::UseRequest>>,
-            ) -> Result<Response<session::Session>, Status> {
+            ) -> Result<Response<Self::SessionStream>, Status> {
                 let party = self.0.party(&request)?;
                 let admitted = request.extensions().get::<Admitted>().cloned();
                 let admitted = admitted.unwrap_or_default();
                 let replies = session::Session::new(self.clone(), party, admitted, request.into_inner());
-                Ok(Response::new(replies))
+                Ok(Response::new(Box::pin(replies)))
             }
         }
 

@@ -72,7 +72,10 @@ impl LoginService for LoginApi {
             // All strangers together get the turns of one principal.
             asker: Asker {
                 principal: PrincipalName::new("strangers").ok(),
-                deadline: Instant::now() + Terms::of(&request, &[]).time().min(LOGIN_DEADLINE),
+                deadline: Instant::now()
+                    + Terms::of(request.metadata(), &[])
+                        .time()
+                        .min(LOGIN_DEADLINE),
             },
         };
         let done = self.context.certify(&login, &applicant).await;

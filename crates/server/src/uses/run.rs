@@ -21,6 +21,7 @@ use std::sync::Arc;
 pub(crate) type Results<T> = Vec<Result<T, ServiceError>>;
 
 pub(crate) const ONE_EACH: &str = "there is one result for each item";
+const PERMITTED: &str = "only a permitted use is computed";
 
 /// An operation on one item or more.
 #[async_trait]
@@ -114,8 +115,70 @@ fn blank_record(caller: &Caller, operation: Operation) -> Box<UseRecord> {
     })
 }
 
-/// The record of a decision, and the permit or the refusal.
-type Decision<P> = (Box<UseRecord>, Result<P, ServiceError>);
+/// The record of a decision, and the refusal if it is one.
+type Decision = (Box<UseRecord>, Result<(), ServiceError>);
+
+/// A use with its permit and its results, which nobody gets before the record is committed.
+struct Withheld<U: Use> {
+    work: U,
+    permit: Option<U::Permit>,
+    results: Results<U::Made>,
+}
+
+/// A [`Withheld`] of any type. So the path of all uses compiles once, and cannot read a result.
+#[async_trait]
+trait AnyUse: Send {
+    fn operation(&self) -> Operation;
+
+    /// Forgets the last round, and decides again.
+    fn decide(
+        &mut self,
+        state: &State,
+        caller: &Caller,
+        record: &mut UseRecord,
+    ) -> Result<(), ServiceError>;
+
+    /// Only after a decision that allows it.
+    async fn compute(&mut self, env: &Env, unsealed: &Unsealed) -> Result<(), ServiceError>;
+
+    /// Completes the record, and counts the results. An error becomes the result of each item.
+    fn conclude(&mut self, error: Option<ServiceError>, record: &mut UseRecord) -> Tally;
+}
+
+#[async_trait]
+impl<U: Use> AnyUse for Withheld<U> {
+    fn operation(&self) -> Operation {
+        self.work.operation()
+    }
+
+    fn decide(
+        &mut self,
+        state: &State,
+        caller: &Caller,
+        record: &mut UseRecord,
+    ) -> Result<(), ServiceError> {
+        (self.permit, self.results) = (None, Vec::new());
+        record.count = count(self.work.count());
+        self.permit = Some(self.work.decide(state, caller, record)?);
+        Ok(())
+    }
+
+    async fn compute(&mut self, env: &Env, unsealed: &Unsealed) -> Result<(), ServiceError> {
+        let permit = self.permit.as_ref().expect(PERMITTED);
+        self.results = check_common(self.work.compute(env, unsealed, permit).await?)?;
+        Ok(())
+    }
+
+    fn conclude(&mut self, error: Option<ServiceError>, record: &mut UseRecord) -> Tally {
+        if let Some(error) = error {
+            self.results = all_failed(&error, self.work.count());
+        }
+        if let Some(data_key) = self.work.data_key() {
+            record.data_key = Some(Box::new(data_key));
+        }
+        Tally::of(&self.results)
+    }
+}
 
 impl NodeContext {
     /// Runs the valid items of a call. Items of the same group become one use. `answer` turns a result into the answer for
@@ -135,16 +198,21 @@ impl NodeContext {
                     let (places, items) = groups.entry(group).or_default();
                     places.push(place);
                     items.push(item);
+                    answers.push(None);
                 }
-                Err(error) => answers.push((place, Err(error))),
+                Err(error) => answers.push(Some(Err(error))),
             }
         }
         for (group, (places, items)) in groups {
             let done = self.run_use(caller, to_use(group, items), &answer).await;
-            answers.extend(places.into_iter().zip(done));
+            for (place, answer) in places.into_iter().zip(done) {
+                answers[place] = Some(answer);
+            }
         }
-        answers.sort_by_key(|(place, _)| *place);
-        answers.into_iter().map(|(_, answer)| answer).collect()
+        answers
+            .into_iter()
+            .map(|answer| answer.expect(ONE_EACH))
+            .collect()
     }
 
     /// Runs a use of one item.
@@ -161,36 +229,49 @@ impl NodeContext {
     async fn run_use<U: Use, A>(
         &self,
         caller: &Caller,
-        mut it: U,
+        work: U,
         answer: impl Fn(U::Made, &U::Permit) -> A,
     ) -> Results<A> {
         let mut stopwatch = self.telemetry.begin(caller);
-        let answers = self
-            .run_until_recorded(caller, &mut it, &mut stopwatch, answer)
+        let mut withheld = Withheld {
+            work,
+            permit: None,
+            results: Vec::new(),
+        };
+        let recorded = self
+            .run_until_recorded(caller, &mut withheld, &mut stopwatch)
             .await;
-        let answers = answers.unwrap_or_else(|error| all_failed(&error, it.count()));
+        let Withheld {
+            work,
+            permit,
+            results,
+        } = withheld;
+        let release = |made| answer(made, permit.as_ref().expect(PERMITTED));
+        let answers = match recorded {
+            Ok(()) => results.into_iter().map(|made| made.map(release)).collect(),
+            Err(error) => all_failed(&error, work.count()),
+        };
         stopwatch.end_use(
             caller,
-            it.operation(),
+            work.operation(),
             answers.iter().map(|it| it.as_ref().err()),
         );
         answers
     }
 
     /// Starts a use again on the new state whenever its decision was not current.
-    async fn run_until_recorded<U: Use, A>(
+    async fn run_until_recorded(
         &self,
         caller: &Caller,
-        it: &mut U,
+        work: &mut dyn AnyUse,
         stopwatch: &mut Stopwatch<'_>,
-        answer: impl Fn(U::Made, &U::Permit) -> A,
-    ) -> Result<Results<A>, ServiceError> {
+    ) -> Result<(), ServiceError> {
         let mut has_caught_up = false;
         for round in 0..DECISIONS_MAX {
             self.regain_slot(caller)?;
-            match self.run_round(caller, it, round, stopwatch, &answer).await {
-                Ok(Some(answers)) => return Ok(answers),
-                Ok(None) => {}
+            match self.run_round(caller, work, round, stopwatch).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
                 // This node may lag: it catches up before it says that something exists or does not exist.
                 Err(error) if is_about_existence(&error) && !has_caught_up => {
                     self.catch_up(&self.replica.get()?, caller.deadline).await?;
@@ -202,46 +283,38 @@ impl NodeContext {
         Err(ServiceError::Contended)
     }
 
-    /// Decides, computes, and commits the record. `apply` checks that the decision was made on the current state. Only then are the
-    /// results released. `None` if the use has no record, and must run again.
+    /// Decides, computes, and commits the record. `apply` checks that the decision was made on the current state. Only then may the
+    /// results be released. `false` if the use has no record, and must run again.
     ///
     /// Rare steps are boxed. Otherwise their size would be part of the future of every use.
-    async fn run_round<U: Use, A>(
+    async fn run_round(
         &self,
         caller: &Caller,
-        it: &mut U,
+        work: &mut dyn AnyUse,
         round: u32,
         stopwatch: &mut Stopwatch<'_>,
-        answer: impl Fn(U::Made, &U::Permit) -> A,
-    ) -> Result<Option<Results<A>>, ServiceError> {
-        let (unsealed, replica) = self.get_ready(it.operation(), caller).await?;
-        let (mut record, permit) = self.decide((&unsealed, &replica), caller, it, round)?;
+    ) -> Result<bool, ServiceError> {
+        let (unsealed, replica) = self.get_ready(work.operation(), caller).await?;
+        let (mut record, decided) = self.decide((&unsealed, &replica), caller, work, round)?;
         stopwatch.note_key(&record);
         stopwatch.lap(Stage::Decide);
 
-        let results = match &permit {
-            Ok(permit) => tokio::select! {
+        let computed = match decided {
+            Ok(()) => tokio::select! {
                 biased;
-                results = it.compute(&self.env, &unsealed, permit) => results.and_then(check_common),
+                computed = work.compute(&self.env, &unsealed) => computed,
                 // Otherwise uses that wait for their turn would go on for a while after the node is sealed.
-                () = unsealed.ended() => return Ok(None),
+                () = unsealed.ended() => return Ok(false),
             },
-            Err(unknown) if is_about_existence(unknown) => return Err(unknown.clone()),
-            Err(refused) => Err(refused.clone()),
+            Err(unknown) if is_about_existence(&unknown) => return Err(unknown),
+            Err(refused) => Err(refused),
         };
-        let results = results.unwrap_or_else(|error| all_failed(&error, it.count()));
-        record.data_key = it.data_key().map(Box::new).or(record.data_key);
+        let tally = work.conclude(computed.err(), &mut record);
         stopwatch.lap(Stage::Compute);
 
-        let is_recorded = self
-            .record_use(caller, &replica, record, Tally::of(&results))
-            .await;
+        let is_recorded = self.record_use(caller, &replica, record, tally).await;
         stopwatch.lap(Stage::Commit);
-
-        let release = |made: Result<U::Made, ServiceError>| {
-            Ok(answer(made?, permit.as_ref().map_err(Clone::clone)?))
-        };
-        Ok(is_recorded?.then(|| results.into_iter().map(release).collect()))
+        is_recorded
     }
 
     /// Checks that this node may serve the operation at all.
@@ -260,20 +333,19 @@ impl NodeContext {
     }
 
     /// Decides on this node's state. The record says what the decision has read. The outer error is a failure of this node.
-    fn decide<U: Use>(
+    fn decide(
         &self,
         (unsealed, replica): (&Unsealed, &Replica),
         caller: &Caller,
-        it: &U,
+        work: &mut dyn AnyUse,
         round: u32,
-    ) -> Result<Decision<U::Permit>, ServiceError> {
-        let mut record = blank_record(caller, it.operation());
-        record.count = count(it.count());
+    ) -> Result<Decision, ServiceError> {
+        let mut record = blank_record(caller, work.operation());
         let decided = replica.with_state(|state| {
-            let permit = it.decide(state, caller, &mut record);
+            let decided = work.decide(state, caller, &mut record);
             self.check_lease(state, caller, &record)?;
             state.note_hours(&mut record);
-            let permit = permit?;
+            decided?;
             // In later rounds, recorded time is fresh, and this node's clock may be wrong.
             state.check_quotas(&mut record, || {
                 if round == 0 {
@@ -282,7 +354,7 @@ impl NodeContext {
                     state.time()
                 }
             })?;
-            Ok(permit)
+            Ok(())
         });
         // After the decision: a state that has the key also has its ceremony.
         self.check_root_key(replica, unsealed)?;

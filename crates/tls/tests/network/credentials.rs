@@ -2,11 +2,11 @@
 
 use crate::authority::{Authority, CLUSTER, replace, uri};
 use crate::{free_address, knock};
-use conclave_core::{NodeId, TimeMs};
 use conclave_env::os::OsClock;
 use conclave_env::{Audience, Clock as _, CredentialKind, Expect, Io, Network};
 use conclave_tls::limits::CREDENTIALS_LOOK_INTERVAL;
 use conclave_tls::{TlsError, TlsFiles, TlsNetwork};
+use conclave_types::{NodeId, TimeMs};
 use futures::StreamExt as _;
 use rcgen::{DnType, date_time_ymd};
 use std::time::Duration;

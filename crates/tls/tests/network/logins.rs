@@ -2,10 +2,10 @@
 
 use crate::authority::{Authority, uri};
 use crate::free_address;
-use conclave_core::Authentication;
 use conclave_env::network::LOGIN_AUTHORITY;
 use conclave_env::{Audience, Expect, Network, Remote, RemoteIdentity};
 use conclave_tls::{TlsDialer, TlsNetwork, subject_of};
+use conclave_types::Authentication;
 use futures::StreamExt as _;
 use rcgen::{DistinguishedName, DnType, KeyPair, PKCS_ED25519};
 use rustls_pki_types::pem::PemObject as _;

@@ -10,10 +10,10 @@ mod signatures;
 
 use authority::{Authority, Issued, uri};
 use conclave_contract::{Ends, network_contract};
-use conclave_core::NodeId;
 use conclave_env::{Audience, Expect, Network, RemoteIdentity};
 use conclave_tls::limits::HANDSHAKES_MAX;
 use conclave_tls::{TlsError, TlsNetwork};
+use conclave_types::NodeId;
 use futures::{FutureExt, StreamExt};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 use rustls::crypto::CryptoProvider;

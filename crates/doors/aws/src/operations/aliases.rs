@@ -8,9 +8,8 @@ use crate::page::{Page, continuation};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::{object, uuid};
 use conclave_proto::v1;
-use conclave_proto::v1::key_service_server::KeyService;
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn create_alias(&self) -> Result<Json, DoorError> {
         let alias = self.alias_name()?;
         let name = self.account.name_of_alias(alias);

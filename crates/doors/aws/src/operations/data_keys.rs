@@ -8,8 +8,6 @@ use crate::specs::{KEY_SPECS, SIGN, Spec};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
 use conclave_proto::v1;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use zeroize::Zeroizing;
 
 const DATA_KEY_BYTES: &[(&str, u32)] = &[("AES_256", 32), ("AES_128", 16)];
@@ -26,7 +24,7 @@ impl Plaintext {
     }
 }
 
-impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn generate_data_key(&self, plaintext: Plaintext) -> Result<Json, DoorError> {
         let length = match (
             self.get("KeySpec").given(),

@@ -10,8 +10,6 @@ use conclave_door_kit::json::Json;
 use conclave_door_kit::{has_reason, object};
 use conclave_proto::Reason;
 use conclave_proto::v1;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use std::collections::BTreeMap;
 use tonic::{Code, Status};
 use zeroize::Zeroizing;
@@ -23,7 +21,7 @@ const ALGORITHMS: &[&str] = &[
     "SM2PKE",
 ];
 
-impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn encrypt(&self) -> Result<Json, DoorError> {
         let plaintext = self.get("Plaintext").blob(PLAINTEXT_BYTES)?;
         let context = self.get("EncryptionContext").context()?;

@@ -9,7 +9,6 @@ use crate::parameters::Parameter;
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
 use conclave_proto::v1::import_key_request::Target;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, ImportMethod as Method, KeyState};
 
 /// For each size of the wrapping key: the method with SHA-1, and the method with SHA-256.
@@ -25,7 +24,7 @@ const WRAPPINGS: &[&str] = &[
     "RSAES_OAEP_SHA_1", "RSAES_OAEP_SHA_256", "RSA_AES_KEY_WRAP_SHA_1", "RSA_AES_KEY_WRAP_SHA_256", "RSAES_PKCS1_V1_5", "SM2PKE",
 ];
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn get_parameters_for_import(&self) -> Result<Json, DoorError> {
         let wrapping = self.get("WrappingAlgorithm").choice(WRAPPINGS)?;
         if !wrapping.contains("_SHA_") {

@@ -10,7 +10,6 @@ use crate::specs::{KEY_SPECS, SYMMETRIC, Spec, USAGES};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::{object, uuid};
 use conclave_proto::Reason;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, KeyState};
 use std::collections::BTreeMap;
 use tonic::{Request, Response, Status};
@@ -18,7 +17,7 @@ use tonic::{Request, Response, Status};
 /// The first is the default.
 const ORIGINS: &[&str] = &["AWS_KMS", "EXTERNAL", "AWS_CLOUDHSM", "EXTERNAL_KEY_STORE"];
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn create_key(&self) -> Result<Json, DoorError> {
         let origin = match self.get("Origin").choice_or_first(ORIGINS)? {
             "AWS_KMS" => v1::Origin::Unspecified,

@@ -7,8 +7,6 @@ use crate::limits::{CIPHERTEXT_BYTES, PLAINTEXT_BYTES};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
 use conclave_proto::v1;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use zeroize::Zeroizing;
 
 const MAC_BYTES: &[(&str, usize)] = &[
@@ -18,7 +16,7 @@ const MAC_BYTES: &[(&str, usize)] = &[
     ("HMAC_SHA_512", 64),
 ];
 
-impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn generate_mac(&self) -> Result<Json, DoorError> {
         let (algorithm, mac_bytes) = self.get("MacAlgorithm").row(MAC_BYTES)?;
         let request = v1::GenerateMacRequest {

@@ -9,7 +9,6 @@ use crate::parameters::escape;
 use conclave_door_kit::json::{Json, encode};
 use conclave_door_kit::object;
 use conclave_proto::text::ascii;
-use conclave_proto::v1::key_service_server::KeyService;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeSet;
 
@@ -24,7 +23,7 @@ const ACTS: &[(&str, &str)] = &[
     ("verify", "verify"), ("generatemac", "mac"), ("derive", "agree"), ("describe", "read"), ("get", "read"), ("list", "read"),
 ];
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn get_key_policy(&self) -> Result<Json, DoorError> {
         let key = self.read(&self.key_id()?).await?;
         self.check_policy_name()?;

@@ -9,11 +9,9 @@ use crate::specs::Spec;
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
 use conclave_proto::v1;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use zeroize::Zeroizing;
 
-impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn get_public_key(&self) -> Result<Json, DoorError> {
         let key = self.read(&self.key_or_alias("KeyId")?).await?;
         let spec = Spec::of(key.algorithm()).filter(|it| it.has_public_key());

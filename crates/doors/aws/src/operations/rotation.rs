@@ -13,11 +13,10 @@ use crate::specs::Spec;
 use conclave_door_kit::json::Json;
 use conclave_door_kit::{has_reason, object, uuid};
 use conclave_proto::Reason;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, KeyState};
 use std::collections::BTreeMap;
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn enable_key_rotation(&self) -> Result<Json, DoorError> {
         let days = self
             .get("RotationPeriodInDays")

@@ -6,8 +6,6 @@ use crate::error::DoorError;
 use crate::limits::{CIPHERTEXT_BYTES, PLAINTEXT_BYTES};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
 use conclave_proto::v1::{self, SignatureScheme as Scheme, sign_request, verify_request};
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 use zeroize::Zeroizing;
@@ -65,7 +63,7 @@ struct Signed {
     bytes: Zeroizing<Vec<u8>>,
 }
 
-impl<C: CryptoService, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn sign(&self) -> Result<Json, DoorError> {
         let Signed {
             algorithm,

@@ -10,7 +10,6 @@ use crate::parameters::{Parameter, escape};
 use conclave_door_kit::json::Json;
 use conclave_door_kit::object;
 use conclave_proto::v1;
-use conclave_proto::v1::key_service_server::KeyService;
 use percent_encoding::percent_decode_str;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +21,7 @@ const DESCRIPTION: &str = "aws:description";
 
 type Labels = BTreeMap<String, String>;
 
-impl<C, K: KeyService> Call<'_, C, K> {
+impl Call<'_> {
     pub(super) async fn tag_resource(&self) -> Result<Json, DoorError> {
         let mut labels = Labels::new();
         add(self.get("Tags"), &mut labels)?;

@@ -19,13 +19,13 @@ pub(super) const REQUEST_UUID: &str = "11111111-1111-1111-1111-111111111111";
 
 /// Puts the door in front of a node.
 pub(super) trait Ask: Sized {
-    fn door(&self) -> Door<Self, Self>;
+    fn door(&self) -> Door;
     async fn ask(self, operation: &str, body: impl ToString) -> Value;
 }
 
 impl Ask for Node {
-    fn door(&self) -> Door<Self, Self> {
-        Door::new(self.clone(), self.clone())
+    fn door(&self) -> Door {
+        Door::new(Box::new(self.clone()), Box::new(self.clone()))
     }
 
     async fn ask(self, operation: &str, body: impl ToString) -> Value {

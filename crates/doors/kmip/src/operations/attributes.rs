@@ -2,7 +2,7 @@
 
 use super::Fields;
 use crate::attribute::{Attribute, Attributes, Id, Setter, covers};
-use crate::call::{Call, Node, name_taken};
+use crate::call::{Call, name_taken};
 use crate::failure::{Failure, Reason, Result};
 use crate::label::{self, Labels};
 use crate::limits::ATTRIBUTES_MAX;
@@ -71,7 +71,7 @@ fn is_same(one: &Attribute, other: &Attribute) -> bool {
         && covers(other.value.item(), one.value.item())
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     /// `None` if the caller may not open the object.
     async fn digest_of(&self, object: &Object) -> Result<Option<Ttlv>> {
         match self.open(object, DataKeyIntent::Unspecified).await {

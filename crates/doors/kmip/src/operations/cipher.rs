@@ -1,14 +1,13 @@
 //! Encrypt and Decrypt, also for wrapping.
 
 use super::Fields;
-use crate::call::{Call, Node, Secret, ask};
+use crate::call::{Call, Secret, ask};
 use crate::crypto::symmetric::{self, Input, TAG_BYTES};
 use crate::crypto::{Parameters, asymmetric, bad};
 use crate::failure::Result;
 use crate::object::Object;
 use crate::spec::{Algorithm, Hash, Mode, ObjectType, Padding, Tag, Usage};
 use crate::ttlv::Item;
-use conclave_proto::v1::crypto_service_server::CryptoService as _;
 use zeroize::Zeroizing;
 
 /// An object with the way in which it encrypts.
@@ -92,7 +91,7 @@ fn aad_of(input: Input<'_>) -> Vec<u8> {
     [&(input.iv.len() as u64).to_be_bytes(), input.iv, input.aad].concat()
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     /// A new IV, if the cipher needs one.
     pub(super) fn draw_iv(&self, cipher: Cipher<'_>) -> Vec<u8> {
         let mut iv = vec![0; cipher.mode.map_or(0, Mode::iv_bytes)];

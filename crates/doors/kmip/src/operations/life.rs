@@ -2,15 +2,14 @@
 
 use super::Fields;
 use crate::attribute::Attributes;
-use crate::call::{Call, Node, ask};
+use crate::call::{Call, ask};
 use crate::failure::{Reason, Result};
 use crate::label::{self, Labels};
 use crate::object::{Home, Object, key_state, timestamp};
 use crate::spec::{Revocation, State, Tag};
 use crate::ttlv::Item;
-use conclave_proto::v1::key_service_server::KeyService as _;
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn activate(&self, payload: Item<'_>) -> Fields {
         let object = self.object_in(payload).await?;
         self.step(&object, State::Active, None, Labels::new())

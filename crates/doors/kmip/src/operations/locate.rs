@@ -3,7 +3,7 @@
 use super::Fields;
 use super::attributes::digest;
 use crate::attribute::{Attribute, Attributes, Id, covers};
-use crate::call::{Call, Node, ask};
+use crate::call::{Call, ask};
 use crate::describe::DESCRIBED;
 use crate::failure::{Reason, Result};
 use crate::label;
@@ -14,7 +14,6 @@ use crate::object::Object;
 use crate::spec::{GroupMember, Tag};
 use crate::ttlv::{Item, Kind};
 use conclave_proto::v1::DataKeyIntent;
-use conclave_proto::v1::key_service_server::KeyService as _;
 use std::cmp::Reverse;
 
 /// The bit of `Storage Status Mask` for objects that are neither archived nor destroyed.
@@ -79,7 +78,7 @@ fn too_many(what: &str) -> crate::failure::Failure {
     Reason::Limit.because(format!("{what}: add attributes to narrow the search"))
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn locate(&self, payload: Item<'_>) -> Fields {
         check_fields(payload)?;
         let (offset, count) = (

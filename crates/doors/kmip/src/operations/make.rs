@@ -2,7 +2,7 @@
 
 use super::Fields;
 use crate::attribute::{Attributes, link};
-use crate::call::{Call, Material, Node, ask, name_taken};
+use crate::call::{Call, Material, ask, name_taken};
 use crate::crypto::{Parameters, bad, derive::derive};
 use crate::failure::{Reason, Result};
 use crate::limits::{KEY_BYTES, LABELS_MAX};
@@ -14,8 +14,6 @@ use crate::ttlv::Item;
 use crate::{label, rsa};
 use conclave_door_kit::uuid;
 use conclave_proto::v1;
-use conclave_proto::v1::crypto_service_server::CryptoService as _;
-use conclave_proto::v1::key_service_server::KeyService as _;
 use zeroize::Zeroizing;
 
 /// The attributes of a private key, and those of its public key.
@@ -129,7 +127,7 @@ fn pair_algorithm(pair: &mut Pair) -> Result<(Algorithm, Option<i64>)> {
     }
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn create(&self, payload: Item<'_>) -> Fields {
         let kind: ObjectType = payload.need(Tag::ObjectType)?.choice()?;
         if kind != ObjectType::SymmetricKey {

@@ -12,7 +12,7 @@ mod transfer;
 mod usage;
 mod wrapping;
 
-use crate::call::{Call, Node};
+use crate::call::Call;
 use crate::failure::Result;
 use crate::spec::{Enumeration as _, ObjectType, Operation, Question, Tag, VERSIONS};
 use crate::ttlv::{Item, Ttlv};
@@ -52,7 +52,7 @@ impl Operation {
     }
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(crate) async fn run(&mut self, operation: Operation, payload: Item<'_>) -> Fields {
         use Operation as It;
         // In boxes, so that a small operation does not need the memory of the largest one.

@@ -6,7 +6,7 @@
 use super::Fields;
 use super::make::{pair_attributes, pair_fields};
 use crate::attribute::{Attributes, Setter, link};
-use crate::call::{Call, Node, ask};
+use crate::call::{Call, ask};
 use crate::failure::{Failure, Reason, Result};
 use crate::label::{self, Labels};
 use crate::limits::CLOCK_LAG_SECONDS_MAX;
@@ -14,7 +14,6 @@ use crate::object::{Home, Object, timestamp};
 use crate::spec::{LinkType, ObjectType, State, Tag};
 use crate::ttlv::Item;
 use conclave_proto::v1::KeyState;
-use conclave_proto::v1::key_service_server::KeyService as _;
 
 const DATES: [Tag; 4] = [
     Tag::ActivationDate,
@@ -126,7 +125,7 @@ fn public_id(private: &Object) -> Result<&str> {
     id.ok_or_else(|| Reason::NotFound.because("the private key needs a Link to its public key"))
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn rekey(&self, payload: Item<'_>) -> Fields {
         let old = self.object_in(payload).await?;
         let asked = Attributes::of(payload)?.for_generated(ObjectType::SymmetricKey)?;

@@ -1,7 +1,7 @@
 //! Signatures, message authentication codes, hashes and random bytes.
 
 use super::Fields;
-use crate::call::{Call, Node, ask};
+use crate::call::{Call, ask};
 use crate::crypto::asymmetric::{Scheme, Signed};
 use crate::crypto::{self, Parameters, bad};
 use crate::failure::{Reason, Result};
@@ -10,8 +10,6 @@ use crate::spec::{Tag, Usage, missing};
 use crate::ttlv::{Item, Ttlv};
 use aws_lc_rs::hmac;
 use conclave_door_kit::has_reason;
-use conclave_proto::v1::crypto_service_server::CryptoService as _;
-use conclave_proto::v1::key_service_server::KeyService as _;
 use conclave_proto::v1::{sign_request, verify_request};
 use tonic::Status;
 use zeroize::Zeroizing;
@@ -68,7 +66,7 @@ pub(super) fn hash(payload: Item<'_>) -> Fields {
     Ok(vec![Tag::Data.bytes(&crypto::hash(hash, data))])
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn sign(&self, payload: Item<'_>) -> Fields {
         let (object, signed) = (
             self.usable_in(payload, Usage::Sign).await?,

@@ -3,7 +3,7 @@
 use super::Fields;
 use super::make::symmetric_bytes;
 use crate::attribute::Attributes;
-use crate::call::{Call, Material, Node, Secret};
+use crate::call::{Call, Material, Secret};
 use crate::failure::{Reason, Result};
 use crate::limits::SPLIT_PARTS;
 use crate::object::{Object, Origin};
@@ -75,7 +75,7 @@ fn inherit(attributes: &mut Attributes, from: &Object) -> Result<()> {
     Ok(())
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn create_split_key(&self, payload: Item<'_>) -> Fields {
         let count = part_count(|tag| payload.get(tag).map(Item::number))?;
         let mut attributes = Attributes::of(payload)?.for_generated(ObjectType::SplitKey)?;

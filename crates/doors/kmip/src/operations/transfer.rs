@@ -4,7 +4,7 @@ use super::Fields;
 use super::attributes::digest;
 use super::wrapping::wrapping;
 use crate::attribute::{Attribute, Attributes, Setter};
-use crate::call::{Call, Material, Node, Secret};
+use crate::call::{Call, Material, Secret};
 use crate::failure::{Reason, Result};
 use crate::key_block;
 use crate::object::{Object, Origin};
@@ -61,7 +61,7 @@ fn imported(theirs: &Attributes, state: Option<State>) -> Result<Attributes> {
     Ok(attributes)
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn register(&self, payload: Item<'_>) -> Fields {
         let kind = payload.need(Tag::ObjectType)?.choice()?;
         let mut attributes = Attributes::of(payload)?

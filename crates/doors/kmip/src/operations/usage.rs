@@ -2,7 +2,7 @@
 
 use super::Fields;
 use crate::attribute::Attribute;
-use crate::call::{Call, Node, Secret};
+use crate::call::{Call, Secret};
 use crate::failure::{Reason, Result};
 use crate::label;
 use crate::limits::LEASE_SECONDS;
@@ -77,7 +77,7 @@ fn left_after(limits: Item<'_>, units: i64) -> Result<i64> {
     })
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     pub(super) async fn usable_in(&self, payload: Item<'_>, usage: Usage) -> Result<Object> {
         check_whole(payload)?;
         let object = self

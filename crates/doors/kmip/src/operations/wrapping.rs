@@ -3,7 +3,7 @@
 use super::attributes::asked_ids;
 use super::cipher::Cipher;
 use crate::attribute::Attributes;
-use crate::call::{Call, Node, Secret};
+use crate::call::{Call, Secret};
 use crate::crypto::symmetric::Input;
 use crate::failure::{Reason, Result};
 use crate::key_block;
@@ -23,7 +23,7 @@ pub(super) fn wrapping(item: Item<'_>) -> Result<(Item<'_>, Encoding)> {
     ))
 }
 
-impl<N: Node> Call<'_, N> {
+impl Call<'_> {
     /// Whether `Key Wrapping Data` names an object that is meant to unwrap. If not, the wrapping is the client's own.
     pub(super) async fn can_unwrap(&self, data: Item<'_>) -> Result<bool> {
         data.need(Tag::WrappingMethod)?;

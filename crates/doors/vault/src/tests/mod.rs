@@ -25,7 +25,7 @@ const KEY_ID: [u8; 16] = [7; 16];
 /// Puts the door in front of a node.
 trait Ask: Sized {
     fn refuses(self, code: Code, reason: &str) -> Self;
-    fn door(&self) -> Door<Self, Self>;
+    fn door(&self) -> Door;
     /// `line` is a method and a path below `/v1/`.
     async fn ask(&self, line: &str, body: impl ToString) -> (u16, Value);
 }
@@ -35,8 +35,12 @@ impl Ask for Node {
         self.fails(status(code, reason))
     }
 
-    fn door(&self) -> Door<Self, Self> {
-        Door::new(self.clone(), self.clone(), Box::new(NoTokens))
+    fn door(&self) -> Door {
+        Door::new(
+            Box::new(self.clone()),
+            Box::new(self.clone()),
+            Box::new(NoTokens),
+        )
     }
 
     async fn ask(&self, line: &str, body: impl ToString) -> (u16, Value) {

@@ -18,12 +18,12 @@
 //! its members must be ours or later ones.
 
 use super::service::{PeerApi, parse};
-use crate::blocking::{block_in_place, run_blocking};
 use crate::codec::encode;
 use crate::limits::{SNAPSHOT_NEWS_EVERY, SNAPSHOT_QUIESCE_MAX, SNAPSHOT_SILENCE_MAX};
 use crate::machine::{Loaded, SnapshotData, Tile, received_name};
 use crate::types::{LogId, SnapshotMeta, Types, Vote};
 use conclave_core::{LogIndex, NodeId};
+use conclave_env::blocking::{block_in_place, run_blocking};
 use conclave_env::store::Checkpoint;
 use conclave_env::{Store, StoreError};
 use conclave_proto::peer::v1::snapshot_reply::Result as Reply;

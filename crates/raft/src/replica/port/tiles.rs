@@ -2,7 +2,6 @@
 //! tile is checked against its root, so any node can send it.
 
 use super::service::PeerApi;
-use crate::blocking::{block_in_place, run_blocking};
 use crate::limits::{SCRUB_EVERY, SCRUB_PAUSE, SNAPSHOT_SILENCE_MAX, TILE_PIECE_BYTES};
 use crate::machine::Tile;
 use crate::peers::quote;
@@ -10,6 +9,7 @@ use crate::replica::Core;
 use bytes::Bytes;
 use conclave_core::NodeId;
 use conclave_env::StoreError;
+use conclave_env::blocking::{block_in_place, run_blocking};
 use conclave_proto::peer::v1::{TilesReply, TilesRequest};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};

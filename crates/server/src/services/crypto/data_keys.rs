@@ -10,7 +10,7 @@ use crate::uses::{
     Chosen, DataKeyAsVault, DrawDataKey, DrawPair, DrawRandom, Kept, Named, OpenDataKey, Origin,
     Use,
 };
-use conclave_core::{DataKeyId, DataKeyLife, Direction, KeyState};
+use conclave_core::{DataKeyLife, Direction, KeyState, NewDataKey};
 use conclave_crypto::SecretBytes;
 use conclave_proto::v1 as wire;
 use zeroize::Zeroizing;
@@ -67,7 +67,7 @@ impl CryptoApi {
             let rule = "only registered data keys have labels: set `register`, or give no labels";
             return Err(ServiceError::invalid("labels", rule));
         }
-        let id = DataKeyId::of_request(&caller.principal, caller.request);
+        let id = NewDataKey::id_of_request(&caller.principal, caller.request);
         let answer = |(plaintext, ciphertext): (SecretBytes, _), chosen: &Chosen| {
             wire::GenerateDataKeyResponse {
                 plaintext: if asked.without_plaintext {
@@ -129,7 +129,7 @@ impl CryptoApi {
             );
             return Err(ServiceError::invalid("plaintext", rule));
         }
-        let id = DataKeyId::of_own_material(&caller.principal, caller.request);
+        let id = NewDataKey::id_of_own_material(&caller.principal, caller.request);
         let register = DrawDataKey {
             key: &self.0.key_name(caller, &asked.key).await?,
             context: &convert::context(asked.context)?,

@@ -5,9 +5,7 @@ use super::files::{CUSTODIANS, Files};
 use anyhow::{Context as _, Result, anyhow};
 use conclave_crypto::{ShareFile, decrypt_with, generate_identity};
 use conclave_env::{Expect, Network as _};
-use conclave_proto::v1::access_service_client::AccessServiceClient;
-use conclave_proto::v1::custody_service_client::CustodyServiceClient;
-use conclave_proto::v1::key_service_client::KeyServiceClient;
+use conclave_proto::methods::{access, custody, key};
 use conclave_proto::v1::{self as wire, SealState};
 use conclave_tls::TlsNetwork;
 use futures::future::try_join_all;
@@ -46,8 +44,8 @@ pub(super) async fn patiently<F: Future<Output = Result<()>>>(steps: impl Fn() -
 pub(super) async fn unseal_all(files: &Files) -> Result<()> {
     let admin = connect(files, "admin", 0)?;
     // Waits until the first node has everything that the cluster has committed.
-    AccessServiceClient::new(admin.clone())
-        .who_am_i(wire::WhoAmIRequest {})
+    access::WHO_AM_I
+        .call(&admin, wire::WhoAmIRequest {})
         .await?;
     let custodians = status(admin.clone()).await?.custodians;
     if custodians.is_empty() || custodians.iter().any(|it| !it.confirmed) {
@@ -69,15 +67,13 @@ pub(super) async fn set_up(files: &Files) -> Result<()> {
             add: vec![rule.to_owned()],
             ..Default::default()
         };
-        AccessServiceClient::new(admin.clone())
-            .change_rules(rules)
-            .await?;
+        access::CHANGE_RULES.call(&admin, rules).await?;
     }
-    let key = wire::CreateKeyRequest {
+    let request = wire::CreateKeyRequest {
         name: FIRST_KEY.to_owned(),
         ..Default::default()
     };
-    match KeyServiceClient::new(admin).create_key(key).await {
+    match key::CREATE_KEY.call(&admin, request).await {
         Err(refused) if refused.code() != Code::AlreadyExists => Err(refused.into()),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -88,15 +84,15 @@ async fn hold_ceremony(files: &Files, admin: Channel) -> Result<()> {
     for name in CUSTODIANS {
         let (identity, recipient) = generate_identity();
         files.write(&format!("{name}.identity"), identity.expose())?;
-        let (mut custodian, request_id) = (
-            CustodyServiceClient::new(connect(files, name, 0)?),
-            Vec::new(),
-        );
-        custodian
-            .join(wire::JoinRequest {
-                request_id,
-                recipient,
-            })
+        let (custodian, request_id) = (connect(files, name, 0)?, Vec::new());
+        custody::JOIN
+            .call(
+                &custodian,
+                wire::JoinRequest {
+                    request_id,
+                    recipient,
+                },
+            )
             .await?;
         people.push(custodian);
     }
@@ -105,22 +101,17 @@ async fn hold_ceremony(files: &Files, admin: Channel) -> Result<()> {
         custodians: CUSTODIANS.map(str::to_owned).into(),
         threshold: THRESHOLD.into(),
     };
-    for it in CustodyServiceClient::new(admin)
-        .init(request)
-        .await?
-        .into_inner()
-        .shares
-    {
+    for it in custody::INIT.call(&admin, request).await?.shares {
         files.write(&format!("{}.share", it.custodian), it.share)?;
     }
-    for (name, mut custodian) in CUSTODIANS.into_iter().zip(people) {
+    for (name, custodian) in CUSTODIANS.into_iter().zip(people) {
         let file = share(files, name)?;
         let request = wire::ConfirmRequest {
             request_id: Vec::new(),
             set_id: file.set.set_id.as_bytes().to_vec(),
             proof: file.share.proof().to_vec(),
         };
-        custodian.confirm(request).await?;
+        custody::CONFIRM.call(&custodian, request).await?;
     }
     Ok(())
 }
@@ -140,10 +131,7 @@ async fn unseal(files: &Files, node: usize) -> Result<()> {
             share: file.share.expose().to_vec(),
             ..Default::default()
         };
-        match CustodyServiceClient::new(channel)
-            .submit_share(request)
-            .await
-        {
+        match custody::SUBMIT_SHARE.call(&channel, request).await {
             // The share came in an earlier attempt.
             Err(refused) if refused.code() != Code::AlreadyExists => return Err(refused.into()),
             Ok(_) | Err(_) => {}
@@ -153,11 +141,9 @@ async fn unseal(files: &Files, node: usize) -> Result<()> {
 }
 
 async fn status(channel: Channel) -> Result<wire::CustodyStatus> {
-    let mut custody = CustodyServiceClient::new(channel);
-    Ok(custody
-        .status(wire::CustodyStatusRequest {})
-        .await?
-        .into_inner())
+    Ok(custody::STATUS
+        .call(&channel, wire::CustodyStatusRequest {})
+        .await?)
 }
 
 pub(super) fn share(files: &Files, name: &str) -> Result<ShareFile> {

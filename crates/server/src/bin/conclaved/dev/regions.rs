@@ -5,7 +5,7 @@ use super::files::{CUSTODIANS, Files};
 use super::people::{THRESHOLD, connect, share};
 use anyhow::{Context as _, Result};
 use conclave_input::{Input, Kind};
-use conclave_proto::v1::region_service_client::RegionServiceClient;
+use conclave_proto::methods::region;
 use conclave_proto::v1::{self as wire, RegionState, SharedKeyringState};
 use tonic::Status;
 
@@ -14,29 +14,24 @@ const LEASE_SECONDS: i64 = 10;
 
 /// Takes the steps that are not done yet. Fails as unavailable while it must wait for the region.
 pub(super) async fn link(home: &Files, name: &str, region: &Files) -> Result<()> {
-    let (mut at_home, mut in_region) = (
-        RegionServiceClient::new(connect(home, "admin", 0)?),
-        RegionServiceClient::new(connect(region, "admin", 0)?),
-    );
-    let known = at_home
-        .get_regions(wire::GetRegionsRequest {})
+    let (at_home, in_region) = (connect(home, "admin", 0)?, connect(region, "admin", 0)?);
+    let known = region::GET_REGIONS
+        .call(&at_home, wire::GetRegionsRequest {})
         .await?
-        .into_inner()
         .regions;
     let link = if let Some(link) = known.into_iter().find(|it| it.name == name) {
         link
     } else {
-        let offer = in_region
-            .follow_home(following(home)?)
+        let offer = region::FOLLOW_HOME
+            .call(&in_region, following(home)?)
             .await?
-            .into_inner()
             .offer;
         let request = wire::AddRegionRequest {
             region: name.to_owned(),
             offer,
             ..Default::default()
         };
-        at_home.add_region(request).await?.into_inner()
+        region::ADD_REGION.call(&at_home, request).await?
     };
     if link.state() == RegionState::Proposed {
         approve(home, &link).await?;
@@ -54,12 +49,11 @@ pub(super) async fn link(home: &Files, name: &str, region: &Files) -> Result<()>
                 nanos: 0,
             }),
         };
-        at_home.share_keyring(request).await?;
+        region::SHARE_KEYRING.call(&at_home, request).await?;
     }
-    let status = in_region
-        .get_regions(wire::GetRegionsRequest {})
-        .await?
-        .into_inner();
+    let status = region::GET_REGIONS
+        .call(&in_region, wire::GetRegionsRequest {})
+        .await?;
     let is_ready =
         |it: &wire::SharedKeyring| it.state() == SharedKeyringState::Shared && it.lease_left_ms > 0;
     if !status
@@ -81,8 +75,8 @@ async fn approve(home: &Files, link: &wire::Region) -> Result<()> {
             set_id: file.set.set_id.as_bytes().to_vec(),
             proof: file.share.proof().to_vec(),
         };
-        RegionServiceClient::new(connect(home, custodian, 0)?)
-            .approve_region(request)
+        region::APPROVE_REGION
+            .call(&connect(home, custodian, 0)?, request)
             .await?;
     }
     Ok(())

@@ -112,7 +112,7 @@ id!(
 );
 
 id!(
-    /// A registered data key, computed from the request that makes it (see [`DataKeyId::of_request`]).
+    /// A registered data key, computed from the request that makes it.
     DataKeyId
 );
 

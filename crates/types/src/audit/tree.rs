@@ -115,7 +115,7 @@ impl AuditTree {
         Ok(tree == *later)
     }
 
-    pub(crate) fn is_sound(&self) -> bool {
+    pub fn is_sound(&self) -> bool {
         u32::try_from(self.edge.len()).is_ok_and(|len| len == self.size.count_ones())
     }
 }

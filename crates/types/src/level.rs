@@ -20,7 +20,7 @@ impl Level {
     pub const NEWEST: Self = Self::FOURTH;
     #[cfg(feature = "next-level")]
     pub const NEWEST: Self = Self::FOURTH.next();
-    /// The row of the level in [`crate::Table::Meta`]. Missing at the first level. This row never changes its format, so that
+    /// The row of the level in the table `Meta`. Missing at the first level. This row never changes its format, so that
     /// every version can read it.
     pub const ROW: &[u8] = b"level";
 
@@ -38,7 +38,7 @@ impl Level {
     }
 
     /// The value of [`Self::ROW`].
-    pub(crate) fn to_row(self) -> Vec<u8> {
+    pub fn to_row(self) -> Vec<u8> {
         self.0.to_be_bytes().to_vec()
     }
 

@@ -283,13 +283,20 @@ mod tests {
         }
     }
 
+    /// Large logs take long, so only `make test-all` has them in every second case.
+    fn log_size() -> impl Strategy<Value = u64> {
+        let runs_all = std::env::var("ALL_TESTS").is_ok_and(|all| all == "yes");
+        let weight = if runs_all { 1 } else { 7 };
+        prop_oneof![weight => 1_u64..300, 1 => 65_000_u64..70_000]
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         /// Logs with more than 2^16 leaves have stored roots on two levels.
         #[test]
         fn each_leaf_of_each_size_is_proved_and_nothing_else(
-            now in prop_oneof![7 => 1_u64..300, 1 => 65_000_u64..70_000],
+            now in log_size(),
             (then, at, other) in (any::<u64>(), any::<u64>(), any::<u64>()),
         ) {
             let log = Log::of(now);
@@ -318,7 +325,7 @@ mod tests {
 
         #[test]
         fn a_log_is_extended_by_its_own_later_self_only(
-            now in prop_oneof![7 => 1_u64..300, 1 => 65_000_u64..70_000],
+            now in log_size(),
             (then, changed) in (any::<u64>(), any::<u64>()),
         ) {
             let later = Log::of(now);

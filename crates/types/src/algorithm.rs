@@ -139,7 +139,7 @@ impl Algorithm {
         self.row().number
     }
 
-    pub(crate) fn since(self) -> Level {
+    pub fn since(self) -> Level {
         Level::new(self.row().since).expect("levels begin at 1")
     }
 

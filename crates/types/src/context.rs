@@ -49,7 +49,7 @@ impl Pairs {
     }
 
     /// The first level at which a key may have these labels.
-    pub(crate) fn since(&self) -> Level {
+    pub fn since(&self) -> Level {
         let bytes: usize = self
             .iter()
             .flat_map(|(name, value)| [name.len(), value.len()])
@@ -104,7 +104,8 @@ impl Pairs {
         self.0.get(place).map(|(_, value)| &**value)
     }
 
-    pub(crate) fn changed(
+    /// These pairs without `remove`, and with `set`. Fails if the result exceeds the limits of `level`.
+    pub fn changed(
         &self,
         set: &Self,
         remove: &BTreeSet<String>,
@@ -121,8 +122,8 @@ impl Pairs {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
-    /// The memory that the pairs take, as counted for [`crate::limits::ENTRIES_BYTES_MAX`].
-    pub(crate) fn bytes(&self) -> usize {
+    /// The memory that the pairs take, as counted for the state's `ENTRIES_BYTES_MAX`.
+    pub fn bytes(&self) -> usize {
         let bytes = |(name, value): (&str, &str)| {
             let text = name.len().saturating_add(value.len());
             text.saturating_add(PAIR_BYTES)

@@ -5,20 +5,27 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Runs work that blocks its thread. The runtime's other tasks go on meanwhile, even with one worker. Other futures in
 /// the calling task wait.
-pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    // A runtime with a single thread, as in a simulation, cannot move its tasks to another thread.
-    let flavor = Handle::current().runtime_flavor();
-    if matches!(flavor, RuntimeFlavor::MultiThread) {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    // Not generic, because tokio compiles a whole task for each type of closure.
+    fn run(work: &mut dyn FnMut()) {
+        if has_threads() {
+            tokio::task::block_in_place(work);
+        } else {
+            work();
+        }
     }
+    let (mut work, mut result) = (Some(work), None);
+    run(&mut || result = work.take().map(|work| work()));
+    result.expect("the work has run")
+}
+
+/// Whether the runtime can move its tasks to another thread. False in a simulation, where nothing may run in parallel.
+pub fn has_threads() -> bool {
+    Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
 }
 
 /// Like [`block_in_place`], but in a separate task, so that the calling task can go on.
-pub(crate) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> T {
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::spawn(async { block_in_place(work) }).await;
     match done {
         Ok(done) => done,
