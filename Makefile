@@ -12,42 +12,39 @@ unexport RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_RUSTFLAGS
 # pkcs11: SoftHSM, one token a node. software: in the nodes' own memory. As at first, once there is a cluster.
 export HSM ?= $(or $(shell cat cluster/dev/run/hsm 2>/dev/null),pkcs11)
 
-PROGRAMS := "$(CARGO_TARGET_DIR)"/release
+# The dev profile is for `make up` and all tests, and the release profile for all that we ship or measure (docs/adr/0047).
+PROGRAMS := "$(CARGO_TARGET_DIR)"/debug
+RELEASE := "$(CARGO_TARGET_DIR)"/release
+SHIPPED := "$(CARGO_TARGET_DIR)"/shipped
 NEED := cluster/dev/prerequisites.sh
+SHIP := cluster/release/programs.sh
 STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
-ALL := --release --locked --workspace
+ALL := --locked --workspace $(if $(filter yes,$(FIPS)),--features fips)
 PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults fuzz harness model sim)
-FEATURES := $(if $(filter yes,$(FIPS)),--features fips)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
-
-# Tests share the build folder with the programs, but must not replace them.
-APART := env CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)"/unoptimised
-# For `make check`, none of our own code is optimised. For `make test`, the libraries are.
-CHECKED := $(APART) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)"/.cargo/unoptimised
-WRAPPER := RUSTC_WRAPPER="$(CURDIR)"/.cargo/tests
-TESTED := $(APART) $(WRAPPER)
-TEST_PROFILE := $(foreach it,conclave-benches conclave-contract criterion,--config profile.release.package.$(it).opt-level=0)
-LINTED := env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
-# Only campaigns by hand build the feature, so nothing else would notice that it no longer compiles.
-NEXT_LEVEL := --features next-level
-NO_WARNING := --keep-going --color never 2>&1 | awk "1; /^warning/ { w = 1 } END { exit w }"
-NEXTEST := CONCLAVE_BIN_DIR=$(PROGRAMS) CONCLAVE_PYTHON="$$($(NEED) python)" \
-	"$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --run-ignored all --color never
-# The test programs of models, of nodes in one process, and of real nodes.
-LONG := beneath memory model node pkcs11 replica access cluster dev guides reference load
-IS_LONG := kind(test) and binary(/^($(subst $() ,|,$(LONG)))$$/)
+IS_SLOW_TOO := $(filter yes,$(ALL_TESTS))
+NEXTEST := env CONCLAVE_BIN_DIR=$(PROGRAMS) "$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --color never $(if $(IS_SLOW_TOO),--run-ignored all)
+STARTS_NODES := package(conclave-e2e) or binary_id(conclave-benches::load)
 FILTER := all()
-SUITES := doctests releases hsm doors inputs debian console setup recovery python-client monitoring kubernetes versus
+# Of chaos/harness/run. The longest come first.
+SUITES := releases doors setup hsm inputs console bridge recovery python-client monitoring versus
+# Debian lacks their servers. A machine that cannot get them does without.
+SUITES += $(if $(shell command -v micromamba kube-apiserver),kubernetes) $(if $(shell command -v micromamba minio),s3)
+WITHOUT_SERVER := $(foreach suite,$(filter-out $(SUITES),kubernetes s3),; $(suite), whose server comes with micromamba)
+SECOND_TIER := more seeds, replays and model cases, the API docs of internal packages, and packages of the real build: make test-all has these and the slow tests$(WITHOUT_SERVER)
+# For work that takes the time in which other steps leave a core idle.
+WHEN_IDLE := env --default-signal=INT STEP_MINUTES=80 nice -n 19
 
-.PHONY: help dev up down status clean prerequisites node build programs packages pkcs11 bridge release rolling-upgrade freeze demo-revoke \
-	check test test-all test-clients test-bridge test-s3 lint clippy quick-tests long-tests test-simulation $(addprefix test-,$(SUITES))
+.PHONY: help dev up down status clean prerequisites node build programs shipped packages pkcs11 bridge release rolling-upgrade freeze \
+	demo-revoke check test test-all test-clients lint ci
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
 	@sed -nE 's/^([a-z-]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 24
 	@echo "  HSM=software          with make up: no PKCS#11 module, keys in process memory"
 	@echo "  FIPS=yes              with make up, build or check: on the FIPS module (docs/operate/fips.md)"
+	@echo "  ONLY='NAME…'          with make build or packages: only these programs, such as 'conclaved conclave'"
 
 # --- Running
 
@@ -72,7 +69,8 @@ clean: ## Stops the nodes and deletes their data and keys.
 
 demo-revoke: ## Revokes a token while a node is cut off, in OpenBao and in Conclave (docs/security/revocation-demo.md).
 	@HSM=pkcs11 $(NEED) up
-	@benches/revoke/run
+	cargo build $(ALL) --bins
+	@benches/revoke/run --binaries $(PROGRAMS)
 
 # --- Building
 
@@ -80,152 +78,151 @@ prerequisites: ## Installs what building and testing need.
 	@$(NEED) test
 
 node:
-	@[[ -x $(PROGRAMS)/conclaved ]] || echo "conclave: the first build compiles RocksDB: about 15 minutes on two cores"
-	cargo build $(ALL) $(FEATURES) --bin conclaved --bin conclave
+	@[[ -d $(PROGRAMS)/deps ]] || echo "conclave: the first build takes 10 to 25 minutes on two cores"
+	cargo build $(ALL) --bin conclaved --bin conclave
 
-build: node ## Builds conclaved, conclave, conclave-upgrade and the plugin for Kubernetes.
-	cargo build $(ALL) $(FEATURES) --bin conclave-kms-plugin --bin conclave-upgrade
+build: ## Builds the programs that we ship, into target/release.
+	@$(SHIP) $(ONLY)
 
-programs: ## Builds all programs, also those for chaos tests and benchmarks.
-	cargo build $(ALL) --lib --bins --examples
+programs: ## Builds all programs for benchmarks, into target/release.
+	cargo build --release $(ALL) --lib --bins --examples
+
+# Shares the compiled code with `build`, but puts the programs into a folder that no other build writes.
+shipped:
+	@CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" $(SHIP) $(ONLY) -- --target-dir $(SHIPPED)
 
 packages: ## Makes unsigned Debian packages of this checkout, in target/packages.
 	@$(NEED) packages
-	@$(MAKE) node
-	@cluster/debian/package.sh $(PROGRAMS) "$(CARGO_TARGET_DIR)"/packages
+	@$(MAKE) shipped
+	@rm -f "$(CARGO_TARGET_DIR)"/packages/conclave*.deb
+	@cluster/debian/package.sh $(SHIPPED)/release "$(CARGO_TARGET_DIR)"/packages $(ONLY)
 
-# Alone, so that it needs neither RocksDB nor a compiler for C++.
 pkcs11: ## Builds the PKCS#11 module, libconclave_pkcs11.so (docs/guides/pkcs11.md).
-	cargo build --release --locked --package conclave-pkcs11 $(FEATURES)
-	@echo conclave: the module is $(PROGRAMS)/libconclave_pkcs11.so
+	@$(SHIP) conclave-pkcs11
+	@echo conclave: the module is $(RELEASE)/libconclave_pkcs11.so
 
 bridge: ## Builds conclave-bridge, which brings keys to AWS, Azure and Google (docs/integrations/cloud-byok.md).
-	cargo build --release $(BRIDGE)
-	@echo conclave: the bridge is $(PROGRAMS)/conclave-bridge
+	@$(SHIP) conclave-bridge
+	@echo conclave: the bridge is $(RELEASE)/conclave-bridge
 
 release: ## Builds the last commit from scratch, and signs its packages with KEY=FILE (docs/operate/install.md).
 	@cluster/release/release.sh $(KEY)
 
 freeze: prerequisites ## Records the interfaces and the stored data of this version, for its release (docs/start/compatibility.md).
 	@$(MAKE) tested-programs api-docs
-	@chaos/releases/run freeze
+	@chaos/harness/run freeze
 
 # --- Testing
 
 check: ## Format, clippy, and the short Rust tests of all packages but chaos and benches.
 	@$(NEED) check
-	@$(STEP) format cargo fmt --all --check
-	@$(STEP) clippy bash -o pipefail -c '$(CHECKED) cargo build $(ALL) $(FEATURES) $(PRODUCT) --bins --tests $(NO_WARNING)'
-	@$(STEP) tests $(CHECKED) PROPTEST_CASES=32 $(NEXTEST) $(FEATURES) $(PRODUCT) --bins --tests --profile check --filterset '$(FILTER)'
+	@.ci/report 'tests with real nodes, and the simulator: make test has them' $(MAKE) format clippy product-tests
 
-test: prerequisites ## All Rust tests, the quick ones first, and then the clients, the console, the packages, the API docs and compatibility.
-	@$(MAKE) quick-tests tested-programs
-	@# The other tests often wait for nodes. The simulator takes the time that they leave, so its steps have a longer time limit.
-	@env --default-signal=INT STEP_MINUTES=70 nice -n 19 $(MAKE) test-simulation & failed=0; \
-	$(MAKE) --keep-going --jobs 3 --output-sync $(addprefix test-,$(SUITES)) || failed=1; \
-	$(MAKE) long-tests || failed=1; \
-	wait $$! && exit $$failed
+test: prerequisites ## The short tests, the releases, the known seeds, and one path with real nodes for each API, program and procedure.
+	@.ci/report 'make lint; $(SECOND_TIER)' $(MAKE) tests
 
-test-all: ## Everything: lint, test, test-bridge, test-s3 and test-clients, with all imitations of HSMs.
-	@ALL_DEVICES=yes $(MAKE) --keep-going lint test test-bridge test-s3 test-clients
+test-all: prerequisites ## Lint and all tests, also the slow ones. Installs MariaDB, MongoDB, nginx and Java.
+	@$(NEED) test-clients
+	@.ci/report 'fuzzing, mutants, planted bugs, openCryptoki and make rolling-upgrade (docs/internals/testing.md)$(WITHOUT_SERVER)' \
+		$(MAKE) --keep-going ALL_TESTS=yes lint tests
 
-lint: prerequisites ## Format, clippy, the linters of the scripts, licences and layers.
-	@$(STEP) format cargo fmt --all --check
+test-clients: prerequisites ## All unmodified clients of AWS KMS, Vault, KMIP and PKCS#11. A part of test-all.
+	@$(NEED) test-clients
+	@$(MAKE) ALL_TESTS=yes test-doors
+
+lint: prerequisites format clippy ## Format, clippy, the linters of the scripts, licences and layers.
 	@$(STEP) scripts .ci/lint
 	@$(STEP) licences "$$($(NEED) tool cargo-deny)" --locked check --allow unused-wrapper bans licenses sources
-	@$(STEP) layers .ci/layers
-	@$(MAKE) clippy-programs clippy
-
-test-bridge: prerequisites node ## Lints the bridge, and tests it against an emulator of AWS and fakes of Azure and Google.
-	@$(STEP) bridge-format cargo fmt --manifest-path crates/bridge/Cargo.toml --check
 	@$(STEP) bridge-licences "$$($(NEED) tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
-	@$(MAKE) tested-bridge
-	@$(STEP) bridge crates/bridge/tests/run
-
-test-s3: prerequisites node ## Tests backups against MinIO, which must be installed, or comes with micromamba.
-	@$(STEP) s3 chaos/recovery/run minio
-
-test-clients: prerequisites ## All unmodified clients of AWS KMS, Vault, KMIP and PKCS#11. Installs MariaDB, MongoDB, nginx and Java.
-	@$(NEED) test-clients
-	@$(MAKE) tested-programs
-	@ALL_CLIENTS=yes $(STEP) clients crates/doors/tests/run
+	@$(STEP) layers .ci/layers
 
 rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the last release to this version. Needs root.
 	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
 
-# The parts of the targets above. Each also runs alone.
+# For .ci/run.
+ci:
+	@.ci/report '$(SECOND_TIER)' $(MAKE) ci-steps
 
-.PHONY: clippy-programs tested-programs tested-bridge api-docs
+# The parts of the targets above. Each also runs alone, and first builds what it tests.
 
-# A warning fails only this step, so that tests also run on code that is not finished.
+SUITE_TARGETS := $(addprefix test-,$(sort $(SUITES) kubernetes s3))
+BUILDS := tested-programs tested-bridge api-docs $(if $(IS_SLOW_TOO),shipped)
+BUILT := $(addprefix --assume-old=,$(BUILDS))
+
+.PHONY: ci-steps tests format clippy product-tests quick-tests long-tests test-up test-simulation test-debian test-scripts test-doctests \
+	$(BUILDS) $(SUITE_TARGETS)
+
+# If the work in the background fails, it runs again in its turn, and says why.
+ci-steps:
+	@$(STEP) install $(NEED) up
+	@STEP_REPORT= $(WHEN_IDLE) $(MAKE) tested-bridge >/dev/null 2>&1 & \
+	failed=0; $(MAKE) --keep-going --jobs 2 prerequisites test-up && $(MAKE) --keep-going lint tests || failed=1; \
+	wait; exit $$failed
+
+# The long tests judge elections, so no suite runs beside them.
+tests: $(BUILDS)
+	@$(WHEN_IDLE) $(MAKE) $(BUILT) test-simulation & failed=0; \
+	$(MAKE) $(BUILT) --keep-going test-doctests quick-tests || failed=1; \
+	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) scripts) || failed=1; \
+	$(MAKE) $(BUILT) long-tests || failed=1; \
+	wait $$! && exit $$failed
+
+format:
+	@$(STEP) format sh -c 'cargo fmt --all --check && cargo fmt --manifest-path crates/bridge/Cargo.toml --check'
+
+# Only campaigns by hand build these features, so nothing else would notice that they no longer compile.
 clippy:
-	@$(STEP) clippy bash -o pipefail -c '$(TESTED) cargo build $(ALL) $(TEST_PROFILE) --all-targets $(NO_WARNING)'
-
-quick-tests:
-	@$(STEP) quick-tests $(TESTED) $(NEXTEST) $(TEST_PROFILE) --filterset 'not ($(IS_LONG)) and ($(FILTER))'
+	@$(STEP) clippy cargo clippy $(ALL) --all-targets --features next-level,conclave-fuzz/targets --keep-going -- --deny warnings
 
 tested-programs:
-	@$(STEP) programs env $(WRAPPER) cargo build $(ALL) --exclude conclave-benches --exclude conclave-contract --lib --bins --examples
+	@$(STEP) programs cargo build $(ALL) --lib --bins --examples --tests
 
-long-tests:
-	@$(STEP) long-tests $(TESTED) $(NEXTEST) $(TEST_PROFILE) --filterset '$(IS_LONG) and ($(FILTER))'
-
-# The seeds are the same each time, so that a failure comes from the change and not from chance.
-test-simulation:
-	@$(STEP) model $(PROGRAMS)/model
-	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 10 --from 100 --minutes 3
-	@$(STEP) replays $(PROGRAMS)/simulate --seeds 10 --from 1000 --minutes 1 --twice
-	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt --every-operation
-
-# With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program.
+# With clippy's driver as the compiler, one pass over the SDKs serves the lints and the program. Cargo locks its folder, so the bridge has its own.
 tested-bridge:
-	@$(STEP) bridge-clippy $(LINTED) cargo build $(BRIDGE)
+	@$(STEP) bridge-program env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo build $(BRIDGE) --target-dir "$(CARGO_TARGET_DIR)"/bridge
+	@mkdir -p $(PROGRAMS) && ln -f "$(CARGO_TARGET_DIR)"/bridge/debug/conclave-bridge $(PROGRAMS)
 
-# Clippy for all that is no test: `clippy` does not see it. The docs reuse what this step compiles.
-clippy-programs:
-	@$(STEP) clippy-programs $(LINTED) cargo check $(ALL) $(NEXT_LEVEL) --features conclave-fuzz/targets --lib --bins --bench '*' --keep-going
-
+# Only the client has docs among these packages. The others select the features with which clippy has checked the dependencies.
 api-docs:
-	@$(STEP) api-docs $(LINTED) RUSTDOCFLAGS='-D warnings' cargo doc $(ALL) $(NEXT_LEVEL) --no-deps
+	@$(STEP) api-docs env RUSTDOCFLAGS='-D warnings' cargo doc --no-deps $(if $(IS_SLOW_TOO),$(ALL),--locked $(addprefix --package ,conclave-client conclave-cli conclave-upgrade workspace-hack))
 
-test-releases: api-docs
-	@$(STEP) releases chaos/releases/run
+product-tests:
+	@$(STEP) tests $(NEXTEST) $(PRODUCT) --filterset '$(FILTER)'
 
-test-recovery:
-	@$(STEP) recovery chaos/recovery/run
+quick-tests:
+	@$(STEP) quick-tests $(NEXTEST) --filterset 'not ($(STARTS_NODES)) and ($(FILTER))'
 
-test-inputs:
-	@$(STEP) inputs chaos/inputs/run
-
-test-setup:
-	@$(STEP) setup chaos/setup/run
-
-test-hsm:
-	@$(STEP) hsm chaos/hsm/run
-
-test-python-client:
-	@$(STEP) python-client crates/client/python/tests/run
-
-test-doors:
-	@$(STEP) doors crates/doors/tests/run
-
-test-console:
-	@$(STEP) console crates/console/tests/run
-
-# Debian lacks Helm and the API server. As with MinIO, a machine that cannot get them does without.
-test-kubernetes:
-	@if command -v kube-apiserver micromamba >/dev/null; then $(STEP) kubernetes python3 cluster/kubernetes/test.py $(PROGRAMS); \
-	else echo "not run kubernetes: install micromamba, which fetches Helm and the API server"; fi
-
-test-debian:
-	@$(STEP) release python3 -B -m unittest discover --verbose cluster/release
-	@$(STEP) debian cluster/debian/test.sh $(PROGRAMS)
-
-test-monitoring:
-	@$(STEP) monitoring python3 -m unittest discover --verbose cluster/monitoring/tests
-
-test-versus:
-	@$(STEP) versus python3 -m unittest discover --verbose benches/versus
+long-tests: tested-programs
+	@$(STEP) long-tests $(NEXTEST) --filterset '($(STARTS_NODES)) and ($(FILTER))'
 
 test-doctests:
-	@$(STEP) doctests $(TESTED) cargo test $(ALL) $(TEST_PROFILE) --doc
+	@$(STEP) doctests cargo test $(ALL) --doc
+
+# What a new user does first. A cluster that is here already is somebody's, and stays.
+test-up:
+	@if [[ -e cluster/dev/run ]] || (: </dev/tcp/127.0.0.1/7101) 2>/dev/null; then \
+		echo 'not run up: there is a development cluster already' | tee --append "$${STEP_REPORT:-/dev/null}"; \
+	else trap cluster/dev/clean.sh EXIT; $(STEP) up make up; fi
+
+# The seeds are the same each time, so that a failure comes from the change and not from chance.
+test-simulation: tested-programs
+	@$(STEP) model $(PROGRAMS)/model
+	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt --every-operation
+	@$(STEP) replays $(PROGRAMS)/simulate --seeds $(if $(IS_SLOW_TOO),20,2) --from 1000 --minutes 1 --twice
+ifdef IS_SLOW_TOO
+	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
+	@$(STEP) more-seeds $(PROGRAMS)/simulate --seeds 16 --from 100 --minutes 3
+endif
+
+$(SUITE_TARGETS): test-%: tested-programs
+	@$(STEP) $* chaos/harness/run $*
+
+test-releases: api-docs
+test-bridge: tested-bridge
+
+test-debian: $(if $(IS_SLOW_TOO),shipped,tested-programs tested-bridge)
+	@$(STEP) debian cluster/debian/test.sh $(if $(IS_SLOW_TOO),$(SHIPPED)/release,$(PROGRAMS))
+
+test-scripts:
+	@$(STEP) release-scripts python3 -B -m unittest discover --verbose cluster/release
+	@$(STEP) ci-scripts python3 -B -m unittest discover --verbose ./.ci

@@ -109,7 +109,7 @@ def compile_tests() -> subprocess.CompletedProcess[str]:
         "CARGO_TARGET_DIR": str(WORK),
         "RUSTC_WORKSPACE_WRAPPER": str(Path(__file__).resolve().with_name("rustc")),
     }
-    command = ["cargo", "build", "--release", "--locked", "--workspace", "--test=mutated_*", "--message-format=json"]
+    command = ["cargo", "build", "--locked", "--workspace", "--test=mutated_*", "--message-format=json"]
     return subprocess.run(
         [*command, f"--manifest-path={COPY}/Cargo.toml"], cwd=CHECKOUT, env=environment, check=False, capture_output=True, text=True
     )

@@ -29,12 +29,11 @@ link_programs() {
     local program
     mkdir -p "$run_dir/bin"
     for program in conclaved conclave; do
-        [[ -x $target_dir/release/$program ]] || fail "$target_dir/release/$program is missing: run make build"
+        [[ -x $target_dir/debug/$program ]] || fail "$target_dir/debug/$program is missing: run make up"
+        ln -sfn "$target_dir/debug/$program" "$run_dir/bin/$program"
     done
-    # The last link works after `make build`.
-    for program in conclaved conclave conclave-kms-plugin; do
-        ln -sfn "$target_dir/release/$program" "$run_dir/bin/$program"
-    done
+    # This link works after `make build`.
+    ln -sfn "$target_dir/release/conclave-kms-plugin" "$run_dir/bin/conclave-kms-plugin"
     PATH=$run_dir/bin:$PATH
 }
 

@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const FIRST_BUILD: &str = "planted: the first build compiles RocksDB: about 13 minutes on two cores. To save this \
+const FIRST_BUILD: &str = "planted: the first build compiles RocksDB: 10 to 25 minutes on two cores. To save this \
      time, copy a target directory that you have, and name the copy with --target";
 
 pub(crate) struct Copy {
@@ -95,12 +95,12 @@ impl Copy {
 
     /// Builds the simulator with the bugs, and returns the program's path.
     pub(crate) fn build(&self, bugs: &Bugs) -> Result<PathBuf> {
-        if !self.target.join("release").exists() {
+        if !self.target.join("debug").exists() {
             eprintln!("{FIRST_BUILD}");
         }
         bugs.plant(&self.source)?;
         let built = Command::new("cargo")
-            .args(["build", "--release", "--locked", "--workspace"])
+            .args(["build", "--locked", "--workspace"])
             .args(["--bin", "simulate"])
             .current_dir(&self.source)
             .env("CARGO_TARGET_DIR", &self.target)
@@ -116,7 +116,7 @@ impl Copy {
             "the source does not build with chaos/planted.patch. Correct the patch, or `git add` new files that the \
              source needs"
         );
-        let simulate = self.target.join("release/simulate");
+        let simulate = self.target.join("debug/simulate");
         ensure!(simulate.is_file(), "{} is missing", simulate.display());
         Ok(simulate)
     }

@@ -24,7 +24,7 @@ pub(crate) fn replay(seed: u64, minutes: f64, options: &Options) -> String {
         name => format!(" --disks {name}"),
     };
     format!(
-        "replay: cargo run --release --bin simulate -- --seed {seed} --minutes {minutes}{profile}{disks} --trace"
+        "replay: cargo run --bin simulate -- --seed {seed} --minutes {minutes}{profile}{disks} --trace"
     )
 }
 

@@ -1,0 +1,104 @@
+"""Tests that the build cache never changes a result, with a small cargo project, and that steps report what they did not run."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+MANIFEST = '[package]\nname = "toy"\nversion = "0.1.0"\nedition = "2024"\n'
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(tempfile.mkdtemp(prefix="with space "))
+        self.addCleanup(shutil.rmtree, self.folder)
+        self.environment = {name: value for name, value in os.environ.items() if name not in ("STEP_REPORT", "ALL_TESTS")}
+        self.environment |= {"CI": "true", "CARGO_TARGET_DIR": str(self.folder), "CONCLAVE_CI_CACHE": str(self.folder / "cache")}
+
+    def call(self, *command, status=0, **variables):
+        done = subprocess.run(command, env=self.environment | variables, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, status, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+
+class Cache(Case):
+    def setUp(self):
+        super().setUp()
+        self.clone, self.target = self.folder / "first", self.folder / "cache/checkout/target"
+        for name in (".ci", ".cargo", "src"):
+            (self.clone / name).mkdir(parents=True)
+        shutil.copy(HERE / "cached", self.clone / ".ci")
+        for name, text in {"Cargo.toml": MANIFEST, ".cargo/config.toml": "", ".cargo/cxx": "", ".cargo/rustc": "", "note": ""}.items():
+            (self.clone / name).write_text(text)
+        self.edit("one")
+        for command in ("init", "add .", "-c user.name=test -c user.email=test@example.net -c commit.gpgsign=false commit -m first"):
+            self.call("git", "-C", self.clone, *command.split())
+        self.check_build("one", compiles=True)
+
+    def edit(self, word):
+        main = self.clone / "src/main.rs"
+        main.write_text(f'fn main() {{ println!("says {word}"); }}')
+        os.utime(main, (0, 0))
+
+    def cached(self, script, **options):
+        return self.call(self.clone / ".ci/cached", "sh", "-ec", script, **options)
+
+    def check_build(self, word, *, compiles, **variables):
+        output = self.cached("cargo build --offline; target/debug/toy", **variables)
+        self.assertIn(f"says {word}", output)
+        self.assertEqual("Compiling" in output, compiles, output)
+
+    def test_another_clone_compiles_nothing(self):
+        self.call("git", "clone", self.clone, self.folder / "second")
+        self.clone = self.folder / "second"
+        self.check_build("one", compiles=False)
+
+    def test_an_edit_and_a_step_back_count_whatever_their_times(self):
+        for word in ("two", "one"):
+            self.edit(word)
+            self.check_build(word, compiles=True)
+
+    def test_nothing_of_a_run_reaches_the_next(self):
+        self.cached("sed -i s/one/two/ src/main.rs; cargo build --offline; touch left target/left .git/index.lock; exit 7", status=7)
+        (self.clone / "note").rename(self.clone / "new")
+        self.cached("test -e new; for file in note left target/left target/debug/toy; do test ! -e $file; done")
+        self.check_build("one", compiles=True)
+
+    def test_a_damaged_file_is_not_used(self):
+        (self.target / "debug/toy").write_bytes(b"")
+        self.check_build("one", compiles=True)
+
+    def test_a_killed_run_keeps_the_cache_unless_the_machine_has_restarted(self):
+        self.cached("kill -KILL $PPID", status=-9)
+        self.check_build("one", compiles=False)
+        (self.folder / "cache/state").write_text("running since boot 0\n")
+        self.check_build("one", compiles=True)
+
+    def test_a_clock_that_was_ahead_hides_no_edit(self):
+        self.cached(f"find target -exec touch --date=@{int(time.time()) + 86400} {{}} +")
+        self.edit("two")
+        self.check_build("two", compiles=True)
+
+    def test_another_wrapper_or_too_many_bytes_empty_the_cache(self):
+        (self.clone / ".cargo/rustc").write_text("# another")
+        self.check_build("one", compiles=True)
+        self.check_build("one", compiles=True, CONCLAVE_CI_CACHE_GIB="0")
+
+
+class Report(Case):
+    SLOW = "test_a ... skipped '`make test-all` runs it'\nRan 3 tests in 1s\nOK (skipped=1)"
+
+    def step(self, *command, **options):
+        return self.call(HERE / "report", "the rest", HERE / "step", "toy", *command, **options)
+
+    def test_the_end_says_what_did_not_run(self):
+        self.assertRegex(self.step("echo", self.SLOW), r"not run toy: 1 slow.*\nnot run the rest\n.*\n2 passed, 0 failed\n$")
+
+    def test_a_failure_or_a_skip_without_leave_is_no_success(self):
+        self.assertNotIn("0 failed", self.step("false", status=1))
+        self.assertIn("no root", self.step("echo", "SKIPPED: no root", status=1))
+        self.assertIn("did not run", self.step("echo", self.SLOW, status=1, ALL_TESTS="yes"))
