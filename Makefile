@@ -119,12 +119,12 @@ check: ## Format, clippy, and the short Rust tests of all packages but chaos and
 	@.ci/report 'tests with real nodes, and the simulator: make test has them' $(MAKE) format clippy product-tests
 
 test: prerequisites ## The short tests, the releases, the known seeds, and one path with real nodes for each API, program and procedure.
-	@.ci/report 'make lint; $(SECOND_TIER)' $(MAKE) tests
+	@.ci/report 'make up and make lint; $(SECOND_TIER)' $(MAKE) tests
 
 test-all: prerequisites ## Lint and all tests, also the slow ones. Installs MariaDB, MongoDB, nginx and Java.
 	@$(NEED) test-clients
 	@.ci/report 'fuzzing, mutants, planted bugs, openCryptoki and make rolling-upgrade (docs/internals/testing.md)$(WITHOUT_SERVER)' \
-		$(MAKE) --keep-going ALL_TESTS=yes lint tests
+		$(MAKE) --keep-going ALL_TESTS=yes test-up lint tests
 
 test-clients: prerequisites ## All unmodified clients of AWS KMS, Vault, KMIP and PKCS#11. A part of test-all.
 	@$(NEED) test-clients
@@ -146,23 +146,22 @@ ci:
 # The parts of the targets above. Each also runs alone, and first builds what it tests.
 
 SUITE_TARGETS := $(addprefix test-,$(sort $(SUITES) kubernetes s3))
-BUILDS := tested-programs tested-bridge api-docs $(if $(IS_SLOW_TOO),shipped)
-BUILT := $(addprefix --assume-old=,$(BUILDS))
+LATER_BUILDS := api-docs tested-bridge $(if $(IS_SLOW_TOO),tested-release)
+BUILT := $(addprefix --assume-old=,tested-programs $(LATER_BUILDS))
 
 .PHONY: ci-steps tests format clippy product-tests quick-tests long-tests test-up test-simulation test-debian test-scripts test-doctests \
-	$(BUILDS) $(SUITE_TARGETS)
+	tested-programs tested-bridge tested-release api-docs $(SUITE_TARGETS)
 
 # If the work in the background fails, it runs again in its turn, and says why.
 ci-steps:
-	@$(STEP) install $(NEED) up
 	@STEP_REPORT= $(WHEN_IDLE) $(MAKE) tested-bridge >/dev/null 2>&1 & \
 	failed=0; $(MAKE) --keep-going --jobs 2 prerequisites test-up && $(MAKE) --keep-going lint tests || failed=1; \
 	wait; exit $$failed
 
 # The long tests judge elections, so no suite runs beside them.
-tests: $(BUILDS)
+tests: tested-programs
 	@$(WHEN_IDLE) $(MAKE) $(BUILT) test-simulation & failed=0; \
-	$(MAKE) $(BUILT) --keep-going test-doctests quick-tests || failed=1; \
+	$(MAKE) --keep-going test-doctests quick-tests $(LATER_BUILDS) || failed=1; \
 	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) scripts) || failed=1; \
 	$(MAKE) $(BUILT) long-tests || failed=1; \
 	wait $$! && exit $$failed
@@ -181,6 +180,9 @@ tested-programs:
 tested-bridge:
 	@$(STEP) bridge-program env RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo build $(BRIDGE) --target-dir "$(CARGO_TARGET_DIR)"/bridge
 	@mkdir -p $(PROGRAMS) && ln -f "$(CARGO_TARGET_DIR)"/bridge/debug/conclave-bridge $(PROGRAMS)
+
+tested-release:
+	@$(STEP) real-build make shipped
 
 # Only the client has docs among these packages. The others select the features with which clippy has checked the dependencies.
 api-docs:
@@ -201,7 +203,7 @@ test-doctests:
 # What a new user does first. A cluster that is here already is somebody's, and stays.
 test-up:
 	@if [[ -e cluster/dev/run ]] || (: </dev/tcp/127.0.0.1/7101) 2>/dev/null; then \
-		echo 'not run up: there is a development cluster already' | tee --append "$${STEP_REPORT:-/dev/null}"; \
+		$(STEP) up echo 'SKIPPED: there is a development cluster already, which make down stops'; \
 	else trap cluster/dev/clean.sh EXIT; $(STEP) up make up; fi
 
 # The seeds are the same each time, so that a failure comes from the change and not from chance.
@@ -220,7 +222,7 @@ $(SUITE_TARGETS): test-%: tested-programs
 test-releases: api-docs
 test-bridge: tested-bridge
 
-test-debian: $(if $(IS_SLOW_TOO),shipped,tested-programs tested-bridge)
+test-debian: $(if $(IS_SLOW_TOO),tested-release,tested-programs tested-bridge)
 	@$(STEP) debian cluster/debian/test.sh $(if $(IS_SLOW_TOO),$(SHIPPED)/release,$(PROGRAMS))
 
 test-scripts:

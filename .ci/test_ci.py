@@ -20,7 +20,9 @@ class Case(unittest.TestCase):
         self.environment |= {"CI": "true", "CARGO_TARGET_DIR": str(self.folder), "CONCLAVE_CI_CACHE": str(self.folder / "cache")}
 
     def call(self, *command, status=0, **variables):
-        done = subprocess.run(command, env=self.environment | variables, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            command, env=self.environment | variables, capture_output=True, text=True, check=False, start_new_session=True
+        )
         self.assertEqual(done.returncode, status, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
@@ -73,7 +75,7 @@ class Cache(Case):
         self.check_build("one", compiles=True)
 
     def test_a_killed_run_keeps_the_cache_unless_the_machine_has_restarted(self):
-        self.cached("kill -KILL $PPID", status=-9)
+        self.cached("kill -KILL 0", status=-9)
         self.check_build("one", compiles=False)
         (self.folder / "cache/state").write_text("running since boot 0\n")
         self.check_build("one", compiles=True)
