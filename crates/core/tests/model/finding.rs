@@ -157,6 +157,8 @@ impl Model {
             | Change::Login(_)
             | Change::Archived(_)
             | Change::Custody(_) => return Ok(()),
+            #[cfg(feature = "next-level")]
+            Change::SetNote(_) => unreachable!("only the simulator sets notes"),
         };
         if self.aliases.contains_key(name.as_str()) {
             return Err("NAMED_BY_ALIAS");

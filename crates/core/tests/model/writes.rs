@@ -161,6 +161,8 @@ impl Model {
                 };
                 (roles, None)
             }
+            #[cfg(feature = "next-level")]
+            Change::SetNote(_) => unreachable!("only the simulator sets notes"),
         };
         self.holds(principal, roles, keyring.as_deref())
     }
@@ -284,6 +286,8 @@ impl Model {
                 self.forgotten.extend(records);
                 Ok("done".to_owned())
             }
+            #[cfg(feature = "next-level")]
+            Change::SetNote(_) => unreachable!("only the simulator sets notes"),
         }
     }
 
@@ -404,5 +408,7 @@ fn asked(change: &Change) -> String {
         | Change::Custody(_) => {
             format!("{change:?}")
         }
+        #[cfg(feature = "next-level")]
+        Change::SetNote(_) => unreachable!("only the simulator sets notes"),
     }
 }
