@@ -24,7 +24,9 @@ ALL := --locked --workspace $(if $(filter yes,$(FIPS)),--features fips)
 PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults fuzz harness model sim)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 IS_SLOW_TOO := $(filter yes,$(ALL_TESTS))
-NEXTEST := env CONCLAVE_BIN_DIR=$(PROGRAMS) "$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --color never $(if $(IS_SLOW_TOO),--run-ignored all)
+# Many tests wait for a disk or a node, so one more runs than there are cores.
+NEXTEST := env CONCLAVE_BIN_DIR=$(PROGRAMS) "$$($(NEED) tool cargo-nextest)" nextest run $(ALL) --color never \
+	--test-threads $$(($$(nproc) + 1)) $(if $(IS_SLOW_TOO),--run-ignored all)
 STARTS_NODES := package(conclave-e2e) or binary_id(conclave-benches::load)
 FILTER := all()
 # Of chaos/harness/run. The longest come first.

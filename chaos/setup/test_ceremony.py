@@ -83,6 +83,7 @@ class Interruptions(Case):
         self.assertEqual((alice.profile / "share.age").read_bytes(), share)
         ops.round_trip()
 
+    @slow
     def test_the_ceremony_is_held_again_if_its_node_restarts_before_all_have_their_shares(self):
         world = join(self.world().plan().start())
         ceremony = world.ops.spawn(CEREMONY).says("the root key is made")
@@ -120,6 +121,7 @@ class Interruptions(Case):
         command = ["openssl", "s_client", "-groups", "P-256", "-connect", node.api]
         self.assertIn(b"alert number 40", subprocess.run(command, input=b"", capture_output=True, check=False).stderr)
 
+    @slow
     def test_a_custodian_notices_somebody_who_has_joined_under_their_name(self):
         world = join(self.world(1).plan().start())
         other = world.issued("alice")

@@ -3,7 +3,7 @@
 import re
 import shutil
 
-from harness import Failed, clock
+from harness import Failed, clock, slow
 from world import DAY_S, SOFTHSM, Case, Node, blocks
 
 
@@ -75,6 +75,7 @@ class Authority(Case):
         shown = ops.run(f"openssl x509 -noout -pubkey -in {node.tls}/cert.pem")
         self.assertEqual(shown, ops.run("openssl pkey -pubout -in next.key"))
 
+    @slow
     def test_a_lost_key_is_named_and_each_copy_of_a_profile_can_renew(self):
         world = self.world(1).plan().start()
         ops, (lost,) = world.ops, world.enrolled("dave")
@@ -125,6 +126,7 @@ class Authority(Case):
 
 
 class Members(Case):
+    @slow
     def test_revocations_reach_a_node_that_was_down_and_survive_an_old_copy(self):
         world = self.world().plan().start()
         ops, away = world.ops, world.nodes[2]
@@ -157,6 +159,7 @@ class Members(Case):
         away.restart()
         self.assertEqual(ops("renew")["ends_at"], ends)
 
+    @slow
     def test_an_old_copy_does_not_let_a_revoked_principal_use_their_invitation_again(self):
         world = self.world(1).plan().start()
         ops, invitation = world.ops, world.invite("thief")

@@ -28,6 +28,7 @@ async fn a_key_of_either_protection_works_on_every_node() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_root_key_may_enter_under_an_rsa_key_of_the_hsm() -> Result<()> {
     let options = Options {
         hsm: HsmKind::SoftHsmUnwrapRsa,
@@ -323,6 +324,7 @@ async fn a_compromised_version_is_left_behind() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_large_file_passes_through_two_nodes_in_little_memory() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     cluster

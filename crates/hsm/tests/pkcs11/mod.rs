@@ -104,6 +104,7 @@ fn open_error(config: Pkcs11Config) -> HsmError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn two_tokens_keep_the_contract() {
     let Some(module) = in_own_process("two_tokens_keep_the_contract", &["one", "two"]) else {
         return;
