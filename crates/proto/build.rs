@@ -140,7 +140,7 @@ fn short_name(service: &ServiceDescriptor) -> String {
     service.name().trim_end_matches("Service").to_snake_case()
 }
 
-/// As tonic names it.
+/// The name of the function of `tonic::server::Grpc` that serves such a method.
 fn kind(method: &MethodDescriptor) -> &'static str {
     match (method.is_client_streaming(), method.is_server_streaming()) {
         (false, false) => "unary",

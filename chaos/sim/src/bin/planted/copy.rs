@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const FIRST_BUILD: &str = "planted: the first build compiles RocksDB: 10 to 25 minutes on two cores. To save this \
+const FIRST_BUILD: &str = "planted: the first build compiles RocksDB: 12 to 30 minutes on two cores. To save this \
      time, copy a target directory that you have, and name the copy with --target";
 
 pub(crate) struct Copy {
