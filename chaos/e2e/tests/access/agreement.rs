@@ -114,7 +114,6 @@ fn question<'a>(rng: &mut ChaCha8Rng, acts: &[&'a str], time_ms: u64) -> Questio
 }
 
 #[test]
-#[ignore = "slow"]
 fn both_tellings_agree_in_100_000_cases() -> Result<()> {
     let (mut rng, mut allowed) = (ChaCha8Rng::seed_from_u64(1), 0);
     let acts: Vec<_> = Act::in_rules().map(Act::as_str).collect();
@@ -257,7 +256,6 @@ async fn answers(
 
 /// A round has 500 cases.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn test_and_real_calls_agree() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let (admin, mut ciphertexts) = (cluster.client("admin")?, BTreeMap::new());

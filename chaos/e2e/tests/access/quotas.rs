@@ -31,7 +31,6 @@ async fn records(client: &Client, keyring: &str) -> Result<Vec<v1::AuditEntry>> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn a_quota_is_exact_while_leaders_die() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client("admin")?;

@@ -68,7 +68,6 @@ fn revocation(cert: &std::path::Path) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn no_use_begins_after_its_binding_is_removed_in_1000_races() -> Result<()> {
     let world = World::start().await?;
     race(&world, async |name, node| {
@@ -116,7 +115,6 @@ async fn no_use_begins_after_its_credential_is_revoked_in_1000_races() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn no_use_begins_after_its_certificate_is_revoked_in_1000_races() -> Result<()> {
     let world = World::start().await?;
     let layout = world.cluster.layout();

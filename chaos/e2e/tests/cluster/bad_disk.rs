@@ -57,7 +57,6 @@ async fn a_full_disk_takes_its_node_out_until_there_is_room() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn one_tenant_cannot_fill_the_disks_of_all() -> Result<()> {
     run_alone();
     if !can_mount("a tenant who fills the disks") {
@@ -119,7 +118,6 @@ async fn one_tenant_cannot_fill_the_disks_of_all() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn a_disk_that_goes_read_only_takes_its_node_out() -> Result<()> {
     run_alone();
     if !can_mount("a read-only disk") {

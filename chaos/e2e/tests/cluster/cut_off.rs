@@ -84,7 +84,6 @@ async fn refuses_alone(cluster: &mut Cluster, alone: u64, ciphertext: &[u8]) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn a_node_without_a_quorum_gives_nothing_through_a_door() -> Result<()> {
     run_alone();
     let mut cluster = Cluster::start(Options::default()).await?;

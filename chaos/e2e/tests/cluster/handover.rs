@@ -202,7 +202,6 @@ async fn a_new_root_key_survives_a_crash_after_each_step() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn a_new_kek_survives_a_crash_after_each_step() -> Result<()> {
     survives_crashes("rotate-kek", &[], (1, 2)).await
 }

@@ -10,7 +10,6 @@ use std::process::Command;
 const ROUNDS: &str = "CONCLAVE_ROUNDS";
 
 #[test]
-#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_when_nodes_are_killed() -> Result<()> {
     let counts = havoc("kill", 6)?;
     ensure!(counts["processes killed"].as_u64() >= Some(6), "{counts}");
@@ -18,7 +17,6 @@ fn nothing_acknowledged_is_lost_when_nodes_are_killed() -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_with_the_power_and_racing_calls_are_linearizable() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let history = dir.path().join("calls.jsonl").display().to_string();
@@ -52,7 +50,6 @@ fn a_damaged_node_says_so_or_has_all_that_it_had() -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_node_that_stood_still_is_bound_by_what_happened_meanwhile() -> Result<()> {
     havoc("freeze", 2).map(drop)
 }
@@ -64,14 +61,12 @@ fn nothing_hangs_on_a_clock() -> Result<()> {
 }
 
 #[test]
-#[ignore = "slow"]
 fn nodes_that_do_not_reach_each_other_promise_nothing_that_does_not_hold() -> Result<()> {
     havoc_with("partition", 3, &["--racers", "3"]).map(drop)
 }
 
 /// This test is short, but `havoc` takes long to build.
 #[test]
-#[ignore = "slow"]
 fn a_wrong_call_is_told_from_a_violation() -> Result<()> {
     run_alone();
     let ran = Command::new(binary("havoc")?)
