@@ -216,11 +216,18 @@ fn millis(rng: &mut ChaCha8Rng, range: std::ops::RangeInclusive<u64>) -> Duratio
 }
 
 impl Plan {
-    /// Regions run at the newest level, and need links that are quick enough for short leases.
+    /// Regions need level 3, and links that are quick enough for short leases. An upgrade takes the nine machines in turn, those of home
+    /// first, so that home could rise before its regions. The spare machine has the new version.
     pub(crate) fn for_regions(self) -> Self {
+        let upgrades = if self.upgrades.is_empty() || self.old_level < Level::THIRD {
+            Vec::new()
+        } else {
+            let seconds = [4, 5, 6, 12, 13, 14, 15, 16, 17, 0];
+            seconds.map(Duration::from_secs).into()
+        };
         Self {
             founders: 0,
-            upgrades: Vec::new(),
+            upgrades,
             latency_max: self.latency_max.min(Duration::from_millis(10)),
             sync_delay: self.sync_delay.min(Duration::from_millis(5)),
             ..self

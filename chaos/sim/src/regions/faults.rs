@@ -9,11 +9,13 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 use turmoil::Sim;
 
 /// In thousandths. The slowest clock is almost 5 % slower than the fastest, which is all that a lease allows.
 const RATES: [u64; 3] = [976, 1_000, 1_024];
+const UPGRADE_TAKES: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -111,6 +113,21 @@ impl Faults {
         if is_on && at >= self.next {
             self.next = at + Duration::from_millis(self.rng.random_range(500..=4_000));
             self.begin(world, sim);
+        }
+    }
+
+    /// Restarts the nodes that must be upgraded, one at a time in each site.
+    pub(super) fn upgrade(&mut self, world: &World, sim: &mut Sim<'_>) {
+        let at = sim.elapsed();
+        for (place, site) in world.sites.iter().enumerate() {
+            if let Some(machine) = site.machines.iter().find(|it| it.awaits_upgrade(at))
+                && let Entry::Vacant(fault) = self.active.entry((place, false))
+            {
+                let line = format!("node {} is upgraded", machine.id);
+                world.trace.line(at, &line);
+                switch_off(sim, machine, self.rng.next_u64());
+                fault.insert((at + UPGRADE_TAKES, Undo::Start(machine.id)));
+            }
         }
     }
 

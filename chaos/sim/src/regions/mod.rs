@@ -4,6 +4,7 @@ mod disaster;
 mod faults;
 mod founding;
 mod keys;
+mod levels;
 mod verdict;
 mod workload;
 
@@ -16,7 +17,7 @@ use crate::run::{build, right_time};
 use crate::trace::Trace;
 use conclave_checker::invariants::Violation;
 use conclave_client::{Client, ClientConfig};
-use conclave_core::{ClusterId, PrincipalName};
+use conclave_core::{ClusterId, Level, PrincipalName};
 use conclave_env::RemoteIdentity;
 use conclave_mem::MemEntropy;
 use faults::Faults;
@@ -66,6 +67,8 @@ struct Notes {
     lost: Option<usize>,
     /// How far all clocks of the day have leapt.
     leap: Duration,
+    /// The highest level that a node of each site has had.
+    levels: [Level; 3],
     clients: u64,
     calls: u64,
     /// The request ids of the uses that have succeeded, with their sites.
@@ -136,6 +139,10 @@ fn run(
         }
         for machine in world.machines_and_spare() {
             machine.set_clock(right_time(at + leap));
+        }
+        if is_founded {
+            levels::check(world)?;
+            faults.upgrade(world, sim);
         }
         faults.step(world, sim, is_founded && at < healing_from);
         sim.step()

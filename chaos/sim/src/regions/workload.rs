@@ -3,7 +3,7 @@
 use super::disaster::Disaster;
 use super::founding::{found, share, until_done};
 use super::keys::{DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt};
-use super::{HOME, World, verdict};
+use super::{HOME, World, levels, verdict};
 use crate::leap::A_DAY;
 use crate::plan::{Stream, rng};
 use crate::shared::elapsed;
@@ -46,8 +46,12 @@ pub(super) async fn run(world: &World) {
             .map(move |(right, taken)| race(world, site, *right, taken))
     });
     let travellers = join_all(sites().map(|site| travel(world, site)));
+    let preparation = async {
+        levels::raise(world).await;
+        Disaster::prepare(world, shares).await
+    };
     let (disaster, ..) = join5(
-        Disaster::prepare(world, shares),
+        preparation,
         admins,
         rotate(world),
         join_all(racers),

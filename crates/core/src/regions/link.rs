@@ -7,6 +7,7 @@ use crate::audit::Note;
 use crate::codec::Later;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, Fingerprint, Revision, TimeMs};
+use crate::level::Level;
 use crate::names::{KeyringName, RegionName};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
@@ -37,7 +38,20 @@ pub struct Link {
     pub recorded: (u64, TimeMs),
     /// The record of home that covers them.
     pub root_record: Option<AuditSequence>,
+    #[serde(skip)]
+    pub(super) reported_level: ReportedLevel,
     pub(super) later: Later<()>,
+}
+
+/// The highest level in the region's requests since this node loaded the link. The rows of level 3 have no room for it, so nodes may
+/// differ here, and `apply` must decide nothing by it.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub(super) struct ReportedLevel(pub(super) Level);
+
+impl PartialEq for ReportedLevel {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,6 +133,7 @@ impl Link {
             root: Default::default(),
             recorded: Default::default(),
             root_record: None,
+            reported_level: ReportedLevel::default(),
             later: Later::default(),
         }
     }

@@ -7,6 +7,7 @@ use super::messages::Request;
 use crate::entry::Entry;
 use crate::ids::{Fingerprint, Revision};
 use crate::keys::Keys;
+use crate::level::Level;
 use crate::limits::REGION_ROOTS_APART_MS;
 use crate::names::{KeyringName, RegionName};
 use crate::refusal::{Refusal, RegionRefusal};
@@ -24,6 +25,14 @@ impl Regions {
         }
     }
 
+    /// The served regions that this node has not seen at this level. Home might refuse their requests if it rose to it.
+    pub fn below(&self, level: Level) -> impl Iterator<Item = &RegionName> {
+        self.links.iter().filter_map(move |(name, link)| {
+            let known = link.offer.level.max(link.reported_level.0);
+            (known < level && self.served(link.id).is_ok()).then_some(name)
+        })
+    }
+
     pub(crate) fn renew(
         &mut self,
         shared: &mut Shared,
@@ -34,6 +43,7 @@ impl Regions {
         let (name, link) = self.served(request.link)?;
         let (name, mut link) = (name.clone(), link.clone());
         check_level(shared, request.level)?;
+        link.reported_level.0 = link.reported_level.0.max(request.level);
         link.heard_at = Some(entry.time);
         if request.round_trip_ms > 0 {
             link.round_trip_ms = request.round_trip_ms;

@@ -217,7 +217,7 @@ pub enum ServiceError {
     #[error("not all nodes support level {level}: {lagging}")]
     LevelNotSupported {
         level: Level,
-        /// Which nodes do not support it, and what to do.
+        /// Which members or regions do not support it, and what to do.
         lagging: String,
     },
     /// The change is committed at home. To a client that does not know the reason, the outcome is unknown.

@@ -1,14 +1,44 @@
-//! The job that raises the level of the cluster without an administrator, if the configuration asks for this (docs/adr/0024).
+//! When the level of the cluster may rise, and the job that raises it if the configuration asks for this (docs/adr/0024).
 
 use crate::context::NodeContext;
+use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, TICK_INTERVAL};
 use crate::stopping::pause;
 use conclave_core::{Change, Level, State};
-use conclave_raft::Role;
+use conclave_raft::{Replica, Role};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+/// Fails if a member could not read the log at this level, or if a region would lose its lease. The leader checks the
+/// members again.
+pub(crate) fn check_support(replica: &Replica, level: Level) -> Result<(), ServiceError> {
+    let members = replica.levels().into_iter();
+    let members = members.filter_map(|(node, supports)| match supports {
+        None => Some(format!("node {node} must be started first")),
+        Some(it) if it < level => Some(format!(
+            "node {node} supports level {it} and must be upgraded first"
+        )),
+        Some(_) => None,
+    });
+    let mut lagging: Vec<String> = members.collect();
+    replica.with_state(|state| {
+        if level > state.level() {
+            lagging.extend(state.regions().below(level).map(|region| {
+                format!(
+                    "region {region} has not reported level {level} and would lose its lease: raise its level first, or remove it if \
+                     it is lost"
+                )
+            }));
+        }
+    });
+    if lagging.is_empty() {
+        return Ok(());
+    }
+    let lagging = lagging.join(", ");
+    Err(ServiceError::LevelNotSupported { level, lagging })
+}
 
 pub(super) async fn raise_level(context: Arc<NodeContext>, mut stopping: watch::Receiver<bool>) {
     let Some(after) = context.config.raise_level_after else {
@@ -24,6 +54,12 @@ pub(super) async fn raise_level(context: Arc<NodeContext>, mut stopping: watch::
         let members: Vec<_> = replica.levels().into_values().collect();
         let lasted = support.count(to, &members);
         if lasted.is_none_or(|it| it < after) || replica.status().role != Role::Leader {
+            continue;
+        }
+        if let Err(error) = check_support(&replica, to) {
+            if !std::mem::replace(&mut support.has_warned, true) {
+                tracing::warn!(%error, "the level of the cluster stays as it is");
+            }
             continue;
         }
         let deadline = Instant::now() + DEADLINE_DEFAULT;
@@ -42,6 +78,8 @@ pub(super) async fn raise_level(context: Arc<NodeContext>, mut stopping: watch::
 struct Support {
     level: Level,
     lasted: Duration,
+    /// Whether the log says why the cluster stays below this level.
+    has_warned: bool,
 }
 
 impl Support {
@@ -49,7 +87,10 @@ impl Support {
     fn count(&mut self, level: Level, members: &[Option<Level>]) -> Option<Duration> {
         let is_one_old = members.iter().flatten().any(|it| *it < level);
         if is_one_old || self.level != level {
-            (self.level, self.lasted) = (level, Duration::ZERO);
+            *self = Self {
+                level,
+                ..Self::default()
+            };
         }
         if is_one_old || members.contains(&None) {
             return None;

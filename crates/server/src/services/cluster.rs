@@ -9,7 +9,7 @@ use crate::config::Hsm;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::host::Host;
-use crate::jobs::{certificate_end, warnings};
+use crate::jobs::{certificate_end, check_support, warnings};
 use crate::replica::Slot;
 use crate::telemetry::RecentWarnings;
 use crate::time::timestamp;
@@ -171,24 +171,6 @@ impl ClusterApi {
         };
         parallel::long(&caller.asker(), details).await
     }
-
-    /// Refuses a level that some node does not support. The leader checks this again.
-    fn check_members(&self, level: Level) -> Result<(), ServiceError> {
-        let levels = self.0.replica.get()?.levels().into_iter();
-        let lagging = levels.filter_map(|(node, supports)| match supports {
-            None => Some(format!("node {node} must be started first")),
-            Some(it) if it < level => Some(format!(
-                "node {node} supports level {it} and must be upgraded first"
-            )),
-            Some(_) => None,
-        });
-        let lagging: Vec<String> = lagging.collect();
-        if lagging.is_empty() {
-            return Ok(());
-        }
-        let lagging = lagging.join(", ");
-        Err(ServiceError::LevelNotSupported { level, lagging })
-    }
 }
 
 #[tonic::async_trait]
@@ -262,7 +244,7 @@ impl ClusterService for ClusterApi {
         let to = Level::new(request.get_ref().level).unwrap_or_default();
         let change = Change::RaiseLevel { to };
         if self.0.authorise(&caller, &change).await?.is_none() {
-            self.check_members(to)?;
+            check_support(&self.0.replica.get()?, to)?;
             self.0.write(&caller, change).await?;
         }
         Ok(Response::new(wire::RaiseLevelResponse {}))

@@ -1,6 +1,7 @@
 //! A home and its regions. Leases end only when a test advances a clock. The simulator has the races.
 
 mod leases;
+mod levels;
 mod linking;
 mod parting;
 mod quotas;

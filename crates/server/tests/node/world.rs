@@ -5,7 +5,7 @@
     reason = "a world that does not stand fails its test"
 )]
 
-use conclave_core::{ClusterId, NodeId, PrincipalName, TimeMs};
+use conclave_core::{ClusterId, Level, NodeId, PrincipalName, TimeMs};
 use conclave_crypto::ShareFile;
 use conclave_env::{Env, Expect, Hsm, Network as _, RemoteIdentity, StoreError};
 use conclave_hsm::SoftwareHsm;
@@ -41,6 +41,8 @@ pub(crate) struct World {
     network: MemNetwork,
     pub(crate) clock: Arc<MemClock>,
     starts: u64,
+    /// The highest level that the node supports from its next start.
+    pub(crate) level: Level,
     pub(crate) node: Option<Node>,
 }
 
@@ -153,12 +155,13 @@ impl World {
         worlds
     }
 
-    /// Another cluster of one node on the same network, unsealed and without keys.
+    /// Another cluster of one node on the same network and at the same level, unsealed and without keys.
     pub(crate) async fn neighbour(&self, number: u64) -> Self {
         let id = 10 * number + 1;
         let network = self.network.seen_by(RemoteIdentity::Node(NodeId(id)));
         let hsm = Arc::new(conclave_mem::seeded_hsm(id));
         let mut world = Self::prepare(id, 1, network, (MemStorage::new(), hsm.clone(), hsm)).await;
+        world.level = self.level;
         world.run().await;
         world.hold_ceremony().await;
         world
@@ -187,6 +190,7 @@ impl World {
             network,
             clock: Arc::new(MemClock::new(TimeMs(1_800_000_000_000))),
             starts: 0,
+            level: Level::NEWEST,
             node: None,
         }
     }
@@ -202,8 +206,11 @@ impl World {
             storage: Arc::new(self.storage.clone()),
             hsm: self.front.clone(),
         };
-        let node = Node::start(env, config(self.id, self.nodes));
-        self.node = Some(node.await.unwrap());
+        let config = Config {
+            level: self.level,
+            ..config(self.id, self.nodes)
+        };
+        self.node = Some(Node::start(env, config).await.unwrap());
         let mut custody = self.custody("admin");
         eventually("the cluster is formed", async || {
             let cancel = wire::CancelRequest {
@@ -240,6 +247,16 @@ impl World {
     /// A world whose node is unsealed, where `app` may use keyring `demo` and `demo/first` exists.
     pub(crate) async fn unsealed() -> Self {
         Self::start().await.unseal().await
+    }
+
+    /// Like [`Self::unsealed`], with a node of the release that has this level.
+    pub(crate) async fn unsealed_at(level: Level) -> Self {
+        let network = MemNetwork::new(RemoteIdentity::Node(NodeId(1)));
+        let hsm = Arc::new(conclave_mem::seeded_hsm(1));
+        let mut world = Self::prepare(1, 1, network, (MemStorage::new(), hsm.clone(), hsm)).await;
+        world.level = level;
+        world.run().await;
+        world.unseal().await
     }
 
     /// Like [`Self::unsealed`], with something in front of the HSM.
