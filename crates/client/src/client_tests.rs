@@ -312,6 +312,12 @@ async fn a_request_that_is_too_long_is_refused_here_and_breaks_nothing() {
     };
     let failure = client.encrypt(long).await.unwrap_err();
     assert_eq!(failure.code(), Some(Code::OutOfRange), "{failure}");
+    let long = v1::CreateKeyRequest {
+        name: "k".repeat(REQUEST_BYTES_MAX),
+        ..v1::CreateKeyRequest::default()
+    };
+    let failure = client.create_key(long).await.unwrap_err();
+    assert_eq!(failure.code(), Some(Code::OutOfRange), "{failure}");
     encrypt(&client).await.unwrap();
     assert_eq!((sessions(&node), attempts(&node).len()), (1, 1));
 }
