@@ -25,6 +25,7 @@ use conclave_proto::ApiRequest;
 use conclave_proto::v1::{ReadConsistency, SealState};
 use conclave_raft::{Agreement, Replica};
 use conclave_tls::invitation_of;
+use futures::FutureExt as _;
 use http::header::AUTHORIZATION;
 use http::{Extensions, HeaderMap};
 use parking_lot::Mutex;
@@ -325,7 +326,7 @@ impl NodeContext {
         replica: &Replica,
         deadline: Instant,
     ) -> Result<LogIndex, ServiceError> {
-        let index = Box::pin(self.reads.catch_up(deadline)).await?;
+        let index = self.reads.catch_up(deadline).boxed().await?;
         if replica.with_state(|state| state.cluster().is_none()) {
             return Err(ServiceError::Refused(Refusal::NotFormed));
         }

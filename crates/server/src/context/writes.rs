@@ -1,4 +1,6 @@
 //! The ways in which services and jobs change the replicated state.
+//!
+//! The long steps are boxed. Otherwise the compiler would prove them `Send` again for each of the many callers (docs/adr/0047).
 
 use super::NodeContext;
 use crate::callers::{Asker, Caller, Tenant};
@@ -12,6 +14,7 @@ use conclave_core::{
     Written,
 };
 use conclave_raft::Replica;
+use futures::FutureExt as _;
 use tokio::time::Instant;
 
 impl NodeContext {
@@ -42,7 +45,7 @@ impl NodeContext {
                 Err(refusal) => refusal,
             };
             let refused = Refused::Write(Box::new(caller.write(change.clone())));
-            match self.refusals.record(caller, refused).await? {
+            match self.refusals.record(caller, refused).boxed().await? {
                 Judged::Right => return Err(refusal.into()),
                 Judged::Outdated => {
                     self.catch_up(&replica, caller.deadline).await?;
@@ -61,6 +64,7 @@ impl NodeContext {
         let reach = change.reach();
         let written = self
             .propose_write(caller.write(change), caller.deadline)
+            .boxed()
             .await;
         let written = self.settled(caller, reach, written).await;
         stopwatch.lap(Stage::Write);
@@ -80,7 +84,7 @@ impl NodeContext {
             return answer;
         };
         match &mut answer {
-            Ok(written) => Box::pin(self.await_written(caller, &scope, written)).await?,
+            Ok(written) => self.await_written(caller, &scope, written).boxed().await?,
             Err(ServiceError::Refused(
                 Refusal::WrongState { .. }
                 | Refusal::Destroyed(_)
@@ -88,7 +92,7 @@ impl NodeContext {
                 | Refusal::AliasNotFound(_)
                 | Refusal::DataKeyNotFound(_)
                 | Refusal::DataKey(_),
-            )) => Box::pin(self.await_regions(caller, &scope)).await?,
+            )) => self.await_regions(caller, &scope).boxed().await?,
             Err(_) => {}
         }
         answer
@@ -133,7 +137,7 @@ impl NodeContext {
             change,
             later: Later::default(),
         };
-        self.propose_write(write, deadline).await
+        self.propose_write(write, deadline).boxed().await
     }
 
     async fn propose_write(

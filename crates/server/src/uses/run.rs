@@ -14,6 +14,7 @@ use conclave_core::{
 };
 use conclave_env::Env;
 use conclave_raft::Replica;
+use futures::FutureExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -238,8 +239,10 @@ impl NodeContext {
             permit: None,
             results: Vec::new(),
         };
+        // In a box, so that each kind of use neither copies this future's code nor proves it `Send` again.
         let recorded = self
             .run_until_recorded(caller, &mut withheld, &mut stopwatch)
+            .boxed()
             .await;
         let Withheld {
             work,
