@@ -160,12 +160,13 @@ ci-steps:
 	failed=0; $(MAKE) --keep-going --jobs 2 prerequisites test-up && $(MAKE) --keep-going lint tests || failed=1; \
 	wait; exit $$failed
 
-# The long tests judge elections, so no suite runs beside them.
+# The long tests judge elections, so no suite runs beside them. They leave the cores idle the most, so they come first, while the
+# background has the most to do.
 tests: tested-programs
 	@$(WHEN_IDLE) $(MAKE) $(BUILT) test-simulation & failed=0; \
+	$(MAKE) $(BUILT) long-tests || failed=1; \
 	$(MAKE) --keep-going test-doctests quick-tests $(LATER_BUILDS) || failed=1; \
 	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) scripts) || failed=1; \
-	$(MAKE) $(BUILT) long-tests || failed=1; \
 	wait $$! && exit $$failed
 
 format:

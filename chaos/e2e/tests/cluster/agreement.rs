@@ -292,6 +292,7 @@ async fn openssl_agrees_with_a_key_upon_a_secret() -> Result<()> {
 /// `openssl` encrypts with its defaults, and the HSM of any node decrypts. SoftHSM knows OAEP with SHA-1 only, and no
 /// labels.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_openssl_encrypts_with_sha_1_is_opened_inside_the_hsm() -> Result<()> {
     use Protection::{Hsm, Software};
     let mut cluster = Cluster::start(Options::default()).await?;

@@ -191,6 +191,7 @@ async fn survives_crashes(line: &str, new: &[&str], generation_and_kek: (u32, u3
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_reshare_survives_a_crash_after_each_step() -> Result<()> {
     survives_crashes(&format!("reshare {CHOICE}"), &NEW, (1, 1)).await
 }

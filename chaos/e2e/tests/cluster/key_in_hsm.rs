@@ -5,6 +5,7 @@ use conclave_harness::{Cluster, NODES, Options, requests};
 use std::fs;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_runs_without_key_files_of_nodes() -> Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     for id in NODES {
