@@ -153,7 +153,6 @@ const KEY: &[u8; 32] = b"thirty-two bytes of own material";
 
 /// The material may be in clear only in the file that it came from, and inside HSMs.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn keys_come_into_the_hsm() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.grant("admin", "demo", "user").await?;

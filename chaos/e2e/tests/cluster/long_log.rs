@@ -134,7 +134,6 @@ fn the_archive_joins_two_backups(dir: &str, key: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn nodes_drop_what_the_archive_has_and_a_restore_needs_none_of_it() -> Result<()> {
     let options = Options {
         has_archive: true,
