@@ -58,8 +58,8 @@ Examples:
   conclave cluster level --raise
 
 After an upgrade, the cluster uses nothing that the old version does not know, until an administrator
-raises the level. All nodes must run the new version before. The level never goes down: after a raise,
-no node can go back to the old version.";
+raises the level. All nodes must run the new version before, and a home rises after its regions.
+The level never goes down: after a raise, no node can go back to the old version.";
 
 pub(crate) async fn run(command: ClusterCommand, session: &Session) -> Result<(), CliError> {
     match command {

@@ -27,8 +27,8 @@ pub(crate) fn check_support(replica: &Replica, level: Level) -> Result<(), Servi
         if level > state.level() {
             lagging.extend(state.regions().below(level).map(|region| {
                 format!(
-                    "region {region} has not reported level {level} and would lose its lease: raise its level first, or remove it if \
-                     it is lost"
+                    "region {region} has not reported level {level} and would lose its lease: raise its level first. If it is \
+                     lost, remove it, and then again with --force"
                 )
             }));
         }
