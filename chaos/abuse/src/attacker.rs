@@ -22,8 +22,8 @@ pub(super) const UNREAD: &str = "unread";
 pub(super) const PERMISSION_DENIED: &str = "PERMISSION_DENIED";
 pub(super) const NO_ANSWER: &str = "no answer";
 
-/// How much longer an attacker may go on to reach its goal.
-const OVERTIME_MAX: Duration = Duration::from_secs(30);
+/// How much longer an attacker may go on to reach its goal. Beside a compiler, `heavy-contexts` needs about two minutes.
+const OVERTIME_MAX: Duration = Duration::from_secs(600);
 
 /// What an attacker counted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

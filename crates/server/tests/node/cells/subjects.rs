@@ -13,14 +13,15 @@ use conclave_crypto::kem::EncapsulationKey;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{OaepHash, PublicKey};
 use conclave_proto::v1::{self as wire, sign_request};
+use conclave_server::limits::DEADLINE_MAX;
 use futures::StreamExt as _;
 use std::collections::BTreeMap;
-use tonic::Status;
+use tonic::{Request, Status};
 
 /// A key that is always ACTIVE. Messages are re-encrypted from this key to others, and from others to this key.
 pub(super) const TARGET: &str = "demo/first";
 
-/// A large RSA key takes some seconds on a busy machine, and a call may take twenty at most.
+/// A node generates one RSA key at a time, so more calls would only wait.
 const CREATED_AT_ONCE: usize = 2;
 
 /// The states of a version, in an order in which a version can have all of them. A version is never `PRE_ACTIVE`. A DEACTIVATED
@@ -93,7 +94,11 @@ impl Subject {
             pre_active: self.state == KeyState::PreActive,
             ..wire::CreateKeyRequest::default()
         };
-        let key = world.keys("admin").create_key(request).await?.into_inner();
+        let key = world
+            .keys("admin")
+            .create_key(patient(request))
+            .await?
+            .into_inner();
         if !self.rotated {
             return Ok(key);
         }
@@ -101,7 +106,7 @@ impl Subject {
             name: self.name.clone(),
             ..wire::RotateKeyRequest::default()
         };
-        let rotated = world.keys("admin").rotate_key(request).await?;
+        let rotated = world.keys("admin").rotate_key(patient(request)).await?;
         Ok(rotated.into_inner())
     }
 
@@ -278,6 +283,13 @@ pub(super) async fn target(world: &World) -> Subject {
 pub(super) fn is_large(algorithm: Algorithm) -> bool {
     let name = algorithm.as_str();
     name.contains("3072") || name.contains("4096")
+}
+
+/// The time to find the primes of a large RSA key is random. On a busy machine, it can exceed the node's default deadline.
+fn patient<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.set_timeout(DEADLINE_MAX);
+    request
 }
 
 /// Creates keys of these algorithms. Returns the outcome for each algorithm and protection, and the keys that exist now.
