@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 /// CPU time that a process may use for each simulated minute. A seed needs about one second, so a process that takes
 /// more is in an endless loop. CPU time does not depend on what else the machine does.
 const CPU_SECONDS_PER_MINUTE: f64 = 30.0;
-/// A process that takes longer than this for each simulated minute waits for ever.
-const WALL_PER_MINUTE: Duration = Duration::from_secs(300);
+/// A process that uses no CPU time for this long waits for ever. Beside a compiler, a seed of low priority is slow, but not that slow.
+const STALL_MAX: Duration = Duration::from_secs(300);
 /// Lines of a process's standard error that are kept.
 const ERROR_LINES: usize = 30;
 
@@ -53,9 +53,16 @@ fn limit_cpu(child: &Child, seconds: u64) {
     let _ = prlimit(Some(Pid::from_child(child)), Resource::Cpu, limit);
 }
 
+/// The CPU time of a process, in clock ticks. `None` if the system does not say.
+fn cpu_ticks(child: &Child) -> Option<u64> {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    // `utime` and `stime` in proc_pid_stat(5).
+    let fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    fields.map(|it| it.parse::<u64>().ok()).sum()
+}
+
 fn wait(mut child: Child, seed: u64, minutes: f64) -> Report {
-    let begun = Instant::now();
-    let limit = WALL_PER_MINUTE.mul_f64(minutes);
+    let (mut ticks, mut progress) = (None, Instant::now());
     let seconds = Duration::from_secs_f64(CPU_SECONDS_PER_MINUTE * minutes).as_secs();
     limit_cpu(&child, seconds);
     let read = |pipe: Option<Box<dyn std::io::Read + Send>>| {
@@ -71,13 +78,17 @@ fn wait(mut child: Child, seed: u64, minutes: f64) -> Report {
     let out = read(child.stdout.take().map(|pipe| Box::new(pipe) as _));
     let err = read(child.stderr.take().map(|pipe| Box::new(pipe) as _));
     let no_end = loop {
+        let earlier = std::mem::replace(&mut ticks, cpu_ticks(&child));
+        if ticks != earlier {
+            progress = Instant::now();
+        }
         match child.try_wait() {
-            Ok(None) if begun.elapsed() < limit => thread::sleep(Duration::from_millis(10)),
+            Ok(None) if progress.elapsed() < STALL_MAX => thread::sleep(Duration::from_millis(10)),
             Ok(None) | Err(_) => {
                 // The process may have ended meanwhile.
                 let _ = child.kill();
                 let _ = child.wait();
-                break Some(format!("no end after {} s", limit.as_secs()));
+                break Some(format!("no progress for {} s", STALL_MAX.as_secs()));
             }
             Ok(Some(status)) if status.signal() == Some(Signal::XCPU.as_raw()) => {
                 break Some(format!("no end within {seconds} s of a processor"));

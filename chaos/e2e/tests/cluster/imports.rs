@@ -212,7 +212,8 @@ async fn what_the_hsm_cannot_do_is_said(hand: &Hand<'_>) -> Result<()> {
         let reason = hand.refused(&line).await?;
         ensure!(reason == "HSM_NOT_OFFERED", "{reason}");
     }
-    let line = "key import demo/ed --algorithm ed25519 --protection hsm --material @ed25519";
+    let line =
+        "key import demo/ed --timeout 2m --algorithm ed25519 --protection hsm --material @ed25519";
     let reason = hand.refused(line).await?;
     ensure!(reason == "HSM_NOT_OFFERED", "{reason}");
     Ok(())
