@@ -116,6 +116,20 @@ class Restore(Case):
         self.assertEqual([it["key"] for it in json.loads(cli.read("report"))["changes"]["made_again"]], ["a/other", "a/k"])
         self.assertIn(f"--until {mistake}", run(line, folder=self.folder, check=False).stderr.decode())
 
+    def test_until_keeps_the_compromise_of_a_key_that_was_not_active_yet(self):
+        with self.start() as cli:
+            cli("key create a/next --pre-active")
+            cli("cluster backup --out backup")
+            mistake = cli("audit root")["size"]
+            cli("key deactivate demo/first")
+            cli("key activate a/next")
+            cli("key compromise a/next")
+            cli.write("records", cli.data("audit list --start 0 --limit 9999"))
+            papers = self.papers(cli)
+        restore(self.folder, f"--file backup --records records {papers} --until {mistake}")
+        with self.start() as cli:
+            self.assertEqual([cli(f"key get {it}")["state"] for it in ("demo/first", "a/next")], ["ACTIVE", "COMPROMISED"])
+
     def test_a_second_restore_does_not_end_what_the_first_has_brought_back(self):
         with self.start() as cli:
             cli("key create a/k")

@@ -164,6 +164,7 @@ def regions(cli: Cluster) -> None:
     followed = cli(f"region follow {home} --web {cli.address('WEB')} --home-ca cluster/ca.pem")
     cli("region status")
     cli.attempt(f"region take-over {share('alice')}")
+    cli.attempt(f"region hand-back {home} {share('alice')}")
     cli(f"region leave {home}")
     cli.attempt("region add eu " + cli.write("eu.offer", followed["offer"]))
     cli.attempt(f"region approve eu {followed['fingerprint']} {share('alice')}")

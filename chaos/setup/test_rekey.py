@@ -50,6 +50,7 @@ class Rekey(Case):
         for who in (alice, bob):
             who(f"custody discard {old}")
 
+        self.assertIn("custodians have discarded them", ops.refused("conclave cluster drill before"))
         ops("cluster backup --out last")
         text, report = drill(ops, "--file before --records last")
         self.assertEqual(report["shares"], {"set_id": old, "threshold": 2, "custodians": ["alice", "bob"]})

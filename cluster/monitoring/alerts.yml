@@ -116,6 +116,19 @@ groups:
           summary: The disk of node {{ $labels.node_id }} ({{ $labels.instance }}) has {{ $value | humanizePercentage }} left.
           runbook: docs/operate/runbooks/disk-fills.md
 
+      - alert: ConclaveLimitNears
+        expr: |
+          max by (job) (
+            conclave_keys_nearly_full > 0
+            or conclave_rotations_overdue > 0
+            or conclave_limit_used{limit=~"keys|key_versions|data_keys|key_bytes"} / conclave_limit_max >= 0.6
+          )
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} or one of its keys is near a limit, or a rotation is overdue.
+          runbook: docs/operate/runbooks/limit-nears.md
+
       - alert: ConclaveCertificateEnds
         expr: conclave_certificate_left_seconds{kind!="crl"} < 30 * 86400 or conclave_certificate_left_seconds{kind="crl"} < 0
         for: 5m

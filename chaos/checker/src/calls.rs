@@ -157,7 +157,7 @@ impl Caller {
                 let request = v1::RotateKeyRequest {
                     request_id,
                     name,
-                    keep_schedule: false,
+                    ..Default::default()
                 };
                 answers::key(client.rotate_key(request).await)
             }

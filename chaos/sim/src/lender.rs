@@ -1,26 +1,19 @@
 //! The simulated lender. In a keyring of its own, it lends material, takes it back and lets it expire. It also changes labels and
 //! the policy for re-wraps. `conclave_checker::model` judges the loans by the audit log. Labels and policies are only compared after a restore.
 
+use super::imports::Import;
 use super::machine::{Machine, Order};
 use super::plan::{Stream, rng};
 use super::shared::{Shared, elapsed};
 use super::workload::now;
-use anyhow::Context as _;
 use conclave_checker::model::LENDER;
 use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
-use conclave_core::{
-    Change, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyName, Later, Loan,
-    NewImportJob, PrincipalName, Protection, State, TimeMs, VersionNumber,
-};
-use conclave_crypto::PrivateMaterial;
-use conclave_env::{Remote, RemoteIdentity};
-use conclave_server::{NodeContext, VersionPlace};
+use conclave_core::{KeyName, TimeMs};
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -128,7 +121,7 @@ impl Lender {
         let name = KeyName::new(name).expect("our own names are valid");
         let running: Vec<_> = self.machines.iter().filter(|it| it.is_up()).collect();
         if let Some(machine) = running.choose(&mut self.rng) {
-            machine.order(Order::Lend(name, until));
+            machine.order(Order::Import(name, Import::Loan(until)));
         }
     }
 
@@ -200,64 +193,4 @@ impl Lender {
             }
         }
     }
-}
-
-/// Does on a node what `CreateImportJob` and `ImportKey` do, but without RSA. No seed decides the RSA keys that a node makes, so a
-/// run with them would not replay.
-pub(super) async fn lend(
-    node: Arc<NodeContext>,
-    name: KeyName,
-    until: Option<TimeMs>,
-) -> anyhow::Result<()> {
-    let keys = node.seal.keys().ok().context("the node is sealed")?;
-    let next = |state: &State| Some(VersionPlace::next(state.keys().get(&name)?, state.level()));
-    let next = node
-        .replica
-        .get()?
-        .with_state(next)
-        .context("no such key")?;
-    let place = VersionPlace {
-        version: VersionNumber(1),
-        ..next
-    };
-    let wrap = |bytes: &[u8]| {
-        anyhow::Ok(keys.take_in(&node.env, place, &PrivateMaterial::from_slice(bytes)?)?)
-    };
-    let write = async |change| {
-        let mut request = tonic::Request::new(v1::ImportKeyRequest::default());
-        let lender = RemoteIdentity::Principal(PrincipalName::new(LENDER)?);
-        request
-            .extensions_mut()
-            .insert(Remote::believed(lender, "192.168.0.1:1".to_owned()));
-        anyhow::Ok(Box::pin(node.write(&node.admit(&request)?, change)).await?)
-    };
-    let job = NewImportJob {
-        id: ImportJobId(node.env.entropy.draw()),
-        keyring: name.keyring(),
-        method: ImportMethod::ALL[0],
-        lives: ImportLife::from_ms(600_000)?,
-        set: keys.set(),
-        wrapped: wrap(&[0; 32])?.wrapped,
-        public: Box::new([0]),
-        protection: Protection::Software,
-        later: Later::default(),
-    };
-    let material = Box::new(wrap(MATERIAL)?);
-    let loan = Loan {
-        fingerprint: keys.fingerprint(place, &material)?,
-        until,
-        ..Loan::default()
-    };
-    let import = Change::Import {
-        job: job.id,
-        target: ImportTarget::Loan {
-            name,
-            id: place.id,
-            loan,
-        },
-        material,
-        digest: [0; 32],
-    };
-    write(Change::CreateImportJob(Box::new(job))).await?;
-    write(import).await.map(drop)
 }

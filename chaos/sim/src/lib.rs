@@ -15,6 +15,7 @@ mod clerk;
 mod custodians;
 mod disaster;
 pub mod faults;
+mod imports;
 pub mod invariants;
 mod leap;
 pub mod ledger;

@@ -1,6 +1,6 @@
 //! One simulated machine: the disk, clock and HSM, which outlive the node, and the node that runs on it.
 
-use super::lender::lend;
+use super::imports::{Import, import};
 use super::network::{SimNetwork, Wires};
 use super::plan::{Plan, Stream, rng};
 use super::scratch::Scratch;
@@ -41,8 +41,7 @@ pub(crate) enum Order {
     Transfer,
     Snapshot,
     Stop,
-    /// Gives a lent key its material, until this date.
-    Lend(KeyName, Option<TimeMs>),
+    Import(KeyName, Import),
     /// Proposes a command of the next level.
     #[cfg(feature = "next-level")]
     Note(KeyName),
@@ -346,8 +345,8 @@ impl Machine {
                 }
                 Order::Stop => break,
                 // The audit log says what was done.
-                Order::Lend(key, until) => {
-                    tokio::task::spawn_local(lend(Arc::clone(node.context()), key, until));
+                Order::Import(key, what) => {
+                    tokio::task::spawn_local(import(Arc::clone(node.context()), key, what));
                 }
                 #[cfg(feature = "next-level")]
                 Order::Note(key) => super::upgrade::note(node.context(), key),

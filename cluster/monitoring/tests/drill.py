@@ -237,7 +237,7 @@ def main():
             drill.calm()
             print(f"  Repaired, and all alerts have ended ({time.monotonic() - began:.0f} s).", flush=True)
         # The drill has one cluster.
-        expected = ALERTS - {"ConclaveRegionCutOff"}
+        expected = ALERTS - {"ConclaveRegionCutOff", "ConclaveLimitNears"}
         assert arguments.scenes or drill.fired == expected, f"no scene fires {expected - drill.fired}"
 
 

@@ -1,11 +1,15 @@
-//! Writes output to standard output or to a file. The file appears only when it is complete.
+//! Writes output to standard output, to a device or to a file. The file appears only when it is complete.
 
 use crate::base64_io::Base64Writer;
+use crate::draft::{Content, Draft};
 use crate::error::CliError;
-use crate::files;
 use crate::limits::WRITE_BYTES;
-use crate::output;
-use std::fs;
+use crate::output::Output;
+use crate::{files, stdout};
+use rustix::fs::OFlags;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, BufWriter};
@@ -14,36 +18,40 @@ pub(crate) struct Destination {
     writer: Pin<Box<dyn AsyncWrite + Send>>,
     /// The path for messages.
     path: PathBuf,
-    pending: Option<PendingFile>,
+    draft: Option<Draft>,
 }
 
 impl Destination {
-    /// Opens `out`, or standard output. A terminal accepts only text.
-    pub(crate) fn open(out: Option<&Path>, base64: bool) -> Result<Self, CliError> {
-        let Some(target) = out else {
-            if output::is_terminal() && !base64 {
-                return Err(CliError::Terminal);
-            }
-            let path = PathBuf::from("standard output");
-            return Ok(Self {
-                writer: buffered(tokio::io::stdout(), base64),
-                path,
-                pending: None,
-            });
-        };
-        let special = fs::metadata(target).is_ok_and(|metadata| !metadata.is_file());
-        let (file, pending) = if special {
-            let opened = fs::OpenOptions::new().write(true).open(target);
-            (opened.map_err(CliError::file("write", target))?, None)
-        } else {
-            let (file, pending) = PendingFile::create(target)?;
-            (file, Some(pending))
-        };
-        let writer = buffered(tokio::fs::File::from_std(file), base64);
+    /// Opens `out`, or standard output, for a result that is no secret. A terminal accepts only text.
+    pub(crate) fn public(
+        out: Option<&Path>,
+        base64: bool,
+        output: Output,
+    ) -> Result<Self, CliError> {
+        Self::new(out, Content::Public, base64, output)
+    }
+
+    /// Like [`Self::public`], for bytes that other users must not read.
+    pub(crate) fn secret(out: Option<&Path>, output: Output) -> Result<Self, CliError> {
+        Self::new(out, Content::Secret, false, output)
+    }
+
+    fn new(
+        out: Option<&Path>,
+        content: Content,
+        base64: bool,
+        output: Output,
+    ) -> Result<Self, CliError> {
+        if out.is_none() && stdout::is_terminal() && !base64 {
+            return Err(CliError::Terminal);
+        }
+        let path = out.unwrap_or(Path::new(files::STANDARD_STREAM));
+        let (file, draft) = open(path, content, output)?;
+        let shown = Some(path).filter(|it| !is_stdout(it));
         Ok(Self {
-            writer,
-            path: target.to_owned(),
-            pending,
+            writer: buffered(tokio::fs::File::from_std(file), base64),
+            path: shown.unwrap_or(Path::new("standard output")).to_owned(),
+            draft,
         })
     }
 
@@ -53,30 +61,77 @@ impl Destination {
 
     /// Writes the whole output at once.
     pub(crate) async fn put(mut self, bytes: &[u8]) -> Result<(), CliError> {
-        match self.writer.write_all(bytes).await {
-            Ok(()) => self.finish().await,
-            Err(error) if self.pending.is_none() => Err(CliError::stdout(error)),
-            Err(error) => Err(CliError::file("write", &self.path)(error)),
-        }
+        let written = self.writer.write_all(bytes).await;
+        written.map_err(CliError::file("write", &self.path))?;
+        self.finish().await
     }
 
     /// Call this after the last byte: the file then appears.
     pub(crate) async fn finish(mut self) -> Result<(), CliError> {
-        // Flushed first, because shutting down standard output loses unflushed bytes.
-        let flushed = self.writer.flush().await;
-        let ended = match flushed {
-            Ok(()) => self.writer.shutdown().await,
-            Err(error) => Err(error),
-        };
-        match self.pending {
-            Some(pending) => {
-                ended.map_err(CliError::file("write", &self.path))?;
-                drop(self.writer);
-                pending.publish()
-            }
-            None => ended.map_err(CliError::stdout),
-        }
+        let ended = self.writer.shutdown().await;
+        ended.map_err(CliError::file("write", &self.path))?;
+        self.draft.map_or(Ok(()), Draft::publish)
     }
+}
+
+/// Opens what `--out` names. If there is a draft, the caller publishes it after the last byte.
+pub(crate) fn open(
+    path: &Path,
+    content: Content,
+    output: Output,
+) -> Result<(File, Option<Draft>), CliError> {
+    let opened = match descriptor(path) {
+        Some(1) => {
+            stdout::reserve();
+            io::stdout().as_fd().try_clone_to_owned().map(File::from)
+        }
+        Some(2) => io::stderr().as_fd().try_clone_to_owned().map(File::from),
+        Some(number) if is_foreign(number) => Err(io::Error::other(
+            "the shell has not opened this descriptor for writing",
+        )),
+        Some(_) => OpenOptions::new().append(true).open(path),
+        None if fs::metadata(path).is_ok_and(|it| !it.is_file()) => {
+            OpenOptions::new().write(true).open(path)
+        }
+        None => {
+            let draft = Draft::create(path, content, output)?;
+            return Ok((draft.file()?, Some(draft)));
+        }
+    };
+    Ok((opened.map_err(CliError::file("write", path))?, None))
+}
+
+/// Whether a descriptor is one of this program's own, such as its input, or is only for reading. Linux would open its file all the same.
+fn is_foreign(descriptor: u32) -> bool {
+    let info = fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).unwrap_or_default();
+    let flags = info.lines().find_map(|it| it.strip_prefix("flags:"));
+    let flags = flags
+        .and_then(|it| u32::from_str_radix(it.trim(), 8).ok())
+        .map(OFlags::from_bits_retain);
+    flags.is_some_and(|it| {
+        it.contains(OFlags::CLOEXEC) || !it.intersects(OFlags::WRONLY | OFlags::RDWR)
+    })
+}
+
+/// Whether the path is `-`, or a name of standard output.
+pub(crate) fn is_stdout(path: &Path) -> bool {
+    descriptor(path) == Some(1)
+}
+
+/// The descriptor that a path such as /dev/stdout stands for. The shell may have opened a file there, which must not be replaced.
+fn descriptor(path: &Path) -> Option<u32> {
+    if path == Path::new(files::STANDARD_STREAM) {
+        return Some(1);
+    }
+    let descriptors = fs::canonicalize("/dev/fd").ok()?;
+    let is_descriptor =
+        |it: &PathBuf| fs::canonicalize(it.with_file_name(".")).is_ok_and(|it| it == descriptors);
+    files::links(path)
+        .find(is_descriptor)?
+        .file_name()?
+        .to_str()?
+        .parse()
+        .ok()
 }
 
 fn buffered(
@@ -88,55 +143,6 @@ fn buffered(
         Box::pin(Base64Writer::new(Box::pin(writer)))
     } else {
         Box::pin(writer)
-    }
-}
-
-/// A temporary file next to the final path. Removed unless it is published.
-pub(crate) struct PendingFile {
-    temporary: PathBuf,
-    target: PathBuf,
-    published: bool,
-}
-
-impl PendingFile {
-    pub(crate) fn create(target: &Path) -> Result<(fs::File, Self), CliError> {
-        // Follows a symbolic link, so that the link stays.
-        let target = fs::canonicalize(target).unwrap_or_else(|_| target.to_owned());
-        let mut name = std::ffi::OsString::from(".");
-        name.push(target.file_name().unwrap_or_default());
-        name.push(format!(".{}.part", std::process::id()));
-        let temporary = target.with_file_name(name);
-        let mut created = files::create_new(&temporary);
-        if let Err(CliError::File { path, .. }) = &mut created {
-            path.clone_from(&target);
-        }
-        Ok((
-            created?,
-            Self {
-                temporary,
-                target,
-                published: false,
-            },
-        ))
-    }
-
-    /// Syncs the file to the disk, and renames it to its final path.
-    pub(crate) fn publish(mut self) -> Result<(), CliError> {
-        fs::File::open(&self.temporary)
-            .and_then(|file| file.sync_all())
-            .and_then(|()| fs::rename(&self.temporary, &self.target))
-            .map_err(CliError::file("write", &self.target))?;
-        self.published = true;
-        Ok(())
-    }
-}
-
-impl Drop for PendingFile {
-    fn drop(&mut self) {
-        if !self.published {
-            // If this fails too, the file stays. Its name shows that it is temporary.
-            let _ = fs::remove_file(&self.temporary);
-        }
     }
 }
 
@@ -156,13 +162,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let target = dir.path().join("out");
         fs::write(&target, "old").unwrap();
-        let mut destination = Destination::open(Some(&target), false).unwrap();
+        let mut destination = Destination::public(Some(&target), false, Output::default()).unwrap();
         destination.writer().write_all(b"new").await.unwrap();
         destination.writer().flush().await.unwrap();
         assert_eq!(fs::read(&target).unwrap(), b"old");
         drop(destination);
         assert_eq!(names(dir.path()), ["out"]);
-        let mut destination = Destination::open(Some(&target), true).unwrap();
+        let mut destination = Destination::public(Some(&target), true, Output::default()).unwrap();
         destination.writer().write_all(b"new").await.unwrap();
         destination.finish().await.unwrap();
         assert_eq!(fs::read(&target).unwrap(), b"bmV3\n");
@@ -172,7 +178,7 @@ mod tests {
     #[tokio::test]
     async fn a_device_is_written_to_not_replaced() {
         let null = Path::new("/dev/null");
-        let mut destination = Destination::open(Some(null), false).unwrap();
+        let mut destination = Destination::secret(Some(null), Output::default()).unwrap();
         destination.writer().write_all(b"x").await.unwrap();
         destination.finish().await.unwrap();
         assert!(!fs::metadata(null).unwrap().is_file());

@@ -57,6 +57,12 @@ pub(crate) enum CliError {
         problem: String,
         remedy: &'static str,
     },
+    /// A version here is not the one that it should be a copy of.
+    #[error("{problem}")]
+    Mismatch {
+        problem: String,
+        remedy: &'static str,
+    },
     /// A share or an identity file is not valid.
     #[error("{}: {source}", path.display())]
     Custody { path: PathBuf, source: CryptoError },
@@ -120,6 +126,10 @@ pub(crate) enum CliError {
     /// Nobody reads standard output any more.
     #[error("standard output is closed")]
     BrokenPipe,
+    #[error(
+        "the command has done its work, but standard output was closed, so nobody has read its answer"
+    )]
+    Unread,
     /// A signal ended the command.
     #[error("interrupted; any incomplete output was removed")]
     Interrupted,
@@ -196,7 +206,7 @@ impl CliError {
     pub(crate) fn reason(&self) -> &str {
         match self {
             Self::Client(error) => error.reason(),
-            Self::File { .. } | Self::BrokenPipe => "IO_FAILED",
+            Self::File { .. } | Self::BrokenPipe | Self::Unread => "IO_FAILED",
             Self::Exists { .. } => "FILE_EXISTS",
             Self::Backup(_) => "BACKUP_FAILED",
             Self::Archive(ArchiveError::TwoHistories(_)) => "TWO_HISTORIES",
@@ -213,6 +223,7 @@ impl CliError {
             }
             Self::Input { reason, .. } => reason,
             Self::Material { .. } => "WRAPPED_KEY_INVALID",
+            Self::Mismatch { .. } => "MATERIAL_MISMATCH",
             Self::Custody { .. } => "SHARE_UNREADABLE",
             Self::NoKey { .. } => "KEY_UNREADABLE",
             Self::Proof { .. } => "PROOF_INVALID",
@@ -240,6 +251,9 @@ impl CliError {
                 "see the states with `conclave key get`: the key and its primary version must be ACTIVE, and an older version must \
                  be able to decrypt. Do not destroy these versions"
             }
+            Self::File { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => {
+                Self::BrokenPipe.remedy()
+            }
             Self::File { .. } => "check the path, the permissions and the room on the disk",
             Self::Exists { .. } => "name another file, or move the existing file away",
             Self::Input { error, .. } => error.problem.remedy(),
@@ -261,6 +275,7 @@ impl CliError {
             Self::Settings { remedy, .. }
             | Self::Usage { remedy, .. }
             | Self::Material { remedy, .. }
+            | Self::Mismatch { remedy, .. }
             | Self::Witness { remedy, .. }
             | Self::Invitation { remedy, .. }
             | Self::Aws { remedy, .. }
@@ -277,7 +292,8 @@ impl CliError {
             Self::Terminal => {
                 "add --out FILE, or send it into a pipe; encrypt writes text with --base64"
             }
-            Self::BrokenPipe | Self::No => "nothing",
+            Self::BrokenPipe | Self::Unread => "check why the next program of the pipe has ended",
+            Self::No => "nothing",
             Self::Refused(_) => "ask an administrator of the keyring",
             Self::Backup(_) => {
                 "do not rely on this backup until the command succeeds; see the manual (Disaster recovery)"
@@ -308,6 +324,7 @@ impl CliError {
             | Self::Exists { .. }
             | Self::Input { .. }
             | Self::Material { .. }
+            | Self::Mismatch { .. }
             | Self::Custody { .. }
             | Self::NoKey { .. }
             | Self::Backup(_)
@@ -322,6 +339,7 @@ impl CliError {
             | Self::NothingDone { .. }
             | Self::DataKeysLeft(_)
             | Self::BrokenPipe
+            | Self::Unread
             | Self::Refused(_)
             | Self::No
             | Self::Issuer(_)

@@ -4,9 +4,12 @@ use crate::error::CliError;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use zeroize::Zeroizing;
+
+/// In place of a path, this means standard input or standard output.
+pub(crate) const STANDARD_STREAM: &str = "-";
 
 /// Reads at most one byte more than `max`, so that the caller can tell that the input is too long. `path` names the input in errors.
 pub(crate) async fn read_start(
@@ -37,6 +40,7 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
 
 /// Replaces a file, or makes it, mode 0600. After a crash, it is either the old or the new file.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+    check_is_file(path)?;
     let mut draft = path.as_os_str().to_owned();
     draft.push(".new");
     drop(fs::remove_file(&draft));
@@ -48,6 +52,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
 
 /// Makes a new, empty file, mode 0600. Never overwrites.
 pub(crate) fn create_new(path: &Path) -> Result<File, CliError> {
+    check_is_file(path)?;
     let opened = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -65,11 +70,29 @@ pub(crate) fn create_new(path: &Path) -> Result<File, CliError> {
 
 /// Makes a directory and those above it, mode 0700, unless it is there.
 pub(crate) fn create_dir(path: &Path) -> Result<(), CliError> {
+    check_is_file(path)?;
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(path)
         .map_err(CliError::file("create", path))
+}
+
+/// The path, and each path to which it leads as a symbolic link. The last one need not exist.
+pub(crate) fn links(path: &Path) -> impl Iterator<Item = PathBuf> {
+    let follow = |it: &PathBuf| Some(it.parent()?.join(fs::read_link(it).ok()?));
+    std::iter::successors(Some(path.to_owned()), follow).take(crate::limits::SYMLINKS_MAX)
+}
+
+/// Refuses `-` for a result that cannot go to standard output. Nobody wants a file of this name.
+pub(crate) fn check_is_file(path: &Path) -> Result<(), CliError> {
+    if path.starts_with(STANDARD_STREAM) {
+        return Err(CliError::Usage {
+            problem: "this result cannot go to standard output".to_owned(),
+            remedy: "give a path in place of -",
+        });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

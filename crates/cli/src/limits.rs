@@ -104,3 +104,7 @@ pub(crate) const VAULT_ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The most that a node proves at once.
 pub(crate) const PROOFS_PER_CALL: usize = 100;
+/// As in Linux, a path leads through at most this many symbolic links.
+pub(crate) const SYMLINKS_MAX: usize = 40;
+/// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
+pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);

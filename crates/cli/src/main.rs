@@ -4,6 +4,7 @@ mod base64_io;
 mod commands;
 mod connection;
 mod destination;
+mod draft;
 mod error;
 mod files;
 mod fleet;
@@ -21,6 +22,8 @@ mod progress;
 mod reference;
 mod session;
 mod show;
+mod signals;
+mod stdout;
 mod table;
 mod terminal;
 mod waiting;
@@ -64,7 +67,8 @@ fn main() -> ExitCode {
         Err(error) if error.use_stderr() => conclave_input::exit_with_usage(&error),
         Err(help) => help.exit(),
     };
-    let output = Output::new(cli.global.output);
+    let mut output = Output::new(cli.global.output);
+    output.is_listing = stdout::is_listing(&matches);
     for note in habits::notes(&matches) {
         output.note(&format!("note: {note}"));
     }
@@ -76,8 +80,9 @@ fn main() -> ExitCode {
     let ended = runtime.block_on(run(cli, output));
     // Does not wait for a read of standard input, which cannot be cancelled.
     runtime.shutdown_background();
-    match ended {
-        Ok(()) | Err(CliError::BrokenPipe) => ExitCode::SUCCESS,
+    match ended.and_then(|()| stdout::check_was_read(&matches)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(CliError::BrokenPipe) if output.is_listing => ExitCode::SUCCESS,
         Err(CliError::No) => ExitCode::FAILURE,
         Err(error) => {
             output.error(&error);
@@ -86,7 +91,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the command. A signal drops the command, which also removes its temporary files.
+/// Runs the command until it ends, or until a signal comes.
 async fn run(cli: Cli, output: Output) -> Result<(), CliError> {
     if let Some(path) = &cli.global.passphrase_file {
         conclave_input::use_passphrase_file(path)?;
@@ -97,17 +102,6 @@ async fn run(cli: Cli, output: Output) -> Result<(), CliError> {
     tokio::select! {
         biased;
         ended = work => ended,
-        () = interrupted() => is_service.then_some(()).ok_or(CliError::Interrupted),
-    }
-}
-
-async fn interrupted() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut terminate = signal(SignalKind::terminate()).expect("SIGTERM can be caught");
-    let mut interrupt = signal(SignalKind::interrupt()).expect("SIGINT can be caught");
-    tokio::select! {
-        biased;
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        is_usual = signals::next() => (is_service && is_usual).then_some(()).ok_or(CliError::Interrupted),
     }
 }

@@ -1,12 +1,12 @@
-//! Writes results to standard output, and notes and errors to standard error. Nothing else writes
-//! there.
+//! Writes results to standard output, and notes and errors to standard error.
 
 use crate::error::CliError;
+use crate::stdout;
 use clap::ValueEnum;
 use conclave_proto::text::is_hidden;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 
 /// How to print.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -18,21 +18,26 @@ pub(crate) enum Format {
     Json,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Output {
     format: Format,
+    /// See [`stdout::is_listing`].
+    pub(crate) is_listing: bool,
 }
 
 impl Output {
     pub(crate) fn new(format: Format) -> Self {
-        Self { format }
+        Self {
+            format,
+            is_listing: false,
+        }
     }
 
     pub(crate) fn is_json(self) -> bool {
         self.format == Format::Json
     }
 
-    /// Prints a result as text or JSON.
+    /// Prints a result as text or JSON. If the reader has gone, only a listing gets an error, and so ends.
     pub(crate) fn print(
         self,
         text: impl FnOnce() -> String,
@@ -42,7 +47,11 @@ impl Output {
             Format::Text => printable(text().trim_end()),
             Format::Json => json_text(&json()),
         };
-        bytes(format!("{shown}\n").as_bytes())
+        if self.is_listing {
+            stdout::write(format!("{shown}\n").as_bytes())
+        } else {
+            stdout::report(&format!("{shown}\n"))
+        }
     }
 
     /// Prints a note for people. With JSON output there are no notes.
@@ -103,18 +112,6 @@ fn json_text(value: &Value) -> String {
     text
 }
 
-/// Writes bytes to standard output as they are.
-pub(crate) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
-    let mut out = io::stdout().lock();
-    out.write_all(bytes)
-        .and_then(|()| out.flush())
-        .map_err(CliError::stdout)
-}
-
-pub(crate) fn is_terminal() -> bool {
-    io::stdout().is_terminal()
-}
-
 /// Ignores a failure, because there is no other place to report it.
 pub(crate) fn say(text: &str) {
     let mut out = io::stderr().lock();
@@ -123,9 +120,17 @@ pub(crate) fn say(text: &str) {
 
 /// Replaces hidden characters, so that a text cannot control the terminal, or look like another text.
 pub(crate) fn printable(text: &str) -> String {
-    let lines = text
-        .split('\n')
-        .map(|line| conclave_proto::text::printable(line, usize::MAX));
+    join_lines(text.split('\n'))
+}
+
+/// Like [`printable`], and a user's text in it cannot begin another line.
+pub(crate) fn one_line(text: &str) -> String {
+    conclave_proto::text::printable(text, usize::MAX)
+}
+
+/// Joins lines, so that there are no more of them than were given.
+pub(crate) fn join_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let lines = lines.into_iter().map(|it| one_line(it.as_ref()));
     lines.collect::<Vec<_>>().join("\n")
 }
 

@@ -2,33 +2,35 @@
 
 use crate::limits::WORTH_A_BAR_BYTES;
 use crate::output::Output;
-use indicatif::{ProgressBar, ProgressStyle};
+use crate::stdout;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::{self, IsTerminal as _};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// A reader that moves a bar.
+/// A reader that moves a bar. The bar appears late, because it clears the last line of the terminal, where a short result may be.
 pub(crate) struct Progress<R> {
     inner: R,
     bar: ProgressBar,
+    /// Whether the bar is still to appear.
+    is_due: bool,
 }
 
 impl<R> Progress<R> {
     /// `len` is the input's length if it is known.
     pub(crate) fn new(inner: R, len: Option<u64>, output: Output) -> Self {
-        let long = len.is_none_or(|len| len >= WORTH_A_BAR_BYTES);
-        let wanted = long && !output.is_json() && io::stderr().is_terminal();
-        let bar = match (wanted, len) {
-            (false, _) => ProgressBar::hidden(),
-            (true, Some(len)) => ProgressBar::new(len).with_style(style(
-                "{bar:40} {bytes} of {total_bytes}, {binary_bytes_per_sec}, {eta} left",
-            )),
-            (true, None) => {
-                ProgressBar::no_length().with_style(style("{bytes} so far, {binary_bytes_per_sec}"))
-            }
+        let template = match len {
+            Some(_) => "{bar:40} {bytes} of {total_bytes}, {binary_bytes_per_sec}, {eta} left",
+            None => "{bytes} so far, {binary_bytes_per_sec}",
         };
-        Self { inner, bar }
+        let bar = ProgressBar::with_draw_target(len, ProgressDrawTarget::hidden());
+        let has_terminal = io::stderr().is_terminal() && !stdout::is_reserved_terminal();
+        Self {
+            inner,
+            bar: bar.with_style(style(template)),
+            is_due: has_terminal && !output.is_json(),
+        }
     }
 }
 
@@ -48,6 +50,10 @@ impl<R: AsyncRead + Unpin> AsyncRead for Progress<R> {
         let ended = ready!(Pin::new(&mut self.inner).poll_read(cx, buf));
         self.bar
             .inc(u64::try_from(buf.filled().len() - before).unwrap_or(0));
+        if self.is_due && self.bar.position() >= WORTH_A_BAR_BYTES {
+            self.is_due = false;
+            self.bar.set_draw_target(ProgressDrawTarget::stderr());
+        }
         Poll::Ready(ended)
     }
 }

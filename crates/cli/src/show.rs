@@ -3,6 +3,7 @@
 mod keys;
 pub(crate) mod regions;
 
+use crate::output::{join_lines, one_line};
 use conclave_client::store::v1::{CreatedKey, PersonalData};
 use conclave_client::{store, v1};
 use conclave_core::{Algorithm, ImportMethod, RotationPeriod};
@@ -129,7 +130,7 @@ pub(crate) fn data_key_text(it: &v1::DataKey) -> String {
         .iter()
         .map(|(n, v)| format!("label:       {n}={v}"));
     lines.extend(context.chain(labels));
-    lines.join("\n")
+    join_lines(lines)
 }
 
 pub(crate) fn data_key_json(it: &v1::DataKey) -> Value {
@@ -224,7 +225,7 @@ fn entry_text(entry: &v1::AuditEntry, lack: &str) -> String {
     if !record.detail.is_empty() {
         parts.push(record.detail.clone());
     }
-    parts.join("  ")
+    one_line(&parts.join("  "))
 }
 
 /// The personal data of a record, which can be empty. `None` if it was forgotten or is missing.

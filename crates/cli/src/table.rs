@@ -1,5 +1,7 @@
 //! Columns for people.
 
+use crate::output::join_lines;
+
 /// Lines up cells under their headings; the last column is not padded.
 pub(crate) fn render(headings: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
@@ -17,7 +19,7 @@ pub(crate) fn render(headings: &[&str], rows: &[Vec<String>]) -> String {
     let lines = std::iter::once(&heading)
         .chain(rows)
         .map(|row| line(row, &widths));
-    lines.collect::<Vec<_>>().join("\n")
+    join_lines(lines)
 }
 
 fn line(row: &[String], widths: &[usize]) -> String {

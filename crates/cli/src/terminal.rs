@@ -2,7 +2,7 @@
 
 use crate::error::CliError;
 use crate::limits::TERMINAL_TEXT_BYTES_MAX;
-use crate::output;
+use crate::{output, stdout};
 use conclave_client::{ClientError, StreamSummary};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{self, IsTerminal as _};
@@ -38,11 +38,11 @@ impl TerminalText {
         if !is_text(&self.bytes) {
             return Err(CliError::Terminal);
         }
-        output::bytes(&self.bytes)?;
+        stdout::write(&self.bytes)?;
         if self.bytes.ends_with(b"\n") {
             Ok(())
         } else {
-            output::bytes(b"\n")
+            stdout::write(b"\n")
         }
     }
 }

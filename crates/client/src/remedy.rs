@@ -16,6 +16,7 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
         Reason::RecordNotFound => "look for the record with `conclave audit list`",
         Reason::AliasNotFound => "look for the name with `conclave alias list`",
         Reason::AliasExists => "choose a name that no key and no alias has",
+        Reason::KeyChanged => "read the key again with `conclave key get`, and decide again",
         Reason::KeyExists => {
             "choose another name; `conclave key release-name` frees that of a destroyed key"
         }
@@ -210,7 +211,7 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
             "call home or another region, and see `conclave region status` in this region"
         }
         Reason::RegionsPending => {
-            "do not rely on the change yet. Run `conclave region wait` at home: when it ends, the change holds everywhere"
+            "do not rely on the change yet. Run `conclave region wait` at home: when it ends, each change that was made holds everywhere"
         }
         Reason::RegionNotFound | Reason::RegionState => {
             "see `conclave region status`, at home and in the region"

@@ -60,6 +60,11 @@ impl Capacity {
         self.check_part(SharedThing::Memory, keyring, ENTRY_BYTES_MAX)
     }
 
+    /// The count of all keyrings together, and the limit.
+    pub(crate) fn usage_of(&self, what: SharedThing) -> (usize, usize) {
+        (self.count(&(what, None)), max(what))
+    }
+
     fn check_part(
         &self,
         what: SharedThing,

@@ -1,5 +1,7 @@
 //! The changes that a write can make. `Change::describe` says everything about a change except how it is carried out.
 
+mod parts;
+
 use crate::access::{ApprovalStep, ConsoleStep, LoginStep, RulesChange};
 use crate::audit::Reach;
 use crate::clouds::CloudStep;
@@ -11,8 +13,8 @@ use crate::ids::{
     AttemptId, AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, VersionNumber,
 };
 use crate::keys::{
-    DataKeyChange, ExpectedAlias, ImportTarget, KeySpec, NewImportJob, RewrapPolicy, Rewrapped,
-    describe_labels, level_of_data_key,
+    DataKeyChange, ExpectedAlias, Goal, ImportTarget, KeySpec, KeyUpdate, NewImportJob,
+    RewrapPolicy, Rewrapped, describe_labels, level_of_data_key,
 };
 use crate::level::Level;
 use crate::lifecycle::Transition;
@@ -179,6 +181,7 @@ pub enum Change {
         name: KeyName,
     },
     Region(Box<RegionStep>),
+    UpdateKey(Box<KeyUpdate>),
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
 }
@@ -202,6 +205,9 @@ impl Change {
                 of(Op::RotateKey, May::RotateKey, version(name, Some(*it))).since(Level::THIRD),
             Self::ReleaseName { name } =>
                 of(Op::ReleaseKeyName, May::DestroyKey, key(name)).since(Level::THIRD),
+            // Its parts need their own permissions, and have their own records.
+            Self::UpdateKey(update) =>
+                of(Op::UpdateKey, May::ReadKey, key(&update.name)).not_in_history().since(Level::FOURTH),
             Self::SetRotation { name, every } =>
                 of(Op::SetKeyRotation, May::RotateKey, key(name))
                     .detail(Rotation { period_ms: every.map_or(0, RotationPeriod::as_ms) }),
@@ -371,6 +377,13 @@ impl Change {
         // The length of this time is left out, because nodes may have different settings.
         if let Self::ScheduleDestruction { unused_for_ms, .. } = self {
             *unused_for_ms = unused_for_ms.map(|_| 0);
+        }
+        if let Self::UpdateKey(update) = self {
+            for goal in update.goals.values_mut() {
+                if let Goal::Destruction { unused_for_ms, .. } = goal {
+                    *unused_for_ms = unused_for_ms.map(|_| 0);
+                }
+            }
         }
     }
 }

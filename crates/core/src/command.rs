@@ -79,6 +79,7 @@ impl Command {
                 let levels = writes.iter().map(Write::since);
                 levels.fold(Level::SECOND, Level::max)
             }
+            Body::Link(LinkEvent::HandBack { .. }) => Level::FOURTH,
             Body::CustodianCertificate { .. } | Body::Link(_) => Level::THIRD,
             Body::Form { .. } | Body::FormAt { .. } | Body::Tick | Body::Compare => Level::FIRST,
         }

@@ -1,4 +1,9 @@
-//! What the nodes must still erase from their disks: destroyed key material, old shares and forgotten personal data.
+//! What the nodes must still erase from their disks: destroyed key material, old shares and forgotten personal data. Also the ids that
+//! must never get other material.
+
+mod spent;
+
+pub use spent::{Spent, SpentIds};
 
 use crate::audit::Note;
 use crate::codec::Later;
@@ -8,6 +13,39 @@ use crate::limits::FORGETTING_ROUNDS_APART_MS;
 use crate::refusal::Refusal;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use std::collections::BTreeMap;
+
+/// Why key material may be erased. In every other case it stays, even if nobody can use it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The waiting period of an acknowledged destruction is over.
+    Destruction,
+    /// The lender has taken the material back, or its date has come.
+    LoanEnd,
+    /// In a region: home has destroyed it.
+    DestructionAtHome,
+    /// In a region: the home that gave the keyring has taken it away, or a new home has shown that it has all of it.
+    Unshare,
+    /// In a region: an administrator leaves a home that has just answered, and so has the keyring.
+    Leaving,
+    /// In a region: the custodians have decided so.
+    Vote,
+    /// A restore repeats one of these from its audit record.
+    Replay,
+}
+
+impl Cause {
+    /// For the audit log.
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            Self::Destruction | Self::DestructionAtHome => "destroyed",
+            Self::LoanEnd => "the loan has ended",
+            Self::Unshare => "home has the keys, and does not share them",
+            Self::Leaving => "the region leaves a home that has the keys",
+            Self::Vote => "the custodians have decided so",
+            Self::Replay => "erased before the restore",
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Erasures {
@@ -19,6 +57,7 @@ pub struct Erasures {
     pub(crate) forgetting: Option<TimeMs>,
     /// Each node has erased everything that was destroyed or forgotten up to this revision.
     erased: BTreeMap<NodeId, Revision>,
+    pub spent: SpentIds,
 }
 
 impl Erasures {
@@ -59,6 +98,22 @@ impl Erasures {
         Ok(())
     }
 
+    /// Makes the nodes erase the key material that this entry has removed.
+    pub(crate) fn begin(&mut self, entry: Entry, cause: Cause) {
+        match cause {
+            // Only in the next round. Otherwise one tenant could make the nodes erase all the time.
+            Cause::LoanEnd => self.forget(entry, &mut Note::default()),
+            Cause::Destruction
+            | Cause::DestructionAtHome
+            | Cause::Unshare
+            | Cause::Leaving
+            | Cause::Vote
+            | Cause::Replay => {
+                self.destroyed = self.destroyed.max(entry.revision);
+            }
+        }
+    }
+
     /// The nodes erase what this entry has removed in the next round, or with the next destroyed key.
     pub(crate) fn forget(&mut self, entry: Entry, note: &mut Note) {
         self.forgotten = entry.revision;
@@ -80,6 +135,9 @@ impl Erasures {
     }
 
     pub(crate) fn load_row(&mut self, row: StoredRow<'_>) -> Result<(), CorruptRow> {
+        if SpentIds::is_row(row.key) {
+            return self.spent.load_row(row);
+        }
         let [node] = row.numbers()?;
         self.erased.insert(NodeId(node), row.only_field()?);
         Ok(())
@@ -89,6 +147,7 @@ impl Erasures {
         for (node, through) in &self.erased {
             sink.add(Table::Erased, &node.0.to_be_bytes(), &(through, Later(())));
         }
+        self.spent.each_row(sink);
     }
 
     pub(crate) fn check_rows(&self) -> Result<(), CorruptRow> {

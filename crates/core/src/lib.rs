@@ -68,10 +68,10 @@ pub use ids::{
 };
 pub use keys::{
     Alias, AliasPage, AliasView, DataKey, DataKeyChange, DataKeyFields, DataKeyLife, DataKeyUse,
-    Destroyed, Destruction, DueRewrap, ExpectedAlias, ImportJob, ImportMethod, ImportTarget, Key,
-    KeyFilter, KeyInfo, KeyListing, KeyPage, KeySpec, KeyVersion, KeyView, Keys, LabelFilter,
-    LifeStep, Loan, NewDataKey, NewImportJob, Origin, Restoration, RewrapPolicy, Rewrapped, Usage,
-    VersionView, Versions,
+    Destroyed, Destruction, DueRewrap, ExpectedAlias, ExpectedKey, Goal, ImportJob, ImportMethod,
+    ImportTarget, Key, KeyFilter, KeyInfo, KeyListing, KeyPage, KeySpec, KeyUpdate, KeyVersion,
+    KeyView, Keys, LabelFilter, LifeStep, Loan, NewDataKey, NewImportJob, NewRotation, Origin,
+    Restoration, RewrapPolicy, Rewrapped, Usage, VersionView, Versions,
 };
 pub use level::Level;
 pub use lifecycle::{Direction, KeyState, Life, Transition};

@@ -100,6 +100,11 @@ impl Transition {
 }
 
 impl Life {
+    pub(crate) const COMPROMISED: Self = Self {
+        state: KeyState::Compromised,
+        earlier: None,
+    };
+
     /// `None` if the state does not allow the transition.
     pub fn after(self, transition: Transition) -> Option<Self> {
         if !self.state.allows(transition) {

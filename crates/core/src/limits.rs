@@ -172,9 +172,16 @@ pub const CLOUD_OTHERS_PER_TARGET_MAX: usize = 50_000;
 pub const CUSTODIAN_CHAIN_BYTES_MAX: usize = 8 << 10;
 /// After a restore, a destruction whose replacement was lost waits at least this long.
 pub const SPARED_DESTRUCTION_WAIT_MS: u64 = 30 * 86_400_000;
-/// A disk is nearly full when less than one such part is free. A node then refuses the keyrings that fill it, and `conclave status` warns.
-/// The alert `ConclaveDiskFills` has the same number.
-pub const DISK_RESERVE_PARTS: u64 = 10;
+/// `conclave status` warns when less than one such part of a disk is free. The alert `ConclaveDiskFills` has the same number.
+pub const DISK_WARNING_PARTS: u64 = 10;
+/// One entry changes the states of at most this many versions of a key.
+pub const GOALS_PER_UPDATE_MAX: usize = 1_024;
+/// Ids of deleted and lost data keys that the cluster remembers; the oldest is forgotten first.
+pub const SPENT_IDS_MAX: usize = 100_000;
+/// Status warns of a key that has less than one such part of its room for versions left.
+pub const ROOM_WARNING_PARTS: usize = 5;
+/// After a takeover, a key skips this many version numbers, and those of the automatic rotations that the region may have missed.
+pub const TAKEOVER_SKIPPED_VERSIONS: u32 = 100;
 pub const REGIONS_MAX: usize = 16;
 /// Keyrings that home shares with one region.
 pub const SHARES_MAX: usize = 128;
@@ -202,3 +209,6 @@ pub const CHECKPOINT_BYTES_MAX: usize = 1_024;
 pub const USES_REPORTED_MAX: usize = 512;
 /// Home's audit log takes a region's root at most this often, and whenever a lease ends.
 pub const REGION_ROOTS_APART_MS: u64 = 10_000;
+/// A region hands keys back in requests of about this size, and a larger key in pieces of [`HAND_BACK_PIECE_BYTES`] and its labels.
+pub const HAND_BACK_BYTES: usize = 80 << 10;
+pub const HAND_BACK_PIECE_BYTES: usize = 32 << 10;

@@ -51,7 +51,7 @@ tables! {
     Audit = "audit",
     /// How versions were used, by key id and number.
     Usage = "usage",
-    /// Up to which revision each node has erased destroyed material, by node.
+    /// Up to which revision each node has erased destroyed material, by node. Also the ids of data keys that are gone.
     Erased = "erased",
     /// Registered data keys, by id.
     DataKeys = "data-keys",

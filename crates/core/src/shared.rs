@@ -3,7 +3,7 @@
 use crate::audit::{AuditLog, Note};
 use crate::capacity::Capacity;
 use crate::entry::Entry;
-use crate::erasure::Erasures;
+use crate::erasure::{Erasures, Spent};
 use crate::ids::{AuditSequence, DataKeyId, KeyId};
 use crate::level::Level;
 use crate::names::KeyringName;
@@ -73,6 +73,13 @@ impl Shared {
         self.erasures.forget(entry, note);
         note.forgotten_records = records.iter().map(|record| record.0).collect();
         Ok(())
+    }
+
+    /// Remembers that a data key is gone. Earlier levels have no row for this.
+    pub(crate) fn spend(&mut self, id: DataKeyId, why: Spent) {
+        if self.level >= Level::FOURTH {
+            self.erasures.spent.add(&mut self.rows, id, why);
+        }
     }
 
     pub(crate) fn raise_level(&mut self, to: Level) -> Result<(), Refusal> {

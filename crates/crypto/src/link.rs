@@ -13,6 +13,7 @@ const SIGNING_LABEL: &[u8] = b"conclave/1/link-signing";
 const RECEIVING_LABEL: &[u8] = b"conclave/1/link-receiving";
 const STORING_LABEL: &[u8] = b"conclave/1/link-storing";
 const REQUEST_LABEL: &[u8] = b"conclave/1/link-request";
+const DIGEST_LABEL: &[u8] = b"conclave/1/link-digest";
 const SET: KemSet = KemSet::Kem768;
 
 /// Each unsealed node of a region derives the same keys.
@@ -75,6 +76,11 @@ pub fn encapsulate(receiving_key: &[u8]) -> Result<(Vec<u8>, SoftwareKek), Crypt
     let public = PublicKey::from_raw(PublicKind::MlKem(SET), receiving_key)?;
     let (encapsulated, key) = EncapsulationKey::new(&public)?.encapsulate()?;
     Ok((encapsulated, SoftwareKek::new(key)))
+}
+
+/// Stands for the material of a version, when a region asks whether its home has the same. `place` names the key and the version.
+pub fn digest(place: &[u8], material: &PrivateMaterial) -> [u8; 32] {
+    *derive::<32>(place, material.expose(), DIGEST_LABEL).expose()
 }
 
 /// Wraps home's service key in the region's state. Like the integrity key, it outlasts all rotations.

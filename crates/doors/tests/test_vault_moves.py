@@ -191,7 +191,7 @@ class Secrets(VaultCase):
                 read(**absent)
         with self.assertRaises(Forbidden):
             read(mount=self.tenant())
-        with self.assertRaisesRegex(InvalidRequest, "only reads"):
+        with self.assertRaisesRegex(Forbidden, "only reads"):
             self.client.secrets.kv.v2.create_or_update_secret("1", {"data": "00"}, mount_point=self.keyring)
         conclave("key", "label", f"{self.keyring}/1", "vault.kv-version.11=typo")
         with self.assertRaisesRegex(InvalidRequest, "must have the id"):

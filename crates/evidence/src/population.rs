@@ -68,7 +68,7 @@ impl Population {
             | Decrypt | ReEncrypt | GenerateRandom | VerifyMac | Verify | DecryptDataKey | AsymmetricDecrypt | Decapsulate
             | DeriveSharedSecret | DecryptForeign => Self::Uses,
 
-            CreateKey | ImportKey | AdoptKey => Self::Keys,
+            CreateKey | ImportKey | AdoptKey | HandBackKey => Self::Keys,
 
             RotateKey | PrepareRotation | PromoteVersion | SetKeyRotation => Self::Rotations,
 
@@ -82,7 +82,7 @@ impl Population {
 
             InitCustody | JoinCustody | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | ProposeHandover
             | ApproveHandover | DrawHandover | CompleteHandover | AbandonHandover | DeclareCustodianLost | DiscardShare
-            | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver => Self::Custody,
+            | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver | ApproveHandBack | ApproveErasure => Self::Custody,
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
             | RemoveCloudTarget | PushKey | RetireCopy | AddRegion | RemoveRegion | UnshareKeyring | FollowHome | LeaveHome
@@ -92,7 +92,7 @@ impl Population {
 
             TakeBackup | ConfirmBackup | RestoreCluster | UpgradeCluster => Self::Backups,
 
-            CreateImportJob | UpdateKeyLabels | CreateAlias | UpdateAlias | DeleteAlias
+            CreateImportJob | UpdateKey | UpdateKeyLabels | CreateAlias | UpdateAlias | DeleteAlias
             | ActivateDataKey | DeactivateDataKey | UpdateDataKeyLabels | RewrapDataKeys | RequestRewrap | SetRewrapPolicy
             | QuotaNearlyUsed | UnusualRate | Login | RenewLogin | SignIn | SignOut | RenewNode | RewrapVersions | DropOldKek
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader

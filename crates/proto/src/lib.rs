@@ -66,6 +66,9 @@ pub const VAULT_CONTEXT: &str = "vault.context-sha256";
 /// The encryption context of a KMIP object has this name if the material is a wrapped `Key Block`. Unlike a label, nobody can change it.
 pub const KMIP_WRAPPED: &str = "kmip-wrapped";
 
+/// In each keyring, the key of this name wraps the objects of KMIP.
+pub const KMIP_KEY: &str = "kmip";
+
 pub use conclave_record::Reason;
 
 impl From<&store::v1::AuditRecord> for conclave_record::AuditRecord {

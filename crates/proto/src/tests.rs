@@ -35,9 +35,11 @@ const SECRET: [&str; 15] = [
 ];
 /// Ids, public keys and wrapped keys may be shown.
 const OPEN: [&str; 3] = ["id", "public", "wrapped"];
-const NOT_SECRET: [&str; 10] = [
+const NOT_SECRET: [&str; 11] = [
     // The digest of a node's state, which holds no secrets in clear.
     "conclave.peer.v1.DigestReply.digest",
+    // A public key.
+    "conclave.peer.v1.HandBackReply.receiving_key",
     // It is bound to its request, which only asks.
     "conclave.peer.v1.RenewRequest.signature",
     // Digests of public things.

@@ -16,6 +16,7 @@ names! {
         CreateAlias, UpdateAlias, DeleteAlias,
         ActivateKey, SuspendKey, ResumeKey, DisableKey, EnableKey, DeactivateKey, MarkKeyCompromised,
         ScheduleKeyDestruction, CancelKeyDestruction, DestroyKey, RemoveKeyMaterial, EraseKeyMaterial, ReleaseKeyName,
+        UpdateKey,
 
         // Registered data keys.
         ActivateDataKey, DeactivateDataKey, MarkDataKeyCompromised, UpdateDataKeyLabels, DeleteDataKey,
@@ -41,6 +42,7 @@ names! {
         AddRegion, ApproveRegion, LinkRegion, RemoveRegion, ShareKeyring, UnshareKeyring, PromoteVersion,
         RegionRoot, RegionErased, LeaseEnded,
         FollowHome, LeaveHome, ReceiveKeyring, DropKeyring, ReceiveKey, ReceiveRules, ApproveTakeover, TakeOver,
+        ApproveHandBack, HandBackKey, ApproveErasure,
 
         // The cluster.
         FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive,

@@ -60,6 +60,7 @@ names! {
         KeyringOpen = "KEYRING_OPEN",
         KeyCompromised = "KEY_COMPROMISED",
         KeyDoesNotFit = "KEY_DOES_NOT_FIT",
+        KeyChanged = "KEY_CHANGED",
         KeyExists = "KEY_EXISTS",
         KeyInUse = "KEY_IN_USE",
         KeyMismatch = "KEY_MISMATCH",

@@ -1,8 +1,10 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
+mod notice;
 mod regions;
 mod writes;
 
+pub(crate) use notice::Notice;
 pub(crate) use regions::{Links, until};
 
 use crate::callers::{Caller, Party, Pool, Portion, Slot, Terms};
@@ -99,6 +101,8 @@ pub(crate) struct Bearer {
 pub(crate) struct Verified {
     /// Shared with the connection that has shown it.
     pub(crate) chain: Arc<[Vec<u8>]>,
+    /// The settings that named the certificate. A reload replaces them.
+    pub(crate) settings: Arc<Config>,
     pub(crate) party: Party,
     pub(crate) at: Instant,
 }

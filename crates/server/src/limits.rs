@@ -376,3 +376,15 @@ pub(crate) const LINK_FAILED_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) const LINK_STALLED_AFTER: Duration = Duration::from_millis(500);
 /// For each request to home.
 pub(crate) const KEYS_EXAMINED_FOR_USES: usize = 4_096;
+/// How long a region rests while home lacks some of its keys, and while home has other material under their numbers.
+pub(crate) const HAND_BACK_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const HAND_BACK_CONFLICT_PAUSE: Duration = Duration::from_secs(10);
+/// Status warns of an automatic rotation that is this late.
+pub(crate) const ROTATION_OVERDUE_MS: u64 = 3_600_000;
+/// One warning names at most this many keys.
+pub(crate) const KEYS_NAMED_MAX: usize = 4;
+/// Unless `node.disk_reserve_mib` is set, a node keeps this much of its disk, and twice the size of its keys: room for its log, for a
+/// snapshot that arrives, and for a compaction.
+pub(crate) const DISK_RESERVE_BYTES: u64 = 1 << 30;
+/// But at most one such part of the disk.
+pub(crate) const DISK_RESERVE_PARTS: u64 = 10;

@@ -383,7 +383,9 @@ fn of_regions(call: &str) -> Known {
             "a custodian",
             &["REGION_NOT_FOUND", "REGION_STATE", "SHARE_MANGLED"],
         ),
-        "TakeOver" => ("a custodian", &["REGION_STATE", "SHARE_MANGLED"]),
+        "TakeOver" | "HandBack" | "EraseKeptKeys" => {
+            ("a custodian", &["REGION_STATE", "SHARE_MANGLED"])
+        }
         "ShareKeyring" => (
             "admin on the keyring",
             &[

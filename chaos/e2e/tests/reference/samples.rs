@@ -5,8 +5,8 @@ mod clouds;
 
 use clouds::{next_of_clouds, target};
 use conclave_core::refusal::{
-    ApprovalRefusal, CloudRefusal, HandoverRefusal, LimitedThing, LoginRefusal, Malformation,
-    MemberRefusal, NameRefusal, RegionRefusal, SharedThing,
+    ApprovalRefusal, ChangedRefusal, CloudRefusal, HandoverRefusal, LimitedThing, LoginRefusal,
+    Malformation, MemberRefusal, NameRefusal, RegionRefusal, SharedThing,
 };
 use conclave_core::rules::{Forbidden, Why};
 use conclave_core::{
@@ -194,7 +194,9 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             keyring: self::key().keyring(),
             left_ms: 42_000,
         }]),
-        It::Pending(_) => It::LeaseEnded {
+        It::Pending(regions) => It::EarlierPending(regions.clone()),
+        It::EarlierPending(_) => It::OtherMaterial { key, version },
+        It::OtherMaterial { .. } => It::LeaseEnded {
             what: "keyring payments".to_owned(),
             home: HOME.to_owned(),
         },
@@ -383,7 +385,11 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::Name(NameRefusal::Guarded(_)) => {
             NameRefusal::Copied(name, self::name("payments/aws-dublin")).into()
         }
-        It::Name(NameRefusal::Copied(..)) => RegionRefusal::NotFound(region()).into(),
+        It::Name(NameRefusal::Copied(..)) => {
+            NameRefusal::WrapsObjects(self::name("vmware/kmip"), 17).into()
+        }
+        It::Name(NameRefusal::WrapsObjects(..)) => ChangedRefusal::Replaced(name).into(),
+        It::Changed(_) => RegionRefusal::NotFound(region()).into(),
         It::Region(RegionRefusal::NotFound(_)) => RegionRefusal::InHsm(name).into(),
         It::Region(RegionRefusal::InHsm(_)) => RegionRefusal::LeaseTooShort(region(), 1_200).into(),
         It::Region(RegionRefusal::LeaseTooShort(..)) => {

@@ -1,16 +1,16 @@
 //! The end of a run with regions: home or a region is lost, and is restored from a backup that was taken under faults. The operators
-//! follow docs/operate/regions.md.
+//! follow docs/operate/a-lost-home.md.
 
-use super::founding::{follow, link, unseal, until_done};
-use super::keys::{DESTROYED, ROTATED, STEADY, encrypt};
-use super::{HOME, World, verdict};
+use super::founding::{Cluster, follow, unseal, until_done};
+use super::keys::{self, DESTROYED, LATE, ROTATED, STEADY, UNSHARED, encrypt};
+use super::parting::{Decision, forget, leave, link_again, take_over};
+use super::{HOME, World, opening, verdict};
 use crate::disaster::{pieces, read_backup};
 use crate::machine::{Machine, api, host, peer};
 use crate::plan::{HEALING, Stream, rng};
 use crate::shared::elapsed;
 use anyhow::{Context as _, Result, ensure};
 use conclave_backup::{Trust, pieces_of_entries};
-use conclave_checker::shares::confirmation;
 use conclave_client::v1;
 use conclave_core::AuditSequence;
 use conclave_core::members::Member;
@@ -23,16 +23,19 @@ use std::slice;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The region that is lost, or that takes over.
+/// The region that is lost, or that has the newest keys when home is lost.
 const REGION: usize = 1;
+/// The region that takes over from a lost home, although it has missed the newest keys.
+const HEIR: usize = 2;
 const PAUSE: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
 enum Ending {
-    /// The restored home revokes a key, and then the region takes over.
+    /// The restored home revokes a key. Then one region takes over, and the other follows it.
     HomeLost,
-    RegionLinkedAgain,
+    HomeLinkedAgain,
+    RegionLinkedAgain(Option<Decision>),
     RestoredRegionTakesOver,
 }
 
@@ -49,10 +52,12 @@ pub(super) struct Disaster<'a> {
 impl<'a> Disaster<'a> {
     pub(super) async fn prepare(world: &'a World, shares: Vec<Vec<ShareFile>>) -> Self {
         let mut rng = rng(world.plan.seed, Stream::Backups);
-        let (ending, site) = match rng.random_range(0..4) {
-            0 => (Ending::RegionLinkedAgain, REGION),
-            1 => (Ending::RestoredRegionTakesOver, REGION),
-            _ => (Ending::HomeLost, HOME),
+        let (ending, site) = match rng.random_range(0..8) {
+            0 => (Ending::RegionLinkedAgain(None), REGION),
+            1 => (Ending::RegionLinkedAgain(Some(Decision::Erase)), REGION),
+            2 => (Ending::RestoredRegionTakesOver, REGION),
+            3..6 => (Ending::HomeLost, HOME),
+            _ => (Ending::HomeLinkedAgain, HOME),
         };
         sleep(rng.random_range(Duration::ZERO..world.plan.length.saturating_sub(HEALING))).await;
         let admin = world.client("admin", &world.sites[site].machines, false);
@@ -77,7 +82,7 @@ impl<'a> Disaster<'a> {
             .trace
             .line(elapsed(), &format!("disaster: {ending:?}"));
         world.count(&format!("{ending:?}"));
-        if let Err(error) = self.recover(&blobs[REGION - 1]).await {
+        if let Err(error) = self.recover(blobs).await {
             world.fail(
                 "regions_outlast_a_disaster",
                 "P1, P5, P6",
@@ -86,47 +91,117 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    async fn recover(&self, destroyed: &[u8]) -> Result<()> {
-        let (world, spare) = (self.world, slice::from_ref(&self.world.spare));
-        let app = world.caller("app", HOME);
-        let key = if matches!(self.ending, Ending::RestoredRegionTakesOver) {
-            STEADY
-        } else {
-            ROTATED
-        };
-        let ciphertext = until_done(world, || encrypt(world, &app, HOME, key)).await;
+    async fn recover(&self, destroyed: &[Vec<u8>]) -> Result<()> {
+        let world = self.world;
+        if self.site == HOME {
+            self.add_late_keys().await;
+        }
         self.lose_and_restore().await?;
-        let heir = if self.site == HOME {
+        if self.site == HOME {
             self.revoke_at_restored_home().await?;
-            &world.sites[REGION].machines
         } else {
             sleep(2 * PATIENCE).await;
             ensure!(
-                !self.serves(spare, STEADY).await,
+                !self.serves(self.cluster(REGION).machines, STEADY).await,
                 "a restored region has a lease"
             );
-            spare
-        };
-        match self.ending {
-            Ending::RegionLinkedAgain => self.link_again().await,
-            Ending::HomeLost | Ending::RestoredRegionTakesOver => self.take_over(heir).await,
         }
-        let app = world.client("app", heir, true);
-        let request = v1::DecryptRequest {
-            ciphertext,
+        let (home, region) = (self.cluster(HOME), self.cluster(REGION));
+        let in_region = world.client("app", region.machines, true);
+        match self.ending {
+            Ending::HomeLost => {
+                let heir = self.cluster(HEIR);
+                take_over(world, &heir).await;
+                leave(world, &heir).await;
+                self.hand_back(&heir).await;
+            }
+            Ending::HomeLinkedAgain => {
+                forget(world, &region, &home).await;
+                self.hand_back(&home).await;
+            }
+            Ending::RegionLinkedAgain(decision) => {
+                forget(world, &region, &home).await;
+                link_again(world, &region, &home, decision).await;
+            }
+            Ending::RestoredRegionTakesOver => {
+                take_over(world, &region).await;
+                until_done(world, || encrypt(world, &in_region, REGION, STEADY)).await;
+                let both = [in_region, home.client(world, "app")];
+                opening::check(world, "in any cluster", &both).await;
+                return self.check_destroyed(destroyed).await;
+            }
+        }
+        for key in [ROTATED, UNSHARED] {
+            until_done(world, || encrypt(world, &in_region, REGION, key)).await;
+        }
+        opening::check(world, "in the region", &[in_region]).await;
+        self.check_destroyed(destroyed).await
+    }
+
+    /// The lost site runs on the spare machine.
+    fn cluster(&self, site: usize) -> Cluster<'_> {
+        let usual = Cluster::of(self.world, site, &self.shares);
+        let machines = slice::from_ref(&self.world.spare);
+        if site == self.site {
+            Cluster { machines, ..usual }
+        } else {
+            usual
+        }
+    }
+
+    /// A rotated version, an imported one and a key that only home and one region have.
+    async fn add_late_keys(&self) {
+        let world = self.world;
+        follow(world, &self.cluster(HEIR), &self.cluster(HOME)).await;
+        let (admin, app) = (world.caller("admin", HOME), world.caller("app", REGION));
+        keys::create(world, &admin, LATE).await;
+        keys::rotate(world, &admin).await;
+        for key in [LATE, ROTATED] {
+            until_done(world, || encrypt(world, &app, REGION, key)).await;
+        }
+        let versions = || world.notes.lock().ciphertexts.len();
+        let before = versions();
+        while versions() == before {
+            keys::import(world);
+            sleep(PATIENCE).await;
+            until_done(world, || encrypt(world, &app, REGION, ROTATED)).await;
+        }
+        // So that the log of home is complete.
+        while !verdict::is_root_current(world, REGION) {
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Links the region with the newest keys to a home that lacks them.
+    async fn hand_back(&self, home: &Cluster<'_>) {
+        let (world, admin) = (self.world, home.client(self.world, "admin"));
+        link_again(world, &self.cluster(REGION), home, Some(Decision::HandBack)).await;
+        let request = v1::TransitionRequest {
+            request_id: admin.request_id().into(),
+            name: LATE.to_owned(),
             ..Default::default()
         };
-        let opened = until_done(world, || app.decrypt(request.clone())).await;
-        ensure!(
-            opened.plaintext.expose() == key.as_bytes(),
-            "a ciphertext opens wrongly"
-        );
-        ensure!(
-            !self.serves(heir, DESTROYED).await,
-            "a destroyed key is back"
-        );
-        let place = heir.iter().find_map(|it| it.disk.find(destroyed));
-        ensure!(place.is_none(), "destroyed material is back in {place:?}");
+        // If the key has not come back, the check says so.
+        while admin
+            .enable_key(request.clone())
+            .await
+            .is_err_and(|it| it.code().is_none_or(opening::is_passing))
+        {
+            sleep(PAUSE).await;
+        }
+        opening::check(world, "at the new home", &[home.client(world, "app")]).await;
+    }
+
+    async fn check_destroyed(&self, blobs: &[Vec<u8>]) -> Result<()> {
+        for (site, blob) in (REGION..).zip(blobs) {
+            let machines = self.cluster(site).machines;
+            ensure!(
+                !self.serves(machines, DESTROYED).await,
+                "a destroyed key is back"
+            );
+            let place = machines.iter().find_map(|it| it.disk.find(blob));
+            ensure!(place.is_none(), "destroyed material is back in {place:?}");
+        }
         Ok(())
     }
 
@@ -182,7 +257,7 @@ impl<'a> Disaster<'a> {
     /// The regions still have the leases of the lost home, and must get none from the restored one.
     async fn revoke_at_restored_home(&self) -> Result<()> {
         let (world, home) = (self.world, slice::from_ref(&self.world.spare));
-        follow(world, &world.sites[REGION].machines, home).await;
+        follow(world, &self.cluster(REGION), &self.cluster(HOME)).await;
         if self.serves(&world.sites[REGION].machines, STEADY).await {
             world.count("use in a region after a restore of home");
         }
@@ -201,48 +276,6 @@ impl<'a> Disaster<'a> {
             );
         }
         Ok(())
-    }
-
-    async fn link_again(&self) {
-        let (world, spare) = (self.world, slice::from_ref(&self.world.spare));
-        let (admin, own_admin) = (
-            world.caller("admin", HOME),
-            world.client("admin", spare, false),
-        );
-        for force in [false, true] {
-            let (request_id, region) = (
-                admin.request_id().into(),
-                world.sites[REGION].name.to_owned(),
-            );
-            let request = v1::RemoveRegionRequest {
-                request_id,
-                region,
-                force,
-            };
-            until_done(world, || admin.remove_region(request.clone())).await;
-        }
-        let request = v1::LeaveHomeRequest {
-            request_id: own_admin.request_id().into(),
-        };
-        until_done(world, || own_admin.leave_home(request.clone())).await;
-        link(world, (REGION, spare), &admin, &self.shares[HOME]).await;
-    }
-
-    async fn take_over(&self, region: &[Machine]) {
-        for file in &self.shares[REGION] {
-            let v1::ConfirmRequest {
-                request_id,
-                set_id,
-                proof,
-            } = confirmation(file);
-            let request = v1::TakeOverRequest {
-                request_id,
-                set_id,
-                proof,
-            };
-            let custodian = self.world.client(file.custodian.as_str(), region, false);
-            until_done(self.world, || custodian.take_over(request.clone())).await;
-        }
     }
 
     /// Whether any of these nodes lets a caller of home use the key.

@@ -1,6 +1,6 @@
 //! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
 
-use super::keys::{KEYRINGS, KEYS, PORTAL_RULE};
+use super::keys::{KEYRINGS, KEYS, PORTAL_RULE, create};
 use super::{HOME, World};
 use crate::machine::{Machine, web};
 use crate::shared::elapsed;
@@ -17,6 +17,33 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Any certificate of an authority: the simulated network verifies none.
 const AUTHORITY: &[u8] = include_bytes!("authority.der");
 
+/// A cluster where it runs now, with its custodians.
+#[derive(Clone, Copy)]
+pub(super) struct Cluster<'a> {
+    pub(super) site: usize,
+    pub(super) machines: &'a [Machine],
+    pub(super) shares: &'a [ShareFile],
+}
+
+impl<'a> Cluster<'a> {
+    pub(super) fn of(world: &'a World, site: usize, shares: &'a [Vec<ShareFile>]) -> Self {
+        Self {
+            site,
+            machines: &world.sites[site].machines,
+            shares: &shares[site],
+        }
+    }
+
+    /// With a certificate of this cluster.
+    pub(super) fn client(&self, world: &World, principal: &str) -> Client {
+        world.client(principal, self.machines, false)
+    }
+
+    pub(super) fn id(&self, world: &World) -> Vec<u8> {
+        world.sites[self.site].cluster.as_bytes().to_vec()
+    }
+}
+
 /// Returns the shares of each site.
 pub(super) async fn found(world: &World) -> Vec<Vec<ShareFile>> {
     let shares = join_all((0..world.sites.len()).map(|site| hold_ceremony(world, site))).await;
@@ -29,20 +56,13 @@ pub(super) async fn found(world: &World) -> Vec<Vec<ShareFile>> {
         until_done(world, || admin.change_rules(request.clone())).await;
     }
     for name in KEYS {
-        let request = v1::CreateKeyRequest {
-            name: name.to_owned(),
-            request_id: admin.request_id().into(),
-            ..Default::default()
-        };
-        until_done(world, || admin.create_key(request.clone())).await;
+        create(world, &admin, name).await;
     }
-    join_all((1..world.sites.len()).map(|site| {
-        link(
-            world,
-            (site, &world.sites[site].machines),
-            &admin,
-            &shares[HOME],
-        )
+    let home = &Cluster::of(world, HOME, &shares);
+    let regions = (1..world.sites.len()).map(|site| Cluster::of(world, site, &shares));
+    join_all(regions.map(async |region| {
+        link(world, &region, home).await;
+        share_all(world, &region, home).await;
     }))
     .await;
     world.notes.lock().is_founded = true;
@@ -143,38 +163,30 @@ pub(super) async fn unseal(world: &World, machines: &[Machine], files: &[ShareFi
     }
 }
 
-/// Makes the cluster of `region` call home at these machines.
-pub(super) async fn follow(world: &World, region: &[Machine], home: &[Machine]) -> v1::Home {
-    let own_admin = world.client("admin", region, false);
+/// Makes `region` call `home`.
+pub(super) async fn follow(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) -> v1::Home {
+    let own_admin = region.client(world, "admin");
     let request = v1::FollowHomeRequest {
         request_id: Vec::new(),
-        cluster_id: world.sites[HOME].cluster.as_bytes().to_vec(),
-        web_addresses: home.iter().map(|it| web(it.id)).collect(),
+        cluster_id: home.id(world),
+        web_addresses: home.machines.iter().map(|it| web(it.id)).collect(),
         authorities: vec![AUTHORITY.to_vec()],
     };
     until_done(world, || own_admin.follow_home(request.clone())).await
 }
 
-pub(super) async fn link(
-    world: &World,
-    (site, machines): (usize, &[Machine]),
-    admin: &Client,
-    custodians: &[ShareFile],
-) {
-    let region = &world.sites[site];
-    let offer = follow(world, machines, &world.sites[HOME].machines)
-        .await
-        .offer;
+pub(super) async fn link(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
+    let (admin, name) = (home.client(world, "admin"), world.sites[region.site].name);
     let request = v1::AddRegionRequest {
         request_id: admin.request_id().into(),
-        region: region.name.to_owned(),
-        offer,
+        region: name.to_owned(),
+        offer: follow(world, region, home).await.offer,
         ..Default::default()
     };
     let fingerprint = until_done(world, || admin.add_region(request.clone()))
         .await
         .fingerprint;
-    for file in custodians {
+    for file in home.shares {
         let v1::ConfirmRequest {
             request_id,
             set_id,
@@ -182,13 +194,18 @@ pub(super) async fn link(
         } = confirmation(file);
         let request = v1::ApproveRegionRequest {
             request_id,
-            region: region.name.to_owned(),
+            region: name.to_owned(),
             fingerprint: fingerprint.clone(),
             set_id,
             proof,
         };
-        let custodian = world.caller(file.custodian.as_str(), HOME);
+        let custodian = home.client(world, file.custodian.as_str());
         until_done(world, || custodian.approve_region(request.clone())).await;
     }
-    join_all(KEYRINGS.map(|keyring| share(world, admin, site, (keyring, world.lease)))).await;
+}
+
+pub(super) async fn share_all(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
+    let admin = home.client(world, "admin");
+    join_all(KEYRINGS.map(|keyring| share(world, &admin, region.site, (keyring, world.lease))))
+        .await;
 }

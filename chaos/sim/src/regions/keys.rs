@@ -1,7 +1,11 @@
-//! The keys of a run with regions, and their use.
+//! The keys of a run with regions, their versions, and their use.
 
-use super::World;
+use super::founding::until_done;
+use super::{HOME, World};
+use crate::imports::Import;
+use crate::machine::Order;
 use conclave_client::{Client, ClientError, v1};
+use conclave_core::KeyName;
 
 pub(super) const KEYRINGS: [&str; 2] = ["cards", "mail"];
 pub(super) const KEYS: [&str; 5] = [SUSPENDED, ROTATED, DESTROYED, UNSHARED, STEADY];
@@ -11,6 +15,8 @@ pub(super) const DESTROYED: &str = "cards/destroyed";
 pub(super) const STEADY: &str = "cards/steady";
 pub(super) const SUSPENDED: &str = "cards/suspended";
 pub(super) const ROTATED: &str = "cards/rotated";
+/// It is created after the last backup.
+pub(super) const LATE: &str = "cards/late";
 pub(super) const UNSHARED: &str = "mail/first";
 
 pub(super) async fn encrypt(
@@ -29,9 +35,47 @@ pub(super) async fn encrypt(
     };
     let answer = client.encrypt(request).await;
     match &answer {
-        Ok(_) => world.notes.lock().uses.push((site, id)),
+        Ok(made) => {
+            let (notes, version) = (&mut *world.notes.lock(), (key.to_owned(), made.version));
+            notes.uses.push((site, id));
+            notes
+                .ciphertexts
+                .entry(version)
+                .or_insert_with(|| made.ciphertext.clone());
+        }
         Err(error) if error.reason() == "LEASE_ENDED" => world.count("use refused without a lease"),
         Err(_) => {}
     }
     Ok(answer?.ciphertext)
+}
+
+pub(super) async fn create(world: &World, admin: &Client, name: &str) {
+    let request = v1::CreateKeyRequest {
+        name: name.to_owned(),
+        request_id: admin.request_id().into(),
+        ..Default::default()
+    };
+    until_done(world, || admin.create_key(request.clone())).await;
+}
+
+pub(super) async fn rotate(world: &World, admin: &Client) {
+    let request = v1::RotateKeyRequest {
+        request_id: admin.request_id().into(),
+        name: ROTATED.to_owned(),
+        ..Default::default()
+    };
+    until_done(world, || admin.rotate_key(request.clone())).await;
+}
+
+/// Begins to import the next version, if a node of home runs. Nobody waits for the result.
+pub(super) fn import(world: &World) {
+    let name = KeyName::new(ROTATED).expect("our own names are valid");
+    let order = Order::Import(name, Import::Version);
+    if world.sites[HOME]
+        .machines
+        .iter()
+        .any(|it| it.order(order.clone()))
+    {
+        world.count("import with regions");
+    }
 }

@@ -5,6 +5,8 @@ mod faults;
 mod founding;
 mod keys;
 mod levels;
+mod opening;
+mod parting;
 mod verdict;
 mod workload;
 
@@ -73,6 +75,8 @@ struct Notes {
     calls: u64,
     /// The request ids of the uses that have succeeded, with their sites.
     uses: Vec<(usize, [u8; 16])>,
+    /// One ciphertext of each version that has encrypted anywhere, by key and number.
+    ciphertexts: BTreeMap<(String, u32), Vec<u8>>,
     seen: BTreeMap<String, u64>,
     violation: Option<Violation>,
 }

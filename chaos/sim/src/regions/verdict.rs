@@ -10,31 +10,28 @@ use conclave_core::{
     AuditOperation, AuditOutcome, AuditRecord, AuditSequence, AuditTree, KeyName, State,
 };
 use conclave_crypto::audit::verify_checkpoint;
-use conclave_raft::Replica;
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// Whether each node of home has a root that covers all records of each region.
-pub(super) fn are_roots_current(world: &World) -> bool {
+/// Whether each node of home has a root that covers all records of the region.
+pub(super) fn is_root_current(world: &World, region: usize) -> bool {
+    let site = &world.sites[region];
     let size = |machine: &Machine| {
         machine
             .replica()
             .map(|it| it.with_state(|state| state.audit().size()))
     };
-    let covers = |state: &State, site: &Site| {
+    let covers = |state: &State| {
         let mut links = state.regions().links().iter();
         let recorded = links
             .find(|(name, _)| name.as_str() == site.name)
             .map(|(_, it)| it.recorded.0);
         site.machines.iter().all(|it| size(it) == recorded)
     };
-    let is_current = |replica: Replica| {
-        replica.with_state(|state| world.sites[1..].iter().all(|it| covers(state, it)))
-    };
     world.sites[HOME]
         .machines
         .iter()
-        .all(|it| it.replica().is_some_and(is_current))
+        .all(|it| it.replica().is_some_and(|it| it.with_state(covers)))
 }
 
 /// The material of the key that will be destroyed, as each region has wrapped it.

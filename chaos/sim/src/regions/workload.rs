@@ -2,7 +2,10 @@
 
 use super::disaster::Disaster;
 use super::founding::{found, share, until_done};
-use super::keys::{DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt};
+use super::keys::{
+    self, DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt,
+};
+use super::opening::is_passing;
 use super::{HOME, World, levels, verdict};
 use crate::leap::A_DAY;
 use crate::plan::{Stream, rng};
@@ -68,7 +71,10 @@ pub(super) async fn run(world: &World) {
     destroy(world).await;
     verdict::check_erased(world, &blobs);
     // Home's log takes a region's root at intervals.
-    while !verdict::are_roots_current(world) {
+    while !sites()
+        .skip(1)
+        .all(|it| verdict::is_root_current(world, it))
+    {
         sleep(PAUSE).await;
     }
     match verdict::check_logs(world) {
@@ -116,7 +122,24 @@ async fn change(world: &World, admin: &Client, right: Right, round: Option<u64>)
         name: SUSPENDED.to_owned(),
         ..Default::default()
     };
+    // Below level 4, a late copy of an update would count again.
+    let is_update = world.plan.upgrades.is_empty() && world.plan.seed % 2 == 0;
     match (right, round) {
+        (Right::Key, _) if is_update => {
+            let state = round.map_or(v1::KeyState::Suspended, |_| v1::KeyState::Active);
+            let request = v1::UpdateKeyRequest {
+                request_id,
+                name: key.name,
+                states: vec![v1::StateGoal {
+                    state: state.into(),
+                    versions: vec![0, 1],
+                    force: false,
+                }],
+                set_labels: [("state".to_owned(), state.as_str_name().to_owned())].into(),
+                ..Default::default()
+            };
+            until_done(world, || admin.update_key(request.clone())).await;
+        }
         (Right::Key, None) => drop(until_done(world, || admin.suspend_key(key.clone())).await),
         (Right::Key, Some(_)) => drop(until_done(world, || admin.resume_key(key.clone())).await),
         (Right::Rule, _) => {
@@ -220,28 +243,14 @@ async fn travel(world: &World, from: usize) {
     }
 }
 
-fn is_passing(code: tonic::Code) -> bool {
-    use tonic::Code::{Aborted, Cancelled, DeadlineExceeded, Internal, Unavailable, Unknown};
-    [
-        Aborted,
-        Cancelled,
-        DeadlineExceeded,
-        Internal,
-        Unavailable,
-        Unknown,
-    ]
-    .contains(&code)
-}
-
 async fn rotate(world: &World) {
     let admin = world.caller("admin", HOME);
-    while !is_healed(world) {
-        let request = v1::RotateKeyRequest {
-            request_id: admin.request_id().into(),
-            name: ROTATED.to_owned(),
-            ..Default::default()
-        };
-        until_done(world, || admin.rotate_key(request.clone())).await;
+    for turn in (1..).take_while(|_| !is_healed(world)) {
+        if turn % 3 == 0 {
+            keys::import(world);
+        } else {
+            keys::rotate(world, &admin).await;
+        }
         sleep(10 * PAUSE).await;
     }
 }

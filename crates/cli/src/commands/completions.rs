@@ -2,7 +2,7 @@
 
 use crate::commands::line::Cli;
 use crate::error::CliError;
-use crate::output;
+use crate::stdout;
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub(crate) struct CompletionsArgs {
 pub(crate) fn run(args: &CompletionsArgs) -> Result<(), CliError> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "conclave", &mut script);
-    output::bytes(&script)
+    stdout::write(&script)
 }
 
 pub(crate) fn manual(dir: &Path) -> Result<(), CliError> {

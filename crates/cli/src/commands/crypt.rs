@@ -5,10 +5,10 @@ use crate::destination::Destination;
 use crate::error::CliError;
 use crate::files;
 use crate::limits::READ_BYTES;
-use crate::output;
 use crate::parse::{key_name, pair};
 use crate::progress::Progress;
 use crate::session::Session;
+use crate::stdout;
 use crate::terminal::TerminalText;
 use clap::Args;
 use conclave_client::{ClientError, Context};
@@ -81,11 +81,19 @@ struct Files {
     out: Option<PathBuf>,
 }
 
+impl Files {
+    /// `None` for `-`, too, so that a terminal gets only text.
+    fn out(&self) -> Option<&Path> {
+        let out = self.out.as_deref();
+        out.filter(|it| *it != Path::new(files::STANDARD_STREAM))
+    }
+}
+
 /// Encrypts input of any size.
 pub(crate) async fn encrypt(args: EncryptArgs, session: &Session) -> Result<(), CliError> {
-    let context = context(args.files.context)?;
+    let context = context(args.files.context.clone())?;
     let client = session.client()?;
-    let mut destination = Destination::open(args.files.out.as_deref(), args.base64)?;
+    let mut destination = Destination::public(args.files.out(), args.base64, session.output)?;
     let input = open(args.files.input.as_deref(), session)?;
     let done = client
         .encrypt_stream(&args.key, &context, input, destination.writer())
@@ -96,16 +104,16 @@ pub(crate) async fn encrypt(args: EncryptArgs, session: &Session) -> Result<(), 
 
 /// Decrypts what `encrypt` made.
 pub(crate) async fn decrypt(args: DecryptArgs, session: &Session) -> Result<(), CliError> {
-    let context = context(args.files.context)?;
+    let context = context(args.files.context.clone())?;
     let client = session.client()?;
     let key = args.key.as_deref();
     let input = open_ciphertext(args.files.input.as_deref(), args.base64, session).await?;
-    if args.files.out.is_none() && output::is_terminal() {
+    if args.files.out().is_none() && stdout::is_terminal() {
         let mut text = TerminalText::default();
         let done = client.decrypt_stream(key, &context, input, &mut text).await;
         return text.show(done);
     }
-    let mut destination = Destination::open(args.files.out.as_deref(), false)?;
+    let mut destination = Destination::secret(args.files.out(), session.output)?;
     let done = client
         .decrypt_stream(key, &context, input, destination.writer())
         .await;
@@ -175,7 +183,6 @@ pub(crate) async fn open_ciphertext(
     })
 }
 
-/// A closed output needs no error message.
 fn broken_pipe(error: ClientError) -> CliError {
     if let ClientError::Io { source, .. } = &error
         && source.kind() == io::ErrorKind::BrokenPipe

@@ -105,7 +105,7 @@ pub(crate) async fn run(client: &Client, args: CsrArgs, session: &Session) -> Re
     let out = args
         .out
         .as_deref()
-        .map(|it| Destination::open(Some(it), false))
+        .map(|it| Destination::public(Some(it), false, session.output))
         .transpose()?;
     let request = v1::GetPublicKeyRequest {
         name: args.name,

@@ -5,10 +5,9 @@ use crate::destination::Destination;
 use crate::error::CliError;
 use crate::files;
 use crate::limits::DATA_KEYS_PER_PAGE;
-use crate::output;
 use crate::parse::{Identifier, identifier, key_name, pair, pair_algorithm};
 use crate::session::Session;
-use crate::{show, table};
+use crate::{show, stdout, table};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand, ValueEnum};
@@ -255,7 +254,7 @@ async fn generate(args: GenerateArgs, session: &Session) -> Result<(), CliError>
     }
     if !json {
         let line = id.unwrap_or(wrapped);
-        return output::bytes(format!("{line}\n").as_bytes());
+        return stdout::write(format!("{line}\n").as_bytes());
     }
     let mut public = json!({ "key": drawn.key, "version": drawn.version });
     match id {
@@ -263,18 +262,19 @@ async fn generate(args: GenerateArgs, session: &Session) -> Result<(), CliError>
         None => public["ciphertext"] = Value::from(wrapped),
     }
     if args.plaintext_out.is_some() {
-        return output::bytes(format!("{public}\n").as_bytes());
+        return stdout::write(format!("{public}\n").as_bytes());
     }
     // Built by hand, so that the key in clear is only in memory that is wiped.
     let clear = Zeroizing::new(STANDARD.encode(drawn.plaintext.expose()));
     let public = public.to_string();
     let (_, public) = public.split_at(1);
     let line = Zeroizing::new(["{\"plaintext\":\"", &clear, "\",", public, "\n"].concat());
-    output::bytes(line.as_bytes())
+    stdout::write(line.as_bytes())
 }
 
 /// Checked before the data key is drawn, which would otherwise be lost.
 fn must_be_new(path: Option<&Path>) -> Result<(), CliError> {
+    path.map_or(Ok(()), files::check_is_file)?;
     match path.filter(|path| path.exists()) {
         Some(path) => Err(CliError::Exists {
             path: path.to_owned(),
@@ -327,7 +327,7 @@ async fn generate_pair(args: PairArgs, session: &Session) -> Result<(), CliError
 }
 
 async fn decrypt(args: DecryptArgs, session: &Session) -> Result<(), CliError> {
-    let out = Destination::open(args.out.as_deref(), false)?;
+    let out = Destination::secret(args.out.as_deref(), session.output)?;
     let request = v1::DecryptDataKeyRequest {
         data_key_id: args.id.0,
         context: context(args.context)?,

@@ -22,6 +22,7 @@ pub(super) async fn confirm_deactivation(
     );
     let request = v1::GetKeyRequest {
         name: asked.name.clone(),
+        without_waiting: true,
         ..Default::default()
     };
     match client.get_key(request).await {

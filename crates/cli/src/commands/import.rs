@@ -111,8 +111,12 @@ pub(super) fn wrap(
     })
 }
 
-pub(super) async fn write(out: Option<&Path>, bytes: &[u8]) -> Result<(), CliError> {
-    let out = Destination::open(out, false)?;
+pub(super) async fn write(
+    out: Option<&Path>,
+    bytes: &[u8],
+    output: Output,
+) -> Result<(), CliError> {
+    let out = Destination::public(out, false, output)?;
     out.put(bytes).await
 }
 
@@ -155,6 +159,7 @@ pub(crate) async fn import(
         import_job_id,
         wrapped_key,
         target: Some(target),
+        expected: None,
     };
     Ok(client.import_key(request).await?)
 }
@@ -168,6 +173,7 @@ async fn lent_key(client: &Client, new: v1::CreateKeyRequest) -> Result<String, 
     }
     let request = v1::GetKeyRequest {
         name,
+        without_waiting: true,
         ..v1::GetKeyRequest::default()
     };
     let key = client.get_key(request).await?;
@@ -209,6 +215,7 @@ async fn kind_of(
     if as_version {
         let request = v1::GetKeyRequest {
             name: new.name.clone(),
+            without_waiting: true,
             ..v1::GetKeyRequest::default()
         };
         let key = match client.get_key(request).await {
@@ -253,7 +260,11 @@ async fn job_for(
     Ok(client.get_import_job(request).await?)
 }
 
-pub(crate) async fn export(client: &Client, args: ExportArgs) -> Result<(), CliError> {
+pub(crate) async fn export(
+    client: &Client,
+    args: ExportArgs,
+    output: Output,
+) -> Result<(), CliError> {
     use v1::export_key_request::To;
     let to = match (&args.to_public_key, args.to_key) {
         (Some(path), _) => To::PublicKey(public_key(path)?.spki()),
@@ -274,5 +285,5 @@ pub(crate) async fn export(client: &Client, args: ExportArgs) -> Result<(), CliE
         ..Default::default()
     };
     let exported = client.export_key(request).await?;
-    write(args.out.as_deref(), &exported.wrapped_key).await
+    write(args.out.as_deref(), &exported.wrapped_key, output).await
 }

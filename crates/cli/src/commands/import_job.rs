@@ -15,7 +15,6 @@ use conclave_core::ImportMethod;
 use conclave_crypto::{OaepHash, PrivateMaterial};
 use conclave_input::Encoding;
 use serde_json::{Value, json};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 fn method() -> impl TypedValueParser<Value = ImportMethod> {
@@ -124,7 +123,7 @@ pub(crate) async fn run(command: ImportJobCommand, session: &Session) -> Result<
             };
             let job = session.client()?.create_import_job(request).await?;
             if let Some(out) = &out {
-                fs::write(out, &job.public_key_pem).map_err(CliError::file("write", out))?;
+                write(Some(out), job.public_key_pem.as_bytes(), session.output).await?;
             }
             shown(&job, session.output)
         }
@@ -148,7 +147,7 @@ pub(crate) async fn run(command: ImportJobCommand, session: &Session) -> Result<
         } => {
             let material = MaterialFile::read(&material, format)?.unchecked(session.output)?;
             let wrapped = wrap_offline(&path, method, &material)?;
-            write(out.as_deref(), &wrapped).await
+            write(out.as_deref(), &wrapped, session.output).await
         }
     }
 }

@@ -29,7 +29,7 @@ pub(super) async fn sign(
     check(&claims)?;
     let (client, file) = (
         session.client()?,
-        out.map(|it| Destination::open(Some(it), false))
+        out.map(|it| Destination::secret(Some(it), session.output))
             .transpose()?,
     );
     let asked = v1::GetPublicKeyRequest {

@@ -8,7 +8,7 @@ use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{Protection, algorithm, key_name, moment, pair, period, waiting_period};
 use crate::session::Session;
-use crate::{output, show};
+use crate::{show, stdout};
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_client::{Client, v1};
 use conclave_core::Algorithm;
@@ -350,7 +350,7 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
         KeyCommand::List(args) => return finding::list(&client, args, session).await,
         KeyCommand::Label(args) => client.update_key_labels(args.request()?).await,
         KeyCommand::Rewrap(args) => return rewrap::run(&client, args, session).await,
-        KeyCommand::Export(args) => return import::export(&client, args).await,
+        KeyCommand::Export(args) => return import::export(&client, args, session.output).await,
         KeyCommand::Import(args) => Ok(import::import(&client, args, session.output).await?),
         KeyCommand::ImportVault(args) => Ok(import_vault::run(&client, args, session).await?),
         KeyCommand::ImportVaultMount(args) => {
@@ -481,8 +481,8 @@ async fn public(client: &Client, args: PublicArgs, session: &Session) -> Result<
             .print(String::new, || show::public_key_json(&key));
     }
     if args.out.is_none() && args.format != PublicFormat::Der {
-        return output::bytes(&bytes);
+        return stdout::write(&bytes);
     }
-    let out = Destination::open(args.out.as_deref(), false)?;
+    let out = Destination::public(args.out.as_deref(), false, session.output)?;
     out.put(&bytes).await
 }

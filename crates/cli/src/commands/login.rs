@@ -71,6 +71,7 @@ pub(crate) async fn run(args: LoginArgs, session: &Session) -> Result<(), CliErr
         problem: it.to_string(),
     })?;
     let path = &settings.file;
+    files::check_is_file(path)?;
     let is_other = |old: Input| !old.raw().is_empty() && !old.raw().starts_with(MARK.as_bytes());
     if path.is_file() && Input::read(path, Kind::TOKEN).map_or(true, is_other) {
         return Err(CliError::Exists { path: path.clone() });
@@ -78,7 +79,7 @@ pub(crate) async fn run(args: LoginArgs, session: &Session) -> Result<(), CliErr
     if args.out.is_none() {
         files::create_dir(path.parent().unwrap_or(Path::new(".")))?;
     }
-    let destination = Destination::open(Some(path), false)?;
+    let destination = Destination::secret(Some(path), session.output)?;
     let login = Login {
         endpoints: settings.web,
         principal: args.principal.clone(),

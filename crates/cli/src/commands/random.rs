@@ -37,6 +37,6 @@ pub(crate) async fn run(args: &RandomArgs, session: &Session) -> Result<(), CliE
             .output
             .print(|| hex.to_string(), || json!({ "random": *hex }));
     };
-    let destination = Destination::open(Some(path), false)?;
+    let destination = Destination::secret(Some(path), session.output)?;
     destination.put(&random).await
 }

@@ -95,7 +95,7 @@ pub(crate) async fn decrypt(
     args: AsymmetricDecryptArgs,
     session: &Session,
 ) -> Result<(), CliError> {
-    let out = Destination::open(args.which.out.as_deref(), false)?;
+    let out = Destination::secret(args.which.out.as_deref(), session.output)?;
     let request = v1::AsymmetricDecryptRequest {
         request_id: Vec::new(),
         key: args.which.key,
@@ -109,7 +109,7 @@ pub(crate) async fn decrypt(
 }
 
 pub(crate) async fn decapsulate(args: DecapsulateArgs, session: &Session) -> Result<(), CliError> {
-    let out = Destination::open(args.which.out.as_deref(), false)?;
+    let out = Destination::secret(args.which.out.as_deref(), session.output)?;
     let request = v1::DecapsulateRequest {
         request_id: Vec::new(),
         key: args.which.key,
@@ -121,7 +121,7 @@ pub(crate) async fn decapsulate(args: DecapsulateArgs, session: &Session) -> Res
 }
 
 pub(crate) async fn agree(args: AgreeArgs, session: &Session) -> Result<(), CliError> {
-    let out = Destination::open(args.which.out.as_deref(), false)?;
+    let out = Destination::secret(args.which.out.as_deref(), session.output)?;
     let peer_public_key = Input::read(&args.peer, Kind::KEY)?.public_key();
     let peer_public_key = peer_public_key.map_err(CliError::input("USAGE"))?;
     let request = v1::DeriveSharedSecretRequest {

@@ -48,7 +48,7 @@ pub(crate) struct ReencryptArgs {
 pub(crate) async fn run(args: ReencryptArgs, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let replace_context = !args.to_context.is_empty();
-    let destination = Destination::open(args.out.as_deref(), args.base64)?;
+    let destination = Destination::public(args.out.as_deref(), args.base64, session.output)?;
     let request = v1::ReEncryptRequest {
         ciphertext: read(args.input.as_deref(), args.base64, session).await?,
         context: context(args.context)?,

@@ -1,5 +1,7 @@
 //! `conclave region`.
 
+mod parting;
+
 use super::custody::share::{ShareArgs, confirmation};
 use crate::error::CliError;
 use crate::parse::{self, Identifier};
@@ -103,12 +105,11 @@ pub(crate) enum RegionCommand {
         force: bool,
     },
     /// In a region, erase home's keyrings, and stop trusting home's callers
-    #[command(after_help = "Example:\n  conclave region leave c588d73d240d1eea8ade158c04da3f0b")]
-    Leave {
-        /// The id of home's cluster. If home is lost, this erases what may be the last copy of its keys
-        #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
-        home: Identifier,
-    },
+    #[command(after_help = parting::LEAVE_HELP)]
+    Leave(parting::LeaveArgs),
+    /// In a region, decide as a custodian that a new or restored home gets the keys that it lacks
+    #[command(after_help = parting::HAND_BACK_HELP)]
+    HandBack(parting::HandBackArgs),
     /// In a region whose home is lost for good, decide as a custodian that the region keeps home's keyrings
     #[command(after_help = "Example:\n  conclave region take-over")]
     TakeOver {
@@ -128,8 +129,9 @@ pub(crate) async fn run(command: RegionCommand, session: &Session) -> Result<(),
         RegionCommand::Unshare { keyring, region } => unshare(session, keyring, region).await,
         RegionCommand::Wait => wait(session).await,
         RegionCommand::Remove { region, force } => remove(session, region, force).await,
-        RegionCommand::Leave { home } => leave(session, &home).await,
-        RegionCommand::TakeOver { share } => take_over(session, &share).await,
+        RegionCommand::Leave(args) => parting::leave(session, &args).await,
+        RegionCommand::HandBack(args) => parting::hand_back(session, &args).await,
+        RegionCommand::TakeOver { share } => parting::take_over(session, &share).await,
     }
 }
 
@@ -245,60 +247,6 @@ async fn remove(session: &Session, region: String, force: bool) -> Result<(), Cl
     done(session, &text)
 }
 
-async fn take_over(session: &Session, share: &ShareArgs) -> Result<(), CliError> {
-    let v1::ConfirmRequest {
-        request_id,
-        set_id,
-        proof,
-    } = confirmation(&share.open(session)?);
-    let client = session.client()?;
-    let followed = client.get_regions(v1::GetRegionsRequest {}).await?.home;
-    if let Some(home) = followed.filter(|it| !it.taken_over) {
-        check_takeover(session, &home)?;
-    }
-    let home = client
-        .take_over(v1::TakeOverRequest {
-            request_id,
-            set_id,
-            proof,
-        })
-        .await?;
-    let text = || {
-        match home.approvals_missing {
-        0 => "Home's keyrings and rules are this cluster's own now. Take a backup: `conclave cluster backup`.".to_owned(),
-        missing => format!("Your decision counts for a day. Custodians who must still decide: {missing}."),
-    }
-    };
-    session.output.print(text, || home_json(&home))
-}
-
-/// A takeover cannot be undone, so the custodian sees what it saves.
-fn check_takeover(session: &Session, home: &v1::Home) -> Result<(), CliError> {
-    let keyrings = || {
-        home.keyrings
-            .iter()
-            .filter(|it| it.state() != v1::SharedKeyringState::Refused)
-    };
-    let (problem, remedy) = match keyrings().map(|it| it.lease_left_ms).max() {
-        None => (
-            "this region has no keyring of its home".to_owned(),
-            "take over in another region, or run `conclave region leave`",
-        ),
-        Some(0) => {
-            session.output.note(&home_text(home));
-            return Ok(());
-        }
-        Some(left_ms) => (
-            format!(
-                "this region has a lease for {} s more",
-                left_ms.div_ceil(1_000)
-            ),
-            "make sure that home stays off, and wait until the lease has ended",
-        ),
-    };
-    Err(CliError::NothingDone { problem, remedy })
-}
-
 fn done(session: &Session, text: &str) -> Result<(), CliError> {
     session
         .output
@@ -356,7 +304,16 @@ fn show_link(session: &Session, region: &v1::Region) -> Result<(), CliError> {
         approvals_missing,
         ..
     } = region;
+    if !region.kept_keyrings.is_empty() {
+        session.output.warning(&format!(
+            "region {name} has these keyrings from an earlier link, and may add the keys that this cluster lacks: {}",
+            region.kept_keyrings.join(", ")
+        ));
+    }
     let text = || match approvals_missing {
+        0 if !region.kept_keyrings.is_empty() => format!(
+            "Region {name} is linked. Next: `conclave region status` says if it must hand keys back."
+        ),
         0 => format!("Region {name} is linked. Next: `conclave region share KEYRING {name}`."),
         missing => format!(
             "Region {name} waits for custodians: {missing} more. Each gets the fingerprint from the region, and runs `conclave region approve {name} FINGERPRINT`."
@@ -381,22 +338,6 @@ async fn wait(session: &Session) -> Result<(), CliError> {
         }
         waiting.pause(&names.join(", ")).await?;
     }
-}
-
-async fn leave(session: &Session, named: &Identifier) -> Result<(), CliError> {
-    let client = session.client()?;
-    let home = client.get_regions(v1::GetRegionsRequest {}).await?.home;
-    if let Some(home) = home.filter(|it| it.cluster_id != named.0) {
-        return Err(CliError::NothingDone {
-            problem: format!(
-                "this cluster follows cluster {}",
-                hex::encode(home.cluster_id)
-            ),
-            remedy: "check that you call the right cluster",
-        });
-    }
-    client.leave_home(v1::LeaveHomeRequest::default()).await?;
-    done(session, "This cluster follows no home any more.")
 }
 
 fn lease(text: &str) -> Result<prost_types::Duration, String> {

@@ -128,7 +128,7 @@ pub(crate) async fn sign(args: SignArgs, session: &Session) -> Result<(), CliErr
     let (version, hex) = (made.version, hex::encode(&made.signature));
     let scheme = show::scheme(made.scheme);
     if let Some(path) = &args.out {
-        let out = Destination::open(Some(path), false)?;
+        let out = Destination::public(Some(path), false, session.output)?;
         out.put(&made.signature).await?;
         return session.output.print(
             || {

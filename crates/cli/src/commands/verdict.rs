@@ -4,7 +4,7 @@ use super::catching_up;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use conclave_client::v1::{NodeStatus, RaftRole, SealState};
-use conclave_core::limits::DISK_RESERVE_PARTS;
+use conclave_core::limits::DISK_WARNING_PARTS;
 use serde_json::{Value, json};
 
 /// The worst first.
@@ -77,7 +77,8 @@ impl Verdict {
             verdict.add(Urgency::Soon, status.custody_warning.clone());
         }
         let recovery = newest.and_then(|(_, it)| it.recovery.as_ref());
-        for warning in recovery.iter().flat_map(|it| &it.warnings) {
+        let limits = newest.iter().flat_map(|(_, it)| &it.limit_warnings);
+        for warning in recovery.iter().flat_map(|it| &it.warnings).chain(limits) {
             verdict.add(Urgency::Soon, warning.clone());
         }
         verdict.findings.sort_by_key(|it| it.urgency);
@@ -187,7 +188,7 @@ impl Verdict {
                 ),
             );
         }
-        if status.disk_free_bytes < status.disk_bytes / DISK_RESERVE_PARTS {
+        if status.disk_free_bytes < status.disk_bytes / DISK_WARNING_PARTS {
             let free = indicatif::HumanBytes(status.disk_free_bytes);
             self.add(Urgency::Soon, format!("the disk of {name} has only {free} left: free some space, or make the disk larger"));
         }

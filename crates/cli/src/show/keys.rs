@@ -1,6 +1,7 @@
 //! Keys, with all their versions.
 
 use super::{algorithm, key_state, protection, time};
+use crate::output::join_lines;
 use conclave_client::v1;
 use conclave_core::RotationPeriod;
 use prost_types::{Duration, Timestamp};
@@ -24,9 +25,15 @@ pub(crate) fn key_text(key: &v1::Key) -> String {
         lines.push(format!("activates:   {}", time(key.activate_at.as_ref())));
     }
     if let Some(every) = &key.rotation_period {
-        let next = time(key.next_rotation_at.as_ref());
-        lines.push(format!("rotates:     every {}, next {next}", period(every)));
+        let next = match key.versions_left {
+            Some(0) => "but has stopped".to_owned(),
+            Some(_) | None => format!("next {}", time(key.next_rotation_at.as_ref())),
+        };
+        lines.push(format!("rotates:     every {}, {next}", period(every)));
     }
+    lines.extend(key.versions_left.map(|left| {
+        format!("room:        for {left} more versions: move to a new key (manual: Growth)")
+    }));
     if key.exportable {
         lines.push("exportable:  yes, wrapped, by admins".to_owned());
     }
@@ -69,7 +76,7 @@ pub(crate) fn key_text(key: &v1::Key) -> String {
             version.number
         )
     }));
-    lines.join("\n")
+    join_lines(lines)
 }
 
 fn origin(key: &v1::Key) -> Option<String> {
@@ -185,6 +192,7 @@ pub(crate) fn key_json(key: &v1::Key) -> Value {
         "created_at": time(key.created_at.as_ref()),
         "activate_at": key.activate_at.as_ref().map(Timestamp::to_string),
         "rotation_period_seconds": key.rotation_period.as_ref().map(|period| period.seconds),
+        "versions_left": key.versions_left,
         "next_rotation_at": key.next_rotation_at.as_ref().map(Timestamp::to_string),
         "destruction": key.destruction.as_ref().map(destruction_json),
         "exportable": key.exportable,

@@ -6,6 +6,21 @@ use crate::table;
 use conclave_client::v1;
 use serde_json::{Value, json};
 
+fn kept_text(it: &v1::Region) -> Option<String> {
+    let (name, keyrings) = (&it.name, it.kept_keyrings.join(", "));
+    let fingerprint = if it.hand_back_fingerprint.is_empty() {
+        "(ask an unsealed node)".to_owned()
+    } else {
+        hex::encode(&it.hand_back_fingerprint)
+    };
+    (!keyrings.is_empty()).then(|| {
+        format!(
+            "Region {name} keeps keys that this cluster may lack, of: {keyrings}.\nIts custodians give them back with: conclave region \
+             hand-back {fingerprint}"
+        )
+    })
+}
+
 pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
     let link = |it: &v1::Region| {
         let (heard, trip) = (
@@ -38,6 +53,10 @@ pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
         "FINGERPRINT",
     ];
     let links = table::render(&headings, &regions.iter().map(link).collect::<Vec<_>>());
+    let links = regions
+        .iter()
+        .filter_map(kept_text)
+        .fold(links, |all, it| format!("{all}\n\n{it}"));
     let keyrings = regions.iter().flat_map(|region| {
         region.keyrings.iter().map(|it| {
             let times = [it.lease_ms, it.lease_left_ms, it.lag_ms, it.wait_left_ms].map(seconds);
@@ -84,6 +103,13 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
             }
         ),
     ];
+    let answered = home
+        .answered_at
+        .as_ref()
+        .map_or("not since this node started".to_owned(), |it| {
+            time(Some(it))
+        });
+    lines.push(format!("Last answer of home: {answered}"));
     if !home.problem.is_empty() {
         lines.push(format!(
             "This node gets no lease: {}",
@@ -94,6 +120,8 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
         vec![
             it.name.clone(),
             keyring_state(it),
+            it.revision.to_string(),
+            it.key_versions.to_string(),
             seconds(it.lease_left_ms),
         ]
     };
@@ -101,7 +129,10 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
     if !rows.is_empty() {
         lines.extend([
             String::new(),
-            table::render(&["KEYRING", "STATE", "LEASE LEFT"], &rows),
+            table::render(
+                &["KEYRING", "STATE", "REVISION", "VERSIONS", "LEASE LEFT"],
+                &rows,
+            ),
         ]);
     }
     lines.join("\n")
@@ -122,6 +153,8 @@ pub(crate) fn region_json(it: &v1::Region) -> Value {
         "audit_checkpoint": it.audit_checkpoint,
         "audit_records": it.audit_records,
         "audit_root_record": it.audit_root_record,
+        "kept_keyrings": it.kept_keyrings,
+        "hand_back_fingerprint": hex::encode(&it.hand_back_fingerprint),
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
     })
 }
@@ -134,6 +167,7 @@ pub(crate) fn home_json(it: &v1::Home) -> Value {
         "fingerprint": it.fingerprint,
         "offer": it.offer,
         "problem": it.problem,
+        "answered_at": it.answered_at.as_ref().map(|it| time(Some(it))),
         "taken_over": it.taken_over,
         "approvals_missing": it.approvals_missing,
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
@@ -148,6 +182,8 @@ fn keyring_json(it: &v1::SharedKeyring) -> Value {
         "lease_left_ms": it.lease_left_ms,
         "lag_ms": it.lag_ms,
         "wait_left_ms": it.wait_left_ms,
+        "revision": it.revision,
+        "key_versions": it.key_versions,
     })
 }
 

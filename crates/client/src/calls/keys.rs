@@ -73,6 +73,8 @@ unary! { key:
     remove_key_material = REMOVE_KEY_MATERIAL(RemoveKeyMaterialRequest) -> Key;
     /// Frees the name of a key that is destroyed, or waits for its destruction.
     release_key_name = RELEASE_KEY_NAME(ReleaseKeyNameRequest) -> Key;
+    /// Makes several changes of one key together, or none of them, if the key is still as expected.
+    update_key = UPDATE_KEY(UpdateKeyRequest) -> Key;
     /// Gives a key another rotation period, or none.
     set_key_rotation = SET_KEY_ROTATION(SetKeyRotationRequest) -> Key;
 }

@@ -21,4 +21,8 @@ unary! { region:
     leave_home = LEAVE_HOME(LeaveHomeRequest) -> LeaveHomeResponse;
     /// In a region whose home is lost, decides as a custodian that the region keeps home's keyrings.
     take_over = TAKE_OVER(TakeOverRequest) -> Home;
+    /// In a region, decides as a custodian that a new or restored home gets the keys that it lacks.
+    hand_back = HAND_BACK(HandBackRequest) -> KeptKeysResponse;
+    /// In a region, decides as a custodian that the region erases home's keyrings, even if they are the last copy.
+    erase_kept_keys = ERASE_KEPT_KEYS(EraseKeptKeysRequest) -> KeptKeysResponse;
 }

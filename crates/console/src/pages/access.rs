@@ -70,7 +70,8 @@ impl Call<'_> {
             principal: String::new(),
             page_size,
             page_token,
-            consistency: LOCAL
+            consistency: LOCAL,
+            wait_for_regions: false
         }))?)
     }
 

@@ -18,7 +18,8 @@ impl Call<'_> {
     pub(super) async fn key_named(&self, name: &str) -> Result<Key, PageError> {
         Ok(ask!(self.keys.get_key(v1::GetKeyRequest {
             name: name.to_owned(),
-            consistency: LOCAL
+            consistency: LOCAL,
+            without_waiting: true
         }))?)
     }
 
@@ -81,7 +82,7 @@ impl Call<'_> {
             "rotate" => ask!(self.keys.rotate_key(v1::RotateKeyRequest {
                 request_id,
                 name,
-                keep_schedule: false
+                ..Default::default()
             })),
             "suspend" => ask!(self.keys.suspend_key(step)),
             "activate" => ask!(self.keys.activate_key(step)),

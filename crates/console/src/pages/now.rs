@@ -41,6 +41,7 @@ impl Call<'_> {
             .chain(&clock)
             .chain(&node.certificate_warnings)
             .chain(&node.region_warnings)
+            .chain(&node.limit_warnings)
             .filter(|it| !it.is_empty());
         let regions = self.regions().await?;
         let main = html! {

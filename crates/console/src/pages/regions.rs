@@ -93,6 +93,7 @@ fn lease(keyring: &v1::SharedKeyring) -> Markup {
         _ if has_no_lease(keyring) => frame::state("bad", "ended"),
         SharedKeyringState::Shared => frame::state("good", &words::length(keyring.lease_left_ms)),
         SharedKeyringState::Copying => frame::state("warn", "still copying"),
+        SharedKeyringState::Kept => frame::state("bad", "home may lack its keys"),
         SharedKeyringState::Unshared => frame::state("warn", "not erased yet"),
         SharedKeyringState::Refused | SharedKeyringState::Unspecified => {
             frame::state("bad", "refused")

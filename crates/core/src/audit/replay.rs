@@ -42,7 +42,8 @@ impl Handling {
             | AddCloudTarget | RemoveCloudTarget | PushKey | RetireCopy | CorrectTime | SetKeyNote
             | AddRegion | ShareKeyring | FollowHome => Self::ToRepeat,
 
-            CreateKey | ImportKey | RotateKey | PrepareRotation | RewrapDataKeys | DrawHandover | CompleteHandover => Self::Lost,
+            CreateKey | ImportKey | RotateKey | PrepareRotation | RewrapDataKeys | DrawHandover | CompleteHandover
+            | HandBackKey => Self::Lost,
 
             CreateImportJob | QuotaNearlyUsed | UnusualRate | Approve | WithdrawProposal | PermitExport
             | Login | RenewLogin | InvitePasskey | SignIn | SignOut
@@ -51,7 +52,7 @@ impl Handling {
             | MemberPromoted | MemberDemoted | MemberRemoved
             | ReportCloud | CompleteCloudOrder | CloudDrift
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
-            | ReceiveKeyring | ApproveTakeover
+            | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | UpdateKey
             | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | RestoreCluster | ReinstateKey
             | UpgradeCluster | AdoptKey => Self::Nothing,
         }

@@ -3,18 +3,24 @@
 use super::Keys;
 use super::data_key::{DataKey, is_wrapped_data_key};
 use super::destruction::{Destroyed, Destruction};
-use super::key::{Key, KeyVersion, Versions};
+use super::key::{Key, Versions};
 use super::release::name_after_release;
 use super::sharing::{KeyCopy, check_shareable};
 use crate::access::Access;
 use crate::audit::{Note, Replayed};
 use crate::custody::Custodians;
 use crate::entry::Entry;
+use crate::erasure::{Cause, Spent};
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
+use crate::level::Level;
 use crate::lifecycle::{KeyState, Life};
-use crate::limits::{ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS};
+use crate::limits::{
+    ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS, TAKEOVER_SKIPPED_VERSIONS,
+    VERSIONS_PER_KEY_MAX,
+};
 use crate::names::{KeyName, KeyringName};
 use crate::refusal::{Refusal, RegionRefusal, SharedThing};
+use crate::rows::Rows;
 use crate::shared::Shared;
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
@@ -33,19 +39,8 @@ impl Keys {
         let (id, name) = (key.info.id, key.info.name.clone());
         let earlier = self.take_out(shared, entry, id);
         let changes = state_changes(earlier.as_ref(), &key);
-        let is_erased = |(number, it): (VersionNumber, &KeyVersion)| {
-            it.wrapped.is_some()
-                && key
-                    .versions
-                    .get(number)
-                    .is_none_or(|it| it.wrapped.is_none())
-        };
-        if earlier
-            .iter()
-            .flat_map(|it| it.versions.iter())
-            .any(is_erased)
-        {
-            shared.erasures.destroyed = entry.revision;
+        if let Some(earlier) = &earlier {
+            Self::erase_replaced(shared, entry, earlier, &key);
         }
         shared.rows.save_key(&key.info);
         for (number, version) in key.versions.iter() {
@@ -105,7 +100,9 @@ impl Keys {
             };
             shared.record_by_node(entry, operation, note);
         }
-        self.remove_data_key(shared, id);
+        if self.remove_data_key(shared, id).is_some() && new.is_none() {
+            shared.spend(id, Spent::Deleted);
+        }
         if let Some(new) = new {
             let revision = entry.revision;
             self.put_data_key(
@@ -120,33 +117,18 @@ impl Keys {
         Ok(())
     }
 
-    /// Removes a keyring of home with all that is in it. The nodes then erase it from their disks.
-    pub(crate) fn drop_keyring(
-        &mut self,
-        shared: &mut Shared,
-        entry: Entry,
-        keyring: &KeyringName,
-    ) {
-        for (id, _) in self.all_of(keyring) {
-            let data_keys = self.data_keys_of(id, None).map(|(it, _)| it);
-            for data_key in data_keys.collect::<Vec<_>>() {
-                self.remove_data_key(shared, data_key);
-            }
-            if let Some(key) = self.take_out(shared, entry, id) {
-                shared.rows.remove_key(&key);
-                shared.erasures.destroyed = entry.revision;
-            }
-        }
-    }
-
     /// Makes a keyring of home this cluster's own. Home may have cancelled a destruction unheard, so none is due soon.
     pub(crate) fn take_over(&mut self, shared: &mut Shared, entry: Entry, keyring: &KeyringName) {
         let spare = |destruction: &mut Option<Box<Destruction>>| {
             let waits = destruction.as_deref_mut().filter(|it| it.done.is_none());
             waits.map(|it| it.at = it.at.max(entry.time.plus(SPARED_DESTRUCTION_WAIT_MS)))
         };
+        let skips = shared.level >= Level::FOURTH;
         for (id, name) in self.all_of(keyring) {
             self.update(shared, entry, &name, |key, rows| {
+                if skips {
+                    key.info.last_lost = last_possible_version(key, entry.time);
+                }
                 key.info.fields_mut().later.is_of_home = false;
                 key.info.promote();
                 spare(&mut key.info.destruction);
@@ -176,22 +158,29 @@ impl Keys {
         let chosen = Some(VersionNumber(record.version)).filter(|it| it.0 > 0);
         let (life, destruction) = life_again(to, entry, AuditSequence(record.sequence));
         let is_gone = to == KeyState::Destroyed;
-        self.update(shared, entry, &name, |key, rows| {
+        let change = |key: &mut Key, rows: &mut Rows| {
             if chosen.is_none() && key.info.state != KeyState::Destroyed {
                 key.info.set_life(life);
                 (key.info.activate_at, key.info.destruction) = (None, destruction.clone());
             }
             for (number, version) in key.versions.iter_mut() {
-                if chosen.map_or(is_gone, |it| it == number) && version.wrapped.is_some() {
+                if chosen.map_or(is_gone, |it| it == number) && version.state != KeyState::Destroyed
+                {
                     version.set_life(life);
                     version.destruction.clone_from(&destruction);
-                    version.wrapped.take_if(|_| is_gone);
                     rows.save_version(id, number, version);
                 }
             }
-        });
+        };
         if is_gone {
-            shared.erasures.destroyed = shared.erasures.destroyed.max(entry.revision);
+            self.erase(
+                shared,
+                (entry, Cause::DestructionAtHome),
+                (&name, chosen),
+                change,
+            );
+        } else {
+            self.update(shared, entry, &name, change);
         }
         Replayed::Done
     }
@@ -289,7 +278,7 @@ impl Keys {
     }
 
     /// Removes a key from memory, and deletes its aliases. Its own rows and its data keys stay.
-    fn take_out(&mut self, shared: &mut Shared, entry: Entry, id: KeyId) -> Option<Key> {
+    pub(super) fn take_out(&mut self, shared: &mut Shared, entry: Entry, id: KeyId) -> Option<Key> {
         for alias in self.aliases_of(id).cloned().collect::<Vec<_>>() {
             drop(self.delete_alias(shared, entry, &alias));
         }
@@ -304,11 +293,27 @@ impl Keys {
         Some(key)
     }
 
-    fn all_of(&self, keyring: &KeyringName) -> Vec<(KeyId, KeyName)> {
+    pub(super) fn all_of(&self, keyring: &KeyringName) -> Vec<(KeyId, KeyName)> {
         let prefix = format!("{keyring}/");
         let keys = self.list(&prefix, None);
         keys.map(|it| (it.info.id, it.info.name.clone())).collect()
     }
+}
+
+/// Home may have made versions that this region never got, and their numbers must get no other material. At least half of the free
+/// numbers stay free.
+fn last_possible_version(key: &Key, now: TimeMs) -> VersionNumber {
+    let newest = key.versions.iter().map(|(_, it)| it.created_at).max();
+    let age_ms = now.0.saturating_sub(newest.unwrap_or(now).0);
+    let missed = key
+        .info
+        .rotate_every
+        .and_then(|it| age_ms.checked_div(it.as_ms()));
+    let skipped = u32::try_from(missed.unwrap_or(0))
+        .unwrap_or(u32::MAX)
+        .saturating_add(TAKEOVER_SKIPPED_VERSIONS);
+    let last = key.next_version().0.saturating_sub(1);
+    VersionNumber(last.saturating_add(skipped.min(VERSIONS_PER_KEY_MAX.saturating_sub(last) / 2)))
 }
 
 /// For the audit log: the key itself, and each version whose state has changed.

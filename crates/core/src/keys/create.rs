@@ -216,6 +216,16 @@ impl Keys {
         name: &KeyName,
         every: Option<RotationPeriod>,
     ) -> Result<KeyView, Refusal> {
+        self.check_rotation(name, every)?;
+        self.update(shared, entry, name, |key, _| key.info.rotate_every = every);
+        self.view_of(name)
+    }
+
+    pub(crate) fn check_rotation(
+        &self,
+        name: &KeyName,
+        every: Option<RotationPeriod>,
+    ) -> Result<(), Refusal> {
         let key = self.find(name)?;
         if key.info.state == KeyState::Destroyed {
             let (name, state) = (name.clone(), key.info.state);
@@ -224,8 +234,7 @@ impl Keys {
         if every.is_some() {
             check_not_lent(key)?;
         }
-        self.update(shared, entry, name, |key, _| key.info.rotate_every = every);
-        self.view_of(name)
+        Ok(())
     }
 
     /// The key versions that the newest confirmed backup lacks.
@@ -240,7 +249,7 @@ impl Keys {
         self.versions_without_backup = new.count() as u64;
     }
 
-    fn count_new_version(&mut self, custodians: &Custodians, entry: Entry) {
+    pub(super) fn count_new_version(&mut self, custodians: &Custodians, entry: Entry) {
         let is_new = entry.time >= custodians.backed_up_before();
         self.versions_without_backup = self.versions_without_backup.saturating_add(is_new.into());
     }

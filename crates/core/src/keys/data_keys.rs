@@ -6,6 +6,7 @@ use crate::access::Access;
 use crate::audit::Note;
 use crate::codec;
 use crate::entry::Entry;
+use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
@@ -187,6 +188,7 @@ impl Keys {
             return Err(DataKeyRefusal::Active(id).into());
         }
         self.remove_data_key(shared, id);
+        shared.spend(id, Spent::Deleted);
         Ok(())
     }
 

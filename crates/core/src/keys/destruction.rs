@@ -6,8 +6,9 @@ use super::states::describe_key;
 use crate::access::Access;
 use crate::audit::Note;
 use crate::entry::Entry;
+use crate::erasure::Cause;
 use crate::ids::{AuditSequence, Revision, TimeMs, VersionNumber};
-use crate::lifecycle::{KeyState, Life, Transition};
+use crate::lifecycle::{KeyState, Transition};
 use crate::limits::{DESTRUCTION_ROUND_MS, DESTRUCTION_ROUNDS_APART_MS, TICK_WORK_MAX};
 use crate::names::KeyName;
 use crate::period::WaitingPeriod;
@@ -186,48 +187,33 @@ impl Keys {
                 revision: entry.revision,
             }),
         });
-        self.step(
-            shared,
-            entry,
-            name,
-            version,
-            Transition::Destroy,
-            Some(destruction.clone()),
-        )
-        .expect("only what can be destroyed waits for its date");
-        let versions = match version {
-            None => self.destroy_versions(shared, entry, name, &destruction),
-            Some(_) => 1,
-        };
-        shared.erasures.destroyed = entry.revision;
-        (asked, versions)
-    }
-
-    fn destroy_versions(
-        &mut self,
-        shared: &mut Shared,
-        entry: Entry,
-        name: &KeyName,
-        destruction: &Destruction,
-    ) -> usize {
+        let (_, life) = self
+            .check_step(name, version, Transition::Destroy)
+            .expect("only what can be destroyed waits for its date");
         let mut count = 0_usize;
-        self.update(shared, entry, name, |key, rows| {
-            for (number, version) in key
-                .versions
-                .iter_mut()
-                .filter(|(_, version)| version.state != KeyState::Destroyed)
-            {
-                version.set_life(Life {
-                    state: KeyState::Destroyed,
-                    earlier: None,
-                });
-                (version.wrapped, version.destruction) =
-                    (None, Some(Box::new(destruction.clone())));
-                rows.save_version(key.info.id, number, version);
-                count = count.saturating_add(1);
-            }
-        });
-        count.max(1)
+        self.erase(
+            shared,
+            (entry, Cause::Destruction),
+            (name, version),
+            |key, rows| {
+                if version.is_none() {
+                    key.info.set_life(life);
+                    (key.info.activate_at, key.info.destruction) =
+                        (None, Some(destruction.clone()));
+                }
+                for (number, it) in key.versions.iter_mut() {
+                    if it.state != KeyState::Destroyed
+                        && version.is_none_or(|chosen| chosen == number)
+                    {
+                        it.set_life(life);
+                        it.destruction = Some(destruction.clone());
+                        rows.save_version(key.info.id, number, it);
+                        count = count.saturating_add(1);
+                    }
+                }
+            },
+        );
+        (asked, count.max(1))
     }
 }
 

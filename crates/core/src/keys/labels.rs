@@ -23,17 +23,29 @@ impl Keys {
         remove: &BTreeSet<String>,
         note: &mut Note,
     ) -> Result<KeyView, Refusal> {
+        let labels = self.labels_after(shared, name, set, remove)?;
+        if labels != self.find(name)?.info.labels {
+            self.update(shared, entry, name, |key, _| key.info.labels = labels);
+        }
+        (note.set_labels, note.removed_labels) = (set.clone(), remove.iter().cloned().collect());
+        self.view_of(name)
+    }
+
+    /// Refuses labels for which the key or its keyring has no room.
+    pub(crate) fn labels_after(
+        &self,
+        shared: &Shared,
+        name: &KeyName,
+        set: &Labels,
+        remove: &BTreeSet<String>,
+    ) -> Result<Labels, Refusal> {
         check_label_change(set, remove)?;
         let old = &self.find(name)?.info.labels;
         let labels = changed_labels(old, set, remove, shared.level)?;
         if labels.bytes() > old.bytes() {
             shared.capacity.check_memory(&name.keyring())?;
         }
-        if labels != *old {
-            self.update(shared, entry, name, |key, _| key.info.labels = labels);
-        }
-        (note.set_labels, note.removed_labels) = (set.clone(), remove.iter().cloned().collect());
-        self.view_of(name)
+        Ok(labels)
     }
 }
 

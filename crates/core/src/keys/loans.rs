@@ -7,6 +7,7 @@ use crate::access::Access;
 use crate::audit::{Note, Replayed};
 use crate::custody::Custodians;
 use crate::entry::Entry;
+use crate::erasure::Cause;
 use crate::ids::{AuditSequence, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::limits::TICK_WORK_MAX;
@@ -129,7 +130,6 @@ impl Keys {
         Some(Replayed::Done)
     }
 
-    /// Nodes erase the material in the next round of forgetting. Otherwise one tenant could make them erase all the time.
     pub(crate) fn end_loan(
         &mut self,
         shared: &mut Shared,
@@ -138,8 +138,17 @@ impl Keys {
         note: &mut Note,
     ) -> Result<KeyView, Refusal> {
         if has_material(self.lent_key(name)?) {
-            self.change_loan(shared, entry, name, |_, version| version.wrapped = None);
-            shared.erasures.forget(entry, note);
+            self.erase(
+                shared,
+                (entry, Cause::LoanEnd),
+                (name, None),
+                |key, rows| {
+                    for (number, version) in key.versions.iter() {
+                        rows.save_version(key.info.id, number, version);
+                    }
+                },
+            );
+            note.destruction_revision = entry.revision.0;
         }
         self.view_of(name)
     }

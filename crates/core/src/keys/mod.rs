@@ -8,6 +8,8 @@ mod data_key_changes;
 mod data_key_life;
 mod data_keys;
 mod destruction;
+mod erase;
+mod hand_back;
 mod import_job;
 mod imports;
 mod kek;
@@ -21,12 +23,14 @@ mod release;
 mod restore;
 mod restore_states;
 mod rewrap;
+mod room;
 mod rows;
 mod schedule;
 mod sharing;
 mod spellings;
 mod states;
 mod tick;
+mod update;
 
 pub(crate) use aliases::Aliases;
 pub use aliases::{Alias, AliasView, ExpectedAlias};
@@ -37,6 +41,7 @@ pub(crate) use data_key::{is_wrapped_data_key, level_of_data_key};
 pub use data_key_life::{DataKeyChange, DataKeyFields, DataKeyLife, LifeStep, UNIQUE_PREFIX};
 pub(crate) use data_keys::DataKeys;
 pub use destruction::{Destroyed, Destruction};
+pub use hand_back::Holding;
 pub use import_job::{ImportJob, ImportMethod, ImportTarget, JobFields, NewImportJob};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Usage, VersionView, Versions, WayBack};
 pub(crate) use labels::{check_label_change, describe_labels};
@@ -50,6 +55,8 @@ pub use rewrap::DueRewrap;
 pub(crate) use rows::{KeyRows, KeysLoader};
 pub use sharing::KeyCopy;
 pub(crate) use sharing::check_shareable;
+pub(crate) use update::Move;
+pub use update::{ExpectedKey, Goal, KeyUpdate, NewRotation};
 
 use crate::access::Access;
 use crate::audit::Note;
@@ -186,8 +193,28 @@ impl Keys {
     }
 
     /// Changes a key that exists, gives it a new revision, and saves it. Its dates, its re-wraps and its memory follow. `change`
-    /// saves the versions that it changes.
+    /// saves the versions that it changes. It must take no material away: only [`Self::erase`] may.
     pub(crate) fn update(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        name: &KeyName,
+        change: impl FnOnce(&mut Key, &mut Rows),
+    ) {
+        let held = |key: &Key| {
+            key.versions
+                .iter()
+                .filter(|(_, it)| it.wrapped.is_some())
+                .count()
+        };
+        self.rewrite(shared, entry, name, |key, rows| {
+            let before = held(key);
+            change(key, rows);
+            assert!(held(key) >= before, "material was erased without a cause");
+        });
+    }
+
+    fn rewrite(
         &mut self,
         shared: &mut Shared,
         entry: Entry,

@@ -19,16 +19,27 @@ impl Keys {
         entry: Entry,
         name: &KeyName,
     ) -> Result<KeyView, Refusal> {
-        let info = &self.find(name)?.info;
-        if !matches!(info.state, KeyState::DestroyScheduled | KeyState::Destroyed) {
-            return Err(NameRefusal::NotDestroyed(name.clone(), info.state).into());
-        }
-        let new = name_after_release(name, info.id);
-        if let Some(taken) = self.spelling_of(&new) {
-            return Err(Refusal::KeyExists(taken.clone()));
-        }
+        let new = self.name_after_release(name, None)?;
         self.rename(shared, entry, name, &new);
         self.view_of(&new)
+    }
+
+    /// Refuses a key that must keep its name. `state` is the state that the key is about to get.
+    pub(crate) fn name_after_release(
+        &self,
+        name: &KeyName,
+        state: Option<KeyState>,
+    ) -> Result<KeyName, Refusal> {
+        let info = &self.find(name)?.info;
+        let state = state.unwrap_or(info.state);
+        if !matches!(state, KeyState::DestroyScheduled | KeyState::Destroyed) {
+            return Err(NameRefusal::NotDestroyed(name.clone(), state).into());
+        }
+        let new = name_after_release(name, info.id);
+        match self.spelling_of(&new) {
+            Some(taken) => Err(Refusal::KeyExists(taken.clone())),
+            None => Ok(new),
+        }
     }
 
     pub(super) fn rename(

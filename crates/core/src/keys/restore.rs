@@ -8,6 +8,7 @@ use super::restore_states::Part;
 use crate::audit::{Note, Replay, Replayed};
 use crate::context::Labels;
 use crate::entry::Entry;
+use crate::erasure::Spent;
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::{KeyState, Transition};
 use crate::material::Wrapped;
@@ -45,13 +46,15 @@ impl Restoration {
         self.spared.contains(&(key, version))
     }
 
-    /// Going back must not trust what others know, or destroy what somebody has saved. But the mistake itself is always left out.
+    /// Going back must not trust what others know, keep what a lender has taken back, or destroy what somebody has saved. But the mistake
+    /// itself is always left out.
     pub(crate) fn keeps(&self, record: &AuditRecord, operation: Op) -> bool {
         self.until != Some(AuditSequence(record.sequence))
             && [
                 Op::MarkKeyCompromised,
                 Op::MarkDataKeyCompromised,
                 Op::CancelKeyDestruction,
+                Op::RemoveKeyMaterial,
             ]
             .contains(&operation)
     }
@@ -75,6 +78,7 @@ impl Keys {
     /// The last use protects a key from a careless destruction.
     pub(crate) fn use_again(
         &mut self,
+        shared: &mut Shared,
         restoration: &mut Restoration,
         entry: Entry,
         record: &AuditRecord,
@@ -95,7 +99,11 @@ impl Keys {
         }
 
         let registers = [Op::GenerateDataKey, Op::RegisterDataKey].contains(&operation);
-        if registers && !record.data_key_id.is_empty() {
+        if let Some(id) = DataKeyId::from_slice(&record.data_key_id).filter(|_| registers) {
+            // The record may be of a repeated request, whose data key the backup has.
+            if self.data_key(id).is_none() {
+                shared.spend(id, Spent::Lost);
+            }
             Replayed::Lost
         } else {
             Replayed::Needless
@@ -122,10 +130,12 @@ impl Keys {
         if operation == Op::ImportKey
             && let Ok(fingerprint) = record.read::<NewMaterial>()?.fingerprint.try_into()
         {
-            if restoration.is_late(record) {
+            let is_mistake = restoration.until == Some(AuditSequence(record.sequence));
+            let returned = restoration.returned.remove(&id);
+            // A loan that ends a kept removal is kept, too.
+            if is_mistake || (restoration.is_late(record) && returned.is_none()) {
                 return Ok(Replayed::LeftOut);
             }
-            let returned = restoration.returned.remove(&id);
             return Ok(self
                 .begin_loan_again(shared, entry, record, fingerprint, returned)
                 .unwrap_or(Replayed::Lost));
@@ -146,8 +156,10 @@ impl Keys {
             shared.rows.save_history(id, AuditSequence(record.sequence));
             return Ok(Replayed::Done);
         }
-        let info = &mut self.by_name.get_mut(&name).expect("it was just found").info;
-        info.last_lost = info.last_lost.max(number);
+        let key = self.by_name.get_mut(&name).expect("it was just found");
+        self.schedule.remove(key);
+        key.info.last_lost = key.info.last_lost.max(number);
+        self.schedule.add(key);
         restoration.lost_versions.insert(id);
         Ok(Replayed::Lost)
     }
@@ -218,6 +230,7 @@ impl Keys {
                 if restoration.replaced_data_keys.contains(&id) {
                     return Ok(Replayed::Withheld);
                 }
+                shared.spend(id, Spent::Deleted);
                 Ok(Replayed::done_if(
                     self.remove_data_key(shared, id).is_some(),
                 ))

@@ -9,7 +9,7 @@ use crate::access::Access;
 use crate::audit::{Note, Replay, Replayed};
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, KeyId, TimeMs, VersionNumber};
-use crate::lifecycle::{KeyState, Transition};
+use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::{DESTRUCTION_WAIT_MS, SPARED_DESTRUCTION_WAIT_MS};
 use crate::shared::Shared;
 use conclave_record::details::StateChange;
@@ -50,30 +50,28 @@ impl Keys {
         let Some((key, state)) = found else {
             return Ok(Replayed::Needless);
         };
+        let (name, asked) = (key.info.name.clone(), AuditSequence(record.sequence));
+        // Going back has left out the activation, but the material is known all the same.
+        if (state, logged) == (KeyState::PreActive, Transition::MarkCompromised) {
+            self.update(shared, entry, &name, |key, rows| {
+                key.set_life(rows, version, Life::COMPROMISED, None);
+            });
+            shared.rows.save_history(id, asked);
+            return Ok(Replayed::Done);
+        }
         if !state.allows(logged) {
             return Ok(Replayed::Lost);
         }
-        let name = key.info.name.clone();
         let is_needed = restoration.is_replacement_lost(self, part);
-        let transition = match logged {
-            // The policy's reason no longer holds. The policy will deactivate the version when it holds again.
-            Transition::Deactivate if change.by_rewrap_policy && self.is_in_use(key, version) => {
-                None
-            }
-            Transition::Deactivate if is_needed => state.processes().then_some(Transition::Disable),
-            Transition::Destroy if restoration.spared.contains(&part) => None,
-            Transition::Activate
-            | Transition::Suspend
-            | Transition::Resume
-            | Transition::Disable
-            | Transition::Enable
-            | Transition::Deactivate
-            | Transition::MarkCompromised
-            | Transition::ScheduleDestruction
-            | Transition::CancelDestruction
-            | Transition::Destroy => Some(logged),
+        // The policy's reason no longer holds. The policy will deactivate the version when it holds again.
+        let is_premature = change.by_rewrap_policy && self.is_in_use(key, version);
+        let transition = if logged == Transition::Deactivate && (is_premature || is_needed) {
+            (!is_premature && state.processes()).then_some(Transition::Disable)
+        } else {
+            Some(logged)
+                .filter(|it| *it != Transition::Destroy || !restoration.spared.contains(&part))
         };
-        let (asked, mut destruction) = (AuditSequence(record.sequence), None);
+        let mut destruction = None;
         if logged == Transition::ScheduleDestruction {
             let at = TimeMs(record.due_ms);
             destruction = Some(Box::new(Destruction {

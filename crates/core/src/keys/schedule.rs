@@ -21,6 +21,8 @@ pub(super) enum Due {
     LoanEnd,
     /// A version becomes primary once the regions have it. This has no date.
     Promotion,
+    /// The key would have little room for versions in a shared keyring. This has no date.
+    Room,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +32,7 @@ pub(super) struct Schedule {
     prepared: BTreeSet<(TimeMs, KeyName, VersionNumber)>,
     loans: BTreeSet<(TimeMs, KeyName)>,
     promotions: BTreeSet<KeyName>,
+    large: BTreeSet<KeyName>,
     destructions: BTreeSet<(TimeMs, KeyName, Option<VersionNumber>)>,
 }
 
@@ -55,7 +58,12 @@ fn dates(key: &Key) -> impl Iterator<Item = (Due, TimeMs)> {
         .filter(|(_, it)| it.state == KeyState::PreActive);
     let prepared = prepared.map(|(number, it)| (Due::Backup(number), it.created_at));
     let promotion = key.info.next_primary().map(|_| (Due::Promotion, TimeMs(0)));
-    let all = single.chain(destructions).chain(prepared).chain(promotion);
+    let room = key.last_versions(true).map(|_| (Due::Room, TimeMs(0)));
+    let all = single
+        .chain(destructions)
+        .chain(prepared)
+        .chain(promotion)
+        .chain(room);
     all.filter(|_| !key.info.is_of_home())
 }
 
@@ -68,6 +76,7 @@ impl Schedule {
                 Due::Rotation => self.rotations.insert((at, name())),
                 Due::Backup(version) => self.prepared.insert((at, name(), version)),
                 Due::Promotion => self.promotions.insert(name()),
+                Due::Room => self.large.insert(name()),
                 Due::LoanEnd => self.loans.insert((at, name())),
                 Due::Destruction(version) => self.destructions.insert((at, name(), version)),
             };
@@ -83,6 +92,7 @@ impl Schedule {
                 Due::Rotation => self.rotations.remove(&(at, name())),
                 Due::Backup(version) => self.prepared.remove(&(at, name(), version)),
                 Due::Promotion => self.promotions.remove(&name()),
+                Due::Room => self.large.remove(&name()),
                 Due::LoanEnd => self.loans.remove(&(at, name())),
                 Due::Destruction(version) => self.destructions.remove(&(at, name(), version)),
             };
@@ -107,6 +117,10 @@ impl Schedule {
 
     pub(super) fn promotions(&self) -> impl Iterator<Item = &KeyName> {
         self.promotions.iter()
+    }
+
+    pub(super) fn large(&self) -> impl Iterator<Item = &KeyName> {
+        self.large.iter()
     }
 
     pub(super) fn loans(&self, now: TimeMs) -> impl Iterator<Item = &KeyName> {

@@ -9,6 +9,7 @@ use crate::ids::VersionNumber;
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::names::KeyName;
 use crate::refusal::{Malformation, Refusal};
+use crate::rows::Rows;
 use crate::shared::Shared;
 use conclave_record::details::StateChange;
 
@@ -40,20 +41,12 @@ impl Keys {
         destruction: Option<Box<Destruction>>,
     ) -> Result<(KeyState, KeyState), Refusal> {
         let (from, to) = self.check_step(name, version, transition)?;
-        match version {
-            None => self.update(shared, entry, name, |key, _| {
-                key.info.set_life(to);
-                (key.info.activate_at, key.info.destruction) = (None, destruction);
-            }),
-            Some(number) => self.update_version(shared, entry, (name, number), |info, version| {
-                version.set_life(to);
-                version.destruction = destruction;
-                version.wrapped.take_if(|_| to.state == KeyState::Destroyed);
-                if transition == Transition::Activate {
-                    info.primary = info.primary.max(number);
-                }
-            }),
-        }
+        self.update(shared, entry, name, |key, rows| {
+            key.set_life(rows, version, to, destruction);
+            if let Some(number) = version.filter(|_| transition == Transition::Activate) {
+                key.info.primary = key.info.primary.max(number);
+            }
+        });
         Ok((from, to.state))
     }
 
@@ -91,6 +84,30 @@ impl Keys {
             key.info.fields_mut().later.later.note.clone_from(&it.note);
         });
         self.view_of(&it.name)
+    }
+}
+
+impl Key {
+    /// Sets the state of the whole key, or sets and saves that of one version.
+    pub(super) fn set_life(
+        &mut self,
+        rows: &mut Rows,
+        version: Option<VersionNumber>,
+        life: Life,
+        destruction: Option<Box<Destruction>>,
+    ) {
+        let Some(number) = version else {
+            self.info.set_life(life);
+            (self.info.activate_at, self.info.destruction) = (None, destruction);
+            return;
+        };
+        let version = self
+            .versions
+            .get_mut(number)
+            .expect("the caller has found the version");
+        version.set_life(life);
+        version.destruction = destruction;
+        rows.save_version(self.info.id, number, version);
     }
 }
 

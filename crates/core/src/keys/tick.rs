@@ -40,6 +40,11 @@ impl Keys {
             .filter(|key| check_room_for_version(shared, key).is_ok())
     }
 
+    /// Keys whose rotation was due at `then`, whether they have room or not.
+    pub fn rotations_due_at(&self, then: TimeMs) -> impl Iterator<Item = &KeyName> {
+        self.schedule.rotations(then)
+    }
+
     pub(crate) fn tick(
         &mut self,
         shared: &mut Shared,

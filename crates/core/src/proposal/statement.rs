@@ -36,6 +36,7 @@ pub(crate) fn statement(cluster: ClusterId, id: ProposalId, proposal: &Proposal)
 fn lines(change: &Change) -> Vec<String> {
     match change {
         Change::RemoveMaterial { name } => vec![format!("remove the material of key {name}")],
+        Change::UpdateKey(update) => update.parts().flat_map(|it| lines_of_part(&it)).collect(),
         Change::Rules(it) => rules(it),
         Change::ScheduleDestruction {
             name,
@@ -99,6 +100,22 @@ fn lines(change: &Change) -> Vec<String> {
             None => format!("revoke all passkeys of {principal}"),
         }],
         other => vec![other.describe().operation.to_string()],
+    }
+}
+
+/// Alone, the first two keep the short statements of the released levels.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other parts read as they do alone"
+)]
+fn lines_of_part(part: &Change) -> Vec<String> {
+    match part {
+        Change::ReleaseName { name } => vec![format!("release the name of key {name}")],
+        Change::SetRotation { name, every } => {
+            let when = every.map_or("only by hand".to_owned(), |it| format!("every {it}"));
+            vec![format!("rotate key {name} {when}")]
+        }
+        other => lines(other),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Refusals about data keys, about names, and about imported material that can expire.
+//! Refusals about data keys, about names, about preconditions, and about imported material that can expire.
 
-use crate::ids::DataKeyId;
+use crate::ids::{DataKeyId, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::rules::Rule;
@@ -69,6 +69,10 @@ pub enum NameRefusal {
         "target {1} knows a copy of key {0} by this name: remove the target first, or choose another name"
     )]
     Copied(KeyName, KeyName),
+    #[error(
+        "key {0} still wraps {1} objects of KMIP, whose clients find them only under this name: destroy the objects first, or wait until the key is destroyed"
+    )]
+    WrapsObjects(KeyName, u64),
 }
 
 impl NameRefusal {
@@ -76,6 +80,24 @@ impl NameRefusal {
         match self {
             Self::NotDestroyed(..) => Reason::KeyState,
             Self::Guarded(_) | Self::Copied(..) => Reason::KeyInUse,
+            Self::WrapsObjects(..) => Reason::DataKeysLeft,
         }
     }
+}
+
+/// Why a key does not meet the precondition of a request.
+#[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangedRefusal {
+    #[error("another key has the name {0} now, so nothing was changed")]
+    Replaced(KeyName),
+    #[error("key {0} has changed since you read it, so nothing was changed")]
+    Revised(KeyName),
+    #[error(
+        "the next version of key {name} is {next}, and not {expected}, so nothing was changed. A number is never given twice, also if a restore has lost its version"
+    )]
+    NextVersion {
+        name: KeyName,
+        expected: VersionNumber,
+        next: VersionNumber,
+    },
 }

@@ -13,7 +13,7 @@ mod uses;
 pub use access::{ApprovalRefusal, LoginRefusal};
 pub use clouds::CloudRefusal;
 pub use custody::{HandoverRefusal, Missing};
-pub use keys::{DataKeyRefusal, LoanRefusal, NameRefusal};
+pub use keys::{ChangedRefusal, DataKeyRefusal, LoanRefusal, NameRefusal};
 pub use limits::{LimitedThing, SharedThing};
 pub use malformation::Malformation;
 pub use members::MemberRefusal;
@@ -235,6 +235,8 @@ pub enum Refusal {
     Name(#[from] NameRefusal),
     #[error(transparent)]
     Region(#[from] RegionRefusal),
+    #[error(transparent)]
+    Changed(#[from] ChangedRefusal),
 }
 
 impl Refusal {
@@ -289,6 +291,7 @@ impl Refusal {
             Self::Cloud(it) => it.reason(),
             Self::Name(it) => it.reason(),
             Self::Region(it) => it.reason(),
+            Self::Changed(_) => Reason::KeyChanged,
         }
     }
 }

@@ -90,6 +90,20 @@ pub enum RegionRefusal {
         "the quota of `{1}` has no room left today for region {0}, or the region has had its part already: share after 00:00 UTC, or remove the limit, share, and add it again"
     )]
     QuotaUsed(RegionName, String),
+    #[error(
+        "the region has keys that this link has not given it, so it gets no lease until home has them all: upgrade the region, and see `conclave region status` there"
+    )]
+    KeepsKeys,
+    #[error("region {0} has asked for leases already, so it can hand nothing back")]
+    NoHandBack(RegionName),
+    #[error(
+        "region {0} was added without keyring {1} in its offer: raise both clusters to level 4, remove the region, and add it with the offer that `conclave region follow` prints then"
+    )]
+    NotOffered(RegionName, KeyringName),
+    #[error(
+        "home does not answer for all keys of this region, so the region may have their last copy: hand them back to a new or restored home, take over, or have the custodians run `conclave region leave --erase` (manual: A lost home)"
+    )]
+    MayBeLastCopy,
 }
 
 impl RegionRefusal {

@@ -88,7 +88,8 @@ impl<'a> Page<'a> {
         self.follow(feed)
     }
 
-    fn copy(&mut self, keyring: &KeyringName) -> bool {
+    /// Whether the page has the rest of the first copy.
+    pub(super) fn copy(&mut self, keyring: &KeyringName) -> bool {
         let (keys, mut after) = (self.keys, None);
         if let Cursor::Copying(name, data_key) = self.cursor.clone() {
             let begun = keys.get(&name).filter(|_| name.keyring() == *keyring);

@@ -3,7 +3,7 @@
 use super::messages::{Contact, Position, Request};
 use super::votes::Votes;
 use crate::codec::Later;
-use crate::ids::{ClusterId, Revision};
+use crate::ids::{ClusterId, Fingerprint, Revision};
 use crate::names::KeyringName;
 use conclave_types::Trust;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,18 @@ pub struct Home {
     pub(crate) unbound: u64,
     /// This cluster's revision of the last change of home's rules.
     pub(crate) rules_changed: Revision,
+    pub later: Later<HomeFields>,
+}
+
+/// The decisions of a region's custodians since the fourth level. Each is about one home and one copy, so it ends when either changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HomeFields {
+    pub hand_back: Votes,
+    /// The votes are for the key of home that has this fingerprint.
+    pub receiver: Fingerprint,
+    /// Enough custodians have agreed that home gets the material that it lacks.
+    pub may_hand_back: bool,
+    pub erasure: Votes,
     later: Later<()>,
 }
 
@@ -46,6 +58,11 @@ impl Home {
             count: since.0,
             ..Self::default()
         }
+    }
+
+    /// Whether the keyrings are those of an earlier home. No lease can be for them.
+    pub fn keeps_keys_of_another(&self) -> bool {
+        self.keyrings.values().any(|it| it.share == Revision(0))
     }
 
     pub fn trust(&self) -> &Trust {

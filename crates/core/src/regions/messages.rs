@@ -28,6 +28,26 @@ pub struct Offer {
     pub receiving_key: Vec<u8>,
     /// Verifies the checkpoints of the region's audit log.
     pub audit_key: String,
+    pub later: Later<OfferFields>,
+}
+
+/// The fields that an offer has since the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfferFields {
+    /// The keyrings that the region has from an earlier link. Home takes keys back only into these.
+    pub keeps: BTreeSet<KeyringName>,
+    pub later: Later<()>,
+}
+
+/// Keys and data keys that a region has from an earlier link, on their way to home.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandBack {
+    pub link: Fingerprint,
+    pub keyring: KeyringName,
+    /// Only keys and data keys.
+    pub items: Vec<Update>,
+    /// Has the key that wraps the material. If it is empty, each version has a digest in place of its material, and home only compares.
+    pub encapsulated: Vec<u8>,
     pub later: Later<()>,
 }
 
@@ -143,7 +163,7 @@ macro_rules! encoded {
     )+};
 }
 
-encoded!(Offer, Request, Reply);
+encoded!(Offer, Request, Reply, HandBack);
 
 impl Offer {
     /// Names the link. It does not depend on the level, so it outlasts an upgrade.
@@ -153,7 +173,21 @@ impl Offer {
     }
 
     pub fn is_bounded(&self) -> bool {
-        self.receiving_key.len() <= PUBLIC_KEY_BYTES_MAX && self.audit_key.len() <= TEXT_BYTES_MAX
+        self.receiving_key.len() <= PUBLIC_KEY_BYTES_MAX
+            && self.audit_key.len() <= TEXT_BYTES_MAX
+            && self.later.keeps.len() <= SHARES_MAX
+    }
+}
+
+impl HandBack {
+    /// Names the key of home for which a region wraps material.
+    pub fn fingerprint_of(receiving_key: &[u8]) -> Fingerprint {
+        Fingerprint(codec::digest(&receiving_key))
+    }
+
+    /// What the region signs. No [`Request`] begins like this, because no link has this fingerprint.
+    pub fn signed_form(encoded: &[u8]) -> Vec<u8> {
+        [b"conclave/1/link-hand-back".as_slice(), encoded].concat()
     }
 }
 
@@ -169,6 +203,17 @@ impl Update {
     /// Whether only the next [`Self::Position`] depends on this update.
     pub fn is_item(&self) -> bool {
         matches!(self, Self::Key(_) | Self::DataKey(..))
+    }
+
+    /// The key of an item.
+    pub fn key(&self) -> Option<KeyId> {
+        if let Self::Key(copy) = self {
+            Some(copy.info.id)
+        } else if let Self::DataKey(_, data_key) = self {
+            data_key.as_ref().map(|it| it.key)
+        } else {
+            None
+        }
     }
 
     pub fn encoded_bytes(&self) -> usize {

@@ -2,6 +2,7 @@
 //! has links or follows a home, never both. Without either, nothing here runs.
 
 mod feed;
+mod hand_back;
 mod home;
 mod lease;
 mod link;
@@ -17,11 +18,15 @@ mod votes;
 
 pub use conclave_types::Trust;
 pub use feed::{Cursor, Item};
+pub(crate) use hand_back::kept_items;
 pub use home::Home;
 pub use lease::{Grant, Lease, Leases, Timer};
 pub use link::{Link, LinkState, Share, ShareState};
 pub(crate) use links::unbound;
-pub use messages::{Contact, Grants, Offer, Position, Reply, Request, Update, is_trust_bounded};
+pub use messages::{
+    Contact, Grants, HandBack, Offer, OfferFields, Position, Reply, Request, Update,
+    is_trust_bounded,
+};
 pub(crate) use rows::{REGION_ROW, RegionsLoader};
 pub use step::{LinkEvent, RegionStep};
 pub use votes::{Vote, Votes};

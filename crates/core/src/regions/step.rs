@@ -2,6 +2,7 @@
 
 use super::messages::{Offer, Request, Update, are_addresses, is_trust_bounded};
 use super::votes::Vote;
+use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{ClusterId, Fingerprint, Revision};
 use crate::level::Level;
@@ -53,6 +54,17 @@ pub enum RegionStep {
     },
     Leave,
     TakeOver(Vote),
+    /// In a region. Material leaves it, so no administrator can decide this alone (P3).
+    HandBack {
+        /// Of home's key. An administrator can make any cluster answer under home's id.
+        receiver: Fingerprint,
+        vote: Vote,
+    },
+    /// In a region. Like [`Self::Leave`], although home may lack the keys.
+    Erase {
+        home: ClusterId,
+        vote: Vote,
+    },
 }
 
 /// What a node commits for a link. It has no audit record of its own, because it comes every few seconds.
@@ -68,6 +80,12 @@ pub enum LinkEvent {
     },
     /// In a region. A conflict if the copy has changed since the node asked for these updates.
     Receive { count: u64, updates: Vec<Update> },
+    /// At home. The material of the items is under this cluster's KEK.
+    HandBack {
+        link: Fingerprint,
+        keyring: KeyringName,
+        items: Vec<Update>,
+    },
 }
 
 impl RegionStep {
@@ -84,8 +102,11 @@ impl RegionStep {
             Self::Follow { .. } => of(Op::FollowHome, Act::ManageMembers),
             Self::Leave => of(Op::LeaveHome, Act::ManageMembers),
             Self::TakeOver(_) => of(Op::ApproveTakeover, Act::Unseal),
+            Self::HandBack { .. } => of(Op::ApproveHandBack, Act::Unseal).since(Level::FOURTH),
+            Self::Erase { .. } => of(Op::ApproveErasure, Act::Unseal).since(Level::FOURTH),
         };
-        let it = it.since(Level::THIRD);
+        let keeps_keys = matches!(self, Self::Add { offer, .. } if offer.later != Later::default());
+        let it = it.since(if keeps_keys { Level::FOURTH } else { Level::THIRD });
         if let Self::Share { name, link, lease_ms, .. } = self {
             return it.detail(Sharing { region: name.to_string(), fingerprint: link.to_string(), lease_ms: *lease_ms });
         }
@@ -101,10 +122,11 @@ impl RegionStep {
                 quota_percent,
                 has_credentials,
             } => format!(
-                "add cluster {} as region {name} with fingerprint {} and {quota_percent} % of each quota, {} credentials",
+                "add cluster {} as region {name} with fingerprint {} and {quota_percent} % of each quota, {} credentials{}",
                 offer.region,
                 offer.fingerprint(),
-                if *has_credentials { "with" } else { "without" }
+                if *has_credentials { "with" } else { "without" },
+                kept_words(offer)
             ),
             Self::Approve { name, link, .. } => {
                 format!("approve region {name} with fingerprint {link}")
@@ -128,6 +150,12 @@ impl RegionStep {
             Self::Follow { home, .. } => format!("follow cluster {home}"),
             Self::Leave => "leave home".to_owned(),
             Self::TakeOver(_) => "take over the keyrings of home".to_owned(),
+            Self::HandBack { receiver, .. } => {
+                format!("give the home with fingerprint {receiver} the keys that it lacks")
+            }
+            Self::Erase { home, .. } => {
+                format!("leave cluster {home}, and erase its keyrings even if it lacks them")
+            }
         }
     }
 
@@ -144,7 +172,17 @@ impl RegionStep {
             | Self::Remove { .. }
             | Self::Unshare { .. }
             | Self::Leave
-            | Self::TakeOver(_) => true,
+            | Self::TakeOver(_)
+            | Self::HandBack { .. }
+            | Self::Erase { .. } => true,
         }
     }
+}
+
+fn kept_words(offer: &Offer) -> String {
+    let names: Vec<_> = offer.later.keeps.iter().map(KeyringName::as_str).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(", and take back its keys of {}", names.join(", "))
 }

@@ -19,7 +19,27 @@ use std::collections::BTreeSet;
 
 impl State {
     /// The `require` rules that cover a change.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "no other change has parts, or brings rules"
+    )]
     pub(super) fn requirements<'a>(&'a self, change: &'a Change) -> BTreeSet<&'a Rule> {
+        match change {
+            Change::UpdateKey(update) => update
+                .parts()
+                .flat_map(|it| self.rules_requiring(&it))
+                .collect(),
+            // A `require` rule guards itself. For a new rule, this proves that its keys work.
+            Change::Rules(rules) => {
+                let own = rules.rules().filter(|it| it.requirement().is_some());
+                own.chain(self.rules_requiring(change)).collect()
+            }
+            _ => self.rules_requiring(change),
+        }
+    }
+
+    /// Those of [`Self::requirements`] that are in force, for a single change.
+    fn rules_requiring(&self, change: &Change) -> BTreeSet<&Rule> {
         let it = change.describe();
         let keeps_keys = matches!(change, Change::Login(LoginStep::Refresh { issuer, keys: text }) if self.logins.has_keys(issuer, text));
         if !ACTS.contains(&it.act) || keeps_keys {
@@ -45,15 +65,13 @@ impl State {
                 |it: &&Rule| it.requirement().is_some() && it.acts.contains(Act::ExportKey);
             rules.extend(self.access.reaching(keyring.as_str()).filter(guards));
         }
-        if let Change::Rules(change) = change {
-            // A `require` rule guards itself, and the keys that can meet it. For a new rule, this proves that its keys work.
-            rules.extend(change.rules().filter(|it| it.requirement().is_some()));
-            if let Some(key) = change
+        // A `require` rule guards the keys that can meet it.
+        if let Change::Rules(change) = change
+            && let Some(key) = change
                 .rules()
                 .find(|it| matches!(it.effect, Effect::Enrol(_)))
-            {
-                rules.extend(self.access.requirements_on(key.scope.keyring()));
-            }
+        {
+            rules.extend(self.access.requirements_on(key.scope.keyring()));
         }
         rules
     }

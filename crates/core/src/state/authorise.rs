@@ -29,9 +29,7 @@ impl State {
     ) -> Call<'a> {
         Call {
             principal,
-            standing: self
-                .logins
-                .standing(&self.access, principal, authentication, self.time),
+            standing: self.standing(principal, authentication, self.time),
             is_of_home: self
                 .logins
                 .is_of_home(&self.access, principal, authentication),
@@ -88,6 +86,11 @@ impl State {
         call: &Call<'_>,
         change: &Change,
     ) -> Result<(), Forbidden> {
+        if let Change::UpdateKey(update) = change {
+            update
+                .parts()
+                .try_for_each(|it| self.authorise_principal(call, &it))?;
+        }
         let it = change.describe();
         if it.by == By::Node {
             return Err(it.act.into());
@@ -160,21 +163,22 @@ impl State {
         change: &Change,
     ) -> impl Iterator<Item = Act> + use<> {
         let knows_deactivate = self.shared.level >= Level::THIRD;
-        let own = if knows_deactivate
+        let deactivates = knows_deactivate
+            && matches!(change, Change::SetRewrap { policy, .. } if policy.deactivate_old);
+        let is_deactivation = knows_deactivate
             && matches!(
                 change,
                 Change::Transition {
                     transition: Transition::Deactivate,
                     ..
                 }
-            ) {
+            );
+        // At level 3, such a policy also needs `state`.
+        let own = if is_deactivation || (deactivates && self.shared.level >= Level::FOURTH) {
             Act::Deactivate
         } else {
             own
         };
-        let deactivates = knows_deactivate
-            && matches!(change, Change::SetRewrap { policy, .. } if policy.deactivate_old);
-
         let needs_state = matches!(change, Change::RemoveMaterial { .. })
             || matches!(change, Change::Cloud(step) if matches!(&**step, CloudStep::Order(it) if self.clouds.order_changes_state(it)))
             || matches!(change, Change::ScheduleDestruction { name, version, .. } if self.keys.is_in_service(name, *version));

@@ -17,9 +17,11 @@ use conclave_record::AuditOutcome;
 use std::collections::BTreeSet;
 
 impl State {
+    /// `change` is the change of the write, or a part of it.
     #[rustfmt::skip]
-    pub(super) fn carry_out(&mut self, entry: Entry, write: &Write, note: &mut Note) -> WriteResult {
-        let Write { actor, change, .. } = write;
+    #[expect(clippy::too_many_lines, reason = "one arm for each change")]
+    pub(super) fn carry_out(&mut self, entry: Entry, write: &Write, change: &Change, note: &mut Note) -> WriteResult {
+        let actor = &write.actor;
         Ok(match change {
             Change::CreateKey { spec, id, set, material } => {
                 let key = self.keys.create(&mut self.shared, &self.custodians, entry, spec, (*id, *set), material)?;
@@ -37,9 +39,10 @@ impl State {
             Change::Transition { name, version, transition } =>
                 self.keys.move_by_hand(&mut self.shared, entry, (name, *version), *transition, note)?.into(),
             Change::ScheduleDestruction { name, version, after, unused_for_ms } => {
-                self.check_destruction(entry, name, *version, *unused_for_ms)?;
+                self.check_destruction(entry.time, name, *version, *unused_for_ms)?;
                 self.keys.schedule_destruction(&mut self.shared, entry, (name, *version), *after, unused_for_ms.is_none(), note)?.into()
             }
+            Change::UpdateKey(update) => self.update_key(entry, write, update, note)?,
             Change::SetRotation { name, every } => self.keys.set_rotation(&mut self.shared, entry, name, *every)?.into(),
             Change::SetLabels { name, set, remove } => self.keys.set_labels(&mut self.shared, entry, name, set, remove, note)?.into(),
             Change::SetAlias { alias, target, expected } => self.keys.set_alias(&mut self.shared, entry, alias, target, expected, note)?.into(),
@@ -96,7 +99,7 @@ impl State {
 
     pub(super) fn check_destruction(
         &self,
-        entry: Entry,
+        now: TimeMs,
         name: &KeyName,
         version: Option<VersionNumber>,
         unused_for_ms: Option<u64>,
@@ -106,13 +109,13 @@ impl State {
         if let Some(unused_for_ms) = unused_for_ms {
             self.clouds.check_no_copies(name, version)?;
             self.keys
-                .check_not_needed(name, version, entry.time, unused_for_ms)?;
+                .check_not_needed(name, version, now, unused_for_ms)?;
         }
         Ok(())
     }
 
     /// Rules and clouds know a key by its name. Somebody could cancel the destruction, and then have the key without its guards.
-    fn check_release(&self, name: &KeyName) -> Result<(), NameRefusal> {
+    pub(super) fn check_release(&self, name: &KeyName) -> Result<(), NameRefusal> {
         let guards = |it: &&Rule| {
             it.effect != Effect::Allow && matches!(&it.scope, Scope::Key(key) if key.is_like(name))
         };

@@ -1,19 +1,20 @@
-//! In a region: keeps the copy of home's keys and rules, and ends it by leaving or by a takeover.
+//! In a region: keeps the copy of home's keys and rules.
 
 use super::State;
-use crate::audit::{Note, Replay, Replayed};
+use crate::audit::Note;
+use crate::codec::Later;
 use crate::entry::Entry;
+use crate::erasure::Cause;
 use crate::ids::{ClusterId, Revision};
-use crate::lifecycle::KeyState;
+use crate::level::Level;
 use crate::limits::{
     KEY_SET_BYTES_MAX, RULES_MAX, RULES_PER_CHANGE_MAX, SHARES_MAX, TEXT_BYTES_MAX,
 };
 use crate::names::KeyringName;
 use crate::refusal::{Refusal, RegionRefusal};
-use crate::regions::{Home, Position, Regions, Reply, Trust, Update, Vote, unbound};
-use crate::rules::{Actor, EVERY, Rule, Scope};
-use conclave_record::details::StateChange;
-use conclave_record::{AuditOperation as Op, AuditRecord};
+use crate::regions::{Home, Position, Regions, Reply, Trust, Update, unbound};
+use crate::rules::{EVERY, Rule, Scope};
+use conclave_record::AuditOperation as Op;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
@@ -77,6 +78,7 @@ impl State {
         home.ok_or(RegionRefusal::NoHome)
     }
 
+    /// The keyrings of an earlier home stay, unusable, until the new home has shown that it has their keys.
     pub(super) fn follow(
         &mut self,
         entry: Entry,
@@ -89,40 +91,26 @@ impl State {
             _ if Some(cluster) == self.cluster => return Err(RegionRefusal::FollowsItself.into()),
             _ if !self.regions.links().is_empty() => return Err(RegionRefusal::IsHome.into()),
             Some(it) if it.cluster == cluster && !it.has_taken_over => it.clone(),
+            Some(old) if !old.keyrings.is_empty() && self.level() >= Level::FOURTH => {
+                let keep = |it: &Position| Position {
+                    whole: it.whole,
+                    ..Position::default()
+                };
+                let kept = old
+                    .keyrings
+                    .iter()
+                    .map(|(name, it)| (name.clone(), keep(it)));
+                let mut home = Home::new(cluster, entry.revision);
+                (home.keyrings, home.rules_changed) = (kept.collect(), entry.revision);
+                self.logins.end_logins_of_home(&mut self.shared);
+                home
+            }
             Some(other) => return Err(RegionRefusal::HasHome(other.cluster).into()),
             None => Home::new(cluster, entry.revision),
         };
         (home.web, home.contact.trust) = (web.to_vec(), trust.clone());
+        home.later = Later::default();
         self.put_home(home);
-        Ok(())
-    }
-
-    /// Erases home's keyrings. From now on, nothing of home names a caller here.
-    pub(super) fn leave(&mut self, entry: Entry) -> Result<(), Refusal> {
-        let mut home = self.regions.home().ok_or(RegionRefusal::NoHome)?.clone();
-        for keyring in home.keyrings.clone().keys() {
-            self.drop_keyring(entry, &mut home, keyring);
-            self.record_on(entry, Op::DropKeyring, keyring);
-        }
-        self.leave_quietly(entry);
-        Ok(())
-    }
-
-    pub(super) fn vote_for_takeover(
-        &mut self,
-        entry: Entry,
-        vote: (&Actor, &Vote),
-    ) -> Result<(), Refusal> {
-        let mut home = self.followed()?.clone();
-        if home.takeover.add(&self.custodians, entry, vote)? {
-            let names: Vec<_> = home.keyrings.keys().map(KeyringName::as_str).collect();
-            let words = format!("from cluster {}: {}", home.cluster, names.join(", "));
-            self.shared
-                .record_event(entry, Op::TakeOver, Note::of(words));
-            self.take_over(entry, home);
-        } else {
-            self.put_home(home);
-        }
         Ok(())
     }
 
@@ -136,6 +124,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let home = self.followed().ok().filter(|it| it.count == count);
         let mut home = home.ok_or(Refusal::Conflict)?.clone();
+        home.later = Later::default();
         let (mut done, mut skips) = (Ok(()), false);
         for update in updates {
             if skips {
@@ -152,46 +141,6 @@ impl State {
         done
     }
 
-    /// For a restore.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the caller has chosen these operations"
-    )]
-    pub(super) fn follow_again(
-        &mut self,
-        entry: Entry,
-        record: &AuditRecord,
-        operation: Op,
-    ) -> Replay {
-        let Some(mut home) = self.regions.home().cloned() else {
-            return Ok(Replayed::Lost);
-        };
-        match operation {
-            Op::ReceiveKey => {
-                let to = KeyState::parse(&record.read::<StateChange>()?.to);
-                let to = to.ok_or_else(|| record.unreadable("state"))?;
-                return Ok(self.keys.receive_again(&mut self.shared, entry, record, to));
-            }
-            Op::LeaveHome => self.leave_quietly(entry),
-            Op::TakeOver => self.take_over(entry, home),
-            Op::DropKeyring => {
-                let keyring =
-                    KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
-                self.drop_keyring(entry, &mut home, &keyring);
-                self.put_home(home);
-            }
-            _ => {
-                let (mut remove, mut add) = super::restore::rules_of(record)?;
-                for rules in [&mut remove, &mut add] {
-                    rules.retain(|it| is_on(&home, it));
-                }
-                self.change_home_rules(entry, &mut home, &remove, &add);
-                self.put_home(home);
-            }
-        }
-        Ok(Replayed::Done)
-    }
-
     /// Makes the rules follow the regions, also after loading.
     pub(super) fn follow_with_rules(&mut self) {
         match self.regions.home() {
@@ -203,7 +152,7 @@ impl State {
         }
     }
 
-    fn put_home(&mut self, mut home: Home) {
+    pub(super) fn put_home(&mut self, mut home: Home) {
         home.count = home.count.saturating_add(1);
         self.regions.put_home(&mut self.shared.rows, Some(home));
         self.follow_with_rules();
@@ -314,8 +263,7 @@ impl State {
     ) {
         for (keyring, position) in home.keyrings.clone() {
             if shares.get(&keyring) != Some(&position.share) {
-                self.drop_keyring(entry, home, &keyring);
-                self.record_on(entry, Op::DropKeyring, &keyring);
+                self.give_up((entry, Cause::Unshare), home, &keyring);
             }
         }
         home.refused.clear();
@@ -338,24 +286,16 @@ impl State {
                 };
                 home.keyrings.insert(keyring.clone(), position);
                 home.rules_changed = entry.revision;
-                self.record_on(entry, Op::ReceiveKeyring, keyring);
+                let note = Note {
+                    keyring: keyring.to_string(),
+                    ..Note::default()
+                };
+                self.shared.record_event(entry, Op::ReceiveKeyring, note);
             }
         }
     }
 
-    fn drop_keyring(&mut self, entry: Entry, home: &mut Home, keyring: &KeyringName) {
-        if home.keyrings.remove(keyring).is_some() {
-            self.keys.drop_keyring(&mut self.shared, entry, keyring);
-            let rules = self.access.of_home().into_iter();
-            let rules = rules
-                .flat_map(|it| it.rules_on(keyring.as_str()))
-                .cloned()
-                .collect();
-            self.change_home_rules(entry, home, &rules, &BTreeSet::new());
-        }
-    }
-
-    fn change_home_rules(
+    pub(super) fn change_home_rules(
         &mut self,
         entry: Entry,
         home: &mut Home,
@@ -372,61 +312,10 @@ impl State {
             self.logins.end_logins_of(&mut self.shared, rules, remove);
         }
     }
-
-    fn leave_quietly(&mut self, entry: Entry) {
-        let rules = self
-            .access
-            .of_home()
-            .into_iter()
-            .flat_map(crate::Access::rules);
-        let rules = rules.cloned().collect();
-        self.change_home_rules(entry, &mut Home::default(), &rules, &BTreeSet::new());
-        self.logins.end_logins_of_home(&mut self.shared);
-        self.regions.put_home(&mut self.shared.rows, None);
-        self.follow_with_rules();
-        // No revision may go back.
-        self.access.settle(EVERY, Some(entry.revision));
-    }
-
-    /// Home's rules join this cluster's own, also those on `*`.
-    fn take_over(&mut self, entry: Entry, mut home: Home) {
-        let theirs = self.access.stop_following(true);
-        let mut by_home: BTreeMap<Scope, BTreeSet<Rule>> = BTreeMap::new();
-        for rule in theirs.rules() {
-            Regions::save_home_rule(&mut self.shared.rows, rule, false);
-            by_home
-                .entry(rule.scope.home())
-                .or_default()
-                .insert(rule.clone());
-        }
-        self.logins.take_over_key_sets(&mut self.shared, &theirs);
-        for rules in by_home.values() {
-            self.commit_rules(entry.revision, &BTreeSet::new(), rules);
-        }
-        self.access.settle(EVERY, Some(entry.revision));
-        for keyring in std::mem::take(&mut home.keyrings).keys() {
-            self.keys.take_over(&mut self.shared, entry, keyring);
-        }
-        self.keys.count_versions_without_backup(&self.custodians);
-        home.has_taken_over = true;
-        self.put_home(home);
-    }
-
-    fn record_on(&mut self, entry: Entry, operation: Op, keyring: &KeyringName) {
-        let keyring = keyring.to_string();
-        self.shared.record_event(
-            entry,
-            operation,
-            Note {
-                keyring,
-                ..Note::default()
-            },
-        );
-    }
 }
 
 /// Whether a rule of home can stand in this region.
-fn is_on(home: &Home, rule: &Rule) -> bool {
+pub(super) fn is_on(home: &Home, rule: &Rule) -> bool {
     match rule.scope.home() {
         Scope::Keyring(keyring) => home.keyrings.contains_key(&keyring),
         Scope::All | Scope::Key(_) => true,

@@ -10,6 +10,7 @@ mod authorise;
 mod changes;
 mod decide;
 mod following;
+mod parting;
 mod proposals;
 mod read;
 mod regions;
@@ -19,6 +20,7 @@ mod restore;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod update;
 mod uses;
 mod writes;
 

@@ -255,7 +255,8 @@ impl State {
                 version,
                 unused_for_ms,
                 ..
-            } => self.check_destruction(entry, name, *version, *unused_for_ms),
+            } => self.check_destruction(entry.time, name, *version, *unused_for_ms),
+            Change::UpdateKey(update) => self.check_update(update, entry.time).map(drop),
             Change::Console(ConsoleStep::Revoke {
                 principal, passkey, ..
             }) => self

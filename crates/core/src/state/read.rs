@@ -75,8 +75,17 @@ impl State {
         authentication: &Authentication,
         time: TimeMs,
     ) -> Standing<'_> {
-        self.logins
-            .standing(&self.access, principal, authentication, time)
+        let standing = self
+            .logins
+            .standing(&self.access, principal, authentication, time);
+        // A token from a certificate is a bearer's secret all the same. At level 3, it counts as the certificate.
+        let is_token =
+            matches!(authentication, Authentication::Login(_)) && self.level() >= Level::FOURTH;
+        if is_token && standing == Standing::Certified {
+            Standing::LoggedIn
+        } else {
+            standing
+        }
     }
 
     /// The items that a limit has counted for a principal on the day of `now`.
@@ -98,6 +107,21 @@ impl State {
     /// Keys for which a node must make the next version, the longest overdue first.
     pub fn due_rotations(&self, now: TimeMs) -> impl Iterator<Item = &Key> {
         self.keys.due_rotations(&self.shared, now)
+    }
+
+    /// The versions that an ACTIVE key can still get, if less than a fifth of its room is left.
+    pub fn last_versions(&self, key: &Key) -> Option<usize> {
+        Keys::last_versions(&self.shared, key)
+    }
+
+    /// The keys for which [`Self::last_versions`] has a number, by name.
+    pub fn nearly_full_keys(&self) -> impl Iterator<Item = (&Key, usize)> {
+        self.keys.nearly_full(&self.shared)
+    }
+
+    /// How many of these things all keyrings have together, and the limit.
+    pub fn usage_of(&self, what: SharedThing) -> (usize, usize) {
+        self.shared.capacity.usage_of(what)
     }
 
     pub fn check_room_for_data_key(&self, key: &KeyName) -> Result<(), Refusal> {

@@ -3,11 +3,15 @@
 use super::State;
 use crate::command::Write;
 use crate::entry::Entry;
-use crate::ids::Fingerprint;
+use crate::erasure::Cause;
+use crate::ids::{DataKeyId, Fingerprint};
+use crate::keys::{DataKey, Holding};
+use crate::level::Level;
 use crate::members::Seat;
+use crate::names::KeyringName;
 use crate::outcome::{Outcome, WriteResult};
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
-use crate::regions::{LinkEvent, RegionStep, Reply, Request};
+use crate::regions::{Cursor, LinkEvent, RegionStep, Reply, Request, Update, kept_items};
 use crate::rules::Actor;
 
 impl State {
@@ -32,6 +36,20 @@ impl State {
         Ok((request, home.count))
     }
 
+    /// In a region: the next items of a keyring, with one list for each request to home. The cursor is `None` after the last.
+    pub fn kept_items(
+        &self,
+        keyring: &KeyringName,
+        after: Cursor,
+    ) -> (Vec<Vec<Update>>, Option<Cursor>) {
+        kept_items(&self.keys, keyring, after)
+    }
+
+    /// At home: whether it has a data key that a region holds.
+    pub fn holding_of_data_key(&self, id: DataKeyId, theirs: &DataKey) -> Holding<'_> {
+        self.keys.holding_of_data_key(&self.shared, id, theirs)
+    }
+
     #[rustfmt::skip]
     pub(super) fn step_region(&mut self, entry: Entry, actor: &Actor, step: &RegionStep) -> Result<(), Refusal> {
         let (regions, shared) = (&mut self.regions, &mut self.shared);
@@ -46,8 +64,10 @@ impl State {
             }
             RegionStep::Unshare { name, keyring } => regions.unshare(shared, entry, name, keyring)?,
             RegionStep::Follow { home, web, trust } => self.follow(entry, *home, web, trust)?,
-            RegionStep::Leave => self.leave(entry)?,
+            RegionStep::Leave => self.leave(entry, Cause::Leaving)?,
             RegionStep::TakeOver(vote) => self.vote_for_takeover(entry, (actor, vote))?,
+            RegionStep::HandBack { receiver, vote } => self.vote_for_hand_back(entry, *receiver, (actor, vote))?,
+            RegionStep::Erase { home, vote } => self.vote_for_erasure(entry, *home, (actor, vote))?,
         }
         Ok(())
     }
@@ -68,8 +88,34 @@ impl State {
                 through,
             } => regions.expire(shared, entry, (*link, keyring), *through),
             LinkEvent::Receive { count, updates } => self.receive(entry, *count, updates),
+            LinkEvent::HandBack {
+                link,
+                keyring,
+                items,
+            } => self.take_back(entry, *link, keyring, items),
         };
         Outcome::Written(done.map(Into::into))
+    }
+
+    /// Each item is taken whole or not at all. The region finds out what is left by comparing again.
+    fn take_back(
+        &mut self,
+        entry: Entry,
+        link: Fingerprint,
+        keyring: &KeyringName,
+        items: &[Update],
+    ) -> Result<(), Refusal> {
+        self.check_level(Level::FOURTH)?;
+        self.regions.check_hand_back(link, keyring)?;
+        let (keys, shared, place) = (&mut self.keys, &mut self.shared, (entry, keyring));
+        for item in items {
+            if let Update::Key(copy) = item {
+                keys.take_back(shared, (&self.custodians, &self.access), place, copy)?;
+            } else if let Update::DataKey(id, Some(data_key)) = item {
+                keys.take_back_data_key(shared, &self.access, place, (*id, data_key))?;
+            }
+        }
+        Ok(())
     }
 
     /// The outcome of a write. It says so if the proposer must wait for regions.

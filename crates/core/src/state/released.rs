@@ -24,7 +24,16 @@ use std::path::Path;
 
 /// The lines of variants and fields that only outcomes and rows have, and that no release has. `Command::since` cannot guard them.
 /// So add a line here only after you have made `apply` check `State::level` before it writes the new thing.
-const GUARDED_IN_APPLY: &[&str] = &[];
+const GUARDED_IN_APPLY: &[&str] = &[
+    // Only commands of level 4 get these.
+    "Refusal.50 Changed: enum ChangedRefusal",
+    "RegionRefusal.30 NoHandBack: string",
+    "RegionRefusal.31 NotOffered: tuple(2)",
+    // Only nodes give these.
+    "NameRefusal.3 WrapsObjects: tuple(2)",
+    "RegionRefusal.29 KeepsKeys: unit",
+    "RegionRefusal.32 MayBeLastCopy: unit",
+];
 
 /// Relative to the package, where tests run.
 const RELEASES: &str = "../../chaos/releases";

@@ -100,7 +100,9 @@ impl State {
                 Ok(Replayed::Needless)
             }
             (Handling::Counted, _) => {
-                let replayed = self.keys.use_again(restoration, entry, record, operation);
+                let replayed =
+                    self.keys
+                        .use_again(&mut self.shared, restoration, entry, record, operation);
                 if operation == Op::ExportKey {
                     self.clouds
                         .export_again(&mut self.shared, &self.keys, record)

@@ -135,6 +135,7 @@ impl State {
                 };
                 record.refusal.is_some()
                     || (self.keys.data_key(new.id).is_none()
+                        && self.shared.erasures.spent.get(new.id).is_none()
                         && record.key.as_ref().is_some_and(has_room))
             }
             Some(DataKeyUse::Of { id, revision }) => {

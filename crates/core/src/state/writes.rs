@@ -151,7 +151,7 @@ impl State {
                     self.hold_back(entry, write, &mut note)
                 }
             })
-            .and_then(|()| self.carry_out(entry, write, &mut note));
+            .and_then(|()| self.carry_out(entry, write, &write.change, &mut note));
         // The record of a time correction already has the new time.
         let entry = Entry {
             time: self.time,

@@ -31,3 +31,4 @@ mod restore;
 mod rotation;
 mod rules;
 mod tokens;
+mod updates;

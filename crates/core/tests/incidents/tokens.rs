@@ -100,6 +100,12 @@ fn a_token_cannot_ask_for_approvals() {
     let mut it = Cluster::guarded();
     it.pass(add("allow ann admin on a"));
     let token = it.issue(CERTIFICATE, 2).unwrap();
+    let unadmitted = it.write_by(("ann", token), suspend());
+    assert!(
+        matches!(unadmitted, Err(Refusal::PermissionDenied(_))),
+        "a token is no certificate"
+    );
+    it.pass(add("admit ann on a"));
     let refusal = it.write_by(("ann", token), suspend());
     assert_eq!(refusal, Err(LoginRefusal::NoProposal.into()));
 }

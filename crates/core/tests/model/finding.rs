@@ -134,6 +134,7 @@ impl Model {
             | Change::PrepareRotation { .. }
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
+            | Change::UpdateKey { .. }
             | Change::RewrapDataKeys { .. }
             | Change::DeleteDataKey { .. }
             | Change::DataKey(_)

@@ -126,6 +126,7 @@ impl Model {
             | Change::PrepareRotation { .. }
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
+            | Change::UpdateKey { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
@@ -239,6 +240,7 @@ impl Model {
             | Change::PrepareRotation { .. }
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
+            | Change::UpdateKey { .. }
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
@@ -387,6 +389,7 @@ fn asked(change: &Change) -> String {
         | Change::PrepareRotation { .. }
         | Change::RotateOffSchedule { .. }
         | Change::ReleaseName { .. }
+        | Change::UpdateKey { .. }
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }
         | Change::DataKey(_)

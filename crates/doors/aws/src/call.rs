@@ -40,8 +40,25 @@ impl<'a> Call<'a> {
 
     /// AWS forgets a deleted key, so a destroyed key is not found.
     pub(crate) async fn read(&self, reference: &KeyReference) -> Result<v1::Key, DoorError> {
+        self.read_key(reference, false).await
+    }
+
+    /// Like [`Self::read`], but waits for no region. The change that follows does.
+    pub(crate) async fn read_to_change(
+        &self,
+        reference: &KeyReference,
+    ) -> Result<v1::Key, DoorError> {
+        self.read_key(reference, true).await
+    }
+
+    async fn read_key(
+        &self,
+        reference: &KeyReference,
+        without_waiting: bool,
+    ) -> Result<v1::Key, DoorError> {
         let request = v1::GetKeyRequest {
             name: reference.name(),
+            without_waiting,
             ..Default::default()
         };
         let key = self
@@ -60,7 +77,7 @@ impl<'a> Call<'a> {
         &self,
         reference: &KeyReference,
     ) -> Result<v1::Key, DoorError> {
-        let key = self.read(reference).await?;
+        let key = self.read_to_change(reference).await?;
         if key.state() == KeyState::DestroyScheduled {
             return Err(wrong_state(&key));
         }

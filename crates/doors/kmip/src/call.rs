@@ -133,7 +133,7 @@ impl<'a> Call<'a> {
         Self {
             node,
             caller,
-            wrapping_key: format!("{keyring}/kmip"),
+            wrapping_key: format!("{keyring}/{}", conclave_proto::KMIP_KEY),
             folder: format!("{keyring}/kmip/"),
             version,
             placeholder: None,
@@ -175,7 +175,10 @@ impl<'a> Call<'a> {
     /// Refuses an alias, because all objects would seem to be gone when it moves.
     pub(crate) async fn wrapping_key(&self) -> Result<v1::Key> {
         let name = &self.wrapping_key;
-        let key = ask!(self.keys.get_key(GetKeyRequest { name: name.clone() }))?;
+        let key = ask!(self.keys.get_key(GetKeyRequest {
+            name: name.clone(),
+            without_waiting: true
+        }))?;
         if key.name != *name {
             return Err(Reason::General.because(format!(
                 "{name} is an alias: an administrator must replace it with a key"

@@ -106,6 +106,7 @@ impl Exchange<'_> {
                 import_job_id: job.import_job_id,
                 wrapped_key: wrapped.to_vec(),
                 target: Some(target.clone()),
+                expected: None,
             };
             match self
                 .keys

@@ -48,6 +48,11 @@ pub(crate) enum DoorError {
     TooMany { what: &'static str, max: usize },
     #[error("Conclave does not support {0}")]
     NotOffered(&'static str),
+    /// The client castellan takes 400 for success, and would lose its key.
+    #[error(
+        "Conclave does not support this call of the key-value engine: it only reads, so use `conclave datakey`"
+    )]
+    ReadOnly,
     #[error("unsupported algorithm: {0}")]
     Hash(&'static str),
     #[error("key type {key_type} does not support {operation}")]
@@ -112,7 +117,7 @@ impl DoorError {
         match self {
             Self::NoRoute | Self::Nothing => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Denied | Self::CiphertextDenied => StatusCode::FORBIDDEN,
+            Self::Denied | Self::CiphertextDenied | Self::ReadOnly => StatusCode::FORBIDDEN,
             Self::Sealed => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoResult => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Node { code, reason, .. } => status_of(*code, *reason),
@@ -197,6 +202,9 @@ fn vault_words(code: Code, reason: Option<Reason>) -> &'static str {
 fn status_of(code: Code, reason: Option<Reason>) -> StatusCode {
     match code {
         Code::OutOfRange if reason == Some(Reason::BodyTooLong) => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::FailedPrecondition if reason == Some(Reason::KeyChanged) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         // Clients repeat a request after 429, and that does not help here.
         Code::ResourceExhausted if reason == Some(Reason::LimitReached) => StatusCode::BAD_REQUEST,
         Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,

@@ -2,10 +2,12 @@
 //! and others add the operations.
 
 use crate::error::{DoorError, Result};
+use crate::limits::UPDATE_ATTEMPTS_MAX;
 use crate::params::Params;
 use crate::{key_view, reply};
 use conclave_door_kit::{Answer, Crypto, Holder, Keys, Visit};
-use conclave_proto::v1::{GetKeyRequest, Key};
+use conclave_proto::Reason;
+use conclave_proto::v1::{GetKeyRequest, Key, UpdateKeyRequest};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use tonic::Request;
@@ -55,18 +57,69 @@ impl<'a> Exchange<'a> {
         self.visit.caller.request(message)
     }
 
-    /// A deleted key is not found.
+    /// For a use or a change. A deleted key is not found.
     pub(crate) async fn key(&mut self, name: &str) -> Result<Key> {
-        let key = self.key_even_if_deleted(name).await?;
-        if key_view::is_deleted(&key) {
-            return Err(DoorError::KeyNotFound);
+        match self.key_even_if_deleted(name).await {
+            Ok(key) if !key_view::is_deleted(&key) => Ok(key),
+            Ok(_) | Err(DoorError::KeyNotFound) => self.shown_key(name).await,
+            Err(error) => Err(error),
         }
-        Ok(key)
+    }
+
+    /// Like [`Self::key`], for a caller who takes what is stopped or gone for an acknowledgement. So this waits for the regions.
+    pub(crate) async fn shown_key(&mut self, name: &str) -> Result<Key> {
+        let key = self.get_key(name, false).await?;
+        Some(key)
+            .filter(|it| !key_view::is_deleted(it))
+            .ok_or(DoorError::KeyNotFound)
     }
 
     pub(crate) async fn key_even_if_deleted(&mut self, name: &str) -> Result<Key> {
+        self.get_key(name, true).await
+    }
+
+    /// Reads the key, and makes the changes of `plan` together, if the key is still the same. Returns when they hold everywhere, also
+    /// if none was left.
+    pub(crate) async fn update(
+        &mut self,
+        name: &str,
+        mut plan: impl FnMut(&Key) -> Result<UpdateKeyRequest> + Send,
+    ) -> Result<Key> {
+        let mut attempts = 1..UPDATE_ATTEMPTS_MAX;
+        loop {
+            let key = self.key(name).await?;
+            match self.update_as_read(name, &key, plan(&key)?).await {
+                Err(error) if error.has_reason(Reason::KeyChanged) && attempts.next().is_some() => {
+                }
+                updated => return updated,
+            }
+        }
+    }
+
+    pub(crate) async fn update_as_read(
+        &mut self,
+        name: &str,
+        key: &Key,
+        changes: UpdateKeyRequest,
+    ) -> Result<Key> {
+        let request = UpdateKeyRequest {
+            request_id: self.next_request_id(),
+            name: name.to_owned(),
+            expected_key_id: key.key_id.clone(),
+            expected_revision: key.revision,
+            ..changes
+        };
+        Ok(self
+            .keys
+            .update_key(self.request(request))
+            .await?
+            .into_inner())
+    }
+
+    async fn get_key(&mut self, name: &str, without_waiting: bool) -> Result<Key> {
         let request = self.request(GetKeyRequest {
             name: name.to_owned(),
+            without_waiting,
             ..Default::default()
         });
         Ok(self.keys.get_key(request).await?.into_inner())

@@ -1,10 +1,8 @@
-//! The operations `keys/NAME/config` and `trim`. Each checks all parameters first, and then makes several writes. If a write fails, the earlier
-//! writes stay, and the same request does the rest.
+//! The operations `keys/NAME/config` and `trim`. Each is one update of the key.
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_view;
-use crate::limits::VERSION_CHANGES_MAX;
 use crate::params::Params;
 use conclave_door_kit::Answer;
 use conclave_proto::v1::{self, Key, KeyState};
@@ -13,11 +11,12 @@ use conclave_proto::vault::{
     MIN_ENCRYPTION_VERSION, VAULT_FORMAT,
 };
 use prost_types::Duration;
+use std::collections::BTreeMap;
 
 const HOUR_SECONDS: i64 = 3_600;
-
-/// A version, its state, and the state that it needs.
-type Change = (u32, KeyState, KeyState);
+const MIN_AVAILABLE: &str = "min_available_version";
+/// Vault has no such parameter.
+const FORMAT: &str = "ciphertext_format";
 
 impl Exchange<'_> {
     pub(crate) async fn configure_key(&mut self, name: &str) -> Result<Answer> {
@@ -26,28 +25,25 @@ impl Exchange<'_> {
         let min_encryption = self.params.number("min_encryption_version")?;
         let deletion_allowed = self.params.flag("deletion_allowed")?;
         let period = read_rotation_period(&mut self.params)?;
+        let format = self.params.text(FORMAT)?;
 
-        let key = self.key(name).await?;
-        let format = read_format(&mut self.params, &key)?;
-        let changes = plan(&key, min_decryption, min_encryption)?;
-        if let Some(period) = period {
-            self.set_rotation(name, &key, period).await?;
-        }
-        for change in changes {
-            self.change_version(name, change).await?;
-        }
-        let mut labels = Vec::from_iter(format);
-        if let Some(is_allowed) = deletion_allowed {
-            labels.push((DELETION_ALLOWED, is_allowed.then(|| "true".to_owned())));
-        }
-        if let Some(min) = min_decryption {
-            labels.push((MIN_DECRYPTION_VERSION, (min > 1).then(|| min.to_string())));
-        }
-        if let Some(min) = min_encryption {
-            labels.push((MIN_ENCRYPTION_VERSION, (min > 0).then(|| min.to_string())));
-        }
-        self.set_labels(name, &key, labels).await?;
-        let key = self.key(name).await?;
+        let labels = [
+            deletion_allowed.map(|it| (DELETION_ALLOWED, it.then(|| "true".to_owned()))),
+            min_decryption.map(|it| (MIN_DECRYPTION_VERSION, (it > 1).then(|| it.to_string()))),
+            min_encryption.map(|it| (MIN_ENCRYPTION_VERSION, (it > 0).then(|| it.to_string()))),
+        ];
+        let plan = |key: &Key| {
+            let format = format
+                .as_ref()
+                .map(|it| format_label(it, key))
+                .transpose()?;
+            Ok(v1::UpdateKeyRequest {
+                states: states(key, min_decryption, min_encryption)?,
+                rotation_period: period.filter(|it| *it != key.rotation_period.unwrap_or_default()),
+                ..label_changes(key, labels.iter().flatten().cloned().chain(format))
+            })
+        };
+        let key = self.update(name, plan).await?;
         if min_decryption.is_some_and(|it| it.max(1) < key_view::min_decryption_version(&key)) {
             let warning = "some versions stay out of service: see `conclave key get`";
             self.warnings.push(warning.to_owned());
@@ -57,108 +53,38 @@ impl Exchange<'_> {
 
     /// Schedules the destruction of the versions below a number.
     pub(crate) async fn trim_key(&mut self, name: &str) -> Result<Answer> {
-        const NAME: &str = "min_available_version";
-        let min = self.params.number(NAME)?.ok_or(DoorError::Missing(NAME))?;
-        let key = self.key(name).await?;
-        let max =
-            key_view::min_decryption_version(&key).min(key_view::min_encryption_version(&key));
-        if !(key_view::noted_number(&key, MIN_AVAILABLE_VERSION).max(1)..=max).contains(&min) {
-            return Err(DoorError::invalid(
-                NAME,
-                "it cannot be lowered, and both min_decryption_version and min_encryption_version must be set to at least this number",
-            ));
-        }
-        let is_left = |it: &&v1::KeyVersion| {
-            it.number < min
-                && !matches!(it.state(), KeyState::DestroyScheduled | KeyState::Destroyed)
-        };
-        let left: Vec<_> = key.versions.iter().filter(is_left).collect();
-        check_count(left.len())?;
-        for version in left {
-            let request = v1::ScheduleKeyDestructionRequest {
-                request_id: self.next_request_id(),
-                name: name.to_owned(),
-                version: version.number,
-                force: true,
-                ..Default::default()
-            };
-            self.keys
-                .schedule_key_destruction(self.request(request))
-                .await?;
-        }
-        self.set_labels(
-            name,
-            &key,
-            vec![(MIN_AVAILABLE_VERSION, Some(min.to_string()))],
-        )
-        .await?;
-        let key = self.key(name).await?;
+        let min = self
+            .params
+            .number(MIN_AVAILABLE)?
+            .ok_or(DoorError::Missing(MIN_AVAILABLE))?;
+        let key = self.update(name, |key| trimmed(key, min)).await?;
         Ok(self.describe_changed(&key).await)
     }
+}
 
-    async fn set_rotation(&mut self, name: &str, key: &Key, period: Duration) -> Result<()> {
-        let rotation_period = Some(period).filter(|it| it.seconds != 0);
-        if rotation_period != key.rotation_period {
-            let request = v1::SetKeyRotationRequest {
-                request_id: self.next_request_id(),
-                name: name.to_owned(),
-                rotation_period,
-            };
-            self.keys.set_key_rotation(self.request(request)).await?;
+/// An update of the labels that differ. A label without a value is removed.
+pub(crate) fn label_changes<'a>(
+    key: &Key,
+    labels: impl IntoIterator<Item = (&'a str, Option<String>)>,
+) -> v1::UpdateKeyRequest {
+    let mut request = v1::UpdateKeyRequest::default();
+    for (label, value) in labels {
+        match value {
+            _ if key.labels.get(label) == value.as_ref() => {}
+            Some(value) => request.set_labels.extend([(label.to_owned(), value)]),
+            None => request.remove_labels.push(label.to_owned()),
         }
-        Ok(())
     }
+    request
+}
 
-    async fn change_version(&mut self, name: &str, change: Change) -> Result<()> {
-        let (version, mut state, wanted) = change;
-        let keys = self.keys;
-        let mut request = || {
-            let request_id = self.next_request_id();
-            self.request(v1::TransitionRequest {
-                request_id,
-                name: name.to_owned(),
-                version,
-            })
-        };
-        if state == KeyState::Disabled {
-            // The version returns to its earlier state, which only the answer shows.
-            let key = keys.enable_key(request()).await?.into_inner();
-            let enabled = key.versions.iter().find(|it| it.number == version);
-            state = enabled.map_or(state, v1::KeyVersion::state);
-        }
-        match (state, wanted) {
-            (_, KeyState::Disabled) => keys.disable_key(request()).await?,
-            (KeyState::Active, KeyState::Suspended) => keys.suspend_key(request()).await?,
-            (KeyState::Suspended, KeyState::Active) => keys.resume_key(request()).await?,
-            _ => return Ok(()),
-        };
-        Ok(())
-    }
-
-    /// A label without a value is removed.
-    pub(crate) async fn set_labels(
-        &mut self,
-        name: &str,
-        key: &Key,
-        mut labels: Vec<(&str, Option<String>)>,
-    ) -> Result<()> {
-        labels.retain(|(label, value)| key.labels.get(*label) != value.as_ref());
-        if labels.is_empty() {
-            return Ok(());
-        }
-        let mut request = v1::UpdateKeyLabelsRequest {
-            request_id: self.next_request_id(),
-            name: name.to_owned(),
-            ..Default::default()
-        };
-        for (label, value) in labels {
-            match value {
-                Some(value) => request.set.extend([(label.to_owned(), value)]),
-                None => request.remove.push(label.to_owned()),
-            }
-        }
-        self.keys.update_key_labels(self.request(request)).await?;
-        Ok(())
+/// Vault's clients cannot answer `KEY_IN_USE`. The waiting period protects the versions.
+pub(crate) fn destruction(versions: Vec<u32>) -> v1::StateGoal {
+    let state = KeyState::DestroyScheduled.into();
+    v1::StateGoal {
+        state,
+        versions,
+        force: true,
     }
 }
 
@@ -186,7 +112,11 @@ pub(crate) fn read_rotation_period(params: &mut Params) -> Result<Option<Duratio
 
 /// Versions below the first minimum are DISABLED, and other versions below the second are SUSPENDED. Lowering a minimum frees only
 /// the versions below the number in its label: a later version that an operator has stopped stays stopped.
-fn plan(key: &Key, decryption: Option<u32>, encryption: Option<u32>) -> Result<Vec<Change>> {
+fn states(
+    key: &Key,
+    decryption: Option<u32>,
+    encryption: Option<u32>,
+) -> Result<Vec<v1::StateGoal>> {
     if decryption.is_none() && encryption.is_none() {
         return Ok(Vec::new());
     }
@@ -221,39 +151,59 @@ fn plan(key: &Key, decryption: Option<u32>, encryption: Option<u32>) -> Result<V
             (KeyState::Disabled, _) => number < disabled_below,
             _ => false,
         };
-        (may_change && state != wanted).then_some((number, state, wanted))
+        (may_change && state != wanted).then_some((wanted.into(), number))
     });
-    let changes: Vec<_> = changes.take(VERSION_CHANGES_MAX + 1).collect();
-    check_count(changes.len()).map(|()| changes)
-}
-
-fn check_count(changes: usize) -> Result<()> {
-    let (what, max) = ("versions to change in one request", VERSION_CHANGES_MAX);
-    if changes > max {
-        Err(DoorError::TooMany { what, max })
-    } else {
-        Ok(())
+    let mut by_state = BTreeMap::<i32, Vec<u32>>::new();
+    for (state, number) in changes {
+        by_state.entry(state).or_default().push(number);
     }
+    let goal = |(state, versions)| v1::StateGoal {
+        state,
+        versions,
+        force: false,
+    };
+    Ok(by_state.into_iter().map(goal).collect())
 }
 
-/// The change of the label. Vault has no such parameter.
-fn read_format(params: &mut Params, key: &Key) -> Result<Option<(&'static str, Option<String>)>> {
-    let name = "ciphertext_format";
-    let value = match params.text(name)?.as_deref().map(String::as_str) {
-        None => return Ok(None),
-        Some(VAULT_FORMAT) if key_view::is_from_vault(key) => Some(VAULT_FORMAT.to_owned()),
-        Some("conclave")
+fn trimmed(key: &Key, min: u32) -> Result<v1::UpdateKeyRequest> {
+    let max = key_view::min_decryption_version(key).min(key_view::min_encryption_version(key));
+    if !(key_view::noted_number(key, MIN_AVAILABLE_VERSION).max(1)..=max).contains(&min) {
+        return Err(DoorError::invalid(
+            MIN_AVAILABLE,
+            "it cannot be lowered, and both min_decryption_version and min_encryption_version must be set to at least this number",
+        ));
+    }
+    let is_left = |it: &&v1::KeyVersion| {
+        it.number < min && !matches!(it.state(), KeyState::DestroyScheduled | KeyState::Destroyed)
+    };
+    let left = key.versions.iter().filter(is_left);
+    if left.clone().any(|it| it.data_keys > 0) {
+        return Err(DoorError::invalid(
+            MIN_AVAILABLE,
+            "older versions still wrap registered data keys: lower min_decryption_version, and run `conclave key rewrap` first",
+        ));
+    }
+    Ok(v1::UpdateKeyRequest {
+        states: vec![destruction(left.map(|it| it.number).collect())],
+        ..label_changes(key, [(MIN_AVAILABLE_VERSION, Some(min.to_string()))])
+    })
+}
+
+fn format_label(format: &str, key: &Key) -> Result<(&'static str, Option<String>)> {
+    let value = match format {
+        VAULT_FORMAT if key_view::is_from_vault(key) => Some(VAULT_FORMAT.to_owned()),
+        "conclave"
             if key.origin() != v1::Origin::VaultConvergent
                 && !key_view::is_rsa(key.algorithm()) =>
         {
             None
         }
-        Some(_) => {
+        _ => {
             return Err(DoorError::invalid(
-                name,
+                FORMAT,
                 "choose conclave, or vault for a key that is derived or from Vault. Convergent keys and RSA keys have only Vault's format",
             ));
         }
     };
-    Ok(Some((CIPHERTEXT_FORMAT, value)))
+    Ok((CIPHERTEXT_FORMAT, value))
 }

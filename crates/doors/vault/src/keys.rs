@@ -2,7 +2,7 @@
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
-use crate::key_config::{read_rotation_period, refuse_export};
+use crate::key_config::{destruction, read_rotation_period, refuse_export};
 use crate::key_view::{self, HMAC_SIZES};
 use crate::limits::{LIST_PAGE_KEYS, LIST_PAGES_MAX, PUBLIC_KEYS_MAX};
 use crate::mounts::SETTINGS_KEY;
@@ -122,24 +122,27 @@ impl Exchange<'_> {
     }
 
     pub(crate) async fn release_if_deleted(&mut self, name: &str, key: &Key) -> Result<()> {
-        if key_view::is_deleted(key) {
-            let request = v1::ReleaseKeyNameRequest {
-                request_id: self.next_request_id(),
-                name: name.to_owned(),
-            };
-            match self
-                .keys
-                .release_key_name(self.request(request))
-                .await
-                .map_err(DoorError::from)
-            {
-                Err(why) if why.status().is_client_error() => {
-                    return Err(DoorError::NameSpent(why.to_string()));
-                }
-                released => released?,
-            };
+        if !key_view::is_deleted(key) {
+            return Ok(());
         }
-        Ok(())
+        // Rules on labels would miss the new key.
+        if key.protection() == v1::Protection::Hsm
+            || key.labels.keys().any(|it| !it.starts_with("vault."))
+        {
+            return Err(DoorError::NameSpent(
+                "it has labels or a protection that a new key would lack".to_owned(),
+            ));
+        }
+        let release = v1::UpdateKeyRequest {
+            release_name: true,
+            ..Default::default()
+        };
+        match self.update_as_read(name, key, release).await {
+            Err(why) if why.status().is_client_error() => {
+                Err(DoorError::NameSpent(why.to_string()))
+            }
+            released => released.map(drop),
+        }
     }
 
     async fn create(&mut self, new: &v1::CreateKeyRequest) -> Result<Key> {
@@ -172,7 +175,7 @@ impl Exchange<'_> {
         name: &str,
         version: Option<&str>,
     ) -> Result<Answer> {
-        let key = match self.key(name).await {
+        let key = match self.shown_key(name).await {
             Err(DoorError::KeyNotFound) => return Err(DoorError::Nothing),
             found => found?,
         };
@@ -212,7 +215,7 @@ impl Exchange<'_> {
     }
 
     pub(crate) async fn read_key(&mut self, name: &str) -> Result<Answer> {
-        let key = match self.key(name).await {
+        let key = match self.shown_key(name).await {
             Err(DoorError::KeyNotFound) => return Err(DoorError::Nothing),
             found => found?,
         };
@@ -237,7 +240,7 @@ impl Exchange<'_> {
         let request = v1::RotateKeyRequest {
             request_id: self.next_request_id(),
             name: name.to_owned(),
-            keep_schedule: false,
+            ..Default::default()
         };
         match self.keys.rotate_key(self.request(request)).await {
             Ok(rotated) => Ok(self.describe_changed(rotated.get_ref()).await),
@@ -246,18 +249,16 @@ impl Exchange<'_> {
     }
 
     pub(crate) async fn delete_key(&mut self, name: &str) -> Result<Answer> {
-        if !key_view::is_deletion_allowed(&self.key(name).await?) {
-            return Err(DoorError::DeletionNotAllowed);
-        }
-        let request = v1::ScheduleKeyDestructionRequest {
-            request_id: self.next_request_id(),
-            name: name.to_owned(),
-            // Vault's clients cannot answer KEY_IN_USE. The waiting period protects the key.
-            force: true,
-            ..Default::default()
+        let plan = |key: &Key| {
+            if !key_view::is_deletion_allowed(key) {
+                return Err(DoorError::DeletionNotAllowed);
+            }
+            Ok(v1::UpdateKeyRequest {
+                states: vec![destruction(vec![0])],
+                ..Default::default()
+            })
         };
-        let request = self.request(request);
-        self.keys.schedule_key_destruction(request).await?;
+        self.update(name, plan).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 

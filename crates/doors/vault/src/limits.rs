@@ -28,8 +28,8 @@ pub const LIST_PAGE_KEYS: u32 = 200;
 pub const LIST_PAGES_MAX: usize = 100;
 /// Public keys in the description of a key. Each costs a call.
 pub const PUBLIC_KEYS_MAX: usize = 64;
-/// Versions whose state one request changes. Each costs one or two writes.
-pub const VERSION_CHANGES_MAX: usize = 128;
+/// How often the door plans a change again, because somebody else has changed the key meanwhile.
+pub(crate) const UPDATE_ATTEMPTS_MAX: usize = 16;
 /// Characters of a parameter's name that a warning repeats.
 pub const NAME_CHARS_MAX: usize = 40;
 /// Characters of the node's text that an error repeats.

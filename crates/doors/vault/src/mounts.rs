@@ -3,6 +3,7 @@
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
+use crate::key_config::label_changes;
 use crate::params::Params;
 use crate::route::MountAction;
 use crate::{key_view, reply};
@@ -94,7 +95,11 @@ impl Exchange<'_> {
 
     async fn save_settings(&mut self, name: &str, settings: Settings) -> Result<()> {
         if let Some(key) = self.settings(name).await? {
-            return self.set_labels(name, &key, settings).await;
+            let changes = label_changes(&key, settings);
+            return self
+                .update_as_read(name, &Key { revision: 0, ..key }, changes)
+                .await
+                .map(drop);
         }
         let labels = settings
             .into_iter()

@@ -261,6 +261,9 @@ impl<'a> Action<'a> {
             ["hmac", key] | ["hmac", key, _] => (key, Self::Hmac { hash }),
             ["sign", key] | ["sign", key, _] => (key, Self::Sign { hash }),
             ["verify", key] | ["verify", key, _] => (key, Self::Verify { hash }),
+            ["data" | "metadata" | "delete" | "undelete" | "destroy", ..] => {
+                return Err(DoorError::ReadOnly);
+            }
             _ => {
                 return Err(not_offered(segments).map_or(DoorError::NoRoute, DoorError::NotOffered));
             }
@@ -361,9 +364,6 @@ fn not_offered(segments: &[&str]) -> Option<&'static str> {
     Some(match segments {
         ["export" | "byok-export", ..] => "this export: private key material is not exportable",
         ["backup" | "restore", ..] => "plaintext backups of keys: back up the cluster",
-        ["data" | "metadata" | "delete" | "undelete" | "destroy", ..] => {
-            "this call of the key-value engine: the door only reads, so use `conclave datakey`"
-        }
         ["keys", _, "soft-delete" | "soft-delete-restore"] => "soft deletion: disable the key",
         ["keys", _, "set-certificate"] => "certificates of keys",
         ["cache-config"] | ["config", "keys"] => "settings of a mount",

@@ -26,6 +26,7 @@ static VALUES: &[(&str, &[u8])] = &[
         "ApproveRegionRequest.fingerprint",
         b"0123456789abcdef0123456789abcdef",
     ),
+    ("HandBackRequest.fingerprint", &[1; 16]),
     ("account", b"123456789012"),
     ("act", b"encrypt"),
     ("aws", b"filled"),
@@ -102,7 +103,8 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
     attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting closed_invitations reusable keep_schedule vault_hash \
-    any_salt_length oaep_hash as_vault lease quota_percent without_credentials";
+    any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting \
+    wait_for_regions expected_key_id states set_labels remove_labels release_name";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

@@ -24,9 +24,11 @@ impl NodeContext {
         let RemoteIdentity::Stranger(chain) = &remote.identity else {
             return Err(UNKNOWN);
         };
+        let settings = self.settings();
         if let Some(bearer) = self.bearers.lock().get(&remote.address)
             && let Some(known) = &bearer.certified
             && Arc::ptr_eq(&known.chain, chain)
+            && Arc::ptr_eq(&known.settings, &settings)
             && known.at.elapsed() < WEB_CERTIFICATE_BELIEVED
         {
             return Ok(known.party.clone());
@@ -42,7 +44,6 @@ impl NodeContext {
             deadline: Instant::now() + LOGIN_DEADLINE,
         };
         let now = self.env.clock.now();
-        let settings = self.settings();
         let find = || {
             let mut all = settings.web.iter().flat_map(|it| &it.certificates);
             all.find(|it| {
@@ -63,6 +64,7 @@ impl NodeContext {
         if let Some(bearer) = self.bearers.lock().get_mut(&remote.address) {
             bearer.certified = Some(Verified {
                 chain: chain.clone(),
+                settings,
                 party: party.clone(),
                 at: Instant::now(),
             });

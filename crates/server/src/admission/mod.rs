@@ -200,6 +200,7 @@ fn bytes_max(method: &str) -> usize {
         // Their numbers take up to eight times as much memory once they are decoded.
         "ProveRecords" | "ChangeMembers" => NUMBERS_BYTES_MAX,
         "ForgetPersonalData" => FORGET_BYTES_MAX,
+        "UpdateKey" => SMALL_REQUEST_BYTES_MAX / 4,
         REPORT => REPORT_BYTES_MAX,
         _ if method.starts_with("Batch") => REQUEST_BYTES_MAX,
         _ => SMALL_REQUEST_BYTES_MAX,
@@ -216,7 +217,10 @@ fn id_of(mut message: &[u8]) -> u64 {
 
 /// Whether fields are counted one level deeper, because the request has lists there.
 fn is_nested(method: &str) -> bool {
-    matches!(method, SESSION | "ImportKey" | "AddCloudTarget")
+    matches!(
+        method,
+        SESSION | "ImportKey" | "UpdateKey" | "AddCloudTarget"
+    )
 }
 
 impl Incoming {

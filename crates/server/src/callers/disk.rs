@@ -3,10 +3,10 @@
 //! While the disk is nearly full, the node counts what its callers add to the log. Nobody may add more than is still free.
 
 use crate::error::ServiceError;
-use crate::limits::{DISK_STEADY_AFTER, DISK_WEIGHT, EMERGENCY_BYTES};
-use conclave_core::limits::DISK_RESERVE_PARTS;
+use crate::limits::{
+    DISK_RESERVE_BYTES, DISK_RESERVE_PARTS, DISK_STEADY_AFTER, DISK_WEIGHT, EMERGENCY_BYTES,
+};
 use conclave_core::{KeyringName, PrincipalName};
-use conclave_env::store::Space;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,9 +33,14 @@ struct Shortage {
 }
 
 impl DiskShares {
-    pub(crate) fn observe(&self, Space { free, total }: Space) {
+    /// The room below which a disk is nearly full, unless the configuration says otherwise. `key_bytes` is the size of all keys.
+    pub(crate) fn usual_reserve(disk_bytes: u64, key_bytes: u64) -> u64 {
+        (DISK_RESERVE_BYTES + 2 * key_bytes).min(disk_bytes / DISK_RESERVE_PARTS)
+    }
+
+    pub(crate) fn observe(&self, free: u64, reserve: u64) {
         let (mut shortage, now) = (self.0.lock(), Instant::now());
-        let is_short = free < total / DISK_RESERVE_PARTS;
+        let is_short = free < reserve;
         // With an archive, a disk can stay nearly full for ever, and nobody is to blame.
         shortage.take_if(|it| !is_short || now > it.least.1 + DISK_STEADY_AFTER);
         if !is_short {
@@ -106,7 +111,7 @@ impl fmt::Display for Tenant {
 mod tests {
     use super::*;
 
-    const TOTAL: u64 = 100_000;
+    const RESERVE: u64 = 10_000;
 
     fn keyring(name: &str) -> Tenant {
         Tenant::Keyring(KeyringName::new(name).unwrap())
@@ -114,10 +119,10 @@ mod tests {
 
     /// Adds 10 bytes at a time, until the keyring is refused or the disk is full. Returns what is free then.
     fn fill(disk: &DiskShares, name: &str, mut free: u64) -> u64 {
-        disk.observe(Space { free, total: TOTAL });
+        disk.observe(free, RESERVE);
         while free > 0 && disk.take(|| keyring(name), 10).is_ok() {
             free -= 10 * DISK_WEIGHT;
-            disk.observe(Space { free, total: TOTAL });
+            disk.observe(free, RESERVE);
         }
         free
     }
@@ -136,6 +141,21 @@ mod tests {
         assert_eq!(fill(&disk, "first", 4_880), 4_880);
         tokio::time::advance(DISK_STEADY_AFTER).await;
         assert_eq!(fill(&disk, "first", 4_880), 2_400);
+    }
+
+    #[test]
+    fn the_reserve_grows_with_the_keys_and_not_with_the_disk() {
+        const GIB: u64 = 1 << 30;
+        assert_eq!(DiskShares::usual_reserve(1_000 * GIB, 0), GIB);
+        assert_eq!(DiskShares::usual_reserve(1_000 * GIB, 2 * GIB), 5 * GIB);
+        assert_eq!(DiskShares::usual_reserve(5 * GIB, 2 * GIB), GIB / 2);
+    }
+
+    #[test]
+    fn a_reserve_of_nothing_refuses_nobody() {
+        let disk = DiskShares::default();
+        disk.observe(0, 0);
+        assert!((0..100).all(|_| disk.take(|| keyring("busy"), 1_000).is_ok()));
     }
 
     #[test]

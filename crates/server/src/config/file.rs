@@ -171,6 +171,7 @@ pub(super) struct FileNode {
     pub(super) reflection: bool,
     #[serde(default = "connections_max_default")]
     pub(super) connections_max: usize,
+    pub(super) disk_reserve_mib: Option<u32>,
 }
 
 fn connections_max_default() -> usize {

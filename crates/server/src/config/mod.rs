@@ -75,6 +75,8 @@ pub struct Config {
     pub reflection: bool,
     /// Client connections that may be open at the same time.
     pub connections_max: usize,
+    /// With less room on its disk, the node refuses the keyrings that fill it. `None`: what the node needs.
+    pub disk_reserve_bytes: Option<u64>,
     pub log: Log,
     pub tls: Tls,
     pub hsm: Hsm,
@@ -423,6 +425,7 @@ impl Config {
                 .map_err(|rule| wrong("proxy.trusted", rule))?,
             reflection: file.node.reflection,
             connections_max: file.node.connections_max.max(1),
+            disk_reserve_bytes: file.node.disk_reserve_mib.map(|it| u64::from(it) << 20),
             log: file.log,
             tls: file::locate_tls(file.tls, base),
             hsm: file::locate_hsm(file.hsm, base),

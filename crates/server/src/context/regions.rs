@@ -6,10 +6,10 @@ use crate::error::{Pending, ServiceError};
 use crate::limits::{PENDING_ANSWER_MAX, REGIONS_LOOK_PAUSE};
 use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
+use conclave_core::regions::{Home, Lease, Offer, OfferFields, Share, Timer};
 use conclave_core::{
-    Act, CredentialId, KeyringName, Later, PrincipalName, Refusal, RegionName, Revision, Scope,
-    State, Target, UptimeMs, UseRecord, Written,
+    Act, CredentialId, KeyringName, Later, Level, PrincipalName, Refusal, RegionName, Revision,
+    Scope, State, Target, TimeMs, UptimeMs, UseRecord, Written,
 };
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::link::RegionKeys;
@@ -17,6 +17,7 @@ use conclave_raft::Replica;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::time::{Instant, sleep, timeout_at};
 
 #[derive(Default)]
@@ -25,6 +26,10 @@ pub(crate) struct Links {
     pub(crate) leases: RwLock<BTreeMap<KeyringName, (Revision, Lease)>>,
     /// In a region: why the last request has failed.
     pub(crate) problem: Mutex<Option<String>>,
+    /// In a region: how often home has granted a request, and when it last did.
+    pub(crate) answers: Mutex<(u64, Option<TimeMs>)>,
+    /// In a region: whether home has last said that it did not give the region's keyrings.
+    pub(crate) keeps_keys: AtomicBool,
     /// At home, by [`Share::id`].
     pub(crate) watches: Mutex<BTreeMap<Revision, Watch>>,
 }
@@ -118,6 +123,10 @@ impl NodeContext {
             .home()
             .ok_or(Refusal::from(RegionRefusal::NoHome))?;
         let keys = unsealed.region_keys(home, self.config.incarnation)?;
+        let keeps = home
+            .keyrings
+            .keys()
+            .filter(|_| state.level() >= Level::FOURTH);
         let offer = Offer {
             region: self.config.cluster,
             home: home.cluster,
@@ -129,7 +138,10 @@ impl NodeContext {
                 .ok_or(ServiceError::NoCustody)?
                 .audit_verifier_key
                 .clone(),
-            later: Later::default(),
+            later: Later(OfferFields {
+                keeps: keeps.cloned().collect(),
+                later: Later::default(),
+            }),
         };
         Ok((offer, keys))
     }
@@ -165,7 +177,7 @@ impl NodeContext {
     }
 
     /// Like [`Self::await_regions`], but a new version is also the primary one everywhere afterwards.
-    pub(super) async fn await_written(
+    pub(crate) async fn await_written(
         &self,
         caller: &Caller,
         scope: &Scope,
@@ -232,6 +244,18 @@ impl NodeContext {
             }
             Err(ServiceError::Pending(all))
         })
+    }
+
+    /// At home: the regions that may hold a lease, each with the longest time that is left.
+    pub(crate) fn leased_regions(&self, state: &State) -> BTreeMap<String, u64> {
+        let mut left_ms = BTreeMap::<_, u64>::new();
+        for (region, _, share) in state.regions().shares() {
+            if share.is_running() && !share.leases.have_ended() {
+                let most = left_ms.entry(region.to_string()).or_default();
+                *most = self.wait_left_ms(share, Revision(u64::MAX)).max(*most);
+            }
+        }
+        left_ms
     }
 
     /// At home: how long the change waits if the region stays silent.

@@ -27,6 +27,20 @@ impl NodeContext {
         caller: &Caller,
         change: &Change,
     ) -> Result<Option<Written>, ServiceError> {
+        match self.check_write(caller, change).await? {
+            Some(earlier) => self
+                .settled(caller, change.reach(), Ok(earlier))
+                .await
+                .map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn check_write(
+        &self,
+        caller: &Caller,
+        change: &Change,
+    ) -> Result<Option<Written>, ServiceError> {
         for _ in 0..DECISIONS_MAX {
             self.regain_slot(caller)?;
             let replica = self.replica.get()?;
@@ -35,13 +49,7 @@ impl NodeContext {
             let checked = replica
                 .with_state(|state| state.check_write(&caller.call(state), caller.request, change));
             let refusal = match checked {
-                Ok(None) => return Ok(None),
-                Ok(Some(earlier)) => {
-                    return self
-                        .settled(caller, change.reach(), Ok(earlier))
-                        .await
-                        .map(Some);
-                }
+                Ok(earlier) => return Ok(earlier),
                 Err(refusal) => refusal,
             };
             let refused = Refused::Write(Box::new(caller.write(change.clone())));
@@ -70,6 +78,41 @@ impl NodeContext {
         stopwatch.lap(Stage::Write);
         stopwatch.end(operation, written.as_ref().err());
         written
+    }
+
+    /// Commits the changes one after another, and only then waits for the regions. So no silent region leaves them half made. The first
+    /// has the caller's request id, if `is_repeatable`. Returns the last answer.
+    pub(crate) async fn write_all(
+        &self,
+        caller: &Caller,
+        changes: Vec<Change>,
+        is_repeatable: bool,
+    ) -> Result<Option<Written>, ServiceError> {
+        let (mut last, mut reach) = (None, None);
+        for change in changes {
+            let other = caller.with_request(RequestId(self.env.entropy.draw()));
+            let caller = if is_repeatable && last.is_none() {
+                caller
+            } else {
+                &other
+            };
+            reach = change.reach();
+            let written = match self.check_write(caller, &change).await {
+                Ok(None) => {
+                    self.propose_write(caller.write(change), caller.deadline)
+                        .boxed()
+                        .await
+                }
+                Ok(Some(earlier)) => Ok(earlier),
+                Err(error) => Err(error),
+            };
+            let has_begun = last.is_some();
+            last = Some(written.map_err(|it| if has_begun { it.after_commit() } else { it })?);
+        }
+        match last {
+            Some(written) => self.settled(caller, reach, Ok(written)).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     /// Holds an answer back until the regions cannot miss its change. Callers take some refusals for "it is so already".

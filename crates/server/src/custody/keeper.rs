@@ -445,6 +445,14 @@ pub(crate) fn is_ordered(context: &NodeContext) -> bool {
         .is_ok_and(|replica| matches!(order::given(&replica), Ok(None)))
 }
 
+/// Whether somebody has surely sealed the node, and it was not unsealed since.
+pub(crate) fn is_sealed_on_purpose(context: &NodeContext) -> bool {
+    context
+        .replica
+        .get()
+        .is_ok_and(|replica| matches!(order::given(&replica), Ok(Some(_))))
+}
+
 /// Clears the HSM of a node that was sealed while the HSM was away.
 pub(crate) async fn clear_late(context: &NodeContext) {
     // Whoever has the turn may be putting KEKs into the HSM to unseal the node.

@@ -12,7 +12,8 @@ pub(crate) use ceremony::hold_ceremony;
 pub(crate) use custodians::{confirm, join};
 pub(crate) use handover::approve;
 pub(crate) use keeper::{
-    cancel, clear_late, close, is_ordered, resume_from_token, seal, seal_by_itself, submit, suspend,
+    cancel, clear_late, close, is_ordered, is_sealed_on_purpose, resume_from_token, seal,
+    seal_by_itself, submit, suspend,
 };
 pub use rehearsal::Rehearsal;
 pub(crate) use share_check::{SubmittedShare, check_share};

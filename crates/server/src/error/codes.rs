@@ -86,6 +86,8 @@ impl ServiceError {
             Self::Invitation(_)            => (FailedPrecondition, Reason::InvitationRefused,     None),
             Self::Settings(_)              => (FailedPrecondition, Reason::SettingsRefused,       None),
             Self::Pending(_)               => (Unavailable,        Reason::RegionsPending,        None),
+            Self::EarlierPending(_)        => (Unavailable,        Reason::RegionsPending,        None),
+            Self::OtherMaterial { .. }     => (FailedPrecondition, Reason::MaterialMismatch,      None),
             Self::LeaseEnded { .. }        => (Unavailable,        Reason::LeaseEnded,            None),
             Self::OnlyAtHome(_)            => (FailedPrecondition, Reason::AskHome,               None),
             Self::Stopping                 => (Unavailable,        Reason::NodeStopping,          None),
@@ -168,6 +170,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         Refusal::Members(_)
         | Refusal::Handover(_)
         | Refusal::Name(_)
+        | Refusal::Changed(_)
         | Refusal::Region(_)
         | Refusal::WrongState { .. }
         | Refusal::NotRotatable { .. }

@@ -223,6 +223,11 @@ pub enum ServiceError {
     /// The change is committed at home. To a client that does not know the reason, the outcome is unknown.
     #[error("the change is made at home, but does not hold in all regions yet{}", pending::describe(.0))]
     Pending(Vec<Pending>),
+    /// A read, which would otherwise acknowledge a change.
+    #[error("this request has changed nothing, and an earlier change does not hold in all regions yet{}", pending::describe(.0))]
+    EarlierPending(Vec<Pending>),
+    #[error("version {version} of key {key} has other material")]
+    OtherMaterial { key: String, version: u32 },
     #[error(
         "this node of a region has no lease for {what}: nothing was done, try another node, or home at {home}"
     )]
@@ -270,6 +275,15 @@ impl ServiceError {
         } else {
             self
         }
+    }
+
+    /// The error for a read that has waited for regions.
+    #[must_use]
+    pub(crate) fn of_read(self) -> Self {
+        if let Self::Pending(regions) = self {
+            return Self::EarlierPending(regions);
+        }
+        self
     }
 
     /// Whether the request may succeed on another node, or later.

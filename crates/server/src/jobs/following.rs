@@ -1,27 +1,25 @@
 //! A node of a region asks home for leases, again and again. The leader also fetches home's changes, and commits them.
 
+use super::hand_back::Pass;
+use super::home_connection::{Connection, Problem};
 use crate::commit::commit;
-use crate::context::{NodeContext, until};
+use crate::context::{NodeContext, Notice, until};
 use crate::error::ServiceError;
 use crate::limits::{
-    KEYS_EXAMINED_FOR_USES, LINK_CALL_MAX, LINK_COMMIT_PATIENCE, LINK_CONNECT_MAX,
-    LINK_ENTRY_BYTES, LINK_FAILED_PAUSE, LINK_KEEPALIVE_INTERVAL, LINK_KEEPALIVE_TIMEOUT,
-    LINK_REPLY_BYTES_MAX, LINK_STALLED_AFTER, LINK_WINDOW_BYTES,
+    KEYS_EXAMINED_FOR_USES, LINK_COMMIT_PATIENCE, LINK_ENTRY_BYTES, LINK_STALLED_AFTER,
 };
-use conclave_core::limits::{TEXT_BYTES_MAX, USES_REPORTED_MAX};
+use conclave_core::limits::USES_REPORTED_MAX;
 use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Reply, Request, Update};
 use conclave_core::{
     Body, Command, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs, UptimeMs,
     VersionNumber,
 };
 use conclave_proto::peer::v1::RenewRequest;
-use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
 use conclave_raft::{Replica, Role};
-use hyper_util::rt::TokioIo;
-use std::error::Error;
+use futures::FutureExt as _;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
-use tonic::transport::{Channel, Endpoint};
+use tokio::time::Instant;
 
 #[derive(Default)]
 pub(super) struct Follower {
@@ -32,14 +30,9 @@ pub(super) struct Follower {
     dialled: usize,
     /// The leader fetches nothing. It may be sealed, or cut off from home.
     is_stalled: bool,
+    /// The requests that have failed in a row since a node of home said that it was sealed on purpose.
+    failures_since_seal: usize,
     uses: UseScan,
-}
-
-struct Connection {
-    client: LinkServiceClient<Channel>,
-    address: String,
-    /// The shortest so far.
-    round_trip_ms: Option<u64>,
 }
 
 /// Goes through home's keys in rounds, and finds the versions that were used since the last round began.
@@ -64,6 +57,8 @@ impl Follower {
             };
             context.links.leases.write().clear();
             context.links.problem.lock().take();
+            context.links.answers.lock().1 = None;
+            context.links.keeps_keys.store(false, Ordering::Relaxed);
         }
         if let Err(error) = context
             .env
@@ -87,12 +82,58 @@ impl Follower {
         replica: &Replica,
         home: &Home,
     ) -> Duration {
-        let problem = self.renew(context, replica, home).await.err();
-        let rest = problem
-            .as_ref()
-            .map_or(Duration::ZERO, |_| LINK_FAILED_PAUSE);
-        note_problem(context, problem);
-        rest
+        let asked = if home.keeps_keys_of_another() {
+            self.hand_back(context, replica, home).await
+        } else {
+            match self.renew(context, replica, home).await {
+                Err(it) if it.notice == Some(Notice::KeepsKeys) => {
+                    self.hand_back(context, replica, home).await
+                }
+                renewed => renewed,
+            }
+        };
+        let Err(problem) = asked else {
+            self.failures_since_seal = 0;
+            context.links.keeps_keys.store(false, Ordering::Relaxed);
+            note_problem(context, None);
+            return Duration::ZERO;
+        };
+        if self.failures_since_seal > 0 || problem.notice == Some(Notice::Sealed) {
+            self.failures_since_seal += 1;
+        }
+        // One sealed node is no sealed home. Each failure leads to the next address, and one address may be a load balancer.
+        if self.failures_since_seal >= home.web.len().max(2) {
+            context.links.leases.write().clear();
+        }
+        note_problem(context, Some(problem.text));
+        problem.pause
+    }
+
+    async fn hand_back(
+        &mut self,
+        context: &NodeContext,
+        replica: &Replica,
+        home: &Home,
+    ) -> Result<(), Problem> {
+        context.links.keeps_keys.store(true, Ordering::Relaxed);
+        self.connection = None;
+        let connection = self.connect(context, home).await?;
+        Pass::new(context, replica, home, connection)
+            .run()
+            .boxed()
+            .await
+    }
+
+    async fn connect(&mut self, context: &NodeContext, home: &Home) -> Result<Connection, Problem> {
+        self.dialled += 1;
+        // The nodes of a region begin at different nodes of home.
+        let place = self.dialled + usize::try_from(context.config.node.0 % 1_000).unwrap_or(0);
+        let address = home.web.get(place % home.web.len().max(1));
+        Connection::open(
+            context,
+            address.ok_or_else(|| "home has no address".to_owned())?,
+        )
+        .await
     }
 
     async fn renew(
@@ -100,9 +141,8 @@ impl Follower {
         context: &NodeContext,
         replica: &Replica,
         home: &Home,
-    ) -> Result<(), String> {
-        let ours = |error: ServiceError| error.to_string();
-        context.unsealed().map_err(ours)?;
+    ) -> Result<(), Problem> {
+        context.unsealed()?;
         // After any failure, the next turn tries another node of home.
         let mut connection = match self
             .connection
@@ -123,9 +163,10 @@ impl Follower {
                 Vec::new()
             };
         };
-        let (request, count) = signed(context, replica, fill).await.map_err(ours)?;
+        let (request, count) = signed(context, replica, fill).await?;
         let asked = context.env.clock.uptime();
-        let mut reply = connection.ask(request).await?;
+        let mut reply = connection.renew(request).await?;
+        note_answer(context);
         let took_ms = context.env.clock.uptime().0.saturating_sub(asked.0);
         let round_trip_ms = took_ms.saturating_sub(reply.held_ms).max(1);
         connection.round_trip_ms = Some(
@@ -150,64 +191,9 @@ impl Follower {
         } else {
             self.is_stalled = false;
         }
-        received.map_err(ours)?;
+        received?;
         self.connection = Some(connection);
         Ok(())
-    }
-
-    async fn connect(&mut self, context: &NodeContext, home: &Home) -> Result<Connection, String> {
-        self.dialled += 1;
-        // The nodes of a region begin at different nodes of home.
-        let place = self.dialled + usize::try_from(context.config.node.0 % 1_000).unwrap_or(0);
-        let address = home
-            .web
-            .get(place % home.web.len().max(1))
-            .ok_or("home has no address")?
-            .clone();
-        let (network, target) = (context.env.network.clone(), address.clone());
-        let connector = tower::service_fn(move |_: http::Uri| {
-            let (network, address) = (network.clone(), target.clone());
-            async move { network.connect_home(&address).await.map(TokioIo::new) }
-        });
-        let endpoint = Endpoint::from_static("http://home")
-            .connect_timeout(LINK_CONNECT_MAX)
-            .initial_connection_window_size(LINK_WINDOW_BYTES)
-            .initial_stream_window_size(LINK_WINDOW_BYTES)
-            .http2_keep_alive_interval(LINK_KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(LINK_KEEPALIVE_TIMEOUT);
-        let channel = endpoint.connect_with_connector(connector).await;
-        let channel = channel.map_err(|error| {
-            format!(
-                "cannot reach the web port of home at {address}: {}",
-                cause(&error)
-            )
-        })?;
-        Ok(Connection {
-            client: LinkServiceClient::new(channel).max_decoding_message_size(LINK_REPLY_BYTES_MAX),
-            address,
-            round_trip_ms: None,
-        })
-    }
-}
-
-impl Connection {
-    async fn ask(&mut self, request: RenewRequest) -> Result<Reply, String> {
-        let why = match timeout(LINK_CALL_MAX, self.client.renew(request)).await {
-            Ok(Ok(answer)) => match Reply::decode(&answer.into_inner().reply) {
-                Ok(reply) => return Ok(reply),
-                Err(error) => error.to_string(),
-            },
-            Ok(Err(status)) => status
-                .source()
-                .map_or_else(|| status.message().to_owned(), cause),
-            Err(_) => "no answer in time".to_owned(),
-        };
-        let why: String = why
-            .chars()
-            .filter(|it| !it.is_control())
-            .take(TEXT_BYTES_MAX)
-            .collect();
-        Err(format!("home at {}: {why}", self.address))
     }
 }
 
@@ -368,6 +354,11 @@ fn take_leases(
     });
 }
 
+fn note_answer(context: &NodeContext) {
+    let mut answers = context.links.answers.lock();
+    *answers = (answers.0 + 1, Some(context.env.clock.now()));
+}
+
 /// Logs when the link fails, and when it works again.
 fn note_problem(context: &NodeContext, problem: Option<String>) {
     let mut known = context.links.problem.lock();
@@ -377,8 +368,4 @@ fn note_problem(context: &NodeContext, problem: Option<String>) {
         (None, None) | (Some(_), Some(_)) => {}
     }
     *known = problem;
-}
-
-fn cause(error: &(dyn Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), cause)
 }

@@ -4,7 +4,9 @@
 mod archive;
 mod credentials;
 mod following;
+mod hand_back;
 mod handshake;
+mod home_connection;
 mod hsm;
 mod leases;
 mod leave;
@@ -13,6 +15,7 @@ mod renewal;
 mod rewrap;
 pub(crate) mod rotation;
 
+use crate::callers::DiskShares;
 use crate::context::NodeContext;
 use crate::erasure::erase_destroyed;
 use crate::limits::{
@@ -20,6 +23,8 @@ use crate::limits::{
 };
 use crate::replica::Slot;
 use crate::stopping::pause;
+use conclave_core::State;
+use conclave_core::refusal::SharedThing;
 use conclave_core::{Body, Command, Level};
 use conclave_raft::{Replica, Role};
 use credentials::warn_daily;
@@ -107,7 +112,15 @@ fn first_command(context: &NodeContext, replica: &Replica) -> Body {
 async fn watch_storage(context: Arc<NodeContext>, mut stopping: watch::Receiver<bool>) {
     while pause(&mut stopping, STORAGE_PROBE_INTERVAL).await {
         if let Some(space) = context.env.storage.space() {
-            context.pipeline.disk.observe(space);
+            let key_bytes = |state: &State| state.usage_of(SharedThing::Memory).0 as u64;
+            let key_bytes = context
+                .replica
+                .any()
+                .map_or(0, |it| it.with_state(key_bytes));
+            let reserve = context.settings().disk_reserve_bytes;
+            let reserve =
+                reserve.unwrap_or_else(|| DiskShares::usual_reserve(space.total, key_bytes));
+            context.pipeline.disk.observe(space.free, reserve);
         }
         if let Slot::Running(replica) = context.replica.peek() {
             let Some(fault) = replica.status().fault else {

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 pub(crate) struct NextVersion {
     name: KeyName,
-    place: VersionPlace,
+    pub(crate) place: VersionPlace,
 }
 
 impl NextVersion {

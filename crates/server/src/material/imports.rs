@@ -8,14 +8,16 @@ use crate::callers::parallel::{self, turn_at_primes};
 use crate::error::ServiceError;
 use conclave_core::algorithm::{ReceivingKind, SigningKind};
 use conclave_core::{
-    ImportJob, ImportJobId, ImportMethod, KeyId, Later, Level, Material, Protection, Purpose,
-    VersionNumber, Wrapped, sha256,
+    ImportJob, ImportJobId, ImportMethod, KeyId, KeyInfo, Later, Level, Material, Protection,
+    Purpose, VersionNumber, Wrapped, sha256,
 };
 use conclave_crypto::import::{fits, takes};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey};
 use conclave_crypto::vault::Stored;
-use conclave_crypto::{Binding, CryptoError, KeyMaterial, PrivateMaterial, Secret, rsa_aes, wrap};
+use conclave_crypto::{
+    Binding, CryptoError, KeyMaterial, PrivateMaterial, Secret, mac, rsa_aes, wrap,
+};
 use conclave_env::Env;
 
 impl Unsealed {
@@ -148,6 +150,33 @@ impl Unsealed {
             public,
             later: Later::default(),
         })
+    }
+
+    /// Whether a version has this imported material. An HMAC key from Vault counts only if both sides have one.
+    pub(crate) fn is_same(
+        &self,
+        (info, number): (&KeyInfo, VersionNumber),
+        (stored, public): (&Wrapped, Option<&[u8]>),
+        given: PrivateMaterial,
+    ) -> Result<bool, ServiceError> {
+        let binding = self.binding(info.id, number, info.algorithm, info.protection);
+        let tampered = || ServiceError::Tampered {
+            key: info.name.to_string(),
+            version: number.0,
+        };
+        let ours = Stored::split(self.unwrap(&binding, stored)?.ok_or_else(tampered)?);
+        let theirs = Stored::split(given);
+        let are_equal = |one: &[u8], other: &[u8]| mac::compare(one, other).is_ok();
+        // One private key has several encodings.
+        let has_public = |pair: Result<Pair, _>| pair.is_ok_and(|(_, it)| it.as_deref() == public);
+        let has_material = match (signing_kind(info.algorithm), receiving_kind(info.algorithm)) {
+            (Some(kind), _) => has_public(signing_pair(kind, &theirs.material)),
+            (None, Some(kind)) => has_public(receiving_pair(kind, &theirs.material)),
+            (None, None) => are_equal(ours.material.expose(), theirs.material.expose()),
+        };
+        let hmac_keys = ours.hmac_key.zip(theirs.hmac_key);
+        Ok(has_material
+            && hmac_keys.is_none_or(|(one, other)| are_equal(one.expose(), other.expose())))
     }
 
     /// Wraps material under somebody's public key.

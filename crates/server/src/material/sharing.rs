@@ -1,4 +1,4 @@
-//! Secrets on their way from home to a region. They are in clear only here, between two wraps (docs/internals/format/link.md).
+//! Secrets on their way between home and a region. They are in clear only here, between two wraps (docs/internals/format/link.md).
 
 use super::signing::failed;
 use super::{Unsealed, keep_from_swap, locked_in};
@@ -7,7 +7,8 @@ use conclave_core::keys::KeyCopy;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Reply, Update};
 use conclave_core::{
-    ClusterId, CredentialId, KeyId, PrincipalName, Refusal, Revision, VersionNumber, Wrapped,
+    ClusterId, CredentialId, Fingerprint, KeyId, KeyInfo, PrincipalName, Refusal, Revision,
+    VersionNumber, Wrapped,
 };
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::link::{self, RegionKeys};
@@ -46,7 +47,48 @@ impl Unsealed {
         Ok(known.insert((home.since, keys)).1.clone())
     }
 
-    /// At home: moves the material in a reply from the software KEK under a key for the region.
+    /// At home: the keys for which a region wraps what it hands back. The salt is shorter than that of any region.
+    pub(crate) fn hand_back_keys(&self, link: Fingerprint) -> Result<RegionKeys, ServiceError> {
+        RegionKeys::new(&self.integrity, &link.0).map_err(failed)
+    }
+
+    /// In a region: replaces the material of each version by its digest.
+    pub(crate) fn put_digests(&self, items: &mut [Update]) -> Result<(), ServiceError> {
+        for item in items {
+            let Update::Key(copy) = item else { continue };
+            let KeyCopy { info, versions, .. } = &mut **copy;
+            for (number, version) in versions {
+                if let Some(wrapped) = &mut version.wrapped {
+                    let blob = self.digest_of((info, *number), wrapped)?.into();
+                    *wrapped = Wrapped {
+                        blob,
+                        ..Wrapped::nothing()
+                    };
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The same in all clusters that have this material in this place.
+    pub(crate) fn digest_of(
+        &self,
+        (info, number): (&KeyInfo, VersionNumber),
+        wrapped: &Wrapped,
+    ) -> Result<[u8; 32], ServiceError> {
+        let binding = self.binding(info.id, number, info.algorithm, info.protection);
+        let tampered = || ServiceError::Tampered {
+            key: info.name.to_string(),
+            version: number.0,
+        };
+        let material = self.unwrap(&binding, wrapped)?.ok_or_else(tampered)?;
+        Ok(link::digest(
+            &[info.id.as_bytes().as_slice(), &number.0.to_be_bytes()].concat(),
+            &material,
+        ))
+    }
+
+    /// At home: moves the secrets of a reply under a key for the region.
     pub(crate) fn wrap_reply(
         &self,
         entropy: &dyn Entropy,
@@ -57,14 +99,25 @@ impl Unsealed {
         if !with_service_key && !reply.updates.iter().any(|it| matches!(it, Update::Key(_))) {
             return Ok(());
         }
-        let key;
-        (reply.encapsulated, key) = link::encapsulate(receiving_key).map_err(failed)?;
+        let key = self.wrap_items(entropy, reply, receiving_key)?;
         if with_service_key {
             let secret = PrivateMaterial::from_slice(self.service.key.expose()).map_err(failed)?;
             let wrapped =
                 wrap_private(&key, entropy.draw(), &of_service_key(self.cluster), &secret);
             reply.updates.insert(0, Update::ServiceKey(wrapped));
         }
+        Ok(())
+    }
+
+    /// Moves the material of the keys in a reply under a fresh key for the other cluster, and returns this key.
+    pub(crate) fn wrap_items(
+        &self,
+        entropy: &dyn Entropy,
+        reply: &mut Reply,
+        receiving_key: &[u8],
+    ) -> Result<SoftwareKek, ServiceError> {
+        let key;
+        (reply.encapsulated, key) = link::encapsulate(receiving_key).map_err(failed)?;
         self.each_version(reply, |binding, name, wrapped| {
             let (binding, material) =
                 self.unwrap_either(&binding, wrapped)?
@@ -74,10 +127,11 @@ impl Unsealed {
                     })?;
             wrapped.blob = wrap_private(&key, entropy.draw(), &binding, &material);
             Ok(())
-        })
+        })?;
+        Ok(key)
     }
 
-    /// In a region: moves the material in a reply under this cluster's keys. What was locked in at home stays locked in.
+    /// Moves the material in a reply of the cluster `home` under this cluster's keys. What was locked in there stays locked in.
     pub(crate) fn unwrap_reply(
         &self,
         entropy: &dyn Entropy,

@@ -77,7 +77,8 @@ impl WebDoor for Jwks {
     }
 }
 
-/// `None` if there are too many. A keyring that does not exist looks like one that publishes nothing.
+/// Leaves out the oldest versions if there are too many. `None` if there are too many keys. A keyring that does not exist looks like one
+/// that publishes nothing.
 fn published(
     state: &State,
     keyring: &str,
@@ -87,9 +88,13 @@ fn published(
         PrincipalName::new(PUBLISHER).expect("it is valid"),
         Authentication::Certificate([0; 32]),
     );
+    let mut call = state.call(&publisher, &proof, "");
+    // Only home's rules publish home's keys.
+    (call.time, call.is_of_home) = (now.max(call.time), state.access().is_of_home(keyring));
     // A rule for all principals does not mean the whole world.
     let scopes: Vec<_> = state
         .access()
+        .side_of(&call)
         .allowing(&publisher, Act::ReadKey)
         .filter(|it| it.principal.is_some() && it.scope.keyring() == keyring)
         .map(|it| it.scope.to_string())
@@ -102,8 +107,6 @@ fn published(
             .iter()
             .any(|it| it == keyring || it.eq_ignore_ascii_case(key.info.name.as_str()))
     };
-    let mut call = state.call(&publisher, &proof, "");
-    call.time = now.max(call.time);
     let wanted = KeyListing {
         prefix: format!("{keyring}/"),
         filter: KeyFilter {
@@ -119,25 +122,43 @@ fn published(
         JWKS_KEYS_MAX + 1,
         KEYS_EXAMINED_PER_PAGE,
     );
-    let all: Vec<_> = page
+    let mut all: Vec<_> = page
         .keys
         .into_iter()
         .filter(is_chosen)
         .flat_map(versions)
-        .take(JWKS_KEYS_MAX + 1)
         .collect();
-    (page.next.is_none() && all.len() <= JWKS_KEYS_MAX).then_some(all)
+    let needed = all.iter().filter(|it| it.age == 0).count();
+    if all.len() > JWKS_KEYS_MAX {
+        all.sort_by_key(|it| it.age);
+        all.truncate(JWKS_KEYS_MAX);
+    }
+    let all = all.into_iter().map(|it| (it.algorithm, it.spki.to_vec()));
+    (page.next.is_none() && needed <= JWKS_KEYS_MAX).then(|| all.collect())
+}
+
+struct Published<'a> {
+    algorithm: i32,
+    spki: &'a [u8],
+    /// How many rotations ago the version was the primary one. 0 if it signs, or is about to.
+    age: u32,
 }
 
 /// Those that verify, or are about to sign.
-fn versions(key: &Key) -> impl Iterator<Item = (i32, Vec<u8>)> {
+fn versions(key: &Key) -> impl Iterator<Item = Published<'_>> {
     let is_shown =
         |state| [KeyState::PreActive, KeyState::Active, KeyState::Suspended].contains(&state);
     let shown = key
         .versions
         .iter()
         .filter(move |(_, it)| is_shown(key.info.state) && is_shown(it.state));
-    shown.filter_map(|(_, it)| Some((key.info.algorithm.number(), it.public.as_deref()?.to_vec())))
+    shown.filter_map(|(number, it)| {
+        Some(Published {
+            algorithm: key.info.algorithm.number(),
+            spki: it.public.as_deref()?,
+            age: key.info.primary.0.saturating_sub(number.0),
+        })
+    })
 }
 
 fn jwk(algorithm: i32, spki: &[u8]) -> Option<Value> {

@@ -9,8 +9,8 @@ use conclave_core::access::{ApprovalStep, ConsoleStep};
 use conclave_core::limits::SIGNATURE_BYTES_MAX;
 use conclave_core::refusal::Malformation;
 use conclave_core::{
-    Access, Act, Call, Change, Forbidden, PrincipalName, ProposalId, Refusal, Revision, Rule,
-    RulesChange, Scope, Standing, State, Target, Written,
+    Access, Act, Call, Change, Forbidden, KeyringName, PrincipalName, ProposalId, Refusal,
+    Revision, Rule, RulesChange, Scope, Standing, State, Target, Written,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, access_service_server::AccessService};
@@ -56,7 +56,19 @@ impl AccessService for AccessApi {
             .read(&caller, convert::consistency(asked.consistency)?)
             .await?;
         let page = || replica.with_state(|state| list(state, &caller, &asked));
-        Ok(Response::new(parallel::long(&caller.asker(), page).await??))
+        let page = parallel::long(&caller.asker(), page).await??;
+        if asked.wait_for_regions {
+            // Only somebody who sees the keyring's rules may learn who has the keyring.
+            let keyring = KeyringName::new(&asked.keyring)
+                .ok()
+                .filter(|_| page.revision > 0);
+            let waited = self
+                .0
+                .await_regions(&caller, &keyring.map_or(Scope::All, Scope::Keyring))
+                .await;
+            waited.map_err(ServiceError::of_read)?;
+        }
+        Ok(Response::new(page))
     }
 
     async fn test_access(

@@ -88,6 +88,7 @@ impl CertificateService for CertificateApi {
             .unwrap_or_default();
         if let Some(replica) = context.replica.any() {
             replica.with_state(|state| {
+                shown.leased_regions = context.leased_regions(state).into_keys().collect();
                 let custodians = state.custody().into_iter().flat_map(|it| &it.custodians);
                 for name in custodians.map(|it| &it.name) {
                     shown.custodians.push(name.to_string());

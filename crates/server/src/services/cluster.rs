@@ -182,12 +182,13 @@ impl ClusterService for ClusterApi {
         let caller = self.0.admit(&request)?;
         let mut status = self.0.status();
         let may_see = |state: &State| caller.may(state, Act::ReadAudit, Target::CLUSTER).is_ok();
-        if self
-            .0
-            .replica
-            .any()
-            .is_some_and(|it| it.with_state(may_see))
-        {
+        let replica = self.0.replica.any();
+        let may_see = replica.as_ref().is_some_and(|it| it.with_state(may_see));
+        if let Some(replica) = replica {
+            status.limit_warnings =
+                replica.with_state(|state| self.0.limit_warnings(state, may_see));
+        }
+        if may_see {
             let callers = self
                 .0
                 .env

@@ -320,7 +320,12 @@ pub(super) fn key(view: KeyView, now: &State) -> wire::Key {
     let has_material =
         |it: &VersionView| it.state != KeyState::Destroyed && !it.later.lacks_material;
     let loan = (info.fields().loan.as_ref()).filter(|_| view.versions.iter().any(has_material));
+    let left = now
+        .keys()
+        .by_id(info.id)
+        .and_then(|it| now.last_versions(it));
     wire::Key {
+        versions_left: left.and_then(|it| it.try_into().ok()),
         origin: wire_origin(info.fields().origin).into(),
         material_expires_at: loan.and_then(|it| it.until).map(timestamp),
         name: info.name.to_string(),

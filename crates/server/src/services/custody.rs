@@ -165,8 +165,17 @@ impl CustodyService for CustodyApi {
         let context = self.0.clone();
         let who = caller.principal.clone();
         to_its_end(async move { custody::seal(&context, &caller, reason).await }).await?;
+        let leased = self
+            .0
+            .replica
+            .any()
+            .into_iter()
+            .flat_map(|it| it.with_state(|state| self.0.leased_regions(state)));
         Ok(Response::new(wire::SealResponse {
             status: Some(status(&self.0, &who)),
+            leased_regions: leased
+                .map(|(name, left_ms)| (name, left_ms.div_ceil(1_000).max(1)))
+                .collect(),
         }))
     }
 

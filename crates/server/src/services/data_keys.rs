@@ -145,10 +145,14 @@ impl KeyApi {
             Ok((_, Some((scope, revision)))) => {
                 self.0
                     .await_change(caller, &replica, scope, *revision)
-                    .await?;
+                    .await
+                    .map_err(ServiceError::of_read)?;
             }
             Err(ServiceError::UnknownDataKey(_)) => {
-                self.0.await_regions(caller, &Scope::All).await?;
+                self.0
+                    .await_regions(caller, &Scope::All)
+                    .await
+                    .map_err(ServiceError::of_read)?;
             }
             Ok(_) | Err(_) => {}
         }
@@ -178,7 +182,10 @@ impl KeyApi {
             let found = replica.with_state(page)?;
             if found.data_keys.is_empty() && consistency == wire::ReadConsistency::Linearizable {
                 let scope = Scope::Keyring(wanted.key.keyring());
-                self.0.await_regions(caller, &scope).await?;
+                self.0
+                    .await_regions(caller, &scope)
+                    .await
+                    .map_err(ServiceError::of_read)?;
             }
             return Ok(found);
         }

@@ -7,12 +7,13 @@ use super::page_token;
 use crate::callers::{Caller, parallel};
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::KEYS_EXAMINED_PER_PAGE;
+use conclave_core::Labels;
 use conclave_core::limits::{KEY_NAME_BYTES_MAX, PAIRS_BYTES_MAX, PAIRS_MAX};
 use conclave_core::{
     Change, Key, KeyFilter, KeyId, KeyListing, KeyName, KeyState, LabelFilter, Purpose, State,
 };
 use conclave_proto::v1 as wire;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl KeyApi {
     pub(super) async fn list(
@@ -80,16 +81,23 @@ impl KeyApi {
                 "give at least one label in `set` or in `remove`",
             ));
         }
-        let remove = removed(asked.remove)?;
-        if let Some(label) = asked.set.keys().find(|label| remove.contains(*label)) {
-            let rule = format!("{label:?} is also in `set`: a request can do only one of the two");
-            return Err(ServiceError::invalid("remove", rule));
-        }
-        let set = conclave_core::Labels::of_key(asked.set);
-        let set = set.map_err(|e| ServiceError::invalid("set", e))?;
+        let (set, remove) = label_change(asked.set, asked.remove)?;
         let change = Change::SetLabels { name, set, remove };
         self.key_of(self.0.write(caller, change).await?)
     }
+}
+
+pub(super) fn label_change(
+    set: BTreeMap<String, String>,
+    remove: Vec<String>,
+) -> Result<(Labels, BTreeSet<String>), ServiceError> {
+    let remove = removed(remove)?;
+    if let Some(label) = set.keys().find(|label| remove.contains(*label)) {
+        let rule = format!("{label:?} is also in `set`: a request can do only one of the two");
+        return Err(ServiceError::invalid("remove", rule));
+    }
+    let set = Labels::of_key(set).map_err(|e| ServiceError::invalid("set", e))?;
+    Ok((set, remove))
 }
 
 pub(super) fn removed(names: Vec<String>) -> Result<BTreeSet<String>, ServiceError> {
@@ -97,6 +105,12 @@ pub(super) fn removed(names: Vec<String>) -> Result<BTreeSet<String>, ServiceErr
     if names.len() > PAIRS_MAX || bytes > PAIRS_BYTES_MAX {
         let rule = format!("at most {PAIRS_MAX} names with {PAIRS_BYTES_MAX} bytes together");
         return Err(ServiceError::invalid("remove", rule));
+    }
+    if names.iter().any(|it| it.chars().any(char::is_control)) {
+        return Err(ServiceError::invalid(
+            "remove",
+            "no label has a control character in its name",
+        ));
     }
     Ok(names.into_iter().collect())
 }

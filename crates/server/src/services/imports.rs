@@ -2,6 +2,7 @@
 
 use super::convert;
 use super::key::KeyApi;
+use super::updates::ExpectedVersion;
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
 use crate::limits::{IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX};
@@ -181,8 +182,6 @@ impl KeyApi {
         parallel::long(&caller.asker(), || replica.with_state(list)).await?
     }
 
-    /// The material is bound to its version number. If a rotation takes this number first, the material is
-    /// wrapped again for the next one.
     pub(super) async fn import(
         &self,
         caller: &Caller,
@@ -193,6 +192,13 @@ impl KeyApi {
         if !(1..=IMPORTED_BYTES_MAX).contains(&wrapped.len()) {
             let rule = format!("1 to {IMPORTED_BYTES_MAX} bytes");
             return Err(ServiceError::invalid("wrapped_key", rule));
+        }
+        let expected = asked.expected.map(ExpectedVersion::of).transpose()?;
+        if expected.is_some() && !matches!(asked.target, Some(Target::VersionOf(_))) {
+            return Err(ServiceError::invalid(
+                "expected",
+                "give it only with `version_of`",
+            ));
         }
         let mut has_aes_key = true;
         let target = match asked.target {
@@ -205,14 +211,30 @@ impl KeyApi {
                     until.map_err(|_| ServiceError::invalid("expires_at", "must be after 1970"));
                 Asked::Loan(self.0.key_name(caller, &loan.name).await?, until?)
             }
+            Some(Target::SameAs(version)) => {
+                return self.compare(caller, job, version, &wrapped).await;
+            }
             None => {
                 return Err(ServiceError::invalid(
                     "target",
-                    "give `key`, `version_of` or `loan`",
+                    "give `key`, `version_of`, `loan` or `same_as`",
                 ));
             }
         };
-        let digest = sha256(&wrapped);
+        self.take_in(caller, job, (target, expected), (&wrapped, has_aes_key))
+            .await
+    }
+
+    /// The material is bound to its version number. If a rotation takes this number first, the material is
+    /// wrapped again for the next one, unless the caller expects this number.
+    async fn take_in(
+        &self,
+        caller: &Caller,
+        job: ImportJobId,
+        (target, expected): (Asked, Option<ExpectedVersion>),
+        (wrapped, has_aes_key): (&[u8], bool),
+    ) -> Result<wire::Key, ServiceError> {
+        let digest = sha256(wrapped);
         let context = &self.0;
         let change = |target: ImportTarget, material: Material| Change::Import {
             job,
@@ -228,8 +250,11 @@ impl KeyApi {
             let replica = context.replica.get()?;
             context.catch_up(&replica, caller.deadline).await?;
             let mut place = self.place(&target)?;
+            if let Some(expected) = expected {
+                expected.check(place.target.name(), place.bound)?;
+            }
             convert::approved(place.bound.algorithm, conclave_crypto::is_fips())?;
-            let material = self.material(caller, job, &place, (&wrapped, has_aes_key));
+            let material = self.material(caller, job, &place, (wrapped, has_aes_key));
             let material = material.await?;
             if let ImportTarget::Loan { loan, .. } = &mut place.target {
                 loan.fingerprint = context.unsealed()?.fingerprint(place.bound, &material)?;

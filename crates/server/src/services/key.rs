@@ -1,6 +1,7 @@
 //! `KeyService`: the life of keys.
 
 use super::convert;
+use super::updates::ExpectedVersion;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -61,6 +62,7 @@ impl KeyApi {
         asked: wire::RotateKeyRequest,
     ) -> Result<wire::Key, ServiceError> {
         let name = self.0.key_name(caller, &asked.name).await?;
+        let expected = asked.expected.map(ExpectedVersion::of).transpose()?;
         let context = &self.0;
         let as_asked = |change: Change| {
             if asked.keep_schedule
@@ -86,8 +88,14 @@ impl KeyApi {
         }
         for _ in 0..WRITE_CONFLICTS_MAX {
             let replica = context.replica.get()?;
+            if expected.is_some() {
+                context.catch_up(&replica, caller.deadline).await?;
+            }
             let next = replica
                 .with_state(|state| Some(NextVersion::of(state.keys().get(&name)?, state.level())));
+            if let Some((expected, next)) = expected.zip(next.as_ref()) {
+                expected.check(&name, next.place)?;
+            }
             let change = match next {
                 Some(next) => as_asked(next.make(context, &caller.asker()).await?),
                 // `apply` answers that there is no such key, or a conflict if only this node does not know it yet.
@@ -155,7 +163,11 @@ impl KeyApi {
         asked: wire::ReleaseKeyNameRequest,
     ) -> Result<wire::Key, ServiceError> {
         let name = self.0.key_name(caller, &asked.name).await?;
-        self.key_of(self.0.write(caller, Change::ReleaseName { name }).await?)
+        let change = Change::ReleaseName { name: name.clone() };
+        if self.0.authorise(caller, &change).await?.is_none() {
+            self.check_keeps_objects(caller, &name).await?;
+        }
+        self.key_of(self.0.write(caller, change).await?)
     }
 
     pub(super) fn key_of(&self, written: Written) -> Result<wire::Key, ServiceError> {
@@ -228,12 +240,13 @@ impl KeyApi {
             Ok::<_, ServiceError>((Some(Self::shown(state, key)), stopped))
         })?;
         // Who sees that a key is stopped, or that a name is gone, takes this for an acknowledgement.
-        if let Some(revision) =
-            stopped.filter(|_| consistency == wire::ReadConsistency::Linearizable)
-        {
+        if let Some(revision) = stopped.filter(|_| {
+            consistency == wire::ReadConsistency::Linearizable && !asked.without_waiting
+        }) {
             self.0
                 .await_change(caller, &replica, &Scope::Keyring(name.keyring()), revision)
-                .await?;
+                .await
+                .map_err(ServiceError::of_read)?;
         }
         Ok(shown.ok_or(Denial::KeyNotFound(name))?)
     }
@@ -273,6 +286,7 @@ calls! {
     schedule_key_destruction(ScheduleKeyDestructionRequest)       -> Key                    = schedule_destruction;
     cancel_key_destruction(TransitionRequest)                     -> Key                    = transition(Transition::CancelDestruction);
     release_key_name(ReleaseKeyNameRequest)                       -> Key                    = release_name;
+    update_key(UpdateKeyRequest)                                  -> Key                    = update;
     create_import_job(CreateImportJobRequest)                     -> ImportJob              = new_import_job;
     get_import_job(GetImportJobRequest)                           -> ImportJob              = import_job;
     list_import_jobs(ListImportJobsRequest)                       -> ListImportJobsResponse = import_jobs;

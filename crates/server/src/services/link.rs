@@ -2,7 +2,8 @@
 
 use crate::callers::Rate;
 use crate::commit::commit;
-use crate::context::{NodeContext, until};
+use crate::context::{NodeContext, Notice, until};
+use crate::custody;
 use crate::error::ServiceError;
 use crate::limits::{
     LINK_BURST, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS, LINK_INTERVAL,
@@ -13,7 +14,7 @@ use conclave_core::regions::{self, Contact, LinkEvent, Offer, Reply, Update};
 use conclave_core::{Body, Command, Fingerprint, Outcome, Refusal, State};
 use conclave_crypto::{audit, link};
 use conclave_proto::peer::v1::link_service_server::LinkService;
-use conclave_proto::peer::v1::{RenewReply, RenewRequest};
+use conclave_proto::peer::v1::{HandBackReply, RenewReply, RenewRequest};
 use conclave_raft::Replica;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +22,23 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 pub(crate) struct LinkApi {
-    context: Arc<NodeContext>,
-    rate: Rate<Fingerprint>,
+    pub(super) context: Arc<NodeContext>,
+    pub(super) rate: Rate<Fingerprint>,
 }
 
 #[tonic::async_trait]
 impl LinkService for LinkApi {
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
-        let reply = self.answer(request.get_ref()).await?.encode().into();
+        let reply = self.answer(request.get_ref()).await;
+        let reply = reply.map_err(|it| self.refusal(it))?.encode().into();
         Ok(Response::new(RenewReply { reply }))
+    }
+
+    async fn hand_back(
+        &self,
+        request: Request<RenewRequest>,
+    ) -> Result<Response<HandBackReply>, Status> {
+        Ok(Response::new(self.take_back(request.get_ref()).await?))
     }
 }
 
@@ -37,6 +46,24 @@ impl LinkApi {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         let rate = Rate::new(LINK_INTERVAL, LINK_BURST);
         Self { context, rate }
+    }
+
+    /// A region has proved who it is before it can get either of these errors.
+    fn refusal(&self, error: ServiceError) -> Status {
+        let notice = if matches!(error, ServiceError::Sealed { .. })
+            && custody::is_sealed_on_purpose(&self.context)
+        {
+            Some(Notice::Sealed)
+        } else {
+            matches!(
+                error,
+                ServiceError::Refused(Refusal::Region(RegionRefusal::KeepsKeys))
+            )
+            .then_some(Notice::KeepsKeys)
+        };
+        notice
+            .into_iter()
+            .fold(error.into(), |status, it| it.add_to(status))
     }
 
     async fn answer(&self, signed: &RenewRequest) -> Result<Reply, ServiceError> {
@@ -49,6 +76,18 @@ impl LinkApi {
         self.rate.wait(request.link, Duration::MAX).await;
         let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         context.signer(&replica, deadline).await?;
+        let is_known = |state: &State| {
+            state
+                .regions()
+                .link(request.link)
+                .is_none_or(|(_, it)| it.has_given_all(&request))
+        };
+        if !replica.with_state(is_known) {
+            context.catch_up(&replica, deadline).await?;
+            if !replica.with_state(is_known) {
+                return Err(Refusal::from(RegionRefusal::KeepsKeys).into());
+            }
+        }
 
         // The log has the request before the region has a lease. So every node of home knows of the lease, and the reply has all
         // earlier changes.
@@ -111,9 +150,9 @@ impl LinkApi {
         });
         let has_news = |state: &State| {
             let regions = state.regions();
-            regions
-                .link(request.link)
-                .is_none_or(|(_, it)| regions.has_news(it, request))
+            let link = regions.link(request.link);
+            link.is_none_or(|(_, it)| regions.has_news(it, request))
+                || self.context.seal.reason().is_some()
         };
         let began = self.context.env.clock.uptime();
         // A node's first request measures the round trip, and gets its first lease.
@@ -135,14 +174,22 @@ fn verified(
     let request = request.ok_or_else(|| {
         ServiceError::invalid("request", "this node cannot read it: upgrade home")
     })?;
-    let offer =
-        replica.with_state(|state| Some(state.regions().link(request.link)?.1.offer.clone()));
-    let offer = offer
-        .filter(|it| link::verify(&it.signing_key, &signed.request, &signed.signature).is_ok());
-    let offer = offer.ok_or(Refusal::from(RegionRefusal::UnknownLink))?;
-    let served = replica.with_state(|state| state.regions().served(request.link).map(drop));
-    served.map_err(Refusal::from)?;
+    let offer = signer_of(replica, request.link, &signed.request, &signed.signature)?;
     Ok((request, offer))
+}
+
+/// The offer of a link that home serves, if its region has signed the message.
+pub(super) fn signer_of(
+    replica: &Replica,
+    id: Fingerprint,
+    message: &[u8],
+    signature: &[u8],
+) -> Result<Offer, Refusal> {
+    let offer = replica.with_state(|state| Some(state.regions().link(id)?.1.offer.clone()));
+    let offer = offer.filter(|it| link::verify(&it.signing_key, message, signature).is_ok());
+    let offer = offer.ok_or(RegionRefusal::UnknownLink)?;
+    replica.with_state(|state| state.regions().served(id).map(drop))?;
+    Ok(offer)
 }
 
 fn api_addresses(state: &State) -> Vec<String> {

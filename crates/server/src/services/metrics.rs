@@ -1,8 +1,8 @@
 //! A node's answers to a monitoring system: its metrics, and whether it is ready. docs/operate/monitoring.md lists the metrics.
 
+use super::room::GROWING;
 use crate::context::NodeContext;
 use crate::limits::RECORDS_WAITING_MAX;
-use conclave_core::limits::KEYS_MAX;
 use conclave_env::CredentialKind;
 use conclave_env::network::Port;
 use conclave_proto::v1::{GetRegionsResponse, SharedKeyring, SharedKeyringState};
@@ -188,10 +188,14 @@ impl Scrape {
             ("open_calls", context.open_calls.taken(), context.open_calls.total()),
             ("request_bytes", context.memory.taken(), context.memory.total()),
             ("records_waiting", context.pipeline.waiting(), RECORDS_WAITING_MAX),
-            ("keys", replica.with_state(|state| state.keys().count()), KEYS_MAX),
         ];
-        self.gauges("limit_used", "How much of a limit is used", "limit", limits.map(|(name, used, _)| (name, signed(used))));
-        self.gauges("limit_max", "The limit", "limit", limits.map(|(name, _, max)| (name, signed(max))));
+        let growing = GROWING.map(|(what, name, _)| (name, replica.with_state(|state| state.usage_of(what))));
+        let limits = || limits.into_iter().chain(growing.map(|(name, (used, max))| (name, used, max)));
+        self.gauges("limit_used", "How much of a limit is used", "limit", limits().map(|(name, used, _)| (name, signed(used))));
+        self.gauges("limit_max", "The limit", "limit", limits().map(|(name, _, max)| (name, signed(max))));
+        let (full, overdue) = replica.with_state(|state| (state.nearly_full_keys().count(), context.overdue_rotations(state).count()));
+        self.gauge("keys_nearly_full", "Keys with less than a fifth of their room for versions left", signed(full));
+        self.gauge("rotations_overdue", "Keys whose automatic rotation is more than an hour late", signed(overdue));
     }
 }
 

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_core::regions::{Link, LinkState, Position, Share, ShareState, Votes};
 use conclave_core::{KeyringName, RegionName, Revision, State};
 use conclave_proto::v1::{self as wire, RegionState, SharedKeyringState};
+use std::sync::atomic::Ordering;
 
 /// Begins the text of an offer. Base64 follows.
 pub(super) const OFFER_PREFIX: &str = "conclave-region-offer:";
@@ -32,6 +33,9 @@ impl NodeContext {
             let what = match it.state() {
                 RegionState::Broken => "lost its link when this cluster was restored",
                 RegionState::Removed => "is removed, but has not said that it has erased its keys",
+                RegionState::Linked if !it.kept_keyrings.is_empty() => {
+                    "has keys that this cluster may lack"
+                }
                 RegionState::Linked if it.keyrings.iter().any(lacks_lease) => "has no lease",
                 RegionState::Linked | RegionState::Proposed | RegionState::Unspecified => {
                     return None;
@@ -42,10 +46,22 @@ impl NodeContext {
                 it.name
             ))
         });
-        let is_cut_off =
-            home.is_some_and(|it| !it.problem.is_empty() || it.keyrings.iter().any(lacks_lease));
-        let of_home = is_cut_off.then(|| {
-            "this region does not get its leases from home: see `conclave region status`".to_owned()
+        let of_home = home.and_then(|it| {
+            if it
+                .keyrings
+                .iter()
+                .any(|it| it.state() == SharedKeyringState::Kept)
+            {
+                return Some(
+                    "this region keeps keys that its home may lack: see `conclave region status`"
+                        .to_owned(),
+                );
+            }
+            let is_cut_off = !it.problem.is_empty() || it.keyrings.iter().any(lacks_lease);
+            is_cut_off.then(|| {
+                "this region does not get its leases from home: see `conclave region status`"
+                    .to_owned()
+            })
         });
         of_regions.chain(of_home).collect()
     }
@@ -63,7 +79,14 @@ pub(super) fn region_status(
         LinkState::Removed => (RegionState::Removed, 0),
         LinkState::Broken => (RegionState::Broken, 0),
     };
-    let shares = link.shares.iter();
+    let (shares, kept) = (
+        link.shares.iter(),
+        link.offer
+            .later
+            .keeps
+            .iter()
+            .filter(|_| link.heard_at.is_none()),
+    );
     wire::Region {
         name: name.to_string(),
         cluster_id: link.offer.region.as_bytes().to_vec(),
@@ -78,6 +101,8 @@ pub(super) fn region_status(
         audit_records: link.recorded.0,
         audit_root_record: link.root_record.map_or(0, |it| it.0),
         without_credentials: !link.has_credentials,
+        kept_keyrings: kept.map(ToString::to_string).collect(),
+        hand_back_fingerprint: Vec::new(),
         keyrings: shares
             .map(|(keyring, share)| share_status(context, state, keyring, share))
             .collect(),
@@ -123,6 +148,7 @@ fn share_status(
             context.env.clock.uptime().0.saturating_sub(since.0)
         }),
         wait_left_ms: left_ms(!leases.has_settled(changed), changed),
+        ..wire::SharedKeyring::default()
     }
 }
 
@@ -139,10 +165,15 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
         name: name.to_string(),
         state: state.into(),
         lease_left_ms: context.lease_left_ms(home, name),
+        revision: home.keyrings.get(name).map_or(0, |it| it.whole.0),
         ..wire::SharedKeyring::default()
     };
+    let keeps_keys =
+        home.keeps_keys_of_another() || context.links.keeps_keys.load(Ordering::Relaxed);
     let state_of = |it: &Position| {
-        if it.whole == Revision(0) {
+        if keeps_keys {
+            SharedKeyringState::Kept
+        } else if it.whole == Revision(0) {
             SharedKeyringState::Copying
         } else {
             SharedKeyringState::Shared
@@ -173,6 +204,7 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
             .unwrap_or_default(),
         problem: context.links.problem.lock().clone().unwrap_or_default(),
         keyrings,
+        answered_at: context.links.answers.lock().1.map(timestamp),
         taken_over: home.has_taken_over,
         approvals_missing: if home.has_taken_over {
             0
@@ -182,7 +214,18 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
     })
 }
 
-fn missing(state: &State, votes: &Votes) -> u32 {
+/// In a region: the versions of a keyring whose material it has from home.
+pub(super) fn versions_of_home(state: &State, keyring: &str) -> u64 {
+    let prefix = format!("{keyring}/");
+    let keys = state
+        .keys()
+        .list(&prefix, None)
+        .filter(|it| it.info.is_of_home());
+    let versions = keys.flat_map(|it| it.versions.iter());
+    versions.filter(|(_, it)| it.wrapped.is_some()).count() as u64
+}
+
+pub(super) fn missing(state: &State, votes: &Votes) -> u32 {
     let missing = state
         .custody()
         .map_or(0, |it| votes.missing(it, state.time()));

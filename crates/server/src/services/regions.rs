@@ -1,6 +1,6 @@
 //! `RegionService`: links regions, and shares keyrings with them.
 
-use super::region_status::{OFFER_PREFIX, home_status, region_status};
+use super::region_status::{OFFER_PREFIX, home_status, region_status, versions_of_home};
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -9,10 +9,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_core::limits::{LEASE_MS, MEMBERS_MAX, QUOTA_PERCENT};
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{Offer, RegionStep, ShareState, Trust, Vote};
+use conclave_core::regions::{HandBack, Offer, RegionStep, ShareState, Trust, Vote};
 use conclave_core::{
-    Act, Change, ClusterId, Fingerprint, KeyringName, Refusal, RegionName, SetId, Standing, State,
-    Target,
+    Act, Change, ClusterId, Fingerprint, KeyringName, Later, Level, Refusal, RegionName, SetId,
+    Standing, State, Target,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, region_service_server::RegionService};
@@ -44,6 +44,8 @@ calls! {
     unshare_keyring(UnshareKeyringRequest) -> UnshareKeyringResponse = unshare;
     remove_region(RemoveRegionRequest)     -> RemoveRegionResponse   = remove;
     leave_home(LeaveHomeRequest)           -> LeaveHomeResponse      = leave;
+    hand_back(HandBackRequest)             -> KeptKeysResponse       = vote_for_hand_back;
+    erase_kept_keys(EraseKeptKeysRequest)  -> KeptKeysResponse       = vote_for_erasure;
     take_over(TakeOverRequest)             -> Home                   = vote_for_takeover;
 }
 
@@ -62,7 +64,20 @@ impl RegionApi {
                 if !is_custodian {
                     caller.may(state, Act::ReadAudit, Target::CLUSTER)?;
                 }
-                Ok(self.0.regions(state))
+                let mut all = self.0.regions(state);
+                for it in all.home.iter_mut().flat_map(|it| &mut it.keyrings) {
+                    it.key_versions = versions_of_home(state, &it.name);
+                }
+                for (shown, link) in all.regions.iter_mut().zip(state.regions().links().values()) {
+                    if let (false, Ok(unsealed)) =
+                        (shown.kept_keyrings.is_empty(), self.0.unsealed())
+                    {
+                        let keys = unsealed.hand_back_keys(link.id)?;
+                        shown.hand_back_fingerprint =
+                            HandBack::fingerprint_of(&keys.receiving_key()).0.to_vec();
+                    }
+                }
+                Ok(all)
             })
     }
 
@@ -94,6 +109,23 @@ impl RegionApi {
         }
         // Only an unsealed node can make the offer.
         self.0.unsealed()?;
+        // A wrong id must not end a link that works.
+        let leased = |state: &State| {
+            state
+                .regions()
+                .home()
+                .filter(|it| self.0.has_any_lease(it))
+                .map(|it| it.cluster)
+        };
+        if let Some(present) = self
+            .0
+            .replica
+            .get()?
+            .with_state(leased)
+            .filter(|it| *it != home)
+        {
+            return Err(Refusal::from(RegionRefusal::HasHome(present)).into());
+        }
         let trust = Trust {
             authorities,
             ..Trust::default()
@@ -128,8 +160,12 @@ impl RegionApi {
                 format!("may be at most {}", QUOTA_PERCENT.end()),
             )
         })?;
-        self.take(caller, step(offer(&asked.offer)?, percent))
-            .await?;
+        let mut offer = offer(&asked.offer)?;
+        if self.0.level()? < Level::FOURTH {
+            // The region can then only find out that home lacks nothing.
+            offer.later = Later::default();
+        }
+        self.take(caller, step(offer, percent)).await?;
         self.region(&name, None)
     }
 
@@ -215,54 +251,26 @@ impl RegionApi {
         Ok(wire::RemoveRegionResponse {})
     }
 
-    async fn leave(
-        &self,
-        caller: &Caller,
-        _: wire::LeaveHomeRequest,
-    ) -> Result<wire::LeaveHomeResponse, ServiceError> {
-        self.take(caller, RegionStep::Leave).await?;
-        Ok(wire::LeaveHomeResponse {})
-    }
-
-    async fn vote_for_takeover(
-        &self,
-        caller: &Caller,
-        asked: wire::TakeOverRequest,
-    ) -> Result<wire::Home, ServiceError> {
-        let vote = vote(&asked.set_id, &asked.proof)?;
-        self.authorise(caller, RegionStep::TakeOver(Vote::default()))
-            .await?;
-        // A sealed node has no lease, whatever has become of home.
-        self.0.unsealed()?;
-        let is_leased = |state: &State| {
-            state
-                .regions()
-                .home()
-                .is_some_and(|it| self.0.has_any_lease(it))
-        };
-        if self.0.replica.get()?.with_state(is_leased) {
-            return Err(Refusal::from(RegionRefusal::HomeAnswers).into());
-        }
-        self.take(caller, RegionStep::TakeOver(vote)).await?;
-        self.home()
-    }
-
     /// A refusal takes its step into the log. So the step has nothing large yet, and no proof.
-    async fn authorise(&self, caller: &Caller, step: RegionStep) -> Result<(), ServiceError> {
+    pub(super) async fn authorise(
+        &self,
+        caller: &Caller,
+        step: RegionStep,
+    ) -> Result<(), ServiceError> {
         self.0
             .authorise(caller, &Change::Region(step.into()))
             .await
             .map(drop)
     }
 
-    async fn take(&self, caller: &Caller, step: RegionStep) -> Result<(), ServiceError> {
+    pub(super) async fn take(&self, caller: &Caller, step: RegionStep) -> Result<(), ServiceError> {
         self.0
             .write_here(caller, Change::Region(step.into()))
             .await
             .map(drop)
     }
 
-    fn home(&self) -> Result<wire::Home, ServiceError> {
+    pub(super) fn home(&self) -> Result<wire::Home, ServiceError> {
         let home = self
             .0
             .replica
@@ -308,7 +316,7 @@ fn keyring(text: &str) -> Result<KeyringName, ServiceError> {
     KeyringName::new(text).map_err(|why| ServiceError::invalid("keyring", why))
 }
 
-fn vote(set: &[u8], proof: &[u8]) -> Result<Vote, ServiceError> {
+pub(super) fn vote(set: &[u8], proof: &[u8]) -> Result<Vote, ServiceError> {
     Ok(Vote {
         set: SetId::from_slice(set)
             .ok_or_else(|| ServiceError::invalid("set_id", "must have 16 bytes"))?,

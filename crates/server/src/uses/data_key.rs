@@ -91,6 +91,10 @@ impl Use for DrawDataKey<'_> {
             record.hold_during(TimeMs(0)..end);
         }
         if let Some(kept) = register.filter(|_| earlier.is_none()) {
+            // The request's data key is deleted or lost, and its id must get no other material.
+            if state.erasures().spent.get(kept.id).is_some() {
+                return Err(Refusal::RequestReused.into());
+            }
             state.check_room_for_data_key(self.key)?;
             // Older nodes would not open the one, and would take the other for a key in clear.
             if matches!(self.origin, Origin::Given(it) if it.len() > SHORT_DATA_KEY_BYTES_MAX)

@@ -36,7 +36,7 @@ pub(crate) async fn register(world: &World, key: &str) -> wire::GenerateDataKeyR
     draw(world, request).await.unwrap()
 }
 
-async fn open(
+pub(crate) async fn open(
     world: &World,
     id: &[u8],
     context: &[(&str, &str)],
@@ -396,4 +396,17 @@ async fn a_data_key_that_does_not_open_is_passed_over() {
         open(&world, &whole.data_key_id, &[]).await.unwrap().version,
         2
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_id_of_a_deleted_data_key_gets_no_other_material() {
+    let mut world = World::unsealed().await;
+    let first = draw(&world, drawing(1)).await.unwrap();
+    delete(&world, "admin", &first.data_key_id).await.unwrap();
+    assert_reason(draw(&world, drawing(1)).await, "REQUEST_ID_REUSED");
+    world.stop().await;
+    world.clock.advance_ms(DAY_MS);
+    world.run_unsealed().await;
+    assert_reason(draw(&world, drawing(1)).await, "REQUEST_ID_REUSED");
+    draw(&world, drawing(2)).await.unwrap();
 }

@@ -71,6 +71,7 @@ async fn import_under(
         import_job_id: job.import_job_id.clone(),
         wrapped_key,
         target: Some(target),
+        expected: None,
     };
     let answer = world.keys("admin").import_key(request).await?;
     Ok(answer.into_inner())

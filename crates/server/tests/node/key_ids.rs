@@ -58,7 +58,7 @@ async fn an_id_does_not_reveal_the_name_of_a_foreign_key() {
     let rotate = wire::RotateKeyRequest {
         request_id: Vec::new(),
         name: id.clone(),
-        keep_schedule: false,
+        ..Default::default()
     };
     for refused in [
         world.get_key("app", &id).await.unwrap_err(),

@@ -41,6 +41,7 @@ mod sessions;
 mod shared_secrets;
 mod storage;
 mod unsealing;
+mod updates;
 mod web_doors;
 mod world;
 
@@ -133,7 +134,7 @@ async fn a_write_repeated_under_its_request_id_happens_once() {
     let rotate = || wire::RotateKeyRequest {
         request_id: vec![5; 16],
         name: "demo/first".to_owned(),
-        keep_schedule: false,
+        ..Default::default()
     };
     let first = world
         .keys("admin")

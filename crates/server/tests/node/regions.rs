@@ -1,5 +1,6 @@
 //! A home and its regions. Leases end only when a test advances a clock. The simulator has the races.
 
+mod hand_back;
 mod leases;
 mod levels;
 mod linking;
@@ -101,13 +102,22 @@ impl World {
         Ok(custodian.approve_region(request).await?.into_inner())
     }
 
-    async fn link(&self, name: &str, region: &Self) {
-        let followed = region.follow(self, "web:1").await.unwrap();
+    /// Home does not hear a region that keeps keys of an earlier link.
+    async fn admit(&self, name: &str, region: &Self) {
+        let followed = region.follow(self, &self.web()).await.unwrap();
         self.add_region(name, &followed.offer).await.unwrap();
         for custodian in 0..2 {
             let approval = self.approval(custodian, name, &followed.fingerprint);
             self.approve(custodian, approval).await.unwrap();
         }
+    }
+
+    async fn link(&self, name: &str, region: &Self) {
+        self.admit(name, region).await;
+        self.hears_all().await;
+    }
+
+    async fn hears_all(&self) {
         let is_heard = |it: &wire::Region| it.round_trip_ms > 0;
         eventually("home hears the region", async || {
             self.region_status().await.regions.iter().all(is_heard)
@@ -135,6 +145,27 @@ impl World {
             self.problem().await.contains("nowhere:1")
         })
         .await;
+    }
+
+    async fn take_over(&self, custodian: usize) -> Result<wire::Home, Status> {
+        let wire::ApproveRegionRequest {
+            request_id,
+            set_id,
+            proof,
+            ..
+        } = self.approval(custodian, "", "");
+        let request = wire::TakeOverRequest {
+            request_id,
+            set_id,
+            proof,
+        };
+        let mut custodian = self.regions(self.shares[custodian].custodian.as_str());
+        Ok(custodian.take_over(request).await?.into_inner())
+    }
+
+    async fn leave(&self) -> Result<(), Status> {
+        let request = wire::LeaveHomeRequest::default();
+        self.regions("admin").leave_home(request).await.map(drop)
     }
 
     async fn problem(&self) -> String {

@@ -410,8 +410,14 @@ impl World {
 
     pub(crate) async fn connect_to_web(&self) -> conclave_env::Io {
         let stranger = self.network.seen_by(RemoteIdentity::Stranger([].into()));
-        let address = format!("web:{}", self.id);
-        stranger.connect(&address, Expect::AnyNode).await.unwrap()
+        stranger
+            .connect(&self.web(), Expect::AnyNode)
+            .await
+            .unwrap()
+    }
+
+    pub(crate) fn web(&self) -> String {
+        format!("web:{}", self.id)
     }
 
     pub(crate) fn keys(&self, principal: &str) -> KeyServiceClient<Channel> {

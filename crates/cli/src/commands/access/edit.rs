@@ -1,6 +1,6 @@
 //! `conclave access edit`: replaces all rules of a keyring in one change.
 
-use super::{Present, bad_rule, effect, send};
+use super::{Present, bad_rule, effect, send, wait_for_regions};
 use crate::error::CliError;
 use crate::session::Session;
 use crate::{files, parse, terminal};
@@ -122,11 +122,14 @@ async fn replace(
         expected: Some(Revision(present.revision)),
         ..RulesChange::default()
     };
-    effect::print(present, &change, session)?;
-    if change.rules().next().is_some() {
-        terminal::confirm("Change the rules?", yes).await?;
-        send(&change, client).await?;
-        session.output.note("changed the rules");
+    if change.rules().next().is_none() {
+        wait_for_regions(&present.keyring, client).await?;
+        return effect::print(present, &change, session);
     }
+    effect::print(present, &change, session)?;
+    effect::warn_of_prefixes(&change, client, session).await;
+    terminal::confirm("Change the rules?", yes).await?;
+    send(&change, client).await?;
+    session.output.note("changed the rules");
     Ok(())
 }

@@ -47,6 +47,36 @@ pub(super) fn print(
     )
 }
 
+/// A rule on `saas/acme` looks as if it covered `saas/acme/u1`, and does not.
+pub(super) async fn warn_of_prefixes(change: &RulesChange, client: &Client, session: &Session) {
+    let keys = change.add.iter().filter_map(|it| {
+        if let Scope::Key(name) = &it.scope {
+            Some(name)
+        } else {
+            None
+        }
+    });
+    for name in keys.collect::<BTreeSet<_>>() {
+        let first = async |prefix| {
+            let request = v1::ListKeysRequest {
+                prefix,
+                page_size: 1,
+                ..Default::default()
+            };
+            Some(client.list_keys(request).await.ok()?.keys.pop()?.name)
+        };
+        if let Some(below) = first(format!("{name}/")).await
+            && first(name.to_string())
+                .await
+                .is_some_and(|it| it != name.as_str())
+        {
+            session.output.warning(&format!(
+                "{name} is no key, and a rule on it does not cover {below} or other keys below it: name each key, or use a label"
+            ));
+        }
+    }
+}
+
 pub(super) async fn who(name: String, client: &Client, session: &Session) -> Result<(), CliError> {
     let key = client
         .get_key(v1::GetKeyRequest {

@@ -265,6 +265,7 @@ pub(super) async fn credential(
                 .filter(is_it)
                 .collect();
             if change.remove.is_empty() {
+                super::wait_for_regions("*", client).await?;
                 return Err(CliError::NothingDone {
                     problem: "no rule that you may see has a credential with this id".to_owned(),
                     remedy: "look for the id with `conclave access list`",

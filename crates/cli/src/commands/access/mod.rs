@@ -194,7 +194,9 @@ pub(crate) async fn run(command: AccessCommand, session: &Session) -> Result<(),
 async fn make(change: &RulesChange, client: &Client, session: &Session) -> Result<(), CliError> {
     let present = Present::of(change.home().keyring(), client).await?;
     send(change, client).await?;
-    effect::print(&present, change, session)
+    effect::print(&present, change, session)?;
+    effect::warn_of_prefixes(change, client, session).await;
+    Ok(())
 }
 
 impl Present {
@@ -247,6 +249,17 @@ async fn fetch(
         all.next_page_token = page.next_page_token;
     }
     Ok(all)
+}
+
+/// For a command that finds nothing to change. An earlier run may have made the change, and a region may still lack it.
+async fn wait_for_regions(keyring: &str, client: &Client) -> Result<(), CliError> {
+    let request = v1::ListRulesRequest {
+        keyring: keyring.to_owned(),
+        page_size: 1,
+        wait_for_regions: true,
+        ..v1::ListRulesRequest::default()
+    };
+    Ok(client.list_rules(request).await.map(drop)?)
 }
 
 async fn send(change: &RulesChange, client: &Client) -> Result<(), CliError> {

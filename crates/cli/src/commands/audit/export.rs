@@ -6,7 +6,7 @@ use crate::error::CliError;
 use crate::limits::EXPORT_POLL_PAUSE;
 use crate::parse::{key_name, keyring, moment, principal};
 use crate::session::Session;
-use crate::{files, output, show};
+use crate::{destination, files, show, stdout};
 use clap::{Args, ValueEnum};
 use conclave_client::store::v1::{AuditRecord, Outcome};
 use conclave_client::{Client, v1};
@@ -215,8 +215,8 @@ async fn catch_up(
 /// Opens the file each time, so that somebody can rotate it.
 fn append(out: Option<&Path>, lines: &str) -> Result<(), CliError> {
     use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-    let Some(path) = out else {
-        return output::bytes(lines.as_bytes());
+    let Some(path) = out.filter(|it| !destination::is_stdout(it)) else {
+        return stdout::write(lines.as_bytes());
     };
     let append = || {
         let mut file = File::options()

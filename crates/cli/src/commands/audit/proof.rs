@@ -73,6 +73,7 @@ pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliE
         return write(
             [Archive::open(&place, &key)?.prove(&args.records)?],
             args.out.as_deref(),
+            session,
         )
         .await;
     }
@@ -83,6 +84,7 @@ pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliE
         return write(
             region.prove(&client, args.records).await?,
             args.out.as_deref(),
+            session,
         )
         .await;
     }
@@ -91,7 +93,7 @@ pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliE
         ..v1::ProveRecordsRequest::default()
     };
     let proofs = client.prove_records(request).await?;
-    write([proofs], args.out.as_deref()).await
+    write([proofs], args.out.as_deref(), session).await
 }
 
 pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Result<(), CliError> {
@@ -106,6 +108,7 @@ pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Res
     write(
         [certificate.proofs.unwrap_or_default()],
         args.out.as_deref(),
+        session,
     )
     .await?;
     let (erased, nodes) = (destruction.erased_by_nodes.len(), destruction.nodes);
@@ -144,6 +147,7 @@ format!("set {id}: {gone} of {} custodians say that their share is destroyed; {}
 async fn write(
     proofs: impl IntoIterator<Item = v1::RecordProofs>,
     to: Option<&Path>,
+    session: &Session,
 ) -> Result<(), CliError> {
     let nonsense = ClientError::BadAnswer {
         what: "a proof of the audit log is not valid",
@@ -155,7 +159,7 @@ async fn write(
         .flatten()
         .map(ToString::to_string)
         .collect();
-    let out = Destination::open(to, false)?;
+    let out = Destination::public(to, false, session.output)?;
     out.put(texts.join("\n").as_bytes()).await
 }
 

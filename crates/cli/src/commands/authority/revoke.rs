@@ -8,7 +8,7 @@ use crate::parse::principal;
 use crate::session::Session;
 use clap::{ArgGroup, Args};
 use conclave_client::v1;
-use conclave_core::{NodeId, PrincipalName, Rule};
+use conclave_core::{NodeId, PrincipalName, Reason, Rule};
 use conclave_env::RemoteIdentity;
 use conclave_pki::{Certificate, Ledger, fingerprint};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ Examples:
 
 Nobody can take this back: the owner needs a new invitation. Nodes get a new revocation list, and end the connections. For a
 principal, the command also adds the rule of `conclave access revoke` with your own profile, which holds even on a node that is cut
-off. The principal's other rules, logins and credentials stay.";
+off. With regions, it fails until this rule holds in all of them. The principal's other rules, logins and credentials stay.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP, group = ArgGroup::new("revoked").required(true))]
@@ -89,12 +89,30 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     let ruled = add_rules(&revoked, session).await;
     visit.deliver(&mut authority, |_| true).await?;
     if let Err(error) = ruled {
-        session.output.warning(&format!(
-            "only the revocation list stops these keys, because no rule was added: {error}"
-        ));
+        check_regions_follow(error, &visit, session)?;
     }
     show(&revoked, withdrawn, &authority.ledger, session)?;
     visit.check_all_reached(&authority.ledger)
+}
+
+/// Without the rule, nothing says that a region has stopped a caller: no change waits until it has the revocation list.
+fn check_regions_follow(error: CliError, visit: &Visit, session: &Session) -> Result<(), CliError> {
+    let regions = Vec::from_iter(visit.leased_regions()).join(", ");
+    if error.reason() == Reason::RegionsPending.as_str() {
+        return Err(error);
+    }
+    if !regions.is_empty() {
+        return Err(CliError::Nodes {
+            problem: format!(
+                "home's nodes have the revocation list, but these regions may lack it: {regions}. No rule was added: {error}"
+            ),
+            remedy: "repeat the command with the profile of an administrator, or have one run `conclave access revoke`",
+        });
+    }
+    session.output.warning(&format!(
+        "only the revocation list stops these keys, because no rule was added: {error}"
+    ));
+    Ok(())
 }
 
 fn show(

@@ -99,6 +99,12 @@ impl Visit {
             .collect()
     }
 
+    pub(crate) fn leased_regions(&self) -> BTreeSet<String> {
+        self.answered()
+            .flat_map(|(_, it)| it.has.leased_regions.clone())
+            .collect()
+    }
+
     pub(crate) fn custodians(&self) -> BTreeSet<String> {
         self.answered()
             .flat_map(|(_, it)| it.has.custodians.clone())

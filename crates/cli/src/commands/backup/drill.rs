@@ -4,6 +4,8 @@ use super::{Opened, SourceArgs, ask_for_root, page, text};
 use crate::error::CliError;
 use crate::session::Session;
 use conclave_backup::{BackupError, pieces_of_entries};
+use conclave_client::{Client, v1};
+use conclave_core::SetId;
 use conclave_core::audit::Replayed;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -14,7 +16,8 @@ Example:
   conclave cluster drill /var/backups/conclave
 
 The drill changes nothing in the cluster. It needs the program conclaved, and room for the restored node in TMPDIR. Nobody can \
-reach this node or unseal it: custodians prove their shares with `conclave custody rehearse`.";
+reach this node or unseal it: custodians prove their shares with `conclave custody rehearse`. The drill fails if they have discarded the shares \
+that this backup needs.";
 
 pub(crate) async fn run(args: &SourceArgs, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
@@ -22,8 +25,12 @@ pub(crate) async fn run(args: &SourceArgs, session: &Session) -> Result<(), CliE
     let Opened {
         place,
         mut shown,
+        set,
         mut replay,
     } = args.open(trust)?;
+    if let Some(set) = set {
+        check_shares(&client, set, session).await?;
+    }
     let seconds = restore(&place, args, &root.verifier_key)
         .await?
         .as_secs_f64();
@@ -56,6 +63,32 @@ pub(crate) async fn run(args: &SourceArgs, session: &Session) -> Result<(), CliE
         live.all_changes()
     );
     session.output.print(|| said, || shown)
+}
+
+/// Refuses a backup that nobody can unseal any more, by the word of the custodians.
+async fn check_shares(client: &Client, set: SetId, session: &Session) -> Result<(), CliError> {
+    // Unlike the audit records of the backup, this knows of every later rekey.
+    let status = client
+        .custody_status(v1::CustodyStatusRequest::default())
+        .await?;
+    if status.set_id == set.as_bytes() {
+        return Ok(());
+    }
+    let old = status
+        .old_sets
+        .iter()
+        .find(|it| it.set_id == set.as_bytes());
+    let Some(old) = old.filter(|it| it.kept_by.len() >= it.threshold as usize) else {
+        let why = format!(
+            "it needs the shares of set {set}, and their custodians have discarded them. Take a new backup to this place"
+        );
+        return Err(BackupError::at("nobody can unseal this backup")(why).into());
+    };
+    session.output.warning(&format!(
+        "this backup opens only with the old shares of set {set}, which {} still keep: replace it before they discard them",
+        old.kept_by.join(", ")
+    ));
+    Ok(())
 }
 
 async fn restore(

@@ -11,6 +11,7 @@ use crate::show;
 use clap::{Args, Subcommand};
 use conclave_backup::{BackupError, Identity, Replay, Source, Trust, Verified};
 use conclave_client::{Client, ClientError, v1};
+use conclave_core::SetId;
 use conclave_env::Clock as _;
 use conclave_env::os::OsClock;
 use serde_json::{Value, json};
@@ -47,6 +48,8 @@ pub(crate) struct SourceArgs {
 struct Opened {
     place: String,
     shown: Value,
+    /// The shares that unseal the backup.
+    set: Option<SetId>,
     replay: Replay,
 }
 
@@ -59,7 +62,10 @@ impl SourceArgs {
         )?;
         let verified = Verified::backup(source.pieces(), &trust, &mut |_| Ok(()))?;
         let (place, size) = (source.place(), verified.state.audit().size());
-        let mut shown = describe(&place, &verified);
+        let (mut shown, set) = (
+            describe(&place, &verified),
+            verified.state.custody().map(|it| it.set),
+        );
         let mut replay = Replay::new(verified, trust, OsClock.now());
         replay.read_own(&mut |_| Ok(()))?;
         replay.read_stored(&source, &mut |_| Ok(()))?;
@@ -79,6 +85,7 @@ impl SourceArgs {
         Ok(Opened {
             place,
             shown,
+            set,
             replay,
         })
     }

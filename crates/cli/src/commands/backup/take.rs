@@ -99,6 +99,9 @@ struct Last {
 
 fn check(args: &TakeArgs) -> Result<(), CliError> {
     let usage = |problem, remedy| CliError::Usage { problem, remedy };
+    let outs = args.out.iter().chain(&args.to).map(Path::new);
+    outs.chain(args.checkpoint_out.as_deref())
+        .try_for_each(crate::files::check_is_file)?;
     match &args.out {
         Some(out) if out.contains("://") => Err(usage(
             "--out takes only a local file".to_owned(),

@@ -99,12 +99,7 @@ impl Inventory {
             let summary = format!(
                 "different: {different}, as wanted: {equal}, without an original: {others}"
             );
-            self.keys
-                .iter()
-                .flat_map(Entry::lines)
-                .chain([summary])
-                .collect::<Vec<_>>()
-                .join("\n")
+            crate::output::join_lines(self.keys.iter().flat_map(Entry::lines).chain([summary]))
         })?;
         let is_known =
             !self.targets.is_empty() && self.targets.iter().all(|it| it.warning.is_empty());

@@ -9,7 +9,9 @@ use crate::session::Session;
 use crate::{show, table};
 use clap::Args;
 use conclave_client::{Client, ClientError, v1};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const SEAL_HELP: &str = "\
 Examples:
@@ -78,16 +80,24 @@ async fn forget(node: Client) -> Result<v1::CustodyStatus, ClientError> {
 pub(crate) async fn seal(args: SealArgs, session: &Session) -> Result<(), CliError> {
     let client = session.custody_client()?;
     let (nodes, complete) = choose(&args, &client).await?;
-    let reason = &args.reason;
+    let (reason, leased) = (&args.reason, &Mutex::new(BTreeMap::new()));
     let ask = |node: Client| async move {
         let request = v1::SealRequest {
             request_id: Vec::new(),
             reason: reason.clone(),
         };
-        node.seal(request).await?.status.ok_or(NOTHING_SAID)
+        let sealed = node.seal(request).await?;
+        leased.lock().extend(sealed.leased_regions);
+        sealed.status.ok_or(NOTHING_SAID)
     };
     let answers = fleet::ask_each(&client, nodes, ask).await;
     show(&answers, session)?;
+    for (region, seconds) in leased.lock().iter().filter(|_| args.all) {
+        session.output.warning(&format!(
+            "region {region} stops as soon as it finds home sealed. If it is cut off, it serves for up to {seconds} s more: check \
+             `conclave region status` there, or seal it too"
+        ));
+    }
     everyone_answered(&answers).and(complete)
 }
 

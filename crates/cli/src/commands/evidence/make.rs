@@ -5,9 +5,11 @@ use super::pack::{self, Head};
 use super::{read_checkpoint, summary_json, summary_text};
 use crate::commands::audit::archive::read_ahead;
 use crate::commands::backup::checkpoint;
-use crate::destination::PendingFile;
+use crate::destination;
+use crate::draft::{Content, Draft};
 use crate::error::CliError;
 use crate::limits::WRITE_BYTES;
+use crate::output::Output;
 use crate::session::Session;
 use clap::Args;
 use conclave_client::{Client, ClientError, v1};
@@ -90,7 +92,13 @@ pub(super) async fn run(args: &MakeArgs, session: &Session) -> Result<(), CliErr
         checkpoint,
     };
 
-    let report = write(args, (&head, &framework), (size, root), &client).await?;
+    let report = write(
+        args,
+        (&head, &framework),
+        (size, root),
+        (&client, session.output),
+    )
+    .await?;
     let json = || {
         let mut shown = summary_json(&report);
         shown["pack"] = json!(args.out);
@@ -113,9 +121,9 @@ async fn write(
     args: &MakeArgs,
     (head, framework): (&Head, &Framework),
     (size, root): (u64, Hash),
-    client: &Client,
+    (client, output): (&Client, Output),
 ) -> Result<Report, CliError> {
-    let (file, pending) = PendingFile::create(&args.out)?;
+    let (file, draft) = destination::open(&args.out, Content::Secret, output)?;
     let (mut tar, mut header) = (Builder::new(file), pack::header());
     let failed = |it| CliError::file("write", &args.out)(it);
     head.write(&mut tar).map_err(failed)?;
@@ -150,7 +158,7 @@ async fn write(
         pack::append(&mut tar, name, &text).map_err(failed)?;
     }
     tar.into_inner().map_err(failed)?;
-    pending.publish()?;
+    draft.map_or(Ok(()), Draft::publish)?;
     Ok(report)
 }
 

@@ -1,29 +1,27 @@
 //! Brings a key from Vault into the cluster. Each step looks at the key first, so a second run goes on where the first has stopped.
 
+use super::comparison::{
+    FINGERPRINT, LATEST, TAKEN, check_same, differences, fingerprint, goal, is_deleted,
+    is_dispensable, minimums, newest,
+};
 use super::file::VaultKey;
 use crate::commands::import::wrap_for;
 use crate::error::CliError;
 use conclave_client::Client;
 use conclave_client::v1::import_key_request::Target;
 use conclave_client::v1::{self, KeyState};
-use conclave_core::algorithm::Mechanism;
-use conclave_core::{Reason, sha256};
+use conclave_core::Reason;
 use conclave_crypto::vault::Stored;
 use conclave_proto::vault::{self, CIPHERTEXT_FORMAT, VAULT_FORMAT};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tokio::sync::OnceCell;
-use zeroize::Zeroizing;
+use tonic::Code;
 
-/// Shows to a second run that the key is the same.
-pub(super) const FINGERPRINT: &str = "vault.fingerprint";
-/// `VERSION:FINGERPRINT` of the latest version, for a key whose oldest version Vault has trimmed since.
-const LATEST: &str = "vault.latest-fingerprint";
 /// A job counts against the keyring's limit until its end.
 const JOB_SECONDS: i64 = 600;
 const MOUNT_JOB_SECONDS: i64 = 3_600;
 const REPLACES: &str = "the unused or deleted key with this name has moved to the keyring's `released/`, and waits for its destruction";
-const TAKEN: &str = "import the key under another name; or save what the key here has encrypted, run `conclave key destroy` and `conclave key release-name`, and import again";
 const INCOMPLETE: &str = "the import is not complete, so do not use the key yet. A second run goes on where this one has stopped";
 const NO_HMAC: &str = "its HMAC keys stay behind, because the cluster is below level 3";
 
@@ -34,101 +32,6 @@ pub(super) struct Importer<'a> {
     job_seconds: i64,
     /// `None` below level 3, where each version needs its own job.
     job: OnceCell<Option<v1::ImportJob>>,
-}
-
-/// Whether nothing depends on a key, so that an import may take its name.
-pub(super) fn is_dispensable(key: &v1::Key) -> bool {
-    // Others may have encrypted with the public half.
-    let algorithm = conclave_core::Algorithm::from_number(key.algorithm);
-    let receives = algorithm.is_none_or(|it| {
-        matches!(it.mechanism(), Mechanism::Receive(_))
-            || (it.signing_rsa().is_some() && key.origin() == v1::Origin::Vault)
-    });
-    let is_unused = key.versions.iter().all(|it| it.uses == 0 && !it.imported)
-        && key.aliases.is_empty()
-        && !receives;
-    // A second run must not bring back a key that somebody has ended here.
-    !key.labels.contains_key(FINGERPRINT)
-        && (is_deleted(key) || (is_unused && key.state() == KeyState::Active))
-}
-
-/// Refuses a key here that cannot take more of Vault's versions, whatever their material is.
-pub(super) fn check_open(key: &v1::Key, is_in_vault: impl Fn(u32) -> bool) -> Result<(), CliError> {
-    if is_deleted(key) {
-        return Err(CliError::NothingDone {
-            problem: format!("key {} was deleted here", key.name),
-            remedy: "to import it again, first run `conclave key release-name`",
-        });
-    }
-    match key
-        .versions
-        .iter()
-        .find(|it| !it.imported && is_in_vault(it.number))
-    {
-        Some(it) => Err(CliError::NothingDone {
-            problem: format!(
-                "Vault and Conclave have each made their own version {} of key {}",
-                it.number, key.name
-            ),
-            remedy: TAKEN,
-        }),
-        None => Ok(()),
-    }
-}
-
-/// Where the key here differs from the key in Vault. An import loosens nothing, so it only names these differences.
-fn differences(key: &v1::Key, source: &VaultKey) -> impl Iterator<Item = &'static str> + use<> {
-    let settings = &source.settings;
-    let is_stopped = |it: &v1::KeyVersion| {
-        let may_be_suspended =
-            it.state() == KeyState::Suspended && it.number < settings.min_encryption_version;
-        it.number >= settings.min_decryption_version
-            && it.state() != KeyState::Active
-            && !may_be_suspended
-    };
-    let all = [
-        (
-            key.state() != KeyState::Active,
-            "it is not ACTIVE here, and stays so",
-        ),
-        (
-            key.primary_version > source.latest(),
-            "it has a later version here, which Vault lacks",
-        ),
-        (
-            key.versions
-                .iter()
-                .any(|it| source.versions.contains_key(&it.number) && is_stopped(it)),
-            "versions that Vault uses are stopped here: if you want them, lower the minimum in the key's config",
-        ),
-        (
-            !source.is_export
-                && key.rotation_period.map_or(0, |it| it.seconds) != settings.auto_rotate_period,
-            "it keeps another rotation period than in Vault",
-        ),
-    ];
-    all.into_iter()
-        .filter_map(|(applies, text)| applies.then_some(text))
-}
-
-fn fingerprint(name: &str, (number, version): (&u32, &Stored)) -> String {
-    let hashed = Zeroizing::new(
-        [
-            FINGERPRINT.as_bytes(),
-            name.as_bytes(),
-            &number.to_be_bytes(),
-            version.material.expose(),
-        ]
-        .concat(),
-    );
-    hex::encode(&sha256(&hashed)[..16])
-}
-
-fn is_deleted(key: &v1::Key) -> bool {
-    matches!(
-        key.state(),
-        KeyState::DestroyScheduled | KeyState::Destroyed
-    )
 }
 
 impl<'a> Importer<'a> {
@@ -153,6 +56,7 @@ impl<'a> Importer<'a> {
     pub(super) async fn find(&self, name: &str) -> Result<Option<v1::Key>, CliError> {
         let request = v1::GetKeyRequest {
             name: vault::key_name(self.mount, name),
+            without_waiting: true,
             ..Default::default()
         };
         match self.client.get_key(request).await {
@@ -168,19 +72,30 @@ impl<'a> Importer<'a> {
         source: &VaultKey,
         notes: &mut Vec<&'static str>,
     ) -> Result<v1::Key, CliError> {
+        self.check_node().await?;
         let new = self.creation(name, source);
         let key = match self.find(name).await? {
-            Some(key) if key.name != new.name || !is_dispensable(&key) => key,
+            Some(key) if key.name != new.name || !is_dispensable(&key) => {
+                check_same(&key, source, &new)?;
+                self.verify(&key, source).await?;
+                key
+            }
             other => {
                 // Before anything is changed: the cluster must be able to take the key.
                 if let (Some(key), Some(_)) = (&other, self.reusable_job().await?) {
                     self.move_aside(key).await?;
                     notes.push(REPLACES);
                 }
-                self.add_version(source, &new, 1).await?
+                let first = self.add_first_version(source, &new).await;
+                notes.extend(
+                    first
+                        .as_ref()
+                        .is_err_and(|it| it.reason() == Reason::RegionsPending.as_str())
+                        .then_some(INCOMPLETE),
+                );
+                first?
             }
         };
-        check_same(&key, source, &new)?;
         let done = self.complete(source, &new, key).await;
         notes.extend(done.is_err().then_some(INCOMPLETE));
         notes.extend(done.iter().flat_map(|it| differences(it, source)));
@@ -189,34 +104,60 @@ impl<'a> Importer<'a> {
         done
     }
 
-    /// Without `force`, the node refuses if somebody has used the key meanwhile.
-    async fn move_aside(&self, key: &v1::Key) -> Result<(), CliError> {
-        let name = key.name.clone();
-        if !is_deleted(key) {
-            self.client
-                .schedule_key_destruction(v1::ScheduleKeyDestructionRequest {
-                    name: name.clone(),
-                    ..Default::default()
-                })
-                .await?;
-        }
-        let released = self
+    /// A node of an earlier release would take the versions without checking their numbers, and then fail. This request changes nothing.
+    async fn check_node(&self) -> Result<(), CliError> {
+        let answer = self
             .client
-            .release_key_name(v1::ReleaseKeyNameRequest {
-                name: name.clone(),
-                ..Default::default()
-            })
+            .update_key(v1::UpdateKeyRequest::default())
             .await;
-        if released.is_err() && !is_deleted(key) {
-            let request = || v1::TransitionRequest {
-                name: name.clone(),
-                ..Default::default()
+        if answer.is_err_and(|it| it.code() == Some(Code::Unimplemented)) {
+            return Err(CliError::NothingDone {
+                problem: "the node is too old to check the versions of an import".to_owned(),
+                remedy: "upgrade the nodes first",
+            });
+        }
+        Ok(())
+    }
+
+    /// Without `force`, the node refuses if somebody has used the key meanwhile.
+    async fn move_aside(&self, key: &v1::Key) -> Result<v1::Key, CliError> {
+        let states =
+            Vec::from_iter((!is_deleted(key)).then(|| goal(KeyState::DestroyScheduled, vec![0])));
+        let request = v1::UpdateKeyRequest {
+            states,
+            release_name: true,
+            expected_revision: key.revision,
+            ..update_of(key)
+        };
+        Ok(self.client.update_key(request).await?)
+    }
+
+    /// Fails unless each version that an earlier run has stored has Vault's material of the same number.
+    async fn verify(&self, key: &v1::Key, source: &VaultKey) -> Result<(), CliError> {
+        for (&number, stored) in source.versions.range(..=newest(key)) {
+            let wrong = |what| CliError::Mismatch {
+                problem: format!(
+                    "version {number} of key {} {what}, so keep the key in Vault",
+                    key.name
+                ),
+                remedy: TAKEN,
             };
-            if self.client.cancel_key_destruction(request()).await?.state() == KeyState::Disabled {
-                self.client.enable_key(request()).await?;
+            let here = key.versions.iter().find(|it| it.number == number);
+            if here.ok_or_else(|| wrong("is missing"))?.state() == KeyState::Destroyed {
+                continue;
+            }
+            let target = Target::SameAs(v1::VersionName {
+                name: key.name.clone(),
+                version: number,
+            });
+            match self.send(stored, target, None).await {
+                Err(error) if error.reason() == Reason::MaterialMismatch.as_str() => {
+                    return Err(wrong("has other material than in Vault"));
+                }
+                same => drop(same?),
             }
         }
-        Ok(released.map(drop)?)
+        Ok(())
     }
 
     async fn complete(
@@ -225,44 +166,39 @@ impl<'a> Importer<'a> {
         new: &v1::CreateKeyRequest,
         mut key: v1::Key,
     ) -> Result<v1::Key, CliError> {
-        loop {
-            key = self.set_minimums(key, source).await?;
-            if key.primary_version >= source.latest() {
-                break;
+        while newest(&key) < source.latest() {
+            key = self.add_next_version(source, &key).await?;
+            let states = minimums(&key, source);
+            if !states.is_empty() {
+                key = self
+                    .client
+                    .update_key(v1::UpdateKeyRequest {
+                        states,
+                        ..update_of(&key)
+                    })
+                    .await?;
             }
-            key = self
-                .add_version(source, new, key.primary_version + 1)
-                .await?;
         }
-        // A key that exists gets the settings that Vault has now.
-        let (name, mut set) = (key.name.clone(), new.labels.clone());
-        set.retain(|label, value| key.labels.get(label) != Some(value));
+        // An earlier run may have left a version that is not the primary one yet, because a region lacked it.
+        if key.primary_version < source.latest() {
+            key = self.client.update_key(update_of(&key)).await?;
+        }
+        // A key that exists gets the settings that Vault has now. Even if it has them, the call waits for the regions.
+        let mut set_labels = new.labels.clone();
+        set_labels.retain(|label, value| key.labels.get(label) != Some(value));
         let is_withdrawn = !source.is_export
             && !source.settings.deletion_allowed
             && key.labels.contains_key(vault::DELETION_ALLOWED);
-        let remove = Vec::from_iter(is_withdrawn.then(|| vault::DELETION_ALLOWED.to_owned()));
-        if !set.is_empty() || is_withdrawn {
-            key = self
-                .client
-                .update_key_labels(v1::UpdateKeyLabelsRequest {
-                    name: name.clone(),
-                    set,
-                    remove,
-                    ..Default::default()
-                })
-                .await?;
-        }
-        if new.rotation_period.is_some() && key.rotation_period.is_none() {
-            key = self
-                .client
-                .set_key_rotation(v1::SetKeyRotationRequest {
-                    name,
-                    rotation_period: new.rotation_period,
-                    ..Default::default()
-                })
-                .await?;
-        }
-        Ok(key)
+        let request = v1::UpdateKeyRequest {
+            states: minimums(&key, source),
+            rotation_period: new
+                .rotation_period
+                .filter(|_| key.rotation_period.is_none()),
+            set_labels,
+            remove_labels: Vec::from_iter(is_withdrawn.then(|| vault::DELETION_ALLOWED.to_owned())),
+            ..update_of(&key)
+        };
+        Ok(self.client.update_key(request).await?)
     }
 
     fn creation(&self, name_in_vault: &str, source: &VaultKey) -> v1::CreateKeyRequest {
@@ -296,48 +232,68 @@ impl<'a> Importer<'a> {
     }
 
     /// The cluster makes a version that the file lacks, so that the later versions get their numbers.
-    async fn add_version(
+    async fn add_first_version(
         &self,
         source: &VaultKey,
         new: &v1::CreateKeyRequest,
-        number: u32,
     ) -> Result<v1::Key, CliError> {
-        let name = new.name.clone();
-        let (stored, target) = match (source.versions.get(&number), number) {
-            (None, 1) => return Ok(self.client.create_key(new.clone()).await?),
-            (None, _) => {
-                return Ok(self
-                    .client
-                    .rotate_key(v1::RotateKeyRequest {
-                        name,
-                        ..Default::default()
-                    })
-                    .await?);
-            }
-            (Some(stored), 1) => (stored, Target::Key(new.clone())),
-            (Some(stored), _) => (stored, Target::VersionOf(name)),
-        };
-        let (import_job_id, wrapped_key) = self.wrap(stored).await?;
-        let key = self
-            .client
-            .import_key(v1::ImportKeyRequest {
-                request_id: Vec::new(),
-                wrapped_key,
-                import_job_id,
-                target: Some(target),
-            })
-            .await?;
-        if key.primary_version != number {
-            let problem = format!(
-                "somebody else added a version to key {}, so its version numbers differ from Vault's",
-                key.name
-            );
-            return Err(CliError::Usage {
-                problem,
-                remedy: "import the key under another name",
-            });
+        match source.versions.get(&1) {
+            Some(stored) => self.send(stored, Target::Key(new.clone()), None).await,
+            None => Ok(self.client.create_key(new.clone()).await?),
         }
-        Ok(key)
+    }
+
+    /// Like [`Self::add_first_version`]. The node refuses if the version would get another number.
+    async fn add_next_version(
+        &self,
+        source: &VaultKey,
+        key: &v1::Key,
+    ) -> Result<v1::Key, CliError> {
+        let (name, number) = (key.name.clone(), newest(key) + 1);
+        let expected = Some(v1::NextVersion {
+            key_id: key.key_id.clone(),
+            number,
+        });
+        let added = if let Some(stored) = source.versions.get(&number) {
+            self.send(stored, Target::VersionOf(name), expected).await
+        } else {
+            let request = v1::RotateKeyRequest {
+                name,
+                expected,
+                ..Default::default()
+            };
+            self.client
+                .rotate_key(request)
+                .await
+                .map_err(CliError::from)
+        };
+        match added {
+            Err(error) if error.reason() == Reason::KeyChanged.as_str() => {
+                Err(CliError::NothingDone {
+                    problem: error.to_string(),
+                    remedy: TAKEN,
+                })
+            }
+            added => added,
+        }
+    }
+
+    async fn send(
+        &self,
+        stored: &Stored,
+        target: Target,
+        expected: Option<v1::NextVersion>,
+    ) -> Result<v1::Key, CliError> {
+        let (import_job_id, wrapped_key) = self.wrap(stored).await?;
+        let (request_id, target) = (Vec::new(), Some(target));
+        let request = v1::ImportKeyRequest {
+            request_id,
+            import_job_id,
+            wrapped_key,
+            expected,
+            target,
+        };
+        Ok(self.client.import_key(request).await?)
     }
 
     /// Returns the job's id, and the wrapped material.
@@ -376,57 +332,13 @@ impl<'a> Importer<'a> {
             ..Default::default()
         }
     }
-
-    /// What Vault would not use stays out of use here.
-    async fn set_minimums(&self, mut key: v1::Key, source: &VaultKey) -> Result<v1::Key, CliError> {
-        let older = key
-            .versions
-            .iter()
-            .filter(|it| it.number < source.latest().min(key.primary_version));
-        for (version, state) in older.map(|it| (it.number, it.state())).collect::<Vec<_>>() {
-            let request = v1::TransitionRequest {
-                request_id: Vec::new(),
-                name: key.name.clone(),
-                version,
-            };
-            let is_stopped = version < source.settings.min_decryption_version
-                || !source.versions.contains_key(&version);
-            if is_stopped && matches!(state, KeyState::Active | KeyState::Suspended) {
-                key = self.client.disable_key(request).await?;
-            } else if version < source.settings.min_encryption_version && state == KeyState::Active
-            {
-                key = self.client.suspend_key(request).await?;
-            }
-        }
-        Ok(key)
-    }
 }
 
-fn check_same(
-    key: &v1::Key,
-    source: &VaultKey,
-    new: &v1::CreateKeyRequest,
-) -> Result<(), CliError> {
-    let shares_latest = key.labels.get(LATEST).and_then(|it| {
-        let (number, noted) = it.split_once(':')?;
-        Some(
-            fingerprint(
-                &new.name,
-                source.versions.get_key_value(&number.parse().ok()?)?,
-            ) == noted,
-        )
-    });
-    let is_same =
-        shares_latest.unwrap_or_else(|| key.labels.get(FINGERPRINT) == new.labels.get(FINGERPRINT));
-    if !is_deleted(key) && (!is_same || (key.origin, key.algorithm) != (new.origin, new.algorithm))
-    {
-        return Err(CliError::NothingDone {
-            problem: format!(
-                "key {} exists, and was not imported from this key with these options",
-                key.name
-            ),
-            remedy: TAKEN,
-        });
+/// An update that changes nothing, and fails if another key has got the name.
+fn update_of(key: &v1::Key) -> v1::UpdateKeyRequest {
+    v1::UpdateKeyRequest {
+        name: key.name.clone(),
+        expected_key_id: key.key_id.clone(),
+        ..Default::default()
     }
-    check_open(key, |number| source.versions.contains_key(&number))
 }

@@ -1,5 +1,6 @@
 //! `conclave key import-vault` for one key in a file, and `import-vault-mount` for all keys of a running Vault.
 
+mod comparison;
 mod file;
 mod importer;
 mod mount;

@@ -1,7 +1,8 @@
 //! `conclave key import-vault-mount`. A key that cannot move does not stop the others.
 
+use super::comparison::{FINGERPRINT, check_open, is_dispensable};
 use super::file::VaultKey;
-use super::importer::{FINGERPRINT, Importer, check_open, is_dispensable};
+use super::importer::Importer;
 use super::settings::Settings;
 use super::source::Source;
 use crate::error::CliError;

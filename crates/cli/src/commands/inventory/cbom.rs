@@ -1,8 +1,10 @@
 //! Writes a cryptography bill of materials (CycloneDX 1.6): a component for each key, and one for each algorithm.
 
 use super::item::Item;
-use crate::destination::PendingFile;
+use crate::destination;
+use crate::draft::{Content, Draft};
 use crate::error::CliError;
+use crate::output::Output;
 use crate::show;
 use conclave_proto::inventory::Strength;
 use serde_json::{Map, Value, json};
@@ -15,21 +17,25 @@ const HEAD: &str = r#"{"bomFormat":"CycloneDX","specVersion":"1.6","version":1"#
 
 pub(super) struct Cbom {
     out: BufWriter<File>,
-    draft: PendingFile,
+    draft: Option<Draft>,
     path: PathBuf,
     algorithms: BTreeMap<String, Option<Strength>>,
     components: u64,
 }
 
 impl Cbom {
-    pub(super) fn create(path: &Path, keyring: Option<&str>) -> Result<Self, CliError> {
-        if path == Path::new("-") {
+    pub(super) fn create(
+        path: &Path,
+        keyring: Option<&str>,
+        output: Output,
+    ) -> Result<Self, CliError> {
+        if destination::is_stdout(path) {
             return Err(CliError::Usage {
                 problem: "--cbom needs a file, because standard output has the list".to_owned(),
                 remedy: "give a name such as keys.cdx.json",
             });
         }
-        let (file, draft) = PendingFile::create(path)?;
+        let (file, draft) = destination::open(path, Content::Public, output)?;
         let mut it = Self {
             out: BufWriter::new(file),
             draft,
@@ -98,10 +104,9 @@ impl Cbom {
         }
         self.write(|out| {
             out.write_all(b"\n]}\n")?;
-            out.flush()?;
-            out.get_ref().sync_all()
+            out.flush()
         })?;
-        self.draft.publish()
+        self.draft.map_or(Ok(()), Draft::publish)
     }
 
     fn component(&mut self, component: &Value) -> Result<(), CliError> {

@@ -4,6 +4,7 @@ mod cbom;
 mod item;
 
 use crate::error::CliError;
+use crate::output::one_line;
 use crate::session::Session;
 use cbom::Cbom;
 use clap::Args;
@@ -43,21 +44,12 @@ pub(crate) struct InventoryArgs {
 pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), CliError> {
     let chosen = args.keyring.as_deref().filter(|it| *it != "*");
     let (client, keyring) = (session.client()?, chosen.unwrap_or_default());
-    let cbom = args.cbom.as_deref().map(|it| Cbom::create(it, chosen));
+    let cbom = args
+        .cbom
+        .as_deref()
+        .map(|it| Cbom::create(it, chosen, session.output));
     let mut cbom = cbom.transpose()?;
-    let mut callers = match callers(&client, keyring, args.records).await {
-        Err(error)
-            if [Reason::PermissionDenied, Reason::ArchiveFailed]
-                .iter()
-                .any(|it| error.reason() == *it) =>
-        {
-            session
-                .output
-                .warning(&format!("callers are not shown: {error}"));
-            BTreeMap::new()
-        }
-        found => found?,
-    };
+    let mut callers = visible_callers(&client, keyring, args.records, session).await?;
     if !session.output.is_json() {
         session
             .output
@@ -67,7 +59,9 @@ pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), C
     let mut list = |item: &Item| {
         is_empty = false;
         cbom.as_mut().map_or(Ok(()), |it| it.add(item))?;
-        session.output.print(|| item.text(), || item.json())
+        session
+            .output
+            .print(|| one_line(&item.text()), || item.json())
     };
     let (mut totals, mut must_move) = (Totals::default(), BTreeSet::new());
     let mut request = v1::ListKeysRequest {
@@ -107,8 +101,47 @@ pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), C
         });
     }
     cbom.map_or(Ok(()), Cbom::finish)?;
+    warn_of_regions(&client, chosen, session).await;
     sum_up(totals, must_move, session);
     Ok(())
+}
+
+/// No callers, with a warning, if the audit log cannot be read.
+async fn visible_callers(
+    client: &Client,
+    keyring: &str,
+    records: u64,
+    session: &Session,
+) -> Result<BTreeMap<Vec<u8>, Callers>, CliError> {
+    match callers(client, keyring, records).await {
+        Err(error)
+            if [Reason::PermissionDenied, Reason::ArchiveFailed]
+                .iter()
+                .any(|it| error.reason() == *it) =>
+        {
+            session
+                .output
+                .warning(&format!("callers are not shown: {error}"));
+            Ok(BTreeMap::new())
+        }
+        found => Ok(found?),
+    }
+}
+
+/// Each cluster counts only its own uses.
+async fn warn_of_regions(client: &Client, keyring: Option<&str>, session: &Session) {
+    let all = client.get_regions(v1::GetRegionsRequest {}).await;
+    let has_keys = |it: &v1::Region| {
+        it.keyrings
+            .iter()
+            .any(|it| keyring.is_none_or(|name| name == it.name))
+    };
+    for region in all.into_iter().flat_map(|it| it.regions).filter(has_keys) {
+        session.output.warning(&format!(
+            "the uses and callers in region {} are not shown: run this command there, too",
+            region.name
+        ));
+    }
 }
 
 async fn list_clouds(

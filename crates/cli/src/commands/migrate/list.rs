@@ -1,6 +1,7 @@
 //! The two lists of a migration. The new list repeats the text of each old line, so it is also the record of what is done.
 
 use crate::error::CliError;
+use crate::files;
 use crate::limits::MIGRATION_LINE_BYTES_MAX;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -159,6 +160,7 @@ pub(super) struct NewList {
 impl NewList {
     /// Opens or creates the list, and skips the items of `old` that it has already. Removes a last line that is not complete.
     pub(super) fn resume(path: &Path, key: &str, old: &mut OldList) -> Result<Self, CliError> {
+        files::check_is_file(path)?;
         must_be_plain(path)?;
         let failed = |error| CliError::file("write", path)(error);
         let mut options = OpenOptions::new();

@@ -94,6 +94,7 @@ impl Call<'_> {
             request_id: self.request_id.into(),
             import_job_id: job.into(),
             wrapped_key,
+            expected: None,
             target: Some(Target::Loan(v1::Loan {
                 name: key.name.clone(),
                 expires_at,
@@ -119,7 +120,7 @@ impl Call<'_> {
     async fn read_lent(&self) -> Result<v1::Key, DoorError> {
         let named = self.get("KeyMaterialId").given();
         let named = named.map(|it| it.text(KEY_ID_CHARS)).transpose()?;
-        let key = self.read(&self.key_id()?).await?;
+        let key = self.read_to_change(&self.key_id()?).await?;
         if key.origin() != v1::Origin::Lent {
             return Err(DoorError::Unsupported {
                 what: "this operation",

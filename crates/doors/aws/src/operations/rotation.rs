@@ -25,7 +25,8 @@ impl Call<'_> {
     }
 
     pub(super) async fn set_rotation(&self, days: Option<u32>) -> Result<Json, DoorError> {
-        let key = self.read_rotatable().await?;
+        let key = self.read_to_change(&self.key_id()?).await?;
+        check_rotatable(&key)?;
         check_enabled(&key)?;
         let request = v1::SetKeyRotationRequest {
             request_id: self.request_id.into(),
@@ -57,7 +58,7 @@ impl Call<'_> {
     }
 
     pub(super) async fn rotate_key_on_demand(&self) -> Result<Json, DoorError> {
-        let key = self.read(&self.key_id()?).await?;
+        let key = self.read_to_change(&self.key_id()?).await?;
         check_enabled(&key)?;
         check_rotatable(&key)?;
         if key.origin() == v1::Origin::Lent {
@@ -68,6 +69,7 @@ impl Call<'_> {
                 request_id: self.request_id.into(),
                 name: key.name.clone(),
                 keep_schedule,
+                expected: None,
             };
             self.keys.rotate_key(self.caller.request(request))
         };
@@ -83,7 +85,8 @@ impl Call<'_> {
         let included = self
             .get("IncludeKeyMaterial")
             .choice_or_first(&["ROTATIONS_ONLY", "ALL_KEY_MATERIAL"])?;
-        let key = self.read_rotatable().await?;
+        let key = self.read(&self.key_id()?).await?;
+        check_rotatable(&key)?;
         let is_rotation = |version: &v1::KeyVersion| version.number > 1;
         // A version that waits for a backup is no rotation yet.
         let versions = key.versions.iter();
@@ -103,11 +106,6 @@ impl Call<'_> {
             }
         });
         Ok(object! { "Rotations": rotations.collect::<Json>() }.and(continuation(next_marker)))
-    }
-
-    async fn read_rotatable(&self) -> Result<v1::Key, DoorError> {
-        let key = self.read(&self.key_id()?).await?;
-        check_rotatable(&key).map(|()| key)
     }
 
     /// By version. Only the history knows who made a version.

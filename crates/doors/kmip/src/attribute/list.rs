@@ -115,13 +115,16 @@ impl Attributes {
     }
 
     pub(crate) fn linked(&self, kind: LinkType) -> Option<&str> {
-        let mut links = self
-            .0
-            .iter()
-            .filter(|it| it.is(Tag::Link))
-            .map(|it| it.value.item());
-        let link = links.find(|it| it.get(Tag::LinkType).map(Item::number) == Some(kind.into()))?;
+        let link = self.link(kind)?.value.item();
         link.get(Tag::LinkedObjectIdentifier).map(Item::text)
+    }
+
+    /// The first Link of this type.
+    pub(crate) fn link(&self, kind: LinkType) -> Option<&Attribute> {
+        let type_of = |it: &Attribute| it.value.item().get(Tag::LinkType).map(Item::number);
+        self.0
+            .iter()
+            .find(|it| it.is(Tag::Link) && type_of(it) == Some(kind.into()))
     }
 
     /// The attribute as the next instance.

@@ -309,8 +309,17 @@ impl Call<'_> {
             if object.attributes.linked(kind) == Some(to) {
                 return Ok(());
             }
-            let new = label::write(&object.attributes.next(link(kind, to)));
-            self.relabel(&object, [new].into(), Vec::new()).await
+            let mut new = object.attributes.next(link(kind, to));
+            // An object has one replacement. An earlier one is gone, for example after a restore.
+            if let Some(stale) = object
+                .attributes
+                .link(kind)
+                .filter(|_| kind == LinkType::Replacement)
+            {
+                new.index = stale.index;
+            }
+            self.relabel(&object, [label::write(&new)].into(), Vec::new())
+                .await
         })
         .await
     }

@@ -47,7 +47,10 @@ fn is_complete(parts: &[Object], count: usize) -> bool {
             .iter()
             .filter_map(move |it| it.attributes.get(tag).map(Item::bytes))
     };
-    let agree = |tag| values(tag).min() == values(tag).max();
+    // A registered part has no Correlation Value, and belongs to no split that the door has made.
+    let agree = |tag| {
+        values(tag).min() == values(tag).max() && [0, parts.len()].contains(&values(tag).count())
+    };
     let numbers: std::collections::BTreeSet<_> = values(Tag::KeyPartIdentifier).collect();
     (parts.len(), numbers.len()) == (count, count)
         && [

@@ -6,7 +6,6 @@ use conclave_proto::v1::Algorithm::{Aes256Gcm, Ed25519};
 use conclave_proto::v1::KeyState::{Active, Disabled, Suspended};
 use conclave_proto::v1::{self, KeyState};
 use serde_json::json;
-use std::collections::BTreeSet;
 use tonic::Code;
 
 fn aes(states: &[KeyState]) -> v1::Key {
@@ -16,6 +15,20 @@ fn aes(states: &[KeyState]) -> v1::Key {
 /// A node that answers so many calls with the same key.
 fn showing(key: &v1::Key, calls: usize) -> Node {
     (0..calls).fold(Node::default(), |node, _| node.answers(key.clone()))
+}
+
+/// The only change that the door has asked for, after it has read the key.
+fn update_of(node: &Node) -> v1::UpdateKeyRequest {
+    assert_eq!(node.calls(), ["get_key", "update_key"]);
+    node.requests().remove(0)
+}
+
+fn goal(state: KeyState, version: u32) -> v1::StateGoal {
+    v1::StateGoal {
+        state: state.into(),
+        versions: vec![version],
+        force: false,
+    }
 }
 
 #[tokio::test]
@@ -57,6 +70,7 @@ async fn a_deleted_key_is_absent() {
     );
     let node = Node::default()
         .refuses(Code::FailedPrecondition, "KEY_STATE")
+        .answers(deleted_key())
         .answers(deleted_key());
     let (_, answer) = node.ask("POST t/encrypt/k", r#"{"plaintext":""}"#).await;
     assert_eq!(answer["errors"][0], "encryption key not found");
@@ -94,31 +108,61 @@ async fn a_list_has_the_keys_that_a_path_can_name() {
 async fn deletion_must_be_allowed_first() {
     let mut key = aes(&[Active]);
     assert_eq!(showing(&key, 1).ask("DELETE t/keys/k", "").await.0, 400);
-    let node = showing(&key, 3);
+    let node = showing(&key, 2);
     node.ask("POST t/keys/k/config", r#"{"deletion_allowed":"true"}"#)
         .await;
-    key.labels = node.requests::<v1::UpdateKeyLabelsRequest>().remove(0).set;
+    key.labels = update_of(&node).set_labels;
     let node = showing(&key, 2);
     assert_eq!(node.ask("DELETE t/keys/k", "").await.0, 204);
-    assert!(node.requests::<v1::ScheduleKeyDestructionRequest>()[0].force);
+    assert_eq!(
+        update_of(&node).states,
+        [v1::StateGoal {
+            force: true,
+            ..goal(KeyState::DestroyScheduled, 0)
+        }]
+    );
 }
 
 #[tokio::test]
 async fn minimum_versions_disable_and_suspend() {
-    let node = showing(&aes(&[Active; 3]), 5);
+    let node = showing(&aes(&[Active; 3]), 2);
     let body = json!({"min_decryption_version": 2, "min_encryption_version": "3"});
     assert_eq!(node.ask("POST t/keys/k/config", body).await.0, 200);
-    assert_eq!(
-        node.calls()[1..4],
-        ["disable_key", "suspend_key", "update_key_labels"]
+    let update = update_of(&node);
+    assert_eq!(update.states.len(), 2);
+    assert!(
+        [goal(Disabled, 1), goal(Suspended, 2)]
+            .iter()
+            .all(|it| update.states.contains(it))
     );
-    let steps = node.requests::<v1::TransitionRequest>();
+    assert_eq!(update.set_labels.len(), 2);
+}
+
+#[tokio::test]
+async fn a_config_is_planned_again_if_the_key_has_changed() {
+    let read = |revision| v1::Key {
+        revision,
+        ..aes(&[Active; 2])
+    };
+    let node = showing(&read(7), 1)
+        .refuses(Code::FailedPrecondition, "KEY_CHANGED")
+        .answers(read(8))
+        .answers(read(9));
     assert_eq!(
-        steps.iter().map(|it| it.version).collect::<Vec<_>>(),
-        [1, 2]
+        node.ask("POST t/keys/k/config", json!({"min_decryption_version": 2}))
+            .await
+            .0,
+        200
     );
-    let ids: BTreeSet<_> = steps.iter().map(|it| &it.request_id).collect();
-    assert_eq!(ids.len(), 2);
+    let updates = node.requests::<v1::UpdateKeyRequest>();
+    assert_eq!(
+        updates
+            .iter()
+            .map(|it| it.expected_revision)
+            .collect::<Vec<_>>(),
+        [7, 8]
+    );
+    assert_ne!(updates[0].request_id, updates[1].request_id);
 }
 
 #[tokio::test]
@@ -126,24 +170,10 @@ async fn lower_minimums_free_only_the_versions_that_they_covered() {
     let mut before = aes(&[Disabled, Disabled, Active, Suspended, Active]);
     let label = "vault.min-decryption-version";
     before.labels.insert(label.to_owned(), "2".to_owned());
-    let enabled = aes(&[Suspended, Disabled, Active, Suspended, Active]);
-    let node = showing(&before, 1)
-        .answers(enabled.clone())
-        .answers(enabled.clone())
-        .answers(enabled)
-        .answers(before);
+    let node = showing(&before, 2);
     let body = json!({"min_decryption_version": 1, "min_encryption_version": 0});
     assert_eq!(node.ask("POST t/keys/k/config", body).await.0, 200);
-    assert_eq!(
-        node.calls(),
-        [
-            "get_key",
-            "enable_key",
-            "resume_key",
-            "update_key_labels",
-            "get_key"
-        ]
-    );
+    assert_eq!(update_of(&node).states, [goal(Active, 1)]);
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ pub(crate) struct Reloader {
 type Part = (&'static str, fn(&Config) -> String);
 
 #[rustfmt::skip]
-const RELOADED: [Part; 9] = [
+const RELOADED: [Part; 10] = [
     ("node.bind", |it| text(&it.bind)),
     ("log.level", |it| text(&it.log.level)),
     ("tls",       |it| text(&it.tls)),
@@ -32,6 +32,7 @@ const RELOADED: [Part; 9] = [
     ("console",   |it| text(&it.console)),
     ("metrics",   |it| text(&it.metrics)),
     ("keys",      |it| text(&it.keys)),
+    ("node.disk_reserve_mib", |it| text(&it.disk_reserve_bytes)),
 ];
 
 #[rustfmt::skip]

@@ -123,7 +123,7 @@ async fn a_new_version_protects_nothing_that_a_region_with_a_lease_could_not_ope
     let rotate = wire::RotateKeyRequest {
         request_id: vec![1; 16],
         name: KEY.to_owned(),
-        keep_schedule: false,
+        ..Default::default()
     };
     assert_reason(
         home.keys("admin")

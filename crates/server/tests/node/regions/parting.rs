@@ -3,9 +3,8 @@
 use super::{APP, KEY, LEASE_MS, home_and_region, impatient};
 use crate::keys::{DAY_MS, Step};
 use crate::web_doors;
-use crate::world::{World, assert_reason, assert_says, eventually};
+use crate::world::{assert_reason, assert_says, eventually};
 use conclave_proto::v1 as wire;
-use tonic::Status;
 
 fn removal(force: bool) -> wire::RemoveRegionRequest {
     wire::RemoveRegionRequest {
@@ -13,24 +12,6 @@ fn removal(force: bool) -> wire::RemoveRegionRequest {
         region: "eu".to_owned(),
         force,
     }
-}
-
-async fn take_over(region: &World, custodian: usize) -> Result<wire::Home, Status> {
-    let wire::ApproveRegionRequest {
-        request_id,
-        set_id,
-        proof,
-        ..
-    } = region.approval(custodian, "", "");
-    let mut custodian = region.regions(region.shares[custodian].custodian.as_str());
-    Ok(custodian
-        .take_over(wire::TakeOverRequest {
-            request_id,
-            set_id,
-            proof,
-        })
-        .await?
-        .into_inner())
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,11 +73,7 @@ async fn a_removed_region_erases_and_leaves_the_list() {
         home.region_status().await.regions.is_empty()
     })
     .await;
-    region
-        .regions("admin")
-        .leave_home(wire::LeaveHomeRequest::default())
-        .await
-        .unwrap();
+    region.leave().await.unwrap();
     assert_eq!(region.region_status().await.home, None);
     home.link("eu", &region).await;
     home.share("demo", "eu").await.unwrap();
@@ -126,13 +103,13 @@ async fn custodians_take_over_from_a_lost_home_which_never_counts_again() {
     let (mut home, mut region) = home_and_region().await;
     let blob = home.encrypt("app", KEY, b"canary").await.unwrap();
     let token = web_doors::credential(&home, "demo").await.credential;
-    assert_says(take_over(&region, 0).await, "REGION_STATE", "not lost");
+    assert_says(region.take_over(0).await, "REGION_STATE", "not lost");
     home.stop().await;
     region.cut_off(&home).await;
     region.clock.advance_ms(LEASE_MS);
-    assert_eq!(take_over(&region, 0).await.unwrap().approvals_missing, 1);
+    assert_eq!(region.take_over(0).await.unwrap().approvals_missing, 1);
     assert_eq!(region.refusal(KEY).await, "LEASE_ENDED");
-    assert!(take_over(&region, 1).await.unwrap().taken_over);
+    assert!(region.take_over(1).await.unwrap().taken_over);
     region.rotate(KEY).await;
 
     home.run_unsealed().await;
@@ -148,11 +125,7 @@ async fn custodians_take_over_from_a_lost_home_which_never_counts_again() {
         web_doors::encrypt(&region, &token).await.0 == 200
     })
     .await;
-    region
-        .regions("admin")
-        .leave_home(wire::LeaveHomeRequest::default())
-        .await
-        .unwrap();
+    region.leave().await.unwrap();
     assert_eq!(web_doors::encrypt(&region, &token).await.0, 403);
     assert_eq!(region.decrypt("app", &blob).await.unwrap(), b"canary");
 }

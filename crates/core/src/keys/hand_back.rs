@@ -1,0 +1,269 @@
+//! At a new or restored home: takes the versions and data keys that only a region has (docs/adr/0065). The region may have missed a
+//! revocation, so nothing that it hands back protects new data before an administrator has looked at it.
+
+use super::Keys;
+use super::data_key::{DataKey, is_wrapped_data_key};
+use super::key::{Key, KeyVersion, Usage, Versions};
+use super::release::name_after_release;
+use super::sharing::{KeyCopy, check_shareable};
+use crate::access::Access;
+use crate::custody::Custodians;
+use crate::entry::Entry;
+use crate::erasure::Spent;
+use crate::ids::{DataKeyId, VersionNumber};
+use crate::lifecycle::{KeyState, Life, Transition};
+use crate::limits::VERSIONS_PER_KEY_MAX;
+use crate::material::{Material, Wrapped};
+use crate::names::KeyringName;
+use crate::refusal::{Refusal, RegionRefusal, SharedThing};
+use crate::shared::Shared;
+use conclave_record::AuditOperation as Op;
+
+/// Whether home has something that a region holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holding<'a> {
+    /// Home has it, or has ended it on purpose.
+    Settled,
+    /// Home has material in this place. Only a node can tell whether it is the same.
+    Material(&'a Wrapped),
+    Lacks,
+    /// Home has something else in its place.
+    Conflict,
+}
+
+impl Keys {
+    pub fn holding_of_version(&self, copy: &KeyCopy, number: VersionNumber) -> Holding<'_> {
+        let Some(key) = self.by_id(copy.info.id) else {
+            return Holding::Lacks;
+        };
+        let kind = |it: &super::KeyInfo| (it.name.keyring(), it.algorithm, it.protection);
+        match key.versions.get(number) {
+            _ if kind(&key.info) != kind(&copy.info) => Holding::Conflict,
+            Some(version) => version
+                .wrapped
+                .as_ref()
+                .map_or(Holding::Settled, Holding::Material),
+            None if key.info.state == KeyState::Destroyed => Holding::Settled,
+            None => Holding::Lacks,
+        }
+    }
+
+    pub(crate) fn holding_of_data_key(
+        &self,
+        shared: &Shared,
+        id: DataKeyId,
+        theirs: &DataKey,
+    ) -> Holding<'_> {
+        let key = self.by_id(theirs.key);
+        let version = key.and_then(|it| it.versions.get(theirs.version));
+        let is_ended = shared.erasures.spent.get(id) == Some(Spent::Deleted)
+            || key.is_some_and(|it| it.info.state == KeyState::Destroyed)
+            || version.is_some_and(|it| it.state == KeyState::Destroyed);
+        let has_taken_label = || {
+            theirs.life().is_some()
+                && self
+                    .check_unique_labels(theirs.key, &theirs.labels)
+                    .is_err()
+        };
+        // A request that was repeated after a restore may have given the id other material, but not at the same time.
+        let ours = self.data_key(id).map(|it| (it.key, it.created_at));
+        if is_ended || ours == Some((theirs.key, theirs.created_at)) {
+            Holding::Settled
+        } else if ours.is_some() || has_taken_label() {
+            Holding::Conflict
+        } else {
+            Holding::Lacks
+        }
+    }
+
+    /// Adds the versions that this cluster lacks. A key that it lacks as a whole comes DISABLED, because its rules do not come with it.
+    pub(crate) fn take_back(
+        &mut self,
+        shared: &mut Shared,
+        (custodians, access): (&Custodians, &Access),
+        (entry, keyring): (Entry, &KeyringName),
+        copy: &KeyCopy,
+    ) -> Result<(), Refusal> {
+        let (id, known) = (copy.info.id, self.by_id(copy.info.id));
+        let lacking = copy
+            .versions
+            .iter()
+            .filter(|(number, _)| self.holding_of_version(copy, *number) == Holding::Lacks);
+        let new: Versions = lacking
+            .map(|(number, it)| (*number, returned(it, entry, known.is_some())))
+            .collect();
+        let Some(last) = new.last() else {
+            return Ok(());
+        };
+        let mut key = known
+            .cloned()
+            .unwrap_or_else(|| self.returned_key(entry, copy, &new, last));
+        for (number, version) in new.iter() {
+            check_version(custodians, &key, number, version)?;
+            key.versions.insert(number, version.clone());
+        }
+        let name = key.info.name.clone();
+        if name.keyring() != *keyring
+            || key.check().is_err()
+            || (known.is_none() && self.spelling_of(&name).is_some())
+        {
+            return Err(RegionRefusal::Misfit(format!("key {name}")).into());
+        }
+        shared
+            .capacity
+            .check_share(SharedThing::Versions, keyring)?;
+        if known.is_none() {
+            shared.capacity.check_share(SharedThing::Keys, keyring)?;
+            check_shareable(&key, 0)?;
+            shared.rows.save_whole_key(&key);
+            self.insert(shared, key);
+        } else {
+            new.iter()
+                .for_each(|_| shared.capacity.add(SharedThing::Versions, keyring, 0));
+            self.update(shared, entry, &name, |ours, rows| {
+                new.iter()
+                    .for_each(|(number, it)| rows.save_version(id, number, it));
+                ours.versions = key.versions;
+            });
+        }
+        for (number, _) in new.iter() {
+            self.count_new_version(custodians, entry);
+            shared.record_event(
+                entry,
+                Op::HandBackKey,
+                self.key_note(access, &name, Some(number)),
+            );
+        }
+        Ok(())
+    }
+
+    /// Adds a data key that this cluster lacks. Its version has come before it.
+    pub(crate) fn take_back_data_key(
+        &mut self,
+        shared: &mut Shared,
+        access: &Access,
+        (entry, keyring): (Entry, &KeyringName),
+        (id, theirs): (DataKeyId, &DataKey),
+    ) -> Result<(), Refusal> {
+        if self.holding_of_data_key(shared, id, theirs) != Holding::Lacks {
+            return Ok(());
+        }
+        let fits = |it: &Key| {
+            it.info.name.keyring() == *keyring && it.versions.get(theirs.version).is_some()
+        };
+        if !self.by_id(theirs.key).is_some_and(fits) || !is_wrapped_data_key(&theirs.wrapped) {
+            return Err(RegionRefusal::Misfit(format!("data key {id}")).into());
+        }
+        shared
+            .capacity
+            .check_share(SharedThing::DataKeys, keyring)?;
+        let revision = entry.revision;
+        self.put_data_key(
+            shared,
+            id,
+            DataKey {
+                revision,
+                ..theirs.clone()
+            },
+        );
+        shared.record_by_node(entry, Op::HandBackKey, self.data_key_note(access, id));
+        Ok(())
+    }
+
+    /// The key without its versions. If another key has its name, it gets the name of a released key.
+    fn returned_key(
+        &self,
+        entry: Entry,
+        copy: &KeyCopy,
+        new: &Versions,
+        last: VersionNumber,
+    ) -> Key {
+        let mut info = copy.info.clone();
+        if self.spelling_of(&info.name).is_some() {
+            info.name = name_after_release(&info.name, info.id);
+        }
+        info.promote();
+        if new.get(info.primary).is_none() {
+            info.primary = last;
+        }
+        let life = unscheduled(info.life());
+        info.set_life(life.after(Transition::Disable).unwrap_or(life));
+        (info.activate_at, info.destruction, info.revision) = (None, None, entry.revision);
+        info.fields_mut().later.is_of_home = false;
+        let versions = Versions::default();
+        Key { info, versions }
+    }
+}
+
+/// The version counts as made now, so that the next backup is due. In a key that is in service, it only processes.
+fn returned(theirs: &KeyVersion, entry: Entry, joins_key: bool) -> KeyVersion {
+    let mut version = KeyVersion {
+        created_at: entry.time,
+        destruction: None,
+        usage: Usage::default(),
+        ..theirs.clone()
+    };
+    let mut life = unscheduled(theirs.life());
+    if life.state == KeyState::PreActive || (joins_key && life.state == KeyState::Active) {
+        life.state = KeyState::Suspended;
+    }
+    version.set_life(life);
+    version
+}
+
+/// The lost home may have cancelled a destruction unheard.
+fn unscheduled(life: Life) -> Life {
+    life.after(Transition::CancelDestruction).unwrap_or(life)
+}
+
+fn check_version(
+    custodians: &Custodians,
+    key: &Key,
+    number: VersionNumber,
+    version: &KeyVersion,
+) -> Result<(), Refusal> {
+    let material = version.wrapped.clone().map(|it| Material {
+        public: version.public.clone(),
+        ..it.into()
+    });
+    let material = material.filter(|it| {
+        it.fits(key.info.algorithm.purpose()) && (1..=VERSIONS_PER_KEY_MAX).contains(&number.0)
+    });
+    let misfit = || RegionRefusal::Misfit(format!("version {number} of key {}", key.info.name));
+    custodians.check_kek(&material.ok_or_else(misfit)?.wrapped)
+}
+
+impl KeyCopy {
+    /// The versions that have material, newest first, in pieces of about `bytes` each.
+    pub(crate) fn pieces(mut self, bytes: usize) -> Vec<Self> {
+        let last = self.versions.last().map(|(number, _)| *number);
+        self.info.last_lost = self.info.last_lost.max(last.unwrap_or_default());
+        let mut pieces: Vec<(usize, Self)> = Vec::new();
+        for version in self
+            .versions
+            .into_iter()
+            .rev()
+            .filter(|(_, it)| it.wrapped.is_some())
+        {
+            let size = version.1.bytes();
+            match pieces.last_mut() {
+                Some((used, piece)) if used.saturating_add(size) <= bytes => {
+                    *used = used.saturating_add(size);
+                    piece.versions.push(version);
+                }
+                Some(_) | None => {
+                    let (info, versions, aliases) = (self.info.clone(), vec![version], Vec::new());
+                    pieces.push((
+                        size,
+                        Self {
+                            info,
+                            versions,
+                            aliases,
+                        },
+                    ));
+                }
+            }
+        }
+        pieces.into_iter().map(|(_, it)| it).collect()
+    }
+}

@@ -1,0 +1,206 @@
+//! In a region: the ways in which the copy of home's keys ends. The region erases it, hands it back to a new home, or takes it over.
+
+use super::State;
+use super::following::is_on;
+use crate::audit::{Note, Replay, Replayed};
+use crate::codec::Later;
+use crate::entry::Entry;
+use crate::erasure::Cause;
+use crate::ids::{ClusterId, Fingerprint};
+use crate::level::Level;
+use crate::lifecycle::KeyState;
+use crate::names::KeyringName;
+use crate::refusal::{Refusal, RegionRefusal};
+use crate::regions::{Home, Regions, Vote, Votes};
+use crate::rules::{Actor, EVERY, Rule, Scope};
+use conclave_record::details::StateChange;
+use conclave_record::{AuditOperation as Op, AuditRecord};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl State {
+    /// Erases home's keyrings. From now on, nothing of home names a caller here.
+    pub(super) fn leave(&mut self, entry: Entry, cause: Cause) -> Result<(), Refusal> {
+        let mut home = self.regions.home().ok_or(RegionRefusal::NoHome)?.clone();
+        for keyring in home.keyrings.clone().keys() {
+            self.give_up((entry, cause), &mut home, keyring);
+        }
+        self.leave_quietly(entry);
+        Ok(())
+    }
+
+    pub(super) fn vote_for_takeover(
+        &mut self,
+        entry: Entry,
+        vote: (&Actor, &Vote),
+    ) -> Result<(), Refusal> {
+        let mut home = self.followed()?.clone();
+        if home.takeover.add(&self.custodians, entry, vote)? {
+            let names: Vec<_> = home.keyrings.keys().map(KeyringName::as_str).collect();
+            let words = format!("from cluster {}: {}", home.cluster, names.join(", "));
+            self.shared
+                .record_event(entry, Op::TakeOver, Note::of(words));
+            self.take_over(entry, home);
+        } else {
+            self.put_home(home);
+        }
+        Ok(())
+    }
+
+    pub(super) fn vote_for_hand_back(
+        &mut self,
+        entry: Entry,
+        receiver: Fingerprint,
+        vote: (&Actor, &Vote),
+    ) -> Result<(), Refusal> {
+        let mut home = self.followed()?.clone();
+        if home.later.receiver != receiver {
+            let it = &mut home.later;
+            (it.receiver, it.hand_back, it.may_hand_back) = (receiver, Votes::default(), false);
+        }
+        if home.later.hand_back.add(&self.custodians, entry, vote)? {
+            home.later.may_hand_back = true;
+        }
+        self.put_home(home);
+        Ok(())
+    }
+
+    pub(super) fn vote_for_erasure(
+        &mut self,
+        entry: Entry,
+        named: ClusterId,
+        vote: (&Actor, &Vote),
+    ) -> Result<(), Refusal> {
+        let mut home = self.followed()?.clone();
+        if home.cluster != named {
+            return Err(RegionRefusal::HasHome(home.cluster).into());
+        }
+        if home.later.erasure.add(&self.custodians, entry, vote)? {
+            self.leave(entry, Cause::Vote)?;
+            self.shared.record_event(
+                entry,
+                Op::LeaveHome,
+                Note::of(format!("leave cluster {named}")),
+            );
+        } else {
+            self.put_home(home);
+        }
+        Ok(())
+    }
+
+    /// For a restore.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the caller has chosen these operations"
+    )]
+    pub(super) fn follow_again(
+        &mut self,
+        entry: Entry,
+        record: &AuditRecord,
+        operation: Op,
+    ) -> Replay {
+        let Some(mut home) = self.regions.home().cloned() else {
+            return Ok(Replayed::Lost);
+        };
+        match operation {
+            Op::ReceiveKey => {
+                let to = KeyState::parse(&record.read::<StateChange>()?.to);
+                let to = to.ok_or_else(|| record.unreadable("state"))?;
+                return Ok(self.keys.receive_again(&mut self.shared, entry, record, to));
+            }
+            Op::LeaveHome => self.leave_quietly(entry),
+            Op::TakeOver => self.take_over(entry, home),
+            Op::DropKeyring => {
+                let keyring =
+                    KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
+                self.drop_keyring((entry, Cause::Replay), &mut home, &keyring);
+                self.put_home(home);
+            }
+            _ => {
+                let (mut remove, mut add) = super::restore::rules_of(record)?;
+                for rules in [&mut remove, &mut add] {
+                    rules.retain(|it| is_on(&home, it));
+                }
+                self.change_home_rules(entry, &mut home, &remove, &add);
+                self.put_home(home);
+            }
+        }
+        Ok(Replayed::Done)
+    }
+
+    /// Erases a keyring of home, and records why.
+    pub(super) fn give_up(
+        &mut self,
+        (entry, cause): (Entry, Cause),
+        home: &mut Home,
+        keyring: &KeyringName,
+    ) {
+        self.drop_keyring((entry, cause), home, keyring);
+        let words = if self.level() >= Level::FOURTH {
+            cause.words()
+        } else {
+            ""
+        };
+        let note = Note {
+            keyring: keyring.to_string(),
+            ..Note::of(words.to_owned())
+        };
+        self.shared.record_event(entry, Op::DropKeyring, note);
+    }
+
+    fn drop_keyring(
+        &mut self,
+        (entry, cause): (Entry, Cause),
+        home: &mut Home,
+        keyring: &KeyringName,
+    ) {
+        if home.keyrings.remove(keyring).is_some() {
+            self.keys
+                .erase_keyring(&mut self.shared, (entry, cause), keyring);
+            let rules = self.access.of_home().into_iter();
+            let rules = rules
+                .flat_map(|it| it.rules_on(keyring.as_str()))
+                .cloned()
+                .collect();
+            self.change_home_rules(entry, home, &rules, &BTreeSet::new());
+        }
+    }
+
+    fn leave_quietly(&mut self, entry: Entry) {
+        let rules = self
+            .access
+            .of_home()
+            .into_iter()
+            .flat_map(crate::Access::rules);
+        let rules = rules.cloned().collect();
+        self.change_home_rules(entry, &mut Home::default(), &rules, &BTreeSet::new());
+        self.logins.end_logins_of_home(&mut self.shared);
+        self.regions.put_home(&mut self.shared.rows, None);
+        self.follow_with_rules();
+        // No revision may go back.
+        self.access.settle(EVERY, Some(entry.revision));
+    }
+
+    /// Home's rules join this cluster's own, also those on `*`.
+    fn take_over(&mut self, entry: Entry, mut home: Home) {
+        let theirs = self.access.stop_following(true);
+        let mut by_home: BTreeMap<Scope, BTreeSet<Rule>> = BTreeMap::new();
+        for rule in theirs.rules() {
+            Regions::save_home_rule(&mut self.shared.rows, rule, false);
+            by_home
+                .entry(rule.scope.home())
+                .or_default()
+                .insert(rule.clone());
+        }
+        self.logins.take_over_key_sets(&mut self.shared, &theirs);
+        for rules in by_home.values() {
+            self.commit_rules(entry.revision, &BTreeSet::new(), rules);
+        }
+        self.access.settle(EVERY, Some(entry.revision));
+        for keyring in std::mem::take(&mut home.keyrings).keys() {
+            self.keys.take_over(&mut self.shared, entry, keyring);
+        }
+        self.keys.count_versions_without_backup(&self.custodians);
+        (home.has_taken_over, home.later) = (true, Later::default());
+        self.put_home(home);
+    }
+}

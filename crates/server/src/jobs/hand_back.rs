@@ -1,0 +1,185 @@
+//! A node of a region that has keys from an earlier link compares them with its new home, hands back what home lacks, and only then lets
+//! the region erase them (docs/adr/0065).
+
+use super::home_connection::{Connection, Problem};
+use crate::commit::commit;
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{HAND_BACK_CONFLICT_PAUSE, HAND_BACK_PAUSE, LINK_COMMIT_PATIENCE};
+use conclave_core::regions::{Cursor, HandBack, Home, LinkEvent, Reply, Update};
+use conclave_core::{Body, Command, KeyId, KeyringName, Later, Revision};
+use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
+use conclave_raft::Replica;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// One pass through all keys.
+pub(super) struct Pass<'a> {
+    context: &'a NodeContext,
+    replica: &'a Replica,
+    home: &'a Home,
+    connection: Connection,
+    /// The keys of which home has something else under the same number or label.
+    conflicts: BTreeSet<KeyId>,
+}
+
+impl<'a> Pass<'a> {
+    /// The connection must be new. An older one may have been verified by other authorities than those of `home`.
+    pub(super) fn new(
+        context: &'a NodeContext,
+        replica: &'a Replica,
+        home: &'a Home,
+        connection: Connection,
+    ) -> Self {
+        Self {
+            context,
+            replica,
+            home,
+            connection,
+            conflicts: BTreeSet::new(),
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), Problem> {
+        for keyring in self.home.keyrings.keys() {
+            let mut cursor = Some(Cursor::Start);
+            while let Some(after) = cursor {
+                let requests;
+                (requests, cursor) = self
+                    .replica
+                    .with_state(|state| state.kept_items(keyring, after));
+                for items in requests {
+                    self.settle(keyring, items).await?;
+                }
+            }
+        }
+        if let Some(id) = self.conflicts.first() {
+            let name = self
+                .replica
+                .with_state(|state| state.keys().by_id(*id).map(|it| it.info.name.to_string()));
+            let text = format!(
+                "home has other material under the same numbers or labels, for {} key(s) such as {}. The region keeps its copy until \
+                 its custodians take over or erase it (manual: A lost home)",
+                self.conflicts.len(),
+                name.unwrap_or_default()
+            );
+            return Err(Problem {
+                pause: HAND_BACK_CONFLICT_PAUSE,
+                ..text.into()
+            });
+        }
+        // A conflict if the copy has changed meanwhile. The next turn finds out what has become of it.
+        let nothing = Update::Shares {
+            revision: Revision(0),
+            keyrings: BTreeMap::new(),
+            quota_percent: self.home.quota_percent,
+        };
+        let event = LinkEvent::Receive {
+            count: self.home.count,
+            updates: vec![nothing],
+        };
+        let (command, deadline) = (
+            Command::new(self.context.config.node, Body::Link(event)),
+            Instant::now() + LINK_COMMIT_PATIENCE,
+        );
+        commit(&self.context.replica, command, false, deadline).await?;
+        Ok(self
+            .context
+            .catch_up(self.replica, deadline)
+            .await
+            .map(drop)?)
+    }
+
+    /// Returns when home has each of these items, or something else in its place.
+    async fn settle(&mut self, keyring: &KeyringName, items: Vec<Update>) -> Result<(), Problem> {
+        let (lacking, receiving_key) = self.compare(keyring, items).await?;
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let decided = &self.home.later;
+        if !decided.may_hand_back || decided.receiver != HandBack::fingerprint_of(&receiving_key) {
+            let wrong = if decided.may_hand_back {
+                "the cluster that answers has another fingerprint than the custodians have named, and "
+            } else {
+                ""
+            };
+            let text = format!(
+                "{wrong}home lacks keys that this region keeps, such as some of keyring {keyring}. To give them to home, the region's \
+                 custodians run `conclave region hand-back` with the fingerprint that `conclave region status` shows at home"
+            );
+            return Err(Problem {
+                pause: HAND_BACK_PAUSE,
+                ..text.into()
+            });
+        }
+        let mut wrapped = Reply {
+            updates: lacking.clone(),
+            ..Reply::default()
+        };
+        self.context.unsealed()?.wrap_items(
+            &*self.context.env.entropy,
+            &mut wrapped,
+            &receiving_key,
+        )?;
+        self.send(keyring, wrapped.updates, wrapped.encapsulated)
+            .await?;
+        if !self.compare(keyring, lacking).await?.0.is_empty() {
+            return Err(format!("home has not taken all keys of keyring {keyring}").into());
+        }
+        Ok(())
+    }
+
+    /// Returns the items that home lacks, and the key to wrap them for.
+    async fn compare(
+        &mut self,
+        keyring: &KeyringName,
+        items: Vec<Update>,
+    ) -> Result<(Vec<Update>, Vec<u8>), Problem> {
+        let mut digests = items.clone();
+        self.context.unsealed()?.put_digests(&mut digests)?;
+        let reply = self.send(keyring, digests, Vec::new()).await?;
+        let mut lacking = Vec::new();
+        for (place, item) in (0..).zip(items) {
+            if reply.conflicting.contains(&place) {
+                self.conflicts.extend(item.key());
+            }
+            // Under other material, a data key would not open.
+            let is_useless = matches!(&item, Update::DataKey(..))
+                && item.key().is_some_and(|it| self.conflicts.contains(&it));
+            if reply.lacking.contains(&place) && !is_useless {
+                lacking.push(item);
+            }
+        }
+        Ok((lacking, reply.receiving_key.into()))
+    }
+
+    async fn send(
+        &mut self,
+        keyring: &KeyringName,
+        items: Vec<Update>,
+        encapsulated: Vec<u8>,
+    ) -> Result<HandBackReply, Problem> {
+        let unsealed = self.context.unsealed()?;
+        let (offer, keys) = self
+            .replica
+            .with_state(|state| self.context.offer(state, &unsealed))?;
+        let (link, keyring, later) = (offer.fingerprint(), keyring.clone(), Later::default());
+        let request = HandBack {
+            link,
+            keyring,
+            items,
+            encapsulated,
+            later,
+        }
+        .encode();
+        let signature = keys
+            .sign(&HandBack::signed_form(&request))
+            .map_err(ServiceError::KeyNotMade)?;
+        self.connection
+            .hand_back(RenewRequest {
+                request: request.into(),
+                signature: signature.into(),
+            })
+            .await
+    }
+}

@@ -1,0 +1,121 @@
+//! A connection from a node of a region to a node of its home.
+
+use crate::context::{NodeContext, Notice};
+use crate::error::ServiceError;
+use crate::limits::{
+    LINK_CALL_MAX, LINK_CONNECT_MAX, LINK_FAILED_PAUSE, LINK_KEEPALIVE_INTERVAL,
+    LINK_KEEPALIVE_TIMEOUT, LINK_REPLY_BYTES_MAX, LINK_WINDOW_BYTES,
+};
+use conclave_core::limits::TEXT_BYTES_MAX;
+use conclave_core::regions::Reply;
+use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
+use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
+use hyper_util::rt::TokioIo;
+use std::error::Error;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Response, Status};
+
+pub(super) struct Connection {
+    client: LinkServiceClient<Channel>,
+    pub(super) address: String,
+    /// The shortest so far.
+    pub(super) round_trip_ms: Option<u64>,
+}
+
+/// Why a node gets no lease.
+pub(super) struct Problem {
+    pub(super) text: String,
+    pub(super) notice: Option<Notice>,
+    /// How long to rest before the next try.
+    pub(super) pause: Duration,
+}
+
+impl Connection {
+    pub(super) async fn open(context: &NodeContext, address: &str) -> Result<Self, Problem> {
+        let (network, target) = (context.env.network.clone(), address.to_owned());
+        let connector = tower::service_fn(move |_: http::Uri| {
+            let (network, address) = (network.clone(), target.clone());
+            async move { network.connect_home(&address).await.map(TokioIo::new) }
+        });
+        let endpoint = Endpoint::from_static("http://home")
+            .connect_timeout(LINK_CONNECT_MAX)
+            .initial_connection_window_size(LINK_WINDOW_BYTES)
+            .initial_stream_window_size(LINK_WINDOW_BYTES)
+            .http2_keep_alive_interval(LINK_KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(LINK_KEEPALIVE_TIMEOUT);
+        let channel = endpoint.connect_with_connector(connector).await;
+        let channel = channel.map_err(|error| {
+            format!(
+                "cannot reach the web port of home at {address}: {}",
+                cause(&error)
+            )
+        })?;
+        Ok(Self {
+            client: LinkServiceClient::new(channel).max_decoding_message_size(LINK_REPLY_BYTES_MAX),
+            address: address.to_owned(),
+            round_trip_ms: None,
+        })
+    }
+
+    pub(super) async fn renew(&mut self, request: RenewRequest) -> Result<Reply, Problem> {
+        let answer = answer_of(&self.address, self.client.renew(request)).await?;
+        Reply::decode(&answer.reply).map_err(|it| problem_at(&self.address, &it.to_string()))
+    }
+
+    pub(super) async fn hand_back(
+        &mut self,
+        request: RenewRequest,
+    ) -> Result<HandBackReply, Problem> {
+        answer_of(&self.address, self.client.hand_back(request)).await
+    }
+}
+
+impl From<String> for Problem {
+    fn from(text: String) -> Self {
+        Self {
+            text,
+            notice: None,
+            pause: LINK_FAILED_PAUSE,
+        }
+    }
+}
+
+impl From<ServiceError> for Problem {
+    fn from(error: ServiceError) -> Self {
+        error.to_string().into()
+    }
+}
+
+async fn answer_of<T>(
+    address: &str,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Problem> {
+    match timeout(LINK_CALL_MAX, call).await {
+        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Err(status)) => {
+            let why = status
+                .source()
+                .map_or_else(|| status.message().to_owned(), cause);
+            Err(Problem {
+                notice: Notice::of(&status),
+                ..problem_at(address, &why)
+            })
+        }
+        Err(_) => Err(problem_at(address, "no answer in time")),
+    }
+}
+
+fn problem_at(address: &str, why: &str) -> Problem {
+    let why: String = why
+        .chars()
+        .filter(|it| !it.is_control())
+        .take(TEXT_BYTES_MAX)
+        .collect();
+    format!("home at {address}: {why}").into()
+}
+
+fn cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), cause)
+}

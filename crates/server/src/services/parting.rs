@@ -1,0 +1,128 @@
+//! In a region: the calls that end its copy of home's keys. None of them erases what may be the last copy, unless the custodians decide so.
+
+use super::region_status::{missing, versions_of_home};
+use super::regions::{RegionApi, vote};
+use crate::callers::Caller;
+use crate::error::ServiceError;
+use crate::limits::{LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, REGIONS_LOOK_PAUSE};
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::regions::{Home, RegionStep, Vote, Votes};
+use conclave_core::{ClusterId, Fingerprint, Refusal, State};
+use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
+use tokio::time::{Instant, sleep};
+
+impl RegionApi {
+    pub(super) async fn leave(
+        &self,
+        caller: &Caller,
+        _: wire::LeaveHomeRequest,
+    ) -> Result<wire::LeaveHomeResponse, ServiceError> {
+        self.authorise(caller, RegionStep::Leave).await?;
+        self.check_home_has_keys(caller).await?;
+        self.take(caller, RegionStep::Leave).await?;
+        Ok(wire::LeaveHomeResponse {})
+    }
+
+    pub(super) async fn vote_for_takeover(
+        &self,
+        caller: &Caller,
+        asked: wire::TakeOverRequest,
+    ) -> Result<wire::Home, ServiceError> {
+        let vote = vote(&asked.set_id, &asked.proof)?;
+        self.authorise(caller, RegionStep::TakeOver(Vote::default()))
+            .await?;
+        // A sealed node has no lease, whatever has become of home.
+        self.0.unsealed()?;
+        let is_leased = |state: &State| {
+            state
+                .regions()
+                .home()
+                .is_some_and(|it| self.0.has_any_lease(it))
+        };
+        if self.0.replica.get()?.with_state(is_leased) {
+            return Err(Refusal::from(RegionRefusal::HomeAnswers).into());
+        }
+        self.take(caller, RegionStep::TakeOver(vote)).await?;
+        self.home()
+    }
+
+    pub(super) async fn vote_for_hand_back(
+        &self,
+        caller: &Caller,
+        asked: wire::HandBackRequest,
+    ) -> Result<wire::KeptKeysResponse, ServiceError> {
+        let receiver = Fingerprint::from_slice(&asked.fingerprint)
+            .ok_or_else(|| ServiceError::invalid("fingerprint", "must have 16 bytes"))?;
+        let (step, vote) = (
+            |vote| RegionStep::HandBack { receiver, vote },
+            vote(&asked.set_id, &asked.proof)?,
+        );
+        // The votes are gone when the keys have been handed back.
+        self.decide(caller, step, vote, |it| {
+            Some(&it.later.hand_back).filter(|it| **it != Votes::default())
+        })
+        .await
+    }
+
+    pub(super) async fn vote_for_erasure(
+        &self,
+        caller: &Caller,
+        asked: wire::EraseKeptKeysRequest,
+    ) -> Result<wire::KeptKeysResponse, ServiceError> {
+        let home = ClusterId::from_slice(&asked.cluster_id)
+            .ok_or_else(|| ServiceError::invalid("cluster_id", "must have 16 bytes"))?;
+        let (step, vote) = (
+            |vote| RegionStep::Erase { home, vote },
+            vote(&asked.set_id, &asked.proof)?,
+        );
+        self.decide(caller, step, vote, |it| Some(&it.later.erasure))
+            .await
+    }
+
+    async fn decide(
+        &self,
+        caller: &Caller,
+        step: impl Fn(Vote) -> RegionStep,
+        vote: Vote,
+        votes: fn(&Home) -> Option<&Votes>,
+    ) -> Result<wire::KeptKeysResponse, ServiceError> {
+        self.authorise(caller, step(Vote::default())).await?;
+        self.take(caller, step(vote)).await?;
+        let count = |state: &State| {
+            state
+                .regions()
+                .home()
+                .and_then(votes)
+                .map_or(0, |it| missing(state, it))
+        };
+        let approvals_missing = self.0.replica.get()?.with_state(count);
+        Ok(wire::KeptKeysResponse { approvals_missing })
+    }
+
+    /// Home answers a region only if it has given all of the region's keyrings. A lease proves nothing: it outlasts home.
+    async fn check_home_has_keys(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let (links, replica) = (&self.0.links, self.0.read(caller, Linearizable).await?);
+        let has_keys = |state: &State| {
+            let mut keyrings = state
+                .regions()
+                .home()
+                .into_iter()
+                .flat_map(|it| it.keyrings.keys());
+            keyrings.any(|it| versions_of_home(state, it.as_str()) > 0)
+        };
+        if !replica.with_state(has_keys) {
+            return Ok(());
+        }
+        let (before, end) = (
+            links.answers.lock().0,
+            Instant::now() + LINK_HOLD_MAX + LINK_COMMIT_PATIENCE,
+        );
+        while links.answers.lock().0 == before {
+            if links.problem.lock().is_some() || Instant::now() >= end.min(caller.deadline) {
+                return Err(Refusal::from(RegionRefusal::MayBeLastCopy).into());
+            }
+            sleep(REGIONS_LOOK_PAUSE).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,242 @@
+//! A region never erases what may be the last copy of a key, unless its custodians decide so.
+
+use super::{APP, KEY, LEASE_MS, home_and_region};
+use crate::data_keys::register;
+use crate::keys::{DAY_MS, Step};
+use crate::world::{World, assert_reason, assert_says, eventually};
+use conclave_proto::v1 as wire;
+use tonic::Status;
+
+/// Destroyed with a data key under it.
+const GONE: &str = "demo/gone";
+const LATE: &str = "demo/late";
+
+fn decision(region: &World, custodian: usize, home: &World) -> wire::EraseKeptKeysRequest {
+    let wire::ApproveRegionRequest {
+        request_id,
+        set_id,
+        proof,
+        ..
+    } = region.approval(custodian, "", "");
+    let cluster_id = home.cluster_id().as_bytes().to_vec();
+    wire::EraseKeptKeysRequest {
+        request_id,
+        cluster_id,
+        set_id,
+        proof,
+    }
+}
+
+async fn fingerprint(home: &World) -> Vec<u8> {
+    home.region_status()
+        .await
+        .regions
+        .remove(0)
+        .hand_back_fingerprint
+}
+
+async fn hand_back(region: &World, custodian: usize, fingerprint: &[u8]) -> u32 {
+    let wire::ApproveRegionRequest {
+        request_id,
+        set_id,
+        proof,
+        ..
+    } = region.approval(custodian, "", "");
+    let request = wire::HandBackRequest {
+        request_id,
+        fingerprint: fingerprint.to_vec(),
+        set_id,
+        proof,
+    };
+    let mut caller = region.regions(region.shares[custodian].custodian.as_str());
+    caller
+        .hand_back(request)
+        .await
+        .unwrap()
+        .into_inner()
+        .approvals_missing
+}
+
+async fn erase(region: &World, custodian: usize, home: &World) -> Result<u32, Status> {
+    let mut caller = region.regions(region.shares[custodian].custodian.as_str());
+    let counted = caller
+        .erase_kept_keys(decision(region, custodian, home))
+        .await?;
+    Ok(counted.into_inner().approvals_missing)
+}
+
+fn has_key(world: &World) -> bool {
+    let replica = world
+        .node
+        .as_ref()
+        .unwrap()
+        .context()
+        .replica
+        .get()
+        .unwrap();
+    replica.with_state(|state| {
+        state
+            .keys()
+            .get(&conclave_core::KeyName::new(KEY).unwrap())
+            .is_some()
+    })
+}
+
+/// Home is lost, and `heir` has taken over. Only `other` has version 2, a data key under it, and the key [`LATE`].
+struct Aftermath {
+    heir: World,
+    other: World,
+    ciphertexts: [Vec<u8>; 2],
+    data_key: wire::GenerateDataKeyResponse,
+}
+
+impl Aftermath {
+    async fn new() -> Self {
+        let (mut home, heir) = home_and_region().await;
+        let other = home.neighbour(2).await;
+        home.link("us", &other).await;
+        home.share("demo", "us").await.unwrap();
+        heir.cut_off(&home).await;
+        home.outwait_leases().await;
+        home.rotate(KEY).await;
+        let data_key = register(&home, KEY).await;
+        home.create(GONE, wire::Protection::Software).await;
+        register(&home, GONE).await;
+        home.step(GONE, Step::ForceDestroy(1)).await.unwrap();
+        home.clock.advance_ms(2 * DAY_MS);
+        home.wait_until_erased(GONE).await;
+        home.create(LATE, wire::Protection::Software).await;
+        other.serves(LATE).await;
+        let encrypt = async |key| other.encrypt(APP, key, b"canary").await.unwrap();
+        let ciphertexts = [encrypt(KEY).await, encrypt(LATE).await];
+        home.stop().await;
+        for region in [&heir, &other] {
+            region.outwait_leases().await;
+        }
+        heir.take_over(0).await.unwrap();
+        heir.take_over(1).await.unwrap();
+        heir.leave().await.unwrap();
+        Self {
+            heir,
+            other,
+            ciphertexts,
+            data_key,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_home_gets_what_it_lacks_when_the_regions_custodians_agree() {
+    let Aftermath {
+        heir,
+        other,
+        ciphertexts,
+        data_key,
+    } = Aftermath::new().await;
+    heir.rotate(KEY).await;
+    assert!(
+        heir.key(KEY).await.primary_version > 2,
+        "a number was given twice"
+    );
+    heir.admit("us", &other).await;
+    eventually("the region says what to do", async || {
+        other.problem().await.contains("region hand-back")
+    })
+    .await;
+    for (world, warning) in [(&heir, "may lack"), (&other, "keeps keys")] {
+        assert!(
+            world
+                .status()
+                .await
+                .region_warnings
+                .concat()
+                .contains(warning)
+        );
+    }
+    assert_eq!(other.refusal(KEY).await, "LEASE_ENDED");
+    for custodian in 0..2 {
+        hand_back(&other, custodian, &[9; 16]).await;
+    }
+    eventually("no other key gets material", async || {
+        other.problem().await.contains("another fingerprint")
+    })
+    .await;
+    let fingerprint = fingerprint(&heir).await;
+    assert_eq!(hand_back(&other, 0, &fingerprint).await, 1);
+    heir.decrypt("app", &ciphertexts[0]).await.unwrap_err();
+    hand_back(&other, 1, &fingerprint).await;
+    heir.hears_all().await;
+
+    assert_eq!(
+        heir.key(KEY).await.versions[1].state(),
+        wire::KeyState::Suspended
+    );
+    assert_reason(heir.decrypt("app", &ciphertexts[1]).await, "KEY_STATE");
+    heir.step(LATE, Step::Enable).await.unwrap();
+    heir.share("demo", "us").await.unwrap();
+    other.serves(LATE).await;
+    for (world, caller) in [(&heir, "app"), (&other, APP)] {
+        for ciphertext in &ciphertexts {
+            assert_eq!(world.decrypt(caller, ciphertext).await.unwrap(), b"canary");
+        }
+    }
+    let opened = crate::data_keys::open(&heir, &data_key.data_key_id, &[("disk", "7")]).await;
+    assert_eq!(opened.unwrap().plaintext, data_key.plaintext);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_whose_name_is_taken_comes_back_as_a_released_key() {
+    let Aftermath {
+        heir,
+        other,
+        ciphertexts,
+        ..
+    } = Aftermath::new().await;
+    heir.create(LATE, wire::Protection::Software).await;
+    let newer = heir.encrypt("app", LATE, b"newer").await.unwrap();
+    heir.admit("us", &other).await;
+    let fingerprint = fingerprint(&heir).await;
+    for custodian in 0..2 {
+        hand_back(&other, custodian, &fingerprint).await;
+    }
+    heir.hears_all().await;
+    let log = heir.log().await;
+    let returned = log
+        .iter()
+        .find(|it| it.operation == "HandBackKey" && it.key.contains("/released/"));
+    heir.step(&returned.unwrap().key, Step::Enable)
+        .await
+        .unwrap();
+    assert_eq!(
+        heir.decrypt("app", &ciphertexts[1]).await.unwrap(),
+        b"canary"
+    );
+    assert_eq!(heir.decrypt("app", &newer).await.unwrap(), b"newer");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_custodians_erase_keys_for_which_no_home_answers() {
+    let (home, region) = home_and_region().await;
+    region.cut_off(&home).await;
+    assert_says(region.leave().await, "REGION_STATE", "last copy");
+    region.clock.advance_uptime_ms(LEASE_MS);
+    let by_admin = region
+        .regions("admin")
+        .erase_kept_keys(decision(&region, 0, &home))
+        .await;
+    assert_reason(by_admin, "PERMISSION_DENIED");
+    for _ in 0..2 {
+        assert_eq!(erase(&region, 0, &home).await.unwrap(), 1);
+    }
+    assert!(has_key(&region));
+    assert_eq!(erase(&region, 1, &home).await.unwrap(), 0);
+    assert!(!has_key(&region));
+    assert_eq!(region.region_status().await.home, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_administrator_leaves_a_home_that_answers() {
+    let (_home, region) = home_and_region().await;
+    region.leave().await.unwrap();
+    assert!(!has_key(&region));
+}
