@@ -30,7 +30,7 @@ NEXTEST := env CONCLAVE_BIN_DIR=$(PROGRAMS) "$$($(NEED) tool cargo-nextest)" nex
 STARTS_NODES := package(conclave-e2e) or binary_id(conclave-benches::load)
 FILTER := all()
 # Of chaos/harness/run. The longest come first.
-SUITES := releases doors setup hsm inputs console bridge recovery python-client monitoring versus
+SUITES := releases doors crossings setup hsm inputs console bridge recovery python-client monitoring versus
 # Debian lacks their servers. A machine that cannot get them does without.
 SUITES += $(if $(shell command -v micromamba kube-apiserver),kubernetes) $(if $(shell command -v micromamba minio),s3)
 WITHOUT_SERVER := $(foreach suite,$(filter-out $(SUITES),kubernetes s3),; $(suite), whose server comes with micromamba)
@@ -43,7 +43,7 @@ WHEN_IDLE := env --default-signal=INT STEP_MINUTES=80 nice -n 19
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
-	@sed -nE 's/^([a-z-]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 24
+	@sed -nE 's/^([a-z0-9-]+):[^#]*## (.*)$$/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 24
 	@echo "  HSM=software          with make up: no PKCS#11 module, keys in process memory"
 	@echo "  FIPS=yes              with make up, build or check: on the FIPS module (docs/operate/fips.md)"
 	@echo "  ONLY='NAME…'          with make build or packages: only these programs, such as 'conclaved conclave'"

@@ -1,0 +1,157 @@
+"""Runs each row in five situations. Success must mean that the whole effect holds, and all that the row does not end must still open.
+
+The effect of a row is what it changes when nothing disturbs it.
+"""
+
+import itertools
+import os
+import tempfile
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+from harness import dev_cluster, slow, until, until_exit
+from programs import restore
+from rows import ROWS
+from scenes import Scene, Stage
+from sites import Site
+
+CHOSEN = [it for it in ROWS if os.environ.get("ROWS", "") in it.name]
+
+
+@dataclass
+class Effect:
+    added: set[str]
+    removed: set[str]
+    kept: set[str]
+
+    def missing(self, facts: set[str]) -> set[str]:
+        return self.added - facts | {f"not: {it}" for it in self.removed & facts}
+
+
+@cache
+def plain_stage() -> Stage:
+    return Stage(Site.of(until_exit(dev_cluster())))
+
+
+def scenes_on(stage: Stage, rows: list = CHOSEN) -> list[Scene]:
+    scenes = [Scene(stage, row) for row in rows]
+    # Gives each key its role.
+    stage.facts(scenes)
+    return scenes
+
+
+@cache
+def undisturbed() -> tuple[list[Scene], dict]:
+    """Scenes in which each row has run once, and the effect of each row."""
+    stage = plain_stage()
+    scenes = [Scene(stage, row) for row in CHOSEN]
+    before = stage.facts(scenes)
+    for it in scenes:
+        assert it.act(), f"{it.row.name}: {it.error}"
+    after = stage.facts(scenes)
+    return scenes, {it.row: Effect(after[it] - before[it], before[it] - after[it], before[it] & after[it]) for it in scenes}
+
+
+class Crossings(unittest.TestCase):
+    def setUp(self):
+        self.effects = undisturbed()[1]
+
+    def judge(self, scene: Scene, facts: set[str], is_done: bool, kept: set[str] | None = None):
+        effect = self.effects[scene.row]
+        with self.subTest(scene.row.name):
+            self.assertEqual((effect.kept if kept is None else kept) - facts, set(), "this no longer holds")
+            if is_done:
+                self.assertEqual(effect.missing(facts), set(), f"the effect is not whole. Last error: {getattr(scene, 'error', None)}")
+
+    def test_each_row_changes_something_and_ends_only_what_it_says(self):
+        for row, effect in self.effects.items():
+            with self.subTest(row.name):
+                self.assertTrue(effect.added or effect.removed)
+                self.assertEqual(any("opens" in it for it in effect.removed), row.ends, effect.removed)
+
+    def test_repeated_after_a_lost_answer(self):
+        scenes = undisturbed()[0]
+        for it in scenes:
+            it.act()
+        for it, facts in plain_stage().facts(scenes).items():
+            self.judge(it, facts, True)
+
+    def test_while_a_region_is_silent(self):
+        cli = self.enterContext(dev_cluster(regions=1))
+        home, region = Site.of(cli), Site.of(cli, "region1")
+        stage = Stage(home)
+        scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends])
+        for it in scenes:
+            home(f"region share {it.ring} region1 --lease 1h")
+        until(lambda: region.leased() >= {it.ring for it in scenes})
+        home("region wait")
+        for it in scenes:
+            self.assertIn("app opens other 1", it.uses(region))
+        region.cut_off(home)
+        # A call waits for its deadline, so all wait together. The second attempt finds nothing left to do.
+        with ThreadPoolExecutor(len(scenes)) as threads:
+            is_done = dict(zip(scenes, threads.map(lambda it: it.act(timeout="8s") or it.act(timeout="8s"), scenes), strict=True))
+        for it, facts in stage.facts(scenes).items():
+            self.judge(it, facts, is_done[it])
+            with self.subTest(it.row.name):
+                uses = {fact for fact in it.uses(region) if "opens" in fact or "encrypts" in fact}
+                self.assertFalse(is_done[it] and uses & self.effects[it.row].removed, "success, and the region still serves")
+        region.follow(home)
+        home("region wait")
+        for it in scenes:
+            is_done[it] or it.act()
+        for it, facts in stage.facts(scenes).items():
+            self.judge(it, facts, True)
+
+    @slow
+    def test_interrupted_after_each_piece_that_the_client_sends(self):
+        stage = plain_stage()
+        scenes = scenes_on(stage)
+        for pieces in itertools.count(2):
+            for it in scenes:
+                it.act(pieces)
+            for it, facts in stage.facts(scenes).items():
+                effect = self.effects[it.row]
+                self.judge(it, facts, not it.relay.has_cut)
+                if not it.row.steps and 0 < len(effect.missing(facts)) < len(effect.added | effect.removed):
+                    # The node may have been at work while the facts were read.
+                    self.judge(it, stage.facts([it])[it], True)
+            if not (scenes := [it for it in scenes if it.relay.has_cut]):
+                return
+
+    @slow
+    def test_repeated_after_a_restore_that_lost_it(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        with dev_cluster(folder) as cli:
+            stage = Stage(Site.of(cli))
+            scenes = scenes_on(stage)
+            cli("cluster backup --out backup")
+            key = cli("audit root")["verifier_key"]
+            for it in scenes:
+                self.assertTrue(it.act())
+            cli.write("records", cli.data("audit list --start 0 --limit 100000"))
+            cli.write("checkpoint", cli.run("conclave audit root"))
+        restore(folder, f"--file backup --records records --verifier-key {key} --checkpoint checkpoint --accept-loss")
+        with dev_cluster(folder):
+            is_done = {it: it.act() for it in scenes}
+            for it, facts in stage.facts(scenes).items():
+                self.judge(it, facts, is_done[it])
+
+    @slow
+    def test_repeated_after_its_name_was_used_again(self):
+        stage = plain_stage()
+        scenes = scenes_on(stage)
+        for it in scenes:
+            self.assertTrue(it.act())
+            it.reuse_names()
+        before = stage.facts(scenes)
+        is_done = {it: it.act() for it in scenes}
+        for it, facts in stage.facts(scenes).items():
+            old = {fact for fact in before[it] if fact.startswith("old ") and " alias " not in fact}
+            if it.row.by_id:
+                self.judge(it, facts, False, {fact for fact in before[it] if fact.startswith(("k:", "new:", "app ", "KMIP "))})
+            else:
+                self.judge(it, facts, is_done[it], old | before[it] & self.effects[it.row].kept)

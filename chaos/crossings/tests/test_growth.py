@@ -1,0 +1,42 @@
+"""Nothing stops in silence as it grows (docs/operate/growth.md)."""
+
+import unittest
+
+from harness import dev_cluster, documents, slow
+from sites import Site
+
+
+class Growth(unittest.TestCase):
+    def start(self, **options):
+        self.home = Site.of(self.enterContext(dev_cluster(**options)))
+        self.token = self.home.token("admin")
+
+    def rotate(self, name: str, times: int) -> int:
+        """Returns how many rotations succeed."""
+        return next((it for it in range(times) if not self.home.vault(self.token, f"demo/keys/{name}/rotate").ok), times)
+
+    def test_the_jwks_keeps_the_version_that_signs(self):
+        self.start()
+        self.home("access add 'allow jwks read on demo'")
+        self.home("key create demo/tokens --algorithm ecdsa-p256")
+        self.assertEqual(self.rotate("tokens", 260), 260)
+        (signed,) = documents(self.home.attempt("sign demo/tokens --jwt", stdin=b"{}", check=True).stdout)
+        self.assertIn(signed["kid"], [it["kid"] for it in self.home.get("jwks/demo").json()["keys"]])
+
+    def test_the_minimum_version_rises_by_hundreds_at_once(self):
+        self.start()
+        self.rotate("first", 200)
+        self.assertTrue(self.home.vault(self.token, "demo/keys/first/config", min_decryption_version=201).ok)
+        self.assertEqual([it["state"] for it in self.home("key get demo/first")["versions"]], ["DISABLED"] * 200 + ["ACTIVE"])
+
+    @slow
+    def test_status_warns_long_before_a_shared_key_stops_rotating(self):
+        self.start(regions=1)
+        self.home("key create demo/daily --algorithm ml-dsa-87 --rotate-every 1d")
+        self.assertNotIn("daily", self.home.findings())
+        while (left := self.home("key get demo/daily")["versions_left"]) is None:
+            self.assertEqual(self.rotate("daily", 10), 10)
+        self.assertGreater(left, 50)
+        self.assertIn(f"demo/daily ({left} left)", self.home.findings())
+        self.assertEqual(self.rotate("daily", left + 1), left)
+        self.assertIn("demo/daily (0 left)", self.home.findings())

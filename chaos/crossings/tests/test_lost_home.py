@@ -1,0 +1,142 @@
+"""An operator who follows docs/operate/a-lost-home.md loses no key, and home's ways to stop a caller reach its regions."""
+
+import tempfile
+import unittest
+from contextlib import ExitStack
+from pathlib import Path
+
+from harness import dev_cluster, run, slow, until
+from programs import restore
+from sites import Site
+
+KEY = "pay/first"
+
+
+def hand_back(region: Site, home: Site) -> None:
+    region.vote(f"region hand-back {home('region status')['regions'][0]['hand_back_fingerprint']}")
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.running = {}
+
+    def start(self, name: str) -> Site:
+        (self.folder / name).mkdir(exist_ok=True)
+        self.running[name] = self.enterContext(ExitStack())
+        return Site.of(self.running[name].enter_context(dev_cluster(self.folder / name)))
+
+    def start_home(self) -> Site:
+        home = self.start("home")
+        home(f"key create {KEY}")
+        home("access add 'allow app user on pay'")
+        return home
+
+    def region_of(self, home: Site, name: str, lease: str) -> Site:
+        region = self.start(name)
+        home.link(name, region)
+        home.share("pay", name, lease)
+        until(lambda: region.leased() == {"pay"})
+        return region
+
+    def use(self, line: str, site: Site, home: Site, stdin: bytes):
+        """With the certificate that `app` has from home."""
+        caller = f"--endpoint {site.addresses['api']} --ca {site.ca} --cert app.pem --cert-key app.key --timeout 5s"
+        return run(f"conclave {line} {caller}", folder=home.folder, variables={"CONCLAVE_REGION": site.id}, stdin=stdin, check=False)
+
+    def encrypt(self, site: Site, home: Site) -> bytes:
+        return until(lambda: self.use(f"encrypt {KEY}", site, home, b"canary").stdout)
+
+    def opens(self, ciphertext: bytes, site: Site, home: Site) -> bool:
+        return self.use("decrypt", site, home, ciphertext).stdout == b"canary"
+
+
+class LostHome(Case):
+    def test_the_heir_gets_a_version_that_only_the_other_region_has(self):
+        home = self.start_home()
+        heir, other = (self.region_of(home, it, "2s") for it in ("heir", "other"))
+        heir.cut_off(home)
+        home(f"key rotate {KEY}")
+        ciphertext = self.encrypt(other, home)
+        self.running["home"].close()
+        until(lambda: not heir.leased() and not other.leased())
+        self.assertEqual([it.status()["keyrings"][0]["key_versions"] for it in (heir, other)], [1, 2])
+        heir.vote("region take-over")
+        self.assertIn("last copy", other.refusal(f"region leave {home.id}"))
+
+        heir(f"region leave {home.id}")
+        heir.link("other", other)
+        until(lambda: "region hand-back" in (other.status()["problem"] or ""))
+        self.assertIn("keeps keys", other.findings())
+        hand_back(other, heir)
+        self.assertEqual(heir.attempt("decrypt", stdin=ciphertext).stdout, b"canary")
+        heir.share("pay", "other", "1m")
+        until(lambda: self.opens(ciphertext, other, heir))
+
+    def test_a_restored_home_gets_a_version_that_its_backup_lacks(self):
+        home = self.start_home()
+        region = self.region_of(home, "eu", "15s")
+        home("cluster backup --out ../backup")
+        key = home("audit root")["verifier_key"]
+        home(f"key rotate {KEY}")
+        ciphertext = self.encrypt(region, home)
+        self.running["home"].close()
+        restore(self.folder / "home", f"--file backup --verifier-key {key} --accept-loss")
+        self.enterContext(dev_cluster(self.folder / "home"))
+        until(lambda: home.attempt("region remove eu --force").returncode == 0)
+        home.link("eu", region)
+        until(lambda: "region hand-back" in (region.status()["problem"] or ""))
+        self.assertIn("may lack", home.findings())
+        hand_back(region, home)
+        self.assertEqual(home.attempt("decrypt", stdin=ciphertext).stdout, b"canary")
+        home.share("pay", "eu", "1m")
+        until(lambda: self.opens(ciphertext, region, home))
+
+    def test_custodians_see_what_they_erase(self):
+        home = self.start_home()
+        region = self.region_of(home, "eu", "1s")
+        self.running["home"].close()
+        line = f"region leave {home.id} --erase --share alice.share --identity alice.identity"
+        unasked = region.refusal(line, "alice")
+        self.assertTrue("pay" in unasked and "--yes" in unasked, unasked)
+        region.vote(f"region leave {home.id} --erase --yes")
+        self.assertIsNone(region.status())
+
+
+class Stopping(Case):
+    def test_a_sealed_home_stops_its_region(self):
+        home = self.start_home()
+        region = self.region_of(home, "eu", "1h")
+        ciphertext = self.encrypt(region, home)
+        self.assertIn(b"region eu stops", home.attempt("custody seal --all --reason incident", check=True).stderr)
+        until(lambda: not self.opens(ciphertext, region, home))
+
+    def test_a_region_publishes_the_keys_that_home_publishes(self):
+        home = self.start_home()
+        region = self.region_of(home, "eu", "1h")
+        for name in "tokens", "internal":
+            home(f"key create pay/{name} --algorithm ecdsa-p256")
+        home("access add 'allow jwks read on pay/tokens'")
+        region.attempt("access add 'allow jwks read on pay'")
+        published = home.get("jwks/pay").json()
+        self.assertEqual((len(published["keys"]), region.get("jwks/pay").json()), (1, published))
+
+    @slow
+    def test_the_authority_reports_no_revocation_that_a_region_may_lack(self):
+        home = self.start_home()
+        region = self.region_of(home, "eu", "1h")
+        (home.folder / "passphrase").write_text("correct horse battery")
+        (home.folder / "passphrase").chmod(0o600)
+        home.variables |= {"HOME": str(home.folder), "CONCLAVE_PASSPHRASE_FILE": "passphrase"}
+        home("authority import --key ca.key --certificate app.pem --certificate admin.pem")
+        config = home.folder / "node1.toml"
+        config.write_text(config.read_text().replace("[tls]", "[tls]\nmanaged = true"))
+        home("cluster reload")
+        home("authority admit")
+        ciphertext = self.encrypt(region, home)
+        region.cut_off(home)
+        for _ in range(2):
+            self.assertIn("REGIONS_PENDING", home.refusal("authority revoke app --timeout 5s"))
+        region.follow(home)
+        home("authority revoke app")
+        self.assertFalse(self.opens(ciphertext, region, home))

@@ -1,0 +1,58 @@
+"""No command takes a name or a number from a key that is still needed, or reports a write that it has not made."""
+
+import hmac
+import json
+import os
+import unittest
+from base64 import b64decode, b64encode
+
+from harness import dev_cluster, slow, until
+from sites import Site
+
+
+def export(site: Site, kind: str, versions: dict[int, bytes]) -> str:
+    keys = {number: b64encode(it).decode() for number, it in versions.items()}
+    (site.folder / "export.json").write_text(json.dumps({"data": {"type": kind, "keys": keys}}))
+    return "export.json"
+
+
+class Names(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.home = Site.of(cls.enterClassContext(dev_cluster()))
+
+    def test_the_key_of_kmip_keeps_its_name_while_it_wraps_objects(self):
+        self.home("key create app/kmip")
+        self.home("datakey generate app/kmip --register")
+        self.home("key destroy app/kmip --force")
+        self.assertIn("DATA_KEYS_LEFT", self.home.refusal("key release-name app/kmip"))
+
+    def test_an_import_spares_a_key_pair_that_has_not_signed_yet(self):
+        self.home("key create pki/standby --algorithm ecdsa-p256")
+        self.home.refusal(f"key import-vault pki/standby {export(self.home, 'aes256-gcm96', {1: os.urandom(32)})}")
+        self.assertEqual([(it["name"], it["state"]) for it in self.home("key list pki/")["keys"]], [("pki/standby", "ACTIVE")])
+
+    def test_an_import_finds_a_version_with_other_material(self):
+        versions = {it: os.urandom(32) for it in (1, 2, 3)}
+        self.home(f"key import-vault transit/k {export(self.home, 'aes256-gcm96', versions)}")
+        line = f"key import-vault transit/k {export(self.home, 'aes256-gcm96', versions | {2: os.urandom(32)})}"
+        self.assertIn("version 2 of key transit/k has other material", self.home.refusal(line))
+
+    def test_the_write_of_a_secret_gets_a_status_that_castellan_takes_for_an_error(self):
+        self.assertEqual(self.home.vault(self.home.token("admin"), "shop/data/secret", data={"value": "00"}).status_code, 403)
+
+    @slow
+    def test_versions_keep_their_numbers_however_often_an_import_fails(self):
+        cli = self.enterContext(dev_cluster(regions=1))
+        home, region, versions = Site.of(cli), Site.of(cli, "region1"), {it: os.urandom(32) for it in (1, 2, 3)}
+        token, line = home.token("admin"), f"key import-vault demo/codes {export(home, 'hmac', versions)}"
+        home.share("demo", "region1", "1h")
+        until(lambda: all(it["lease_left_ms"] > 60_000 for it in region.status()["keyrings"]))
+        region.cut_off(home)
+        for _ in range(3):
+            home.refusal(f"{line} --timeout 5s")
+        region.follow(home)
+        home(line)
+        for number, material in versions.items():
+            code = home.vault(token, "demo/hmac/codes", input="eA==", key_version=number).json()["data"]["hmac"]
+            self.assertEqual(b64decode(code.split(":")[2]), hmac.digest(material, b"x", "sha256"))
