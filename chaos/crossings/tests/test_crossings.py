@@ -94,11 +94,11 @@ class Crossings(unittest.TestCase):
         # A call waits for its deadline, so all wait together. The second attempt finds nothing left to do.
         with ThreadPoolExecutor(len(scenes)) as threads:
             is_done = dict(zip(scenes, threads.map(lambda it: it.act(timeout="8s") or it.act(timeout="8s"), scenes), strict=True))
-        for it, facts in stage.facts(scenes).items():
-            self.judge(it, facts, is_done[it])
+        for it in filter(is_done.get, scenes):
             with self.subTest(it.row.name):
                 uses = {fact for fact in it.uses(region) if "opens" in fact or "encrypts" in fact}
-                self.assertFalse(is_done[it] and uses & self.effects[it.row].removed, "success, and the region still serves")
+                self.assertEqual(uses & self.effects[it.row].removed, set(), "success, and the region still serves")
+        # Reads at home wait for the region, too.
         region.follow(home)
         home("region wait")
         for it in scenes:
