@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// Whether each node of home has a root that covers all records of the region.
 pub(super) fn is_root_current(world: &World, region: usize) -> bool {
     let site = &world.sites[region];
-    let size = |machine: &Machine| {
+    let length = |machine: &Machine| {
         machine
             .replica()
             .map(|it| it.with_state(|state| state.audit().size()))
@@ -26,7 +26,7 @@ pub(super) fn is_root_current(world: &World, region: usize) -> bool {
         let recorded = links
             .find(|(name, _)| name.as_str() == site.name)
             .map(|(_, it)| it.recorded.0);
-        site.machines.iter().all(|it| size(it) == recorded)
+        site.machines.iter().all(|it| length(it) == recorded)
     };
     world.sites[HOME]
         .machines

@@ -123,7 +123,7 @@ async fn change(world: &World, admin: &Client, right: Right, round: Option<u64>)
         ..Default::default()
     };
     // Below level 4, a late copy of an update would count again.
-    let is_update = world.plan.upgrades.is_empty() && world.plan.seed % 2 == 0;
+    let is_update = world.plan.upgrades.is_empty() && world.plan.seed.is_multiple_of(2);
     match (right, round) {
         (Right::Key, _) if is_update => {
             let state = round.map_or(v1::KeyState::Suspended, |_| v1::KeyState::Active);
