@@ -167,6 +167,8 @@ PLACES = [
     *custodian("approve {digest}", "approve"),
     *vote(f"approve eu {'0' * 32}", "there is no region eu"),
     *vote("take-over", "follows no home"),
+    *vote(f"hand-back {'0' * 32}", "follows no home"),
+    *vote(f"leave {'0' * 32} --erase", "follows no home"),
     Place("conclave region follow --home-ca", "authorities", AUTHORITY, until_refused(follow_itself, "cannot follow itself")),
     Place(
         "conclave custody accept --identity",

@@ -55,7 +55,7 @@ pub(crate) struct HandBackArgs {
 pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), CliError> {
     let client = session.client()?;
     let home = followed(&client, &args.home).await?;
-    if let Some(home) = home.filter(|it| args.erase && !it.taken_over) {
+    if args.erase && !home.as_ref().is_some_and(|it| it.taken_over) {
         let v1::ConfirmRequest {
             request_id,
             set_id,
@@ -68,11 +68,14 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
             set_id,
             proof,
         };
-        output::say(&output::printable(&format!(
-            "{}\n\nIf home lacks any of these versions, its data is lost for good.",
-            home_text(&home)
-        )));
-        terminal::confirm("Erase them?", args.yes).await?;
+        if let Some(home) = &home {
+            let shown = format!(
+                "{}\n\nIf home lacks any of these versions, its data is lost for good.",
+                home_text(home)
+            );
+            output::say(&output::printable(&shown));
+            terminal::confirm("Erase them?", args.yes).await?;
+        }
         let missing = client.erase_kept_keys(request).await?.approvals_missing;
         if missing > 0 {
             return counted(session, missing);
