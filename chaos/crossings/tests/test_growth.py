@@ -1,8 +1,9 @@
 """Nothing stops in silence as it grows (docs/operate/growth.md)."""
 
+import re
 import unittest
 
-from harness import dev_cluster, documents, slow
+from harness import ROOT, dev_cluster, documents, slow
 from sites import Site
 
 
@@ -28,6 +29,17 @@ class Growth(unittest.TestCase):
         self.rotate("first", 200)
         self.assertTrue(self.home.vault(self.token, "demo/keys/first/config", min_decryption_version=201).ok)
         self.assertEqual([it["state"] for it in self.home("key get demo/first")["versions"]], ["DISABLED"] * 200 + ["ACTIVE"])
+
+    def test_the_manuals_commands_move_programs_to_a_new_key(self):
+        cli = self.enterContext(dev_cluster())
+        cli("key create payments/card-pan --rotate-every 1d")
+        cli("alias set payments/current payments/card-pan")
+        old = cli.data("encrypt payments/current", b"old")
+        for line in re.findall(r"(?m)^    (conclave .*)", (ROOT / "docs/operate/growth.md").read_text()):
+            cli.run(line)
+        new = cli.data("encrypt payments/current", b"new")
+        self.assertEqual([cli.data("decrypt", old), cli.data("decrypt --key payments/card-pan-2", new)], [b"old", b"new"])
+        self.assertEqual([b"every 1d" in cli.run(f"conclave key get payments/{it}") for it in ("card-pan", "current")], [False, True])
 
     @slow
     def test_status_warns_long_before_a_shared_key_stops_rotating(self):

@@ -20,6 +20,7 @@ class Names(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.home = Site.of(cls.enterClassContext(dev_cluster()))
+        cls.token = cls.home.token("admin")
 
     def test_the_key_of_kmip_keeps_its_name_while_it_wraps_objects(self):
         self.home("key create app/kmip")
@@ -39,7 +40,30 @@ class Names(unittest.TestCase):
         self.assertIn("version 2 of key transit/k has other material", self.home.refusal(line))
 
     def test_the_write_of_a_secret_gets_a_status_that_castellan_takes_for_an_error(self):
-        self.assertEqual(self.home.vault(self.home.token("admin"), "shop/data/secret", data={"value": "00"}).status_code, 403)
+        self.assertEqual(self.home.vault(self.token, "shop/data/secret", data={"value": "00"}).status_code, 403)
+
+    def test_trim_spares_a_version_that_wraps_registered_data_keys(self):
+        def post(path: str, **body):
+            return self.home.vault(self.token, f"shop/keys/wraps/{path}", **body)
+
+        self.home("key create shop/wraps --rewrap-by-hand")
+        self.home("datakey generate shop/wraps --register")
+        self.home("key rotate shop/wraps")
+        self.assertTrue(post("config", min_decryption_version=2, min_encryption_version=2).ok)
+        self.assertIn("still wrap registered data keys", post("trim", min_available_version=2).text)
+        # As the refusal advises.
+        self.assertTrue(post("config", min_decryption_version=1).ok)
+        self.home("key rewrap shop/wraps --wait")
+        self.assertTrue(post("config", min_decryption_version=2).ok)
+        self.assertTrue(post("trim", min_available_version=2).ok)
+
+    def test_vault_replaces_no_deleted_key_that_has_labels_or_is_in_the_hsm(self):
+        for name, options in ("labelled", "--label class=pci"), ("hsm", "--protection hsm"):
+            self.home(f"key create shop/{name} {options}")
+            self.home(f"key destroy shop/{name} --force")
+            self.assertIn("that a new key would lack", self.home.vault(self.token, f"shop/keys/{name}").text)
+            self.assertFalse(self.home.vault(self.token, f"shop/encrypt/{name}", plaintext="eA==").ok)
+            self.assertEqual(self.home(f"key get shop/{name}")["state"], "DESTROY_SCHEDULED")
 
     @slow
     def test_versions_keep_their_numbers_however_often_an_import_fails(self):

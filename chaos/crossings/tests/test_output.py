@@ -12,7 +12,7 @@ import unittest
 from base64 import b64decode
 from contextlib import suppress
 
-from harness import PATIENCE_S, PROGRAMS, dev_cluster, run
+from harness import PATIENCE_S, PROGRAMS, dev_cluster, free_address, run
 from vault_server import vault_with
 
 KEY = "demo/first"
@@ -79,6 +79,9 @@ class Pipes(Case):
             code, errors = self.unread(line)
             self.assertEqual((code, b"closed" in errors), (0, False), line)
 
+    def test_a_check_keeps_its_exit_code(self):
+        self.assertEqual(self.unread(f"status --endpoint {free_address()} --timeout 1s")[0], 1)
+
     def test_a_change_is_made_and_says_that_nobody_read_its_report(self):
         self.cli("access add 'allow leaver user on rules'")
         code, errors = self.unread(f"access edit rules --from {self.cli.write('rules', 'allow app user on rules')} --yes")
@@ -122,6 +125,11 @@ class Files(Case):
             after = file.stat()
             self.assertEqual((after.st_uid, after.st_gid, after.st_mode & 0o777), (before.st_uid, before.st_gid, 0o640))
             self.assertTrue(warning in errors and bool(errors) == bool(warning), errors)
+
+    def test_a_public_key_stays_readable_for_all(self):
+        self.cli("key create demo/signs --algorithm ed25519")
+        self.shell("touch public; chmod 644 public; conclave key public demo/signs --out public")
+        self.assertEqual(self.shell("test -s public; stat -c %a public"), b"644\n")
 
     def test_no_signal_leaves_plaintext_behind(self):
         ciphertext, folder = self.cli.data(f"encrypt {KEY}", bytes(8 * MIB)), self.cli.folder / "out"

@@ -221,6 +221,8 @@ class Objects(Case):
         self.assertEqual(functools.reduce(int.__xor__, parts), int.from_bytes(KEY))
         self.assertEqual(len({0, int.from_bytes(KEY), *parts}), 5)
         self.assertEqual(self.kmip.material(self.kmip("JOIN_SPLIT_KEY", SYMMETRIC, *reversed(ids)).UNIQUE_IDENTIFIER), KEY)
-        for wrong in [ids[:2], [*ids[:2], ids[0]], [*ids[:2], others[2]]]:
+        registered = [self.register("SPLIT_KEY", *self.kmip("GET", it).SPLIT_KEY.value) for it in others]
+        self.assertEqual(self.kmip.material(self.kmip("JOIN_SPLIT_KEY", SYMMETRIC, *registered).UNIQUE_IDENTIFIER), KEY)
+        for wrong in [ids[:2], [*ids[:2], ids[0]], [*ids[:2], others[2]], [*ids[:2], registered[2]], [registered[0], *ids[1:]]]:
             self.refuses("CRYPTOGRAPHIC_FAILURE", self.kmip, "JOIN_SPLIT_KEY", SYMMETRIC, *wrong)
         self.refuses("FEATURE_NOT_SUPPORTED", split, SplitKeyMethod.POLYNOMIAL_SHARING_GF_2_8)
