@@ -3,8 +3,6 @@
 import itertools
 import json
 import re
-import shlex
-import subprocess
 import uuid
 from base64 import b64encode
 from configparser import ConfigParser
@@ -16,7 +14,6 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from harness import PATIENCE_S, Failed, documents, run
-from harness.programs import environment
 from kmip.core import enums
 from programs import certify
 from sites import FOR_EVER, Relay, Site, session, tls
@@ -53,7 +50,9 @@ class Scene:
         self.values = {"ring": self.ring, "k": f"{self.ring}/k"}
         self.tokens = {it: stage.tokens[it] for it in ("app", "guest")}
         self.roles, self.ciphertexts, self.material = {}, {}, None
-        self.pieces, self.relay, self.child = 0, None, None
+        self.pieces, self.relay = 0, None
+        # Functions that find more facts: of the scene, and of the scene in a site.
+        self.more_settings, self.more_uses = set(), set()
         self.add_key("k", 3)
         self.add_key("other", 1)
         for step in row.before:
@@ -82,24 +81,38 @@ class Scene:
             return False
         finally:
             self.pieces, self.values["timeout"] = 0, "60s"
+            if self.relay:
+                self.relay.close()
         return True
 
     def address(self, port: str) -> str:
         if not self.pieces:
             return self.home.addresses[port]
-        self.relay = Relay(self.home.addresses[port], self.pieces, lambda: self.child and self.child.kill())
+        self.relay = Relay(self.home.addresses[port], self.pieces)
         return self.relay.address
 
-    def command(self, line: str, **variables: str):
-        line = self.home.line(
-            f"{line.format(**self.values)} --timeout {self.values.get('timeout', '60s')} --endpoint {self.address('api')}"
-        )
-        options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-        self.child = subprocess.Popen(shlex.split(line), cwd=self.home.folder, env=environment(self.home.variables | variables), **options)
-        output, errors = self.child.communicate(timeout=PATIENCE_S)
-        if self.child.returncode != 0:
-            raise Failed(f"`{line}` has failed: {output + errors}")
-        return next(reversed(documents(output)), None)
+    def command(self, line: str, who: str = "admin", **variables: str):
+        options = f"--timeout {self.values.get('timeout', '60s')} --endpoint {self.address('api')}"
+        return self.home.run(self.home.line(f"{line.format(**self.values)} {options}", who), self.relay, **variables)
+
+    def propose(self, line: str) -> str | None:
+        """Runs a command. Returns the number of its proposal, if it needs an approval."""
+        try:
+            self.command(line)
+        except Failed as error:
+            if found := re.search(r"waits as proposal (\d+)", str(error)):
+                return found[1]
+            raise
+        return None
+
+    def with_approval(self, line: str) -> None:
+        if number := self.propose(line):
+            for who in "ciso", "dpo":
+                self.command(f"approve {number} --ssh-key {{ring}}.{who} --yes", who)
+
+    def certify(self, principal: str) -> None:
+        run(f"openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {principal}.key", folder=self.home.folder)
+        certify(self.home.folder, principal, f"conclave://{self.home.id}/principal/{principal}")
 
     def http(self, method: str, path: str, sign, body: dict | None = None):
         url, data = f"https://{self.address('web')}/{path}", json.dumps(body or {})
@@ -135,8 +148,7 @@ class Scene:
         principal = self.values["kmip"] = f"{self.ring}.database"
         self.admin("keys/kmip")
         self.command("access add 'allow {kmip} user,change-data-key,delete-data-key on {ring}'")
-        run(f"openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {principal}.key", folder=self.home.folder)
-        certify(self.home.folder, principal, f"conclave://{self.home.id}/principal/{principal}")
+        self.certify(principal)
         self.add_object()
         self.values |= {"object": self.object, "data_key": self.object.replace("-", "")}
 
@@ -164,8 +176,9 @@ class Scene:
                 self.add_object()
         for key in self.command("key list {ring}/")["keys"]:
             if (name := key["name"].split("/", 1)[1]) in ("k", "new"):
-                self.home.attempt(f"key destroy {key['name']} --force")
-                self.home(f"key release-name {key['name']}")
+                with suppress(Failed):
+                    self.with_approval(f"key destroy {key['name']} --force")
+                self.with_approval(f"key release-name {key['name']}")
                 self.roles[key["key_id"]] = f"old {name}"
                 self.add_key(name, 3)
         for step in self.row.before * (not self.row.by_id):
@@ -185,20 +198,21 @@ class Scene:
                 facts.add(f"{it} version {place} is {version['state']}" + " without material" * version["lacks_material"])
                 facts |= {f"{it} primary version is at least {place}"} if version["number"] <= key["primary_version"] else set()
                 facts |= {f"{it} version {place} has data keys"} if version["data_keys"] and place > 1 else set()
-        return {re.sub(r"[0-9a-f-]{16,}", "ID", it.replace(self.ring, "RING")) for it in facts}
+        facts = facts.union(*(find(self) for find in self.more_settings))
+        return {re.sub(r"[\w+/=]{43,}|[0-9a-f-]{16,}", "ID", it.replace(self.ring, "RING")) for it in facts}
 
     def uses(self, site: Site) -> set[str]:
         """What callers can do in a site. Each fact about old data has the word "opens"."""
-        facts = set()
+        facts = set().union(*(find(self, site) for find in self.more_uses))
         for who, token in self.tokens.items():
             for (name, number), ciphertext in self.ciphertexts.items():
                 if who == "app" or name == "other":
                     answer = site.vault(token, f"{self.ring}/decrypt/{name}", ciphertext=ciphertext)
                     if answer.ok and answer.json()["data"]["plaintext"] == PLAINTEXT:
                         facts.add(f"{who} opens {name} {number}")
-        if "holder" in self.tokens:
-            # A node reads no body of a revoked token, and so ends the connection.
-            site.http.close()
+            if who not in self.stage.tokens:
+                # A node reads no body of a revoked token, and so ends the connection.
+                site.http.close()
         if site.vault(self.tokens["app"], f"{self.ring}/encrypt/k", plaintext=PLAINTEXT).ok:
             facts.add("app encrypts")
         if self.material:

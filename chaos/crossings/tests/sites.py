@@ -3,13 +3,15 @@
 import select
 import socket
 import ssl
+import subprocess
 import threading
 import tomllib
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import requests
 from harness import PATIENCE_S, Cluster, Failed, documents, run, split, until
+from harness.programs import environment, words
 
 FOR_EVER = "--until 2100-01-01T00:00:00Z"
 
@@ -22,7 +24,8 @@ class Site:
         self.variables = {"CONCLAVE_CONFIG": str(folder / "profiles.toml")}
         config = tomllib.loads((folder / "node1.toml").read_text())
         self.id = config["cluster"]["id"]
-        self.addresses = {it: config[it]["listen"] for it in ("web", "kmip", "metrics")} | {"api": config["cluster"]["members"][0]["api"]}
+        self.addresses = {it: config[it]["listen"] for it in ("web", "kmip", "metrics", "console")}
+        self.addresses |= {"api": config["cluster"]["members"][0]["api"]}
         self.http = session(self.ca)
 
     @classmethod
@@ -37,6 +40,21 @@ class Site:
 
     def __call__(self, line: str, who: str = "admin"):
         return next(reversed(documents(self.attempt(line, who, check=True).stdout)), None)
+
+    def run(self, line: str, relay: "Relay | None" = None, **variables: str):
+        """Runs any program, which dies when the relay cuts. Returns the last JSON object of its output."""
+        pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        with relay.turn if relay else nullcontext():
+            child = subprocess.Popen(words(line), cwd=self.folder, env=environment(self.variables | variables), **pipes)
+            if relay:
+                relay.client = child
+        try:
+            output, errors = child.communicate(timeout=PATIENCE_S)
+        finally:
+            child.kill()
+        if child.returncode != 0:
+            raise Failed(f"`{line}` has failed: {output + errors}")
+        return next(reversed(documents(output)), None)
 
     def findings(self) -> str:
         return str(documents(self.attempt("status").stdout)[-1]["findings"])
@@ -102,22 +120,41 @@ def tls(site: Site, certificate: Path) -> ssl.SSLContext:
 
 
 class Relay:
-    """Passes one connection on. After the client has sent `pieces` times, it calls `on_cut`, and closes both sides."""
+    """Passes connections on. After the client has sent `pieces` times, it kills the client's process, and closes both sides."""
 
-    def __init__(self, to: str, pieces: int, on_cut) -> None:
-        self.listener, self.has_cut = socket.create_server(("127.0.0.1", 0)), False
+    def __init__(self, to: str, pieces: int = 0, at: str = "127.0.0.1:0") -> None:
+        self.to, self.listener, self.turn = to, socket.create_server(split(at)), threading.Lock()
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.serve, args=(to, pieces, on_cut), daemon=True).start()
+        self.cut_after(pieces)
+        threading.Thread(target=self.listen, daemon=True).start()
 
-    def serve(self, to: str, pieces: int, on_cut) -> None:
-        with suppress(OSError), self.listener, self.listener.accept()[0] as client, socket.create_connection(split(to)) as node:
+    def cut_after(self, pieces: int) -> None:
+        """With 0, it never cuts."""
+        with self.turn:
+            self.pieces, self.has_cut, self.client = pieces, False, None
+
+    def close(self) -> None:
+        self.listener.shutdown(socket.SHUT_RDWR)
+
+    def listen(self) -> None:
+        with suppress(OSError), self.listener:
+            while True:
+                threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def serve(self, client: socket.socket) -> None:
+        with suppress(OSError), client, socket.create_connection(split(self.to)) as node:
             for it in client, node:
                 it.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while pieces:
-                ready = select.select([client, node], [], [])[0][0]
-                if not (data := ready.recv(65_536)):
-                    return
+            while data := (ready := select.select([client, node], [], [])[0][0]).recv(65_536):
                 (node if ready is client else client).sendall(data)
-                pieces -= ready is client
-            self.has_cut = True
-            on_cut()
+                if ready is client and self.cuts():
+                    return
+
+    def cuts(self) -> bool:
+        with self.turn:
+            self.pieces -= 1
+            if self.pieces == 0:
+                self.has_cut = True
+                if self.client:
+                    self.client.kill()
+            return self.pieces == 0

@@ -5,6 +5,7 @@ The effect of a row is what it changes when nothing disturbs it.
 
 import itertools
 import os
+import re
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -12,13 +13,14 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from harness import dev_cluster, slow, until, until_exit
+from harness import ALL_TESTS, dev_cluster, slow, until, until_exit
 from programs import restore
 from rows import ROWS
 from scenes import Scene, Stage
 from sites import Site
+from slow_rows import SLOW_ROWS
 
-CHOSEN = [it for it in ROWS if os.environ.get("ROWS", "") in it.name]
+CHOSEN = [it for it in ROWS + SLOW_ROWS * ALL_TESTS if re.search(os.environ.get("ROWS", ""), it.name)]
 
 
 @dataclass
@@ -85,11 +87,12 @@ class Crossings(unittest.TestCase):
         stage = Stage(home)
         scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends])
         for it in scenes:
-            home(f"region share {it.ring} region1 --lease 1h")
+            it.with_approval("region share {ring} region1 --lease 1h")
         until(lambda: region.leased() >= {it.ring for it in scenes})
         home("region wait")
         for it in scenes:
             self.assertIn("app opens other 1", it.uses(region))
+            self.assertTrue(all(find(it, region) for find in it.more_uses), it.row.name)
         region.cut_off(home)
         # A call waits for its deadline, so all wait together. The second attempt finds nothing left to do.
         with ThreadPoolExecutor(len(scenes)) as threads:

@@ -4,7 +4,9 @@ import re
 import unittest
 
 from harness import ROOT
+from procedures import PROCEDURES
 from rows import ROWS
+from slow_rows import SLOW_ROWS
 
 # They read, use a key, make an import job, or work on files.
 NO_CHANGE = """
@@ -21,28 +23,15 @@ NO_CHANGE = """
     aws ListGrants, aws ListAliases, aws ListResourceTags, aws GetKeyRotationStatus, aws ListKeyRotations, aws Encrypt, aws Decrypt,
     aws ReEncrypt, aws GenerateRandom, aws Sign, aws Verify, aws GenerateMac, aws VerifyMac, aws GetPublicKey, aws DeriveSharedSecret,
     aws Decapsulate, aws GenerateDataKey, aws GenerateDataKeyWithoutPlaintext, aws GenerateDataKeyPair,
-    aws GenerateDataKeyPairWithoutPlaintext
+    aws GenerateDataKeyPairWithoutPlaintext,
+    C_GetFunctionList, C_Initialize, C_GetInfo, C_GetSlotList, C_GetSlotInfo, C_GetTokenInfo, C_GetMechanismList, C_GetMechanismInfo,
+    C_OpenSession, C_GetSessionInfo, C_Login, C_Logout, C_GetAttributeValue, C_FindObjectsInit, C_FindObjects, C_FindObjectsFinal,
+    C_EncryptInit, C_Encrypt, C_EncryptUpdate, C_EncryptFinal, C_DecryptInit, C_Decrypt, C_DecryptUpdate, C_DecryptFinal, C_SignInit,
+    C_Sign, C_SignUpdate, C_SignFinal, C_VerifyInit, C_Verify, C_VerifyUpdate, C_VerifyFinal, C_SeedRandom, C_GenerateRandom
 """
 
-# They change the cluster as a whole, or something outside it, so they cannot run side by side in one cluster. These tests have them.
-ELSEWHERE = {
-    "chaos/sim/src/custodians.rs": """custody join, custody init, custody confirm, custody unseal, custody cancel, custody rehearse,
-        custody reshare, custody rotate-root, custody rotate-kek, custody approve, custody accept, custody abandon, custody discard,
-        custody lost""",
-    "chaos/sim/src/operator.rs": """cluster add, cluster replace, cluster remove, cluster promote, cluster demote, cluster transfer-leader,
-        cluster move, cluster level""",
-    "chaos/sim/src/regions": "region follow, region add, region approve, region share, region unshare, region remove",
-    "chaos/sim/src/officers.rs": "approve, proposal withdraw",
-    "chaos/sim/src/visitors.rs": "login, access issuer refresh, vault Renew, vault Revoke",
-    "chaos/sim/src/clerk.rs": """cloud target add, cloud target remove, cloud push, cloud retire, cloud apply, console enrol,
-        console renew, console revoke, console sign-out""",
-    "chaos/crossings/tests/test_lost_home.py": "region leave, region hand-back, region take-over, custody seal, authority revoke",
-    "chaos/checker/src/calls/kept.rs": "audit forget",
-    "chaos/recovery": "cluster backup",
-    "chaos/setup": """custody ceremony, custody attend, cluster reload, authority invite, authority admit, authority issue, authority renew,
-        authority replace, authority import, enrol, renew""",
-    "crates/server/tests/node/clocks.rs": "cluster correct-time",
-}
+# A new cluster has the highest level. Only the stored clusters of old releases can rise, and their fixed ports need a network of their own.
+ELSEWHERE = {"chaos/releases/test_releases.py": "cluster level"}
 
 
 def names(text: str) -> set[str]:
@@ -59,13 +48,19 @@ def operations() -> set[str]:
     aws = found("crates/doors/aws/src/operations.rs", r"^    (\w+) +=> \w+\(")
     vault = found("crates/doors/vault/src/route.rs", r"^    (\w+)", r"(?s)enum \w*Action.*?\n}")
     kmip = found("crates/doors/kmip/src/operations/mod.rs", r"Self::(\w+)", r"(?s)impl Operation.*?\n}")
-    return {*commands, *(f"aws {it}" for it in aws), *(f"vault {it}" for it in vault), *(f"kmip {it}" for it in kmip)}
+    module = found("crates/pkcs11/src/list.rs", r"^    (C_\w+): +(?!refuse)\w")
+    forms = found("crates/console/src/routes.rs", r"\(true, .*=> self\.(\w+)")
+    buttons = found("crates/console/src/pages/key.rs", r'^ +"([\w-]+)".* =>', r"(?s)fn change_key.*?\n    }")
+    doors = {"aws": aws, "vault": vault, "kmip": kmip, "form": forms, "form change_key": buttons}
+    assert all([commands, module, *doors.values()]), "a pattern no longer fits the source"
+    return {*commands, *module, *(f"{door} {it}" for door, listed in doors.items() for it in listed)}
 
 
 class Table(unittest.TestCase):
     def test_each_operation_has_a_row_or_a_reason(self):
         excused = names(NO_CHANGE).union(*map(names, ELSEWHERE.values()))
-        crossed = {it for it in operations() if any(f"{row.name} ".startswith(f"{it} ") for row in ROWS)}
-        self.assertEqual(operations() - crossed - excused, set(), "add a row to rows.py")
+        rows = ROWS + SLOW_ROWS + [row for it in PROCEDURES for row in it.rows]
+        crossed = {it for it in operations() if any(f"{row.name} ".startswith(f"{it} ") for row in rows)}
+        self.assertEqual(operations() - crossed - excused, set(), "add a row to rows.py, slow_rows.py or procedures.py")
         self.assertEqual(excused - operations() | excused & crossed, set(), "remove these from test_table.py")
         self.assertEqual([it for it in ELSEWHERE if not (ROOT / it).exists()], [])
