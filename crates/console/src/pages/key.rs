@@ -34,6 +34,7 @@ impl Call<'_> {
             ul.items { @for it in self.proposals_about(name).await?.iter().take(KEY_ROWS_MAX) { (self.proposal_item(it)) } }
             form.actions method="post" action=(link("/key", [("name", name)])) {
                 (self.once())
+                input type="hidden" name="key_id" value=(hex::encode(&key.key_id));
                 @if state == KeyState::Active { (button("", "rotate", "Rotate now")) (button("quiet", "suspend", "Suspend")) }
                 @if state == KeyState::PreActive { (button("", "activate", "Activate")) }
                 @if state == KeyState::Suspended { (button("", "resume", "Resume")) }
@@ -60,6 +61,7 @@ impl Call<'_> {
             p { "The key stops working at once, or with the last approval if a rule asks for approvals. You can cancel the destruction until the waiting period ends. An active key is then disabled, until you enable it." }
             form method="post" action=(link("/key/destroy", [("name", key.name.as_str())])) {
                 (self.once())
+                input type="hidden" name="key_id" value=(hex::encode(&key.key_id));
                 div.fields {
                     label.wide { "Type the name of the key" input name="typed" required autocomplete="off" autocapitalize="none" spellcheck="false"; }
                     label { "Days to wait" input type="number" name="days" value="30" min="1" max="90" required; }
@@ -72,7 +74,9 @@ impl Call<'_> {
     }
 
     pub(crate) async fn change_key(&self) -> Result<Answer, PageError> {
-        let (name, request_id) = (self.field("name"), self.request_id());
+        // The page may have been open while its key's name went to another key.
+        let id = Some(self.field("key_id")).filter(|it| !it.is_empty());
+        let (name, request_id) = (id.unwrap_or_else(|| self.field("name")), self.request_id());
         let step = v1::TransitionRequest {
             request_id: request_id.clone(),
             name: name.clone(),
@@ -89,7 +93,7 @@ impl Call<'_> {
             "resume" => ask!(self.keys.resume_key(step)),
             "enable" => ask!(self.keys.enable_key(step)),
             "keep" => ask!(self.keys.cancel_key_destruction(step)),
-            "destroy" if self.fields.get("typed") == name => {
+            "destroy" if self.fields.get("typed") == self.fields.get("name") => {
                 let days = self
                     .fields
                     .parse("days", |it| it.parse::<u16>().map_err(|_| "write 1 to 90"))?;

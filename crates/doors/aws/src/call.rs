@@ -115,6 +115,11 @@ impl<'a> Call<'a> {
     }
 }
 
+/// Names a key in a call that follows a read. Its name could go to another key in between.
+pub(crate) fn id_of(key: &v1::Key) -> String {
+    uuid::format(&key.key_id)
+}
+
 /// For operations that have `DisabledException`.
 pub(crate) fn check_enabled(key: &v1::Key) -> Result<(), DoorError> {
     if key.state() == KeyState::Disabled {

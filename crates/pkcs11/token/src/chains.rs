@@ -35,7 +35,7 @@ struct Renewal {
 impl Chains {
     /// Replaces the version's certificate, and drops the authorities that no certificate of this key needs any more.
     pub(crate) fn store(&mut self, version: &Version, der: &[u8], cluster: &Cluster) -> Result<()> {
-        let key = cluster.key(&version.key)?;
+        let key = cluster.key(&version.key_id())?;
         let (label, value) = (certificate::label(version.number), certificate::encode(der));
         let mut after: Labels = key.labels.clone();
         after.insert(label.clone(), value.clone());
@@ -82,7 +82,7 @@ impl Chains {
             undo: BTreeMap::new(),
         });
         let change = [(certificate::label(version.number), None)];
-        self.relabel(&cluster.key(&version.key)?, change.into(), cluster)
+        self.relabel(&cluster.key(&version.key_id())?, change.into(), cluster)
     }
 
     pub(crate) fn remove_authority(

@@ -19,8 +19,8 @@ pub(crate) struct Objects {
     handles: Mutex<Handles>,
     pub(crate) protection: v1::Protection,
     pub(crate) chains: Mutex<Chains>,
-    /// The keys that end with a session.
-    pub(crate) temporary: Mutex<BTreeMap<String, CK_SESSION_HANDLE>>,
+    /// The keys that end with a session, by name. Each has its session and its id.
+    pub(crate) temporary: Mutex<BTreeMap<String, (CK_SESSION_HANDLE, String)>>,
 }
 
 /// An object keeps its handle until `C_Finalize`, and a handle never leads to another version.
@@ -118,17 +118,17 @@ impl Objects {
         is_chosen: impl Fn(&str, CK_SESSION_HANDLE) -> bool,
     ) -> Result<()> {
         let mut chosen = self.temporary.lock().clone();
-        chosen.retain(|key, session| is_chosen(key, *session));
+        chosen.retain(|key, (session, _)| is_chosen(key, *session));
         let mut outcome = Ok(());
-        for name in chosen.into_keys() {
+        for (name, (_, key_id)) in chosen {
             self.temporary.lock().remove(&name);
             self.handles
                 .lock()
                 .objects
-                .retain(|_, it| it.version.key != name);
+                .retain(|_, it| it.version.key_id() != key_id);
             // The key was in use a moment ago, which needs `force`.
             let request = v1::ScheduleKeyDestructionRequest {
-                name,
+                name: key_id,
                 force: true,
                 ..Default::default()
             };

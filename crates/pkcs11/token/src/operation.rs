@@ -118,7 +118,7 @@ impl Operation {
         let has_length = signature.len() == self.output_bytes(input.len());
         ensure(has_length, ck::CKR_SIGNATURE_LEN_RANGE)?;
         let (key, version, signature) = (
-            self.version.key.clone(),
+            self.version.key_id(),
             self.version.number,
             signature.to_vec(),
         );
@@ -203,8 +203,7 @@ impl Operation {
     }
 
     fn sign(&self, input: &[u8], cluster: &Cluster) -> Result<Vec<u8>> {
-        let (request_id, key, version) =
-            (Vec::new(), self.version.key.clone(), self.version.number);
+        let (request_id, key, version) = (Vec::new(), self.version.key_id(), self.version.number);
         if let Some((scheme, input)) = self.to_sign(input)? {
             let (input, scheme) = (Some(input), scheme.into());
             let request = v1::SignRequest {
@@ -228,11 +227,8 @@ impl Operation {
     }
 
     fn encrypt(&self, input: &[u8], cluster: &Cluster) -> Result<Vec<u8>> {
-        let (key, version, plaintext) = (
-            self.version.key.clone(),
-            self.version.number,
-            input.to_vec(),
-        );
+        let (key, version, plaintext) =
+            (self.version.key_id(), self.version.number, input.to_vec());
         if let Kind::Oaep { .. } = self.version.kind {
             let request = v1::AsymmetricEncryptRequest {
                 key,
@@ -256,7 +252,7 @@ impl Operation {
 
     fn decrypt(&self, input: &[u8], cluster: &Cluster) -> Result<SecretBytes> {
         let (key, ciphertext, bound_to) = (
-            self.version.key.clone(),
+            self.version.key_id(),
             input.to_vec(),
             self.bound_to.to_vec(),
         );

@@ -28,6 +28,12 @@ pub(crate) struct Version {
 }
 
 impl Version {
+    /// Names the key in requests. A program may hold its handle while the key's name goes to another key.
+    pub(crate) fn key_id(&self) -> String {
+        let id = self.id.first_chunk().copied().unwrap_or_default();
+        format!("{:032x}", u128::from_be_bytes(id))
+    }
+
     pub(crate) fn keyring(&self) -> &str {
         self.key.split_once('/').unwrap_or_default().0
     }
@@ -82,7 +88,7 @@ impl Version {
             return Ok(known);
         }
         let request = v1::GetPublicKeyRequest {
-            name: self.key.clone(),
+            name: self.key_id(),
             version: self.number,
             ..Default::default()
         };

@@ -1,7 +1,7 @@
 //! Aliases. `alias/x` at AWS is the alias `<keyring>/x`.
 
 use crate::account::KeyReference;
-use crate::call::Call;
+use crate::call::{Call, id_of};
 use crate::error::DoorError;
 use crate::limits::{ALIAS_CHARS, ALIAS_PAGE_ITEMS_DEFAULT};
 use crate::page::{Page, continuation};
@@ -45,7 +45,7 @@ impl Call<'_> {
     pub(super) async fn list_aliases(&self) -> Result<Json, DoorError> {
         let page = Page::read(self.request, ALIAS_PAGE_ITEMS_DEFAULT)?;
         let key = match self.get("KeyId").given() {
-            Some(_) => self.read(&self.key_id()?).await?.name,
+            Some(_) => id_of(&self.read(&self.key_id()?).await?),
             None => String::new(),
         };
         let request = v1::ListAliasesRequest {
@@ -103,6 +103,6 @@ impl Call<'_> {
                 "TargetKeyId must be a key, not an alias",
             ));
         }
-        Ok(self.read_changeable(&target).await?.name)
+        Ok(id_of(&self.read_changeable(&target).await?))
     }
 }

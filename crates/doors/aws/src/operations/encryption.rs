@@ -2,7 +2,7 @@
 
 use super::hand_over;
 use crate::account::{KeyReference, material_id};
-use crate::call::Call;
+use crate::call::{Call, id_of};
 use crate::error::DoorError;
 use crate::limits::{CIPHERTEXT_BYTES, PLAINTEXT_BYTES};
 use crate::specs::SYMMETRIC;
@@ -141,7 +141,7 @@ impl Call<'_> {
     ) -> Result<Json, DoorError> {
         let request = v1::AsymmetricEncryptRequest {
             request_id: self.request_id.into(),
-            key: self.read_offering(key, algorithm).await?.name,
+            key: id_of(&self.read_offering(key, algorithm).await?),
             version: 0,
             oaep_hash: oaep_hash(algorithm).into(),
             plaintext: hand_over(plaintext),
@@ -165,7 +165,7 @@ impl Call<'_> {
             .await?;
         let request = v1::AsymmetricDecryptRequest {
             request_id: self.request_id.into(),
-            key: key.name,
+            key: id_of(&key),
             oaep_hash: oaep_hash(algorithm).into(),
             ciphertext,
             ..Default::default()

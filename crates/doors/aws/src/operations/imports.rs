@@ -2,7 +2,7 @@
 
 use super::hand_over;
 use crate::account::material_id;
-use crate::call::{Call, wrong_state};
+use crate::call::{Call, id_of, wrong_state};
 use crate::error::DoorError;
 use crate::limits::{CIPHERTEXT_BYTES, KEY_ID_CHARS};
 use crate::parameters::Parameter;
@@ -96,7 +96,7 @@ impl Call<'_> {
             wrapped_key,
             expected: None,
             target: Some(Target::Loan(v1::Loan {
-                name: key.name.clone(),
+                name: id_of(&key),
                 expires_at,
                 without_aes_key,
             })),
@@ -109,7 +109,7 @@ impl Call<'_> {
         let key = self.read_lent().await?;
         let request = v1::RemoveKeyMaterialRequest {
             request_id: self.request_id.into(),
-            name: key.name.clone(),
+            name: id_of(&key),
         };
         self.keys
             .remove_key_material(self.caller.request(request))

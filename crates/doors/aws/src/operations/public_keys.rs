@@ -2,7 +2,7 @@
 //! could move between two calls.
 
 use super::{hand_over, keys::origin};
-use crate::call::{Call, check_enabled};
+use crate::call::{Call, check_enabled, id_of};
 use crate::error::DoorError;
 use crate::limits::{CIPHERTEXT_BYTES, PUBLIC_KEY_BYTES};
 use crate::specs::Spec;
@@ -21,7 +21,7 @@ impl Call<'_> {
         })?;
         check_enabled(&key)?;
         let request = v1::GetPublicKeyRequest {
-            name: key.name.clone(),
+            name: id_of(&key),
             ..Default::default()
         };
         let public = self
@@ -41,7 +41,7 @@ impl Call<'_> {
             .await?;
         let request = v1::DeriveSharedSecretRequest {
             request_id: self.request_id.into(),
-            key: key.name.clone(),
+            key: id_of(&key),
             version: 0,
             peer_public_key,
         };

@@ -3,7 +3,7 @@
 
 use super::{DAY_SECONDS, duration_of};
 use crate::account::material_id;
-use crate::call::{Call, check_enabled};
+use crate::call::{Call, check_enabled, id_of};
 use crate::error::DoorError;
 use crate::limits::{
     HISTORY_PAGES_MAX, PAGE_ITEMS_DEFAULT, PAGE_ITEMS_MAX, ROTATION_DAYS, ROTATION_DAYS_DEFAULT,
@@ -30,7 +30,7 @@ impl Call<'_> {
         check_enabled(&key)?;
         let request = v1::SetKeyRotationRequest {
             request_id: self.request_id.into(),
-            name: key.name,
+            name: id_of(&key),
             rotation_period: days.map(duration_of),
         };
         self.keys
@@ -67,7 +67,7 @@ impl Call<'_> {
         let rotate = |keep_schedule| {
             let request = v1::RotateKeyRequest {
                 request_id: self.request_id.into(),
-                name: key.name.clone(),
+                name: id_of(&key),
                 keep_schedule,
                 expected: None,
             };
@@ -95,7 +95,7 @@ impl Call<'_> {
             .filter(|it| is_rotation(it) || included == "ALL_KEY_MATERIAL")
             .collect();
         let (versions, next_marker) = page.cut(&versions)?;
-        let types = self.rotation_types(&key.name).await?;
+        let types = self.rotation_types(&id_of(&key)).await?;
         let rotations = versions.iter().map(|it| {
             object! {
                 "KeyId": self.account.key_arn(&key.key_id),

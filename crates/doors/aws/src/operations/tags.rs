@@ -1,6 +1,6 @@
 //! Tags and the description. Both are labels of the key.
 
-use crate::call::Call;
+use crate::call::{Call, id_of};
 use crate::error::DoorError;
 use crate::limits::{
     DESCRIPTION_CHARS, PAGE_ITEMS_DEFAULT, TAG_KEY_CHARS, TAG_VALUE_CHARS, TAGS_MAX,
@@ -83,7 +83,7 @@ impl Call<'_> {
                     .into_iter(),
             )?;
         }
-        let name = key.name;
+        let name = id_of(&key);
         if !set.is_empty() || !remove.is_empty() {
             let request = v1::UpdateKeyLabelsRequest {
                 request_id: self.request_id.into(),

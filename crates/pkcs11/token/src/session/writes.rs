@@ -89,10 +89,11 @@ impl Session {
             .cluster()
             .call(async move |client: Client| client.create_key(request).await)?;
         if is_temporary {
+            let key_id = half_of(&key, &Class::Private)?.version.key_id();
             self.objects
                 .temporary
                 .lock()
-                .insert(key.name.clone(), self.handle);
+                .insert(key.name.clone(), (self.handle, key_id));
         }
         let half = |class| {
             let object = half_of(&key, &class)?;
@@ -224,7 +225,7 @@ impl Session {
         if let Some(id) = id {
             self.check_free(id)?;
             cluster.relabel(v1::UpdateKeyLabelsRequest {
-                name: version.key.clone(),
+                name: version.key_id(),
                 set: [(ID_LABEL.to_owned(), certificate::encode(id))].into(),
                 ..Default::default()
             })?;
@@ -232,12 +233,12 @@ impl Session {
         if let Some(label) = label {
             let request = v1::CreateAliasRequest {
                 alias: generation::name_for(&self.keyring, label),
-                key: version.key.clone(),
+                key: version.key_id(),
                 ..Default::default()
             };
             cluster.call(async move |client: Client| client.create_alias(request).await)?;
         }
-        let key = cluster.key(&version.key)?;
+        let key = cluster.key(&version.key_id())?;
         self.objects.refresh(&key);
         Ok(key)
     }
