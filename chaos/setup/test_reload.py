@@ -1,5 +1,6 @@
 """A reload applies all changes or none (docs/operate/configuration.md), and members move (docs/operate/members.md)."""
 
+import json
 import re
 import signal
 import socket
@@ -152,6 +153,15 @@ class Reload(unittest.TestCase):
         self.node.config.write_text(f'{self.planned}[web]\nlisten = "{web}"\n')
         self.node.process.child.send_signal(signal.SIGHUP)
         until(lambda: listens(web), "the web port")
+        until(lambda: self.last_reload() == ("", "changed: web"), "the audit record")
+
+    def last_reload(self):
+        records = [json.loads(it)["record"] for it in self.ops.run("conclave audit export").splitlines()]
+        return next(((it["principal"], it["detail"]) for it in reversed(records) if it["operation"] == "ReloadConfiguration"), None)
+
+    def test_the_audit_log_names_the_caller_and_the_sections(self):
+        self.reload(f'{self.planned}[web]\nlisten = "{self.address()}"\n')
+        self.assertEqual(self.last_reload(), ("ops", "changed: web"))
 
 
 class Moves(Case):

@@ -121,6 +121,7 @@ groups:
           max by (job) (
             conclave_keys_nearly_full > 0
             or conclave_rotations_overdue > 0
+            or conclave_limit_warnings > 0
             or conclave_limit_used{limit=~"keys|key_versions|data_keys|key_bytes"} / conclave_limit_max >= 0.6
           )
         for: 1h

@@ -20,7 +20,10 @@ class Growth(unittest.TestCase):
         self.start()
         self.home("access add 'allow jwks read on demo'")
         self.home("key create demo/tokens --algorithm ecdsa-p256")
-        self.assertEqual(self.rotate("tokens", 260), 260)
+        self.assertNotIn("JWKS", self.home.findings())
+        self.assertEqual(self.rotate("tokens", 210), 210)
+        self.assertIn("the JWKS of demo", self.home.findings())
+        self.assertEqual(self.rotate("tokens", 50), 50)
         (signed,) = documents(self.home.attempt("sign demo/tokens --jwt", stdin=b"{}", check=True).stdout)
         self.assertIn(signed["kid"], [it["kid"] for it in self.home.get("jwks/demo").json()["keys"]])
 
@@ -42,6 +45,17 @@ class Growth(unittest.TestCase):
         self.assertEqual([b"every 1d" in cli.run(f"conclave key get payments/{it}") for it in ("card-pan", "current")], [False, True])
 
     @slow
+    def test_keys_that_are_out_of_service_take_no_room_in_the_jwks(self):
+        self.start()
+        self.home("access add 'allow jwks read on demo'")
+        for day in range(260):
+            self.assertTrue(self.home.vault(self.token, f"demo/keys/day{day}", type="ed25519").ok)
+            self.home(f"key disable demo/day{day}")
+        self.home("key create demo/today --algorithm ed25519")
+        answer = self.home.get("jwks/demo")
+        self.assertEqual(len(answer.json().get("keys", [])), 1, answer.text)
+
+    @slow
     def test_status_warns_long_before_a_shared_key_stops_rotating(self):
         self.start(regions=1)
         self.home("key create demo/daily --algorithm ml-dsa-87 --rotate-every 1d")
@@ -52,3 +66,12 @@ class Growth(unittest.TestCase):
         self.assertIn(f"demo/daily ({left} left)", self.home.findings())
         self.assertEqual(self.rotate("daily", left + 1), left)
         self.assertIn("demo/daily (0 left)", self.home.findings())
+
+    def test_status_warns_before_ended_credentials_fill_the_rules(self):
+        self.start()
+        rules = [f"credential job {it:032x} for demo until 2020-01-01T00:00:00Z" for it in range(60)]
+        for rule in rules[1:]:
+            self.home(f"access add '{rule}'")
+        self.assertNotIn("rules of job", self.home.findings())
+        self.home(f"access add '{rules[0]}'")
+        self.assertIn("rules of job", self.home.findings())

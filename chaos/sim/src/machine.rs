@@ -41,6 +41,8 @@ pub(crate) enum Order {
     Transfer,
     Snapshot,
     Stop,
+    /// The simulator has no files, so the node only writes the record.
+    Reload,
     Import(KeyName, Import),
     /// Proposes a command of the next level.
     #[cfg(feature = "next-level")]
@@ -344,6 +346,7 @@ impl Machine {
                     }
                 }
                 Order::Stop => break,
+                Order::Reload => node.context().record_reload(None, &["web"]).await,
                 // The audit log says what was done.
                 Order::Import(key, what) => {
                     tokio::task::spawn_local(import(Arc::clone(node.context()), key, what));

@@ -176,6 +176,7 @@ tests:
       - {series: 'conclave_keys_nearly_full{job="full", instance="a"}', values: 1x70 0x10}
       - {series: 'conclave_keys_nearly_full{job="late", instance="b"}', values: 0x80}
       - {series: 'conclave_rotations_overdue{job="late", instance="b"}', values: 2x70 0x10}
+      - {series: 'conclave_limit_warnings{job="warned", instance="e"}', values: 1x70 0x10}
       - {series: 'conclave_limit_used{job="large", instance="c", limit="key_versions"}', values: 60x70 59x10}
       - {series: 'conclave_limit_max{job="large", instance="c", limit="key_versions"}', values: 100x80}
       - {series: 'conclave_limit_used{job="busy", instance="d", limit="calls"}', values: 90x80}
@@ -189,5 +190,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveLimitNears", job="full", severity="warning"}', value: 1}
           - {labels: '{alertname="ConclaveLimitNears", job="late", severity="warning"}', value: 1}
+          - {labels: '{alertname="ConclaveLimitNears", job="warned", severity="warning"}', value: 1}
           - {labels: '{alertname="ConclaveLimitNears", job="large", severity="warning"}', value: 1}
       - {expr: *LimitNears, eval_time: 75m, exp_samples: []}

@@ -182,6 +182,11 @@ pub enum Change {
     },
     Region(Box<RegionStep>),
     UpdateKey(Box<KeyUpdate>),
+    /// A node has read its configuration again.
+    Reloaded {
+        /// The names of the settings that have changed, without their values.
+        changed: String,
+    },
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
 }
@@ -269,6 +274,8 @@ impl Change {
             Self::Console(step) => step.describe(),
             Self::Cloud(step) => step.describe(),
             Self::Region(step) => step.describe(),
+            Self::Reloaded { changed } => of(Op::ReloadConfiguration, May::Seal, cluster).by(By::PermittedOrNode).since(Level::FOURTH)
+                .detail(format!("changed: {}", if changed.is_empty() { "no setting" } else { changed })),
             Self::CorrectTime => of(Op::CorrectTime, May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of(Op::RaiseLevel, May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(NewLevel { level: to.number() }),

@@ -4,6 +4,7 @@
 use crate::change::Change;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, NodeId, RequestId, TimeMs};
+use crate::keys::ResolvedIds;
 use crate::level::Level;
 use crate::names::PrincipalName;
 use crate::regions::LinkEvent;
@@ -136,14 +137,26 @@ pub struct Write {
     /// The caller's address.
     pub source: String,
     pub change: Change,
+    pub later: Later<WriteFields>,
+}
+
+/// The fields that a write has since the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteFields {
+    /// If one of these keys has lost its name, the outcome is a conflict.
+    pub resolved: ResolvedIds,
     pub later: Later<()>,
 }
 
 impl Write {
     fn since(&self) -> Level {
+        let mut since = self.change.since();
+        if !self.later.resolved.is_empty() {
+            since = since.max(Level::FOURTH);
+        }
         match &self.actor {
-            Actor::Principal(_, proof) => self.change.since().max(proof.since()),
-            Actor::Node => self.change.since(),
+            Actor::Principal(_, proof) => since.max(proof.since()),
+            Actor::Node => since,
         }
     }
 

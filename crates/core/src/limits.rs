@@ -212,3 +212,10 @@ pub const REGION_ROOTS_APART_MS: u64 = 10_000;
 /// A region hands keys back in requests of about this size, and a larger key in pieces of [`HAND_BACK_PIECE_BYTES`] and its labels.
 pub const HAND_BACK_BYTES: usize = 80 << 10;
 pub const HAND_BACK_PIECE_BYTES: usize = 32 << 10;
+/// A region without a link shows the digests of this many keys, because home may have destroyed some of them.
+pub const POSSESSION_PROOFS_MAX: usize = 16;
+/// A write names at most two keys: the old and the new target of an alias.
+pub const RESOLVED_IDS_MAX: usize = 2;
+
+/// Half of the uses that a version may have with random nonces of 96 bits (NIST SP 800-38D, section 8.3). Status warns from here on.
+pub const WORN_USES: u64 = 1 << 31;

@@ -86,7 +86,7 @@ impl Population {
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
             | RemoveCloudTarget | PushKey | RetireCopy | AddRegion | RemoveRegion | UnshareKeyring | FollowHome | LeaveHome
-            | ReceiveRules => Self::Access,
+            | ReceiveRules | ReloadConfiguration => Self::Access,
 
             Approve | WithdrawProposal | PermitExport => Self::Approvals,
 

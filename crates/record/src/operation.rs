@@ -45,7 +45,7 @@ names! {
         ApproveHandBack, HandBackKey, ApproveErasure,
 
         // The cluster.
-        FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive,
+        FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive, ReloadConfiguration,
         TakeBackup, ConfirmBackup, RestoreCluster, ReinstateKey, UpgradeCluster, AdoptKey,
 
         /// Reserved for tests of upgrades. No node of a release writes it.

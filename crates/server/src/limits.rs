@@ -388,3 +388,9 @@ pub(crate) const KEYS_NAMED_MAX: usize = 4;
 pub(crate) const DISK_RESERVE_BYTES: u64 = 1 << 30;
 /// But at most one such part of the disk.
 pub(crate) const DISK_RESERVE_PARTS: u64 = 10;
+
+/// How long a reload waits for the quorum that takes its audit record.
+pub(crate) const RELOAD_RECORD_MAX: Duration = Duration::from_secs(2);
+
+/// What a delivery of the authority has left for revocation lists, beside the certificates that wait. Only warnings use it.
+pub(crate) const DELIVERED_LISTS_BYTES_MAX: usize = 128 * 1024;

@@ -2,7 +2,7 @@
 //! follow docs/operate/a-lost-home.md.
 
 use super::founding::{Cluster, follow, unseal, until_done};
-use super::keys::{self, DESTROYED, LATE, ROTATED, STEADY, UNSHARED, encrypt};
+use super::keys::{self, DESTROYED, LATE, LEAKED, ROTATED, STEADY, UNSHARED, encrypt};
 use super::parting::{Decision, forget, leave, link_again, take_over};
 use super::{HOME, World, opening, verdict};
 use crate::disaster::{pieces, read_backup};
@@ -11,6 +11,7 @@ use crate::plan::{HEALING, Stream, rng};
 use crate::shared::elapsed;
 use anyhow::{Context as _, Result, ensure};
 use conclave_backup::{Trust, pieces_of_entries};
+use conclave_checker::requests;
 use conclave_client::v1;
 use conclave_core::AuditSequence;
 use conclave_core::members::Member;
@@ -53,7 +54,10 @@ impl<'a> Disaster<'a> {
     pub(super) async fn prepare(world: &'a World, shares: Vec<Vec<ShareFile>>) -> Self {
         let mut rng = rng(world.plan.seed, Stream::Backups);
         let (ending, site) = match rng.random_range(0..8) {
-            0 => (Ending::RegionLinkedAgain(None), REGION),
+            0 => (
+                Ending::RegionLinkedAgain(rng.random::<bool>().then_some(Decision::Leave)),
+                REGION,
+            ),
             1 => (Ending::RegionLinkedAgain(Some(Decision::Erase)), REGION),
             2 => (Ending::RestoredRegionTakesOver, REGION),
             3..6 => (Ending::HomeLost, HOME),
@@ -113,11 +117,19 @@ impl<'a> Disaster<'a> {
                 let heir = self.cluster(HEIR);
                 take_over(world, &heir).await;
                 leave(world, &heir).await;
-                self.hand_back(&heir).await;
+                self.hand_back(&heir).await?;
             }
             Ending::HomeLinkedAgain => {
                 forget(world, &region, &home).await;
-                self.hand_back(&home).await;
+                let left = region
+                    .client(world, "admin")
+                    .leave_home(v1::LeaveHomeRequest::default())
+                    .await;
+                ensure!(
+                    left.is_err(),
+                    "a region has left with the last copy of a key"
+                );
+                self.hand_back(&home).await?;
             }
             Ending::RegionLinkedAgain(decision) => {
                 forget(world, &region, &home).await;
@@ -149,11 +161,16 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// A rotated version, an imported one and a key that only home and one region have.
+    /// A rotated version, an imported one, a key and a compromise that only home and one region have.
     async fn add_late_keys(&self) {
         let world = self.world;
         follow(world, &self.cluster(HEIR), &self.cluster(HOME)).await;
         let (admin, app) = (world.caller("admin", HOME), world.caller("app", REGION));
+        let request = v1::TransitionRequest {
+            request_id: admin.request_id().into(),
+            ..requests::transition(LEAKED)
+        };
+        until_done(world, || admin.mark_key_compromised(request.clone())).await;
         keys::create(world, &admin, LATE).await;
         keys::rotate(world, &admin).await;
         for key in [LATE, ROTATED] {
@@ -173,7 +190,7 @@ impl<'a> Disaster<'a> {
     }
 
     /// Links the region with the newest keys to a home that lacks them.
-    async fn hand_back(&self, home: &Cluster<'_>) {
+    async fn hand_back(&self, home: &Cluster<'_>) -> Result<()> {
         let (world, admin) = (self.world, home.client(self.world, "admin"));
         link_again(world, &self.cluster(REGION), home, Some(Decision::HandBack)).await;
         let request = v1::TransitionRequest {
@@ -190,6 +207,12 @@ impl<'a> Disaster<'a> {
             sleep(PAUSE).await;
         }
         opening::check(world, "at the new home", &[home.client(world, "app")]).await;
+        let leaked = until_done(world, || admin.get_key(requests::get_key(LEAKED))).await;
+        ensure!(
+            leaked.state() == v1::KeyState::Compromised,
+            "the new home has not learnt of a compromise"
+        );
+        Ok(())
     }
 
     async fn check_destroyed(&self, blobs: &[Vec<u8>]) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
 
-use super::keys::{KEYRINGS, KEYS, PORTAL_RULE, create};
+use super::keys::{KEYRINGS, KEYS, LEAKED, PORTAL_RULE, create};
 use super::{HOME, World};
 use crate::machine::{Machine, web};
 use crate::shared::elapsed;
@@ -55,7 +55,7 @@ pub(super) async fn found(world: &World) -> Vec<Vec<ShareFile>> {
         };
         until_done(world, || admin.change_rules(request.clone())).await;
     }
-    for name in KEYS {
+    for name in KEYS.into_iter().chain([LEAKED]) {
         create(world, &admin, name).await;
     }
     let home = &Cluster::of(world, HOME, &shares);

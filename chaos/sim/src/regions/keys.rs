@@ -17,6 +17,8 @@ pub(super) const SUSPENDED: &str = "cards/suspended";
 pub(super) const ROTATED: &str = "cards/rotated";
 /// It is created after the last backup.
 pub(super) const LATE: &str = "cards/late";
+/// Nobody uses it. It is marked as compromised after the last backup.
+pub(super) const LEAKED: &str = "cards/leaked";
 pub(super) const UNSHARED: &str = "mail/first";
 
 pub(super) async fn encrypt(

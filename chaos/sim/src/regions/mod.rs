@@ -5,6 +5,7 @@ mod faults;
 mod founding;
 mod keys;
 mod levels;
+mod names;
 mod opening;
 mod parting;
 mod verdict;
@@ -226,6 +227,10 @@ impl World {
             ..ClientConfig::new(endpoints, Arc::new(network), entropy)
         };
         Client::connect(config).expect("our own addresses are valid")
+    }
+
+    fn is_healed(&self) -> bool {
+        self.notes.lock().is_healed
     }
 
     fn count(&self, what: &str) {

@@ -5,11 +5,13 @@ use super::founding::{Cluster, link, share_all, until_done};
 use conclave_checker::shares::confirmation;
 use conclave_client::v1;
 
-/// What the custodians of a region decide about the keys that it has kept.
+/// What a region does with the keys that it has kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     HandBack,
     Erase,
+    /// Needs no custodians, because home lacks nothing.
+    Leave,
 }
 
 pub(super) async fn take_over(world: &World, region: &Cluster<'_>) {
@@ -59,6 +61,8 @@ pub(super) async fn link_again(
 ) {
     if decision == Some(Decision::Erase) {
         erase(world, region, home).await;
+    } else if decision == Some(Decision::Leave) {
+        leave(world, region).await;
     }
     link(world, region, home).await;
     if decision == Some(Decision::HandBack) {

@@ -6,12 +6,13 @@ use super::keys::{
     self, DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt,
 };
 use super::opening::is_passing;
-use super::{HOME, World, levels, verdict};
+use super::{HOME, World, levels, names, verdict};
 use crate::leap::A_DAY;
+use crate::machine::Order;
 use crate::plan::{Stream, rng};
 use crate::shared::elapsed;
 use conclave_client::{Client, v1};
-use futures::future::{join_all, join5};
+use futures::future::{join, join_all, join5};
 use rand::Rng as _;
 use std::cell::Cell;
 use std::time::Duration;
@@ -56,7 +57,7 @@ pub(super) async fn run(world: &World) {
     let (disaster, ..) = join5(
         preparation,
         admins,
-        rotate(world),
+        join(rotate(world), Box::pin(names::reuse(world))),
         join_all(racers),
         travellers,
     )
@@ -84,10 +85,6 @@ pub(super) async fn run(world: &World) {
     world.notes.lock().is_done = true;
 }
 
-fn is_healed(world: &World) -> bool {
-    world.notes.lock().is_healed
-}
-
 async fn take_and_give(world: &World, right: Right, taken: &Taken) {
     let (admin, mut rng) = (
         world.caller("admin", HOME),
@@ -96,7 +93,7 @@ async fn take_and_give(world: &World, right: Right, taken: &Taken) {
     let mut rest = async || sleep(Duration::from_millis(rng.random_range(300..=3_000))).await;
     for round in 0.. {
         rest().await;
-        if is_healed(world) {
+        if world.is_healed() {
             return;
         }
         change(world, &admin, right, None).await;
@@ -189,7 +186,7 @@ async fn race(world: &World, site: usize, right: Right, taken: &Taken) {
         world.plan.seed,
         Stream::Client(10 * (site as u64 + 1) + right as u64),
     );
-    while !is_healed(world) {
+    while !world.is_healed() {
         sleep(Duration::from_millis(rng.random_range(USES_APART_MS))).await;
         let (before, began) = (taken.get(), elapsed());
         if encrypt(world, &client, site, key).await.is_ok()
@@ -214,7 +211,7 @@ async fn travel(world: &World, from: usize) {
                 .with_deadline(Duration::from_secs(1))
         })
         .collect();
-    for turn in (0..).take_while(|_| !is_healed(world)) {
+    for turn in (0..).take_while(|_| !world.is_healed()) {
         sleep(2 * PAUSE).await;
         let Ok(ciphertext) = encrypt(world, &clients[from], from, ROTATED).await else {
             continue;
@@ -245,7 +242,10 @@ async fn travel(world: &World, from: usize) {
 
 async fn rotate(world: &World) {
     let admin = world.caller("admin", HOME);
-    for turn in (1..).take_while(|_| !is_healed(world)) {
+    for turn in (1..).take_while(|_| !world.is_healed()) {
+        if turn % 5 == 1 {
+            world.sites[HOME].machines[0].order(Order::Reload);
+        }
         if turn % 3 == 0 {
             keys::import(world);
         } else {

@@ -27,6 +27,19 @@ impl Access {
         self.above.rules().filter(is_its)
     }
 
+    /// The principals who have at least so many rules on `*`, and among them a credential that has ended.
+    pub fn with_ended_credentials(
+        &self,
+        rules_min: usize,
+        now: TimeMs,
+    ) -> impl Iterator<Item = &str> {
+        let has_ended = move |it: &Rule| matches!(it.identity(), Some(Identity::Credential { until, .. }) if *until <= now);
+        let lists = self.above.by_subject.iter();
+        let full =
+            lists.filter(move |(_, rules)| rules.len() >= rules_min && rules.iter().any(has_ended));
+        full.map(|(principal, _)| principal.as_str())
+    }
+
     pub fn is_revoked(&self, key: &[u8; 32]) -> bool {
         self.revoked > 0 && !self.above.list(&hex::encode(key)).is_empty()
     }

@@ -336,7 +336,7 @@ impl Access {
         self.book(keyring).rules()
     }
 
-    pub(crate) fn count_on(&self, keyring: &str) -> usize {
+    pub fn count_on(&self, keyring: &str) -> usize {
         self.book(keyring).count
     }
 

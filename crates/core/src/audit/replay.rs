@@ -54,7 +54,7 @@ impl Handling {
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
             | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | UpdateKey
             | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | RestoreCluster | ReinstateKey
-            | UpgradeCluster | AdoptKey => Self::Nothing,
+            | UpgradeCluster | AdoptKey | ReloadConfiguration => Self::Nothing,
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::codec::{self, Later};
 use crate::ids::{Revision, VersionNumber};
 use crate::keys::{Key, KeyVersion};
 use crate::lifecycle::KeyState;
+use crate::limits::ROOM_WARNING_PARTS;
 use crate::names::KeyName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,6 +114,15 @@ impl CloudCopy {
             it.state.processes() && (*number > self.delivered || is_again)
         });
         due.map(|(number, _)| number).collect()
+    }
+
+    /// The versions that a copy in service can still get, if less than a fifth of its room is left.
+    pub fn last_versions(&self, target: &CloudTarget, key: &Key) -> Option<usize> {
+        let max = target.versions_max(key.info.algorithm);
+        let rotations = key.info.primary.0.abs_diff(self.first.0) as usize;
+        let left = max.saturating_sub(rotations).saturating_sub(1);
+        let is_in_service = self.wanted == Wanted::Enabled && key.info.state.protects();
+        (is_in_service && left < max / ROOM_WARNING_PARTS).then_some(left)
     }
 
     /// The versions that have arrived, that the cloud no longer has, and that the cluster can send.

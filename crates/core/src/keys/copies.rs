@@ -284,6 +284,7 @@ impl Keys {
         }
         let name = self.names.remove(&id)?;
         let (key, keyring) = (self.by_name.remove(&name)?, name.keyring());
+        self.schedule.remove(&key);
         self.spellings.remove(&name);
         let capacity = &mut shared.capacity;
         capacity.remove(SharedThing::Keys, &keyring, key.info.bytes());

@@ -138,6 +138,18 @@ impl LifeStep {
 }
 
 impl DataKeyChange {
+    pub(super) fn compromise(id: DataKeyId) -> Self {
+        Self {
+            id,
+            expected: None,
+            set: Labels::default(),
+            remove: BTreeSet::new(),
+            take_from: None,
+            step: Some(LifeStep::MarkCompromised),
+            later: Later(()),
+        }
+    }
+
     pub(crate) fn describe(&self) -> Descriptor<'_> {
         let operation = LifeStep::operation(self.step);
         Descriptor::new(operation, Act::ChangeDataKey, About::DataKey(self.id))

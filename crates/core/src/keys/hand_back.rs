@@ -1,11 +1,13 @@
-//! At a new or restored home: takes the versions and data keys that only a region has (docs/adr/0065). The region may have missed a
-//! revocation, so nothing that it hands back protects new data before an administrator has looked at it.
+//! At a new or restored home: takes the versions, data keys and compromises that only a region has (docs/adr/0065). The region may have
+//! missed a revocation, so nothing that it hands back protects new data before an administrator has looked at it.
 
 use super::Keys;
 use super::data_key::{DataKey, is_wrapped_data_key};
+use super::data_key_life::DataKeyChange;
 use super::key::{Key, KeyVersion, Usage, Versions};
 use super::release::name_after_release;
 use super::sharing::{KeyCopy, check_shareable};
+use super::states::life_of;
 use crate::access::Access;
 use crate::custody::Custodians;
 use crate::entry::Entry;
@@ -14,10 +16,11 @@ use crate::ids::{DataKeyId, VersionNumber};
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::VERSIONS_PER_KEY_MAX;
 use crate::material::{Material, Wrapped};
-use crate::names::KeyringName;
+use crate::names::{KeyName, KeyringName};
 use crate::refusal::{Refusal, RegionRefusal, SharedThing};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
+use conclave_record::details::StateChange;
 
 /// Whether home has something that a region holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +51,25 @@ impl Keys {
         }
     }
 
+    /// The versions, and the whole key (`None`), whose compromise only the region knows. Each comes with its state here. Other states of
+    /// the region may be outdated, but nothing undoes a compromise.
+    pub fn unknown_compromises(&self, copy: &KeyCopy) -> Vec<(Option<VersionNumber>, KeyState)> {
+        let key = self.by_id(copy.info.id);
+        let key = key.filter(|it| it.info.name.keyring() == copy.info.name.keyring());
+        let versions = copy
+            .versions
+            .iter()
+            .map(|(number, it)| (Some(*number), it.life()));
+        versions
+            .chain([(None, copy.info.life())])
+            .filter(|(_, theirs)| unscheduled(*theirs) == Life::COMPROMISED)
+            .filter_map(|(version, _)| Some((version, life_of(key?, version).ok()?.state)))
+            .filter(|(_, ours)| {
+                *ours == KeyState::PreActive || ours.allows(Transition::MarkCompromised)
+            })
+            .collect()
+    }
+
     pub(crate) fn holding_of_data_key(
         &self,
         shared: &Shared,
@@ -66,14 +88,44 @@ impl Keys {
                     .is_err()
         };
         // A request that was repeated after a restore may have given the id other material, but not at the same time.
-        let ours = self.data_key(id).map(|it| (it.key, it.created_at));
-        if is_ended || ours == Some((theirs.key, theirs.created_at)) {
-            Holding::Settled
-        } else if ours.is_some() || has_taken_label() {
-            Holding::Conflict
-        } else {
-            Holding::Lacks
+        let is_same = |it: &DataKey| (it.key, it.created_at) == (theirs.key, theirs.created_at);
+        let is_compromised = |it: &DataKey| Some(it.life()?.reached == KeyState::Compromised);
+        match self.data_key(id) {
+            _ if is_ended => Holding::Settled,
+            Some(ours) if !is_same(ours) => Holding::Conflict,
+            Some(ours) if [ours, theirs].map(is_compromised) == [Some(false), Some(true)] => {
+                Holding::Lacks
+            }
+            Some(_) => Holding::Settled,
+            None if has_taken_label() => Holding::Conflict,
+            None => Holding::Lacks,
         }
+    }
+
+    /// Marks the [`Self::unknown_compromises`]. Returns the key's name if there were any.
+    pub(crate) fn take_back_compromises(
+        &mut self,
+        shared: &mut Shared,
+        access: &Access,
+        (entry, keyring): (Entry, &KeyringName),
+        copy: &KeyCopy,
+    ) -> Option<KeyName> {
+        let (name, unknown) = (
+            self.by_id(copy.info.id)?.info.name.clone(),
+            self.unknown_compromises(copy),
+        );
+        if unknown.is_empty() || name.keyring() != *keyring {
+            return None;
+        }
+        for (version, from) in unknown {
+            let mut note = self.key_note(access, &name, version);
+            note.detail = StateChange::new(from, KeyState::Compromised).into();
+            self.update(shared, entry, &name, |key, rows| {
+                key.set_life(rows, version, Life::COMPROMISED, None);
+            });
+            shared.record_event(entry, Op::MarkKeyCompromised, note);
+        }
+        Some(name)
     }
 
     /// Adds the versions that this cluster lacks. A key that it lacks as a whole comes DISABLED, because its rules do not come with it.
@@ -137,7 +189,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Adds a data key that this cluster lacks. Its version has come before it.
+    /// Adds a data key that this cluster lacks, or its compromise. Its version has come before it.
     pub(crate) fn take_back_data_key(
         &mut self,
         shared: &mut Shared,
@@ -153,6 +205,12 @@ impl Keys {
         };
         if !self.by_id(theirs.key).is_some_and(fits) || !is_wrapped_data_key(&theirs.wrapped) {
             return Err(RegionRefusal::Misfit(format!("data key {id}")).into());
+        }
+        if self.data_key(id).is_some() {
+            let mut note = self.data_key_note(access, id);
+            self.change_data_key(shared, entry, &DataKeyChange::compromise(id), &mut note)?;
+            shared.record_by_node(entry, Op::MarkDataKeyCompromised, note);
+            return Ok(());
         }
         shared
             .capacity

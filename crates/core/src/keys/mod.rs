@@ -50,6 +50,7 @@ pub use next_level::NextFields;
 #[cfg(feature = "next-level")]
 pub use next_level::SetNote;
 pub use origin::{KeyFields, Loan, Origin, SpecFields, ThirdFields, ViewFields};
+pub use release::ResolvedIds;
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;
 pub(crate) use rows::{KeyRows, KeysLoader};
@@ -63,6 +64,7 @@ use crate::audit::Note;
 use crate::entry::Entry;
 use crate::ids::{ImportJobId, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
+use crate::limits::WORN_USES;
 use crate::names::KeyName;
 use crate::refusal::{Refusal, SharedThing};
 use crate::rows::Rows;
@@ -113,6 +115,13 @@ impl Keys {
             .range::<str, _>((from, Unbounded))
             .take_while(move |(name, _)| name.as_str().starts_with(prefix))
             .map(|(_, key)| key)
+    }
+
+    /// The keys of a keyring that sign or verify, or are about to.
+    pub fn signing<'s>(&'s self, keyring: &'s str) -> impl Iterator<Item = &'s Key> {
+        self.schedule
+            .signing(keyring)
+            .filter_map(|name| self.get(name))
     }
 
     pub fn count(&self) -> usize {
@@ -171,8 +180,13 @@ impl Keys {
     ) -> Option<(KeyId, Usage)> {
         let key = self.by_name.get_mut(name)?;
         let usage = &mut key.versions.get_mut(number)?.usage;
-        (usage.count, usage.last) = (usage.count.saturating_add(count.into()), time);
-        Some((key.info.id, *usage))
+        let before = usage.count;
+        (usage.count, usage.last) = (before.saturating_add(count.into()), time);
+        let usage = *usage;
+        if before < WORN_USES && usage.count >= WORN_USES {
+            self.schedule.add(key);
+        }
+        Some((key.info.id, usage))
     }
 
     /// Adds a key to the maps and to the capacity, without saving its rows.

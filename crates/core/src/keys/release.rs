@@ -11,8 +11,19 @@ use crate::names::KeyName;
 use crate::refusal::{NameRefusal, Refusal};
 use crate::shared::Shared;
 use conclave_record::{AuditRecord, released_name};
+use std::collections::BTreeMap;
+
+/// The keys that a caller has named by their ids, with the names that a node has found for them.
+pub type ResolvedIds = BTreeMap<KeyId, KeyName>;
 
 impl Keys {
+    /// Whether each key still has its name. A released name may belong to another key by now.
+    pub fn still_resolve(&self, resolved: &ResolvedIds) -> bool {
+        resolved
+            .iter()
+            .all(|(id, name)| self.names.get(id) == Some(name))
+    }
+
     pub(crate) fn release_name(
         &mut self,
         shared: &mut Shared,

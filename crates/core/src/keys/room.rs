@@ -8,6 +8,11 @@ use crate::limits::{
 use crate::shared::Shared;
 
 impl Keys {
+    /// The ACTIVE keys whose primary version has [`crate::limits::WORN_USES`].
+    pub fn worn(&self) -> impl Iterator<Item = &Key> {
+        self.schedule.worn().filter_map(|name| self.get(name))
+    }
+
     /// The versions that an ACTIVE key can still get, if less than a fifth of its room is left.
     pub(crate) fn last_versions(shared: &Shared, key: &Key) -> Option<usize> {
         let is_shared = shared.in_regions.contains(&key.info.name.keyring());

@@ -1,11 +1,14 @@
-//! The dates at which something happens to keys, the earliest first. The dates are computed from the keys, so they have
-//! no row.
+//! The dates at which something happens to keys, the earliest first, and other indexes of keys. They are computed from the keys, so
+//! they have no row.
 
 use super::key::Key;
+use crate::algorithm::Purpose;
 use crate::ids::{TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
+use crate::limits::WORN_USES;
 use crate::names::KeyName;
 use std::collections::BTreeSet;
+use std::ops::Bound::{Included, Unbounded};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Due {
@@ -23,6 +26,10 @@ pub(super) enum Due {
     Promotion,
     /// The key would have little room for versions in a shared keyring. This has no date.
     Room,
+    /// The primary version has [`WORN_USES`]. This has no date.
+    Wear,
+    /// A JWKS can show the key. This has no date.
+    Publication,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +40,8 @@ pub(super) struct Schedule {
     loans: BTreeSet<(TimeMs, KeyName)>,
     promotions: BTreeSet<KeyName>,
     large: BTreeSet<KeyName>,
+    worn: BTreeSet<KeyName>,
+    signing: BTreeSet<KeyName>,
     destructions: BTreeSet<(TimeMs, KeyName, Option<VersionNumber>)>,
 }
 
@@ -64,7 +73,14 @@ fn dates(key: &Key) -> impl Iterator<Item = (Due, TimeMs)> {
         .chain(prepared)
         .chain(promotion)
         .chain(room);
+    let primary = key.versions.get(key.info.primary);
+    let is_worn =
+        key.info.state.protects() && primary.is_some_and(|it| it.usage.count >= WORN_USES);
+    let signs =
+        key.info.algorithm.purpose() == Purpose::Sign && (waits || key.info.state.processes());
     all.filter(|_| !key.info.is_of_home())
+        .chain(is_worn.then_some((Due::Wear, TimeMs(0))))
+        .chain(signs.then_some((Due::Publication, TimeMs(0))))
 }
 
 impl Schedule {
@@ -77,6 +93,8 @@ impl Schedule {
                 Due::Backup(version) => self.prepared.insert((at, name(), version)),
                 Due::Promotion => self.promotions.insert(name()),
                 Due::Room => self.large.insert(name()),
+                Due::Wear => self.worn.insert(name()),
+                Due::Publication => self.signing.insert(name()),
                 Due::LoanEnd => self.loans.insert((at, name())),
                 Due::Destruction(version) => self.destructions.insert((at, name(), version)),
             };
@@ -93,6 +111,8 @@ impl Schedule {
                 Due::Backup(version) => self.prepared.remove(&(at, name(), version)),
                 Due::Promotion => self.promotions.remove(&name()),
                 Due::Room => self.large.remove(&name()),
+                Due::Wear => self.worn.remove(&name()),
+                Due::Publication => self.signing.remove(&name()),
                 Due::LoanEnd => self.loans.remove(&(at, name())),
                 Due::Destruction(version) => self.destructions.remove(&(at, name(), version)),
             };
@@ -121,6 +141,18 @@ impl Schedule {
 
     pub(super) fn large(&self) -> impl Iterator<Item = &KeyName> {
         self.large.iter()
+    }
+
+    pub(super) fn worn(&self) -> impl Iterator<Item = &KeyName> {
+        self.worn.iter()
+    }
+
+    pub(super) fn signing<'a>(&'a self, keyring: &'a str) -> impl Iterator<Item = &'a KeyName> {
+        let first = format!("{keyring}/");
+        let names = self
+            .signing
+            .range::<str, _>((Included(first.as_str()), Unbounded));
+        names.take_while(move |it| it.keyring_str() == keyring)
     }
 
     pub(super) fn loans(&self, now: TimeMs) -> impl Iterator<Item = &KeyName> {

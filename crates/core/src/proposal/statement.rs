@@ -5,6 +5,7 @@ use super::Proposal;
 use crate::access::{ApprovalStep, ConsoleStep, Export, ExportedTo, LoginStep, RulesChange};
 use crate::change::Change;
 use crate::ids::{ClusterId, ProposalId, VersionNumber};
+use crate::level::Level;
 use crate::lifecycle::Transition;
 use crate::names::KeyName;
 
@@ -13,7 +14,12 @@ pub fn heading(id: ProposalId) -> String {
     format!("Conclave proposal {id}\n")
 }
 
-pub(crate) fn statement(cluster: ClusterId, id: ProposalId, proposal: &Proposal) -> String {
+pub(crate) fn statement(
+    cluster: ClusterId,
+    level: Level,
+    id: ProposalId,
+    proposal: &Proposal,
+) -> String {
     let Proposal {
         requester,
         revision,
@@ -21,7 +27,14 @@ pub(crate) fn statement(cluster: ClusterId, id: ProposalId, proposal: &Proposal)
         write,
         ..
     } = proposal;
-    let acts: Vec<_> = lines(&write.change).iter().map(|it| escape(it)).collect();
+    let mut acts = if level >= Level::FOURTH {
+        full_lines(&write.change)
+    } else {
+        lines(&write.change)
+    };
+    let ids = write.later.resolved.iter();
+    acts.extend(ids.map(|(id, name)| format!("where key {name} has the id {id}")));
+    let acts: Vec<_> = acts.iter().map(|it| escape(it)).collect();
     format!(
         "{}cluster {cluster}, revision {revision}, expires at {expires_at} ms\n{requester} asks to\n  {}\n",
         heading(id),
@@ -36,7 +49,7 @@ pub(crate) fn statement(cluster: ClusterId, id: ProposalId, proposal: &Proposal)
 fn lines(change: &Change) -> Vec<String> {
     match change {
         Change::RemoveMaterial { name } => vec![format!("remove the material of key {name}")],
-        Change::UpdateKey(update) => update.parts().flat_map(|it| lines_of_part(&it)).collect(),
+        Change::UpdateKey(update) => update.parts().flat_map(|it| full_lines(&it)).collect(),
         Change::Rules(it) => rules(it),
         Change::ScheduleDestruction {
             name,
@@ -103,12 +116,12 @@ fn lines(change: &Change) -> Vec<String> {
     }
 }
 
-/// Alone, the first two keep the short statements of the released levels.
+/// Below level 4, the statements of the first two have only the name of the operation.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "the other parts read as they do alone"
+    reason = "the others are the same at all levels"
 )]
-fn lines_of_part(part: &Change) -> Vec<String> {
+fn full_lines(part: &Change) -> Vec<String> {
     match part {
         Change::ReleaseName { name } => vec![format!("release the name of key {name}")],
         Change::SetRotation { name, every } => {

@@ -31,7 +31,7 @@ impl std::fmt::Display for LimitedThing {
             Self::Versions => "versions for a key: create another key",
             Self::RulesOfKeyring => "rules on one keyring, or on `*`: remove some",
             Self::RulesOfSubject => {
-                "rules for one principal on one keyring: name many keys by a label"
+                "rules for one principal on one keyring: name many keys by a label, and revoke credentials that have ended"
             }
             Self::LimitsOfSubject => "`limit` rules for one principal on one keyring: remove some",
             Self::Labels => "labels for a key: remove some",

@@ -48,7 +48,17 @@ pub struct HandBack {
     pub items: Vec<Update>,
     /// Has the key that wraps the material. If it is empty, each version has a digest in place of its material, and home only compares.
     pub encapsulated: Vec<u8>,
+    /// For a region that wants to leave, and whose link home may not know. If one proof is right, home compares.
+    pub proofs: Vec<PossessionProof>,
     pub later: Later<()>,
+}
+
+/// Shows that a region has the material of a version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PossessionProof {
+    pub key: KeyId,
+    pub version: VersionNumber,
+    pub digest: [u8; 32],
 }
 
 /// How far a region's copy of a keyring is. All revisions are home's.

@@ -24,8 +24,8 @@ pub use lease::{Grant, Lease, Leases, Timer};
 pub use link::{Link, LinkState, Share, ShareState};
 pub(crate) use links::unbound;
 pub use messages::{
-    Contact, Grants, HandBack, Offer, OfferFields, Position, Reply, Request, Update,
-    is_trust_bounded,
+    Contact, Grants, HandBack, Offer, OfferFields, Position, PossessionProof, Reply, Request,
+    Update, is_trust_bounded,
 };
 pub(crate) use rows::{REGION_ROW, RegionsLoader};
 pub use step::{LinkEvent, RegionStep};

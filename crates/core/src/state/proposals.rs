@@ -1,17 +1,18 @@
 //! Keeps writes as proposals, and carries a write out with its last approval.
 
 use super::State;
-use crate::access::{ApprovalStep, ConsoleStep, Export};
+use crate::access::{ApprovalStep, ConsoleStep, Export, ExportedTo};
 use crate::audit::Note;
 use crate::change::Change;
 use crate::codec::{self, Later};
 use crate::command::Write;
 use crate::descriptor::About;
 use crate::entry::Entry;
-use crate::ids::{ProposalId, RequestId, Revision};
+use crate::ids::{KeyId, ProposalId, RequestId, Revision};
 use crate::keys::check_label_change;
+use crate::level::Level;
 use crate::limits::{FORGOTTEN_RECORDS_MAX, PROPOSAL_LIFE_MS, STATEMENT_BYTES_MAX};
-use crate::names::PrincipalName;
+use crate::names::{KeyName, PrincipalName};
 use crate::outcome::{WriteResult, Written};
 use crate::proposal::{Proposal, statement};
 use crate::refusal::LoginRefusal;
@@ -44,6 +45,9 @@ impl State {
     pub fn check_open(&self, proposal: &Proposal) -> Result<(), ApprovalRefusal> {
         if self.time >= proposal.expires_at {
             return Err(ApprovalRefusal::Expired);
+        }
+        if !self.keys.still_resolve(&proposal.write.later.resolved) {
+            return Err(ApprovalRefusal::Outdated);
         }
         if self.is_revoked(proposal)
             || proposal.revision != self.revision_for(&proposal.write.change)
@@ -159,7 +163,17 @@ impl State {
 
             later: Later::default(),
         };
-        proposal.statement = statement(self.cluster.unwrap_or_default(), id, &proposal);
+        proposal
+            .write
+            .later
+            .resolved
+            .extend(self.wrapping_key_of(&write.change));
+        proposal.statement = statement(
+            self.cluster.unwrap_or_default(),
+            self.level(),
+            id,
+            &proposal,
+        );
         if proposal.statement.len() > STATEMENT_BYTES_MAX {
             return Err(Refusal::limit(
                 LimitedThing::StatementBytes,
@@ -308,6 +322,19 @@ impl State {
             .filter(|(_, it)| it.requester == *requester && self.check_open(it).is_ok());
         own.find(|(_, it)| it.write.change == *change)
             .map(|(id, it)| (*id, it))
+    }
+
+    /// The revision of a proposal covers only the exported key. So from level 4 on, the proposal also has the id of the wrapping key.
+    fn wrapping_key_of(&self, change: &Change) -> Option<(KeyId, KeyName)> {
+        if let Change::Approval(ApprovalStep::Export(export)) = change
+            && let ExportedTo::Key(name, ..) = &export.to
+            && self.level() >= Level::FOURTH
+        {
+            // If the name has just been released, no later key has this id.
+            let id = self.keys.get(name).map(|it| it.info.id);
+            return Some((id.unwrap_or_default(), name.clone()));
+        }
+        None
     }
 
     fn revision_for(&self, change: &Change) -> Revision {

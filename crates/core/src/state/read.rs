@@ -109,6 +109,11 @@ impl State {
         self.keys.due_rotations(&self.shared, now)
     }
 
+    /// At home: whether the key's keyring is shared with a region.
+    pub fn is_shared(&self, key: &KeyName) -> bool {
+        self.shared.in_regions.contains(&key.keyring())
+    }
+
     /// The versions that an ACTIVE key can still get, if less than a fifth of its room is left.
     pub fn last_versions(&self, key: &Key) -> Option<usize> {
         Keys::last_versions(&self.shared, key)

@@ -111,6 +111,9 @@ impl State {
         for item in items {
             if let Update::Key(copy) = item {
                 keys.take_back(shared, (&self.custodians, &self.access), place, copy)?;
+                if let Some(name) = keys.take_back_compromises(shared, &self.access, place, copy) {
+                    self.clouds.note_change_of(shared, entry, name.as_str());
+                }
             } else if let Update::DataKey(id, Some(data_key)) = item {
                 keys.take_back_data_key(shared, &self.access, place, (*id, data_key))?;
             }

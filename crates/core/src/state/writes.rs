@@ -11,7 +11,7 @@ use crate::descriptor::{About, By};
 use crate::entry::Entry;
 use crate::ids::{ProposalId, RequestId};
 use crate::level::Level;
-use crate::limits::{NEW_KEYS_PER_COMMAND_MAX, TEXT_BYTES_MAX};
+use crate::limits::{NEW_KEYS_PER_COMMAND_MAX, RESOLVED_IDS_MAX, TEXT_BYTES_MAX};
 use crate::outcome::{Outcome, WriteResult, Written};
 use crate::refusal::{Malformation, Refusal};
 use crate::requests::Remembered;
@@ -136,6 +136,9 @@ impl State {
         write: &Write,
         approved: Option<ProposalId>,
     ) -> WriteResult {
+        if !self.keys.still_resolve(&write.later.resolved) {
+            return Err(Refusal::Conflict);
+        }
         let mut note = Note {
             proposal: approved.unwrap_or_default().0,
             ..self.note(&write.change)
@@ -272,6 +275,9 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Console(step) if !step.is_bounded())
         || matches!(&write.change, Change::Cloud(step) if !step.is_bounded())
         || matches!(&write.change, Change::Region(step) if !step.is_bounded())
-        || matches!(&write.change, Change::Handover(step) if !step.is_bounded());
-    !too_long && write.source.len() <= TEXT_BYTES_MAX
+        || matches!(&write.change, Change::Handover(step) if !step.is_bounded())
+        || matches!(&write.change, Change::Reloaded { changed } if changed.len() > TEXT_BYTES_MAX);
+    !too_long
+        && write.later.resolved.len() <= RESOLVED_IDS_MAX
+        && write.source.len() <= TEXT_BYTES_MAX
 }

@@ -10,7 +10,7 @@ use conclave_core::refusal::ApprovalRefusal as No;
 use conclave_core::rules::{ACTS, Act};
 use conclave_core::{
     Body, Change, KeyState, LogIndex, NodeId, Operation, ProposalId, Refusal, Signature,
-    Transition, UseRecord, Written,
+    Transition, UseRecord, VersionNumber, Written,
 };
 
 const REQUIRE: &str = "require 2 of ciso,dpo,lead or custodians for export,state,access on a";
@@ -248,6 +248,40 @@ fn the_log_takes_only_the_approved_export() {
     );
     cluster.time += 86_400_000;
     assert!(!cluster.records(to(1)));
+}
+
+#[test]
+fn an_approved_export_does_not_follow_a_name_to_another_key() {
+    let mut cluster = Cluster::guarded();
+    let export = |it: &Cluster| UseRecord {
+        operation: Operation::ExportKey,
+        destination: Some(it.state.refused_key(&key("b/k"), Some(VersionNumber(1)))),
+        ..it.encryption("lead", 1)
+    };
+    cluster.pass(Change::Approval(ApprovalStep::Export(
+        Export::of(&export(&cluster)).unwrap().into(),
+    )));
+    assert!(cluster.state.is_use_approved(&export(&cluster)));
+    for change in [
+        destroy("b/k", None, 1),
+        Change::ReleaseName { name: key("b/k") },
+        create("b/k", 9, None),
+    ] {
+        cluster.must("root", change);
+    }
+    assert!(!cluster.reloaded().is_use_approved(&export(&cluster)));
+}
+
+#[test]
+fn approvers_see_which_name_is_released() {
+    let mut cluster = Cluster::guarded();
+    cluster.pass(add("require 2 of ciso,dpo,lead for destroy on a"));
+    cluster.propose(Change::ReleaseName { name: key("a/k") });
+    let statement = cluster.leaves().pop().unwrap().statement;
+    assert!(
+        statement.ends_with("  release the name of key a/k\n"),
+        "{statement}"
+    );
 }
 
 /// Segments count on this bound.

@@ -242,3 +242,14 @@ fn a_node_of_the_first_level_meets_no_life_and_no_rule_about_it() {
     ];
     assert_eq!(levels, [Level::SECOND; 4]);
 }
+
+#[test]
+fn the_id_of_a_data_key_that_a_restore_has_lost_gets_no_other_material() {
+    let mut cluster = Cluster::with_rules(&["allow ann user on a"]);
+    let register =
+        |it: &mut Cluster, id| it.records(registration(it, DataKeyId([id; 16]), Pairs::default()));
+    let mut restored = cluster.backup();
+    assert!(register(&mut cluster, 1));
+    restored.restore(&mut cluster, None);
+    assert_eq!([1, 2].map(|id| register(&mut restored, id)), [false, true]);
+}

@@ -13,6 +13,7 @@ mod destruction;
 mod disabling;
 mod erasure;
 mod expiry;
+mod growth;
 mod handover;
 mod imports;
 mod load;

@@ -135,6 +135,7 @@ impl Model {
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
+            | Change::Reloaded { .. }
             | Change::RewrapDataKeys { .. }
             | Change::DeleteDataKey { .. }
             | Change::DataKey(_)

@@ -127,6 +127,7 @@ impl Model {
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
+            | Change::Reloaded { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
@@ -241,6 +242,7 @@ impl Model {
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
+            | Change::Reloaded { .. }
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
@@ -390,6 +392,7 @@ fn asked(change: &Change) -> String {
         | Change::RotateOffSchedule { .. }
         | Change::ReleaseName { .. }
         | Change::UpdateKey { .. }
+        | Change::Reloaded { .. }
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }
         | Change::DataKey(_)

@@ -340,6 +340,7 @@ impl Exchange<'_> {
             let request = self.request(v1::ListKeysRequest {
                 prefix: prefix.to_owned(),
                 page_size: LIST_PAGE_KEYS,
+                without_versions: true,
                 page_token,
                 ..Default::default()
             });

@@ -103,7 +103,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
     attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting closed_invitations reusable keep_schedule vault_hash \
-    any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting \
+    any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting without_versions \
     wait_for_regions expected_key_id states set_labels remove_labels release_name";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).

@@ -3,6 +3,7 @@
 use super::{Asker, Portion, TraceParent};
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX};
+use conclave_core::keys::ResolvedIds;
 use conclave_core::{
     Act, Actor, Authentication, Call, Change, Later, PrincipalName, RequestId, Standing, State,
     Target, Write,
@@ -31,6 +32,7 @@ pub struct Caller {
     pub(crate) traceparent: Option<TraceParent>,
     /// `None` while the call only waits for its refusal to be recorded.
     place: Mutex<Option<Slot>>,
+    pub(crate) resolved: Mutex<ResolvedIds>,
     clock: Arc<dyn Clock>,
 }
 
@@ -123,6 +125,7 @@ impl Caller {
             deadline: Instant::now() + terms.time(),
             traceparent: TraceParent::parse(terms.traceparent),
             place: Mutex::new(Some(place)),
+            resolved: Mutex::default(),
             clock: env.clock.clone(),
         })
     }
@@ -138,6 +141,7 @@ impl Caller {
             deadline: self.deadline,
             traceparent: self.traceparent,
             place: Mutex::new(self.place()),
+            resolved: Mutex::new(self.resolved.lock().clone()),
             clock: self.clock.clone(),
         }
     }
@@ -165,7 +169,13 @@ impl Caller {
         target: Target<'_>,
     ) -> Result<(), ServiceError> {
         state.access().decide(&self.reads(state), act, target)?;
-        Ok(())
+        self.check_resolved(state)
+    }
+
+    /// Fails if a key that the caller has named by its id has lost its name since. The next attempt finds the new name.
+    pub(crate) fn check_resolved(&self, state: &State) -> Result<(), ServiceError> {
+        let holds = state.keys().still_resolve(&self.resolved.lock());
+        holds.then_some(()).ok_or(ServiceError::Contended)
     }
 
     pub(crate) fn asker(&self) -> Asker {

@@ -6,7 +6,7 @@ use super::NodeContext;
 use crate::callers::{Asker, Caller, Tenant};
 use crate::commit::{commit, to_its_end};
 use crate::error::ServiceError;
-use crate::limits::DECISIONS_MAX;
+use crate::limits::{DECISIONS_MAX, RELOAD_RECORD_MAX};
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
 use conclave_core::{
@@ -70,10 +70,7 @@ impl NodeContext {
         }
         let (mut stopwatch, operation) = (self.telemetry.begin(caller), change.operation());
         let reach = change.reach();
-        let written = self
-            .propose_write(caller.write(change), caller.deadline)
-            .boxed()
-            .await;
+        let written = self.propose_for(caller, change).boxed().await;
         let written = self.settled(caller, reach, written).await;
         stopwatch.lap(Stage::Write);
         stopwatch.end(operation, written.as_ref().err());
@@ -98,11 +95,7 @@ impl NodeContext {
             };
             reach = change.reach();
             let written = match self.check_write(caller, &change).await {
-                Ok(None) => {
-                    self.propose_write(caller.write(change), caller.deadline)
-                        .boxed()
-                        .await
-                }
+                Ok(None) => self.propose_for(caller, change).boxed().await,
                 Ok(Some(earlier)) => Ok(earlier),
                 Err(error) => Err(error),
             };
@@ -181,6 +174,40 @@ impl NodeContext {
             later: Later::default(),
         };
         self.propose_write(write, deadline).boxed().await
+    }
+
+    /// Records that this node has read its configuration again. A reload may be what brings the quorum back, so it does not depend on this.
+    pub async fn record_reload(&self, caller: Option<&Caller>, changed: &[&str]) {
+        if !self.level().is_ok_and(|it| it >= Level::FOURTH) {
+            return;
+        }
+        let changed = changed.join(", ");
+        let (change, end) = (
+            Change::Reloaded { changed },
+            Instant::now() + RELOAD_RECORD_MAX,
+        );
+        let recorded = match caller {
+            Some(it) => self
+                .propose_write(it.write(change), end.min(it.deadline))
+                .boxed(),
+            None => self.write_as_node(change, end).boxed(),
+        };
+        if let Err(error) = recorded.await {
+            tracing::warn!(%error, "reloaded without a record in the audit log");
+        }
+    }
+
+    /// Below level 4, `apply` cannot check the caller's ids. So the node checks them on a current state.
+    async fn propose_for(&self, caller: &Caller, change: Change) -> Result<Written, ServiceError> {
+        let (mut write, resolved) = (caller.write(change), caller.resolved.lock().clone());
+        if resolved.is_empty() || self.level()? >= Level::FOURTH {
+            write.later.resolved = resolved;
+        } else {
+            let replica = self.replica.get()?;
+            self.catch_up(&replica, caller.deadline).await?;
+            replica.with_state(|state| caller.check_resolved(state))?;
+        }
+        self.propose_write(write, caller.deadline).await
     }
 
     async fn propose_write(

@@ -6,12 +6,33 @@ use crate::commit::commit;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{HAND_BACK_CONFLICT_PAUSE, HAND_BACK_PAUSE, LINK_COMMIT_PATIENCE};
-use conclave_core::regions::{Cursor, HandBack, Home, LinkEvent, Reply, Update};
+use conclave_core::regions::{Cursor, HandBack, Home, LinkEvent, PossessionProof, Reply, Update};
 use conclave_core::{Body, Command, KeyId, KeyringName, Later, Revision};
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
+use futures::FutureExt as _;
+use futures::future::select_ok;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
+
+/// Whether some node of home has all keys of this region. This needs no link, and changes nothing.
+pub(crate) async fn home_has_all_keys(
+    context: &NodeContext,
+    replica: &Replica,
+    home: &Home,
+) -> bool {
+    let passes = home.web.iter().map(|address| {
+        async move {
+            let connection = Connection::open(context, address).await?;
+            Pass::new(context, replica, home, connection)
+                .only_compare()
+                .await
+        }
+        .boxed()
+    });
+    let passes: Vec<_> = passes.collect();
+    !passes.is_empty() && matches!(select_ok(passes).await, Ok((true, _)))
+}
 
 /// One pass through all keys.
 pub(super) struct Pass<'a> {
@@ -21,6 +42,7 @@ pub(super) struct Pass<'a> {
     connection: Connection,
     /// The keys of which home has something else under the same number or label.
     conflicts: BTreeSet<KeyId>,
+    proofs: Vec<PossessionProof>,
 }
 
 impl<'a> Pass<'a> {
@@ -37,21 +59,13 @@ impl<'a> Pass<'a> {
             home,
             connection,
             conflicts: BTreeSet::new(),
+            proofs: Vec::new(),
         }
     }
 
     pub(super) async fn run(mut self) -> Result<(), Problem> {
-        for keyring in self.home.keyrings.keys() {
-            let mut cursor = Some(Cursor::Start);
-            while let Some(after) = cursor {
-                let requests;
-                (requests, cursor) = self
-                    .replica
-                    .with_state(|state| state.kept_items(keyring, after));
-                for items in requests {
-                    self.settle(keyring, items).await?;
-                }
-            }
+        for (keyring, items) in requests(self.replica, self.home) {
+            self.settle(keyring, items).await?;
         }
         if let Some(id) = self.conflicts.first() {
             let name = self
@@ -90,6 +104,20 @@ impl<'a> Pass<'a> {
             .map(drop)?)
     }
 
+    async fn only_compare(mut self) -> Result<bool, Problem> {
+        let unsealed = self.context.unsealed()?;
+        self.proofs = self
+            .replica
+            .with_state(|state| unsealed.prove_possession(state.keys()));
+        drop(unsealed);
+        for (keyring, items) in requests(self.replica, self.home) {
+            if !self.compare(keyring, items).await?.0.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(self.conflicts.is_empty())
+    }
+
     /// Returns when home has each of these items, or something else in its place.
     async fn settle(&mut self, keyring: &KeyringName, items: Vec<Update>) -> Result<(), Problem> {
         let (lacking, receiving_key) = self.compare(keyring, items).await?;
@@ -104,8 +132,8 @@ impl<'a> Pass<'a> {
                 ""
             };
             let text = format!(
-                "{wrong}home lacks keys that this region keeps, such as some of keyring {keyring}. To give them to home, the region's \
-                 custodians run `conclave region hand-back` with the fingerprint that `conclave region status` shows at home"
+                "{wrong}home lacks keys or compromises that this region keeps, such as some of keyring {keyring}. To give them to home, \
+                 the region's custodians run `conclave region hand-back` with the fingerprint that `conclave region status` shows at home"
             );
             return Err(Problem {
                 pause: HAND_BACK_PAUSE,
@@ -169,6 +197,7 @@ impl<'a> Pass<'a> {
             keyring,
             items,
             encapsulated,
+            proofs: self.proofs.clone(),
             later,
         }
         .encode();
@@ -182,4 +211,21 @@ impl<'a> Pass<'a> {
             })
             .await
     }
+}
+
+/// The items of all keyrings, with one list for each request. It reads the state page by page.
+fn requests<'a>(
+    replica: &'a Replica,
+    home: &'a Home,
+) -> impl Iterator<Item = (&'a KeyringName, Vec<Update>)> + Send {
+    home.keyrings.keys().flat_map(move |keyring| {
+        let mut cursor = Some(Cursor::Start);
+        let pages = std::iter::from_fn(move || {
+            let after = cursor.take()?;
+            let (page, next) = replica.with_state(|state| state.kept_items(keyring, after));
+            cursor = next;
+            Some(page)
+        });
+        pages.flatten().map(move |items| (keyring, items))
+    })
 }

@@ -29,6 +29,7 @@ use conclave_core::{Body, Command, Level};
 use conclave_raft::{Replica, Role};
 use credentials::warn_daily;
 pub(crate) use credentials::{certificate_end, warnings};
+pub(crate) use hand_back::home_has_all_keys;
 pub(crate) use level::check_support;
 use rewrap::rewrap_data_keys;
 use rotation::rotate_due_keys;

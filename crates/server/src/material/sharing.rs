@@ -4,16 +4,17 @@ use super::signing::failed;
 use super::{Unsealed, keep_from_swap, locked_in};
 use crate::error::ServiceError;
 use conclave_core::keys::KeyCopy;
+use conclave_core::limits::POSSESSION_PROOFS_MAX;
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{Home, Reply, Update};
+use conclave_core::regions::{Home, PossessionProof, Reply, Update};
 use conclave_core::{
-    ClusterId, CredentialId, Fingerprint, KeyId, KeyInfo, PrincipalName, Refusal, Revision,
-    VersionNumber, Wrapped,
+    ClusterId, CredentialId, Fingerprint, Key, KeyId, KeyInfo, Keys, PrincipalName, Protection,
+    Refusal, Revision, VersionNumber, Wrapped,
 };
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::link::{self, RegionKeys};
 use conclave_crypto::wrap::{unwrap_private, wrap_private};
-use conclave_crypto::{Binding, PrivateMaterial, Secret, SoftwareKek};
+use conclave_crypto::{Binding, PrivateMaterial, Secret, SoftwareKek, mac};
 use conclave_env::Entropy;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -68,6 +69,32 @@ impl Unsealed {
             }
         }
         Ok(())
+    }
+
+    /// In a region: proofs for the primary versions of some of home's keys.
+    pub(crate) fn prove_possession(&self, keys: &Keys) -> Vec<PossessionProof> {
+        let of_home = keys.list("", None).filter(|it| it.info.is_of_home());
+        let proofs = of_home.filter_map(|it| self.proof_of(it, it.info.primary));
+        proofs.take(POSSESSION_PROOFS_MAX).collect()
+    }
+
+    /// At home: whether the sender of these proofs has one of this cluster's keys.
+    pub(crate) fn is_possession_proved(&self, keys: &Keys, proofs: &[PossessionProof]) -> bool {
+        proofs.iter().take(POSSESSION_PROOFS_MAX).any(|theirs| {
+            let key = keys.by_id(theirs.key).filter(|it| !it.info.is_of_home());
+            let ours = key.and_then(|it| self.proof_of(it, theirs.version));
+            ours.is_some_and(|it| mac::compare(&it.digest, &theirs.digest).is_ok())
+        })
+    }
+
+    fn proof_of(&self, key: &Key, version: VersionNumber) -> Option<PossessionProof> {
+        let wrapped = key.versions.get(version)?.wrapped.as_ref();
+        let wrapped = wrapped.filter(|_| key.info.protection == Protection::Software)?;
+        Some(PossessionProof {
+            key: key.info.id,
+            version,
+            digest: self.digest_of((&key.info, version), wrapped).ok()?,
+        })
     }
 
     /// The same in all clusters that have this material in this place.

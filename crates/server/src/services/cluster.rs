@@ -300,11 +300,13 @@ impl ClusterService for ClusterApi {
             .with_state(|state| caller.may(state, Act::Seal, Target::CLUSTER))?;
         tracing::info!(principal = %caller.principal, "asked to reload the configuration");
         let reloaded = to_its_end(async move {
-            context
+            let changed = context
                 .host()?
                 .reload()
                 .await
-                .map_err(ServiceError::Settings)
+                .map_err(ServiceError::Settings)?;
+            context.record_reload(Some(&caller), &changed).await;
+            Ok::<_, ServiceError>(changed)
         });
         let changed = reloaded.await?.into_iter().map(str::to_owned).collect();
         Ok(Response::new(wire::ReloadResponse { changed }))

@@ -325,6 +325,7 @@ pub(super) fn key(view: KeyView, now: &State) -> wire::Key {
         .by_id(info.id)
         .and_then(|it| now.last_versions(it));
     wire::Key {
+        shared: now.is_shared(&info.name),
         versions_left: left.and_then(|it| it.try_into().ok()),
         origin: wire_origin(info.fields().origin).into(),
         material_expires_at: loan.and_then(|it| it.until).map(timestamp),

@@ -23,7 +23,7 @@ impl KeyApi {
     ) -> Result<wire::ListKeysResponse, ServiceError> {
         let size = convert::page_size(asked.page_size)?;
         let consistency = convert::consistency(asked.consistency)?;
-        let token = asked.page_token.clone();
+        let (token, without_versions) = (asked.page_token.clone(), asked.without_versions);
         let wanted = listing(asked)?;
         let list = wanted.digest();
         let after = page_token::read(list, &token)?;
@@ -51,7 +51,11 @@ impl KeyApi {
                     next = before.cloned();
                     break;
                 }
-                page.push(Self::shown(state, key));
+                let mut shown = Self::shown(state, key);
+                if without_versions {
+                    shown.versions = Vec::new();
+                }
+                page.push(shown);
                 before = Some(&key.info.name);
             }
             let next = next.and_then(|name| state.keys().get(&name));

@@ -6,9 +6,11 @@ use crate::error::ServiceError;
 use crate::limits::LINK_COMMIT_PATIENCE;
 use crate::material::Unsealed;
 use conclave_core::keys::{Holding, KeyCopy};
+use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{HandBack, LinkEvent, Reply, Update};
-use conclave_core::{Body, Command, Level, Outcome, Refusal, State};
+use conclave_core::{Body, Command, Fingerprint, Level, Outcome, Refusal, State};
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
+use conclave_raft::Replica;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,6 +26,9 @@ impl LinkApi {
         let asked = asked.ok_or_else(|| {
             ServiceError::invalid("request", "this node cannot read it: upgrade home")
         })?;
+        if !asked.proofs.is_empty() {
+            return self.compare_without_link(&replica, &asked).await;
+        }
         let offer = signer_of(
             &replica,
             asked.link,
@@ -36,7 +41,13 @@ impl LinkApi {
         context.catch_up(&replica, deadline).await?;
         let keys = unsealed.hand_back_keys(asked.link)?;
         if asked.encapsulated.is_empty() {
-            let mut reply = replica.with_state(|state| compare(state, &unsealed, &asked))?;
+            let mut reply = replica.with_state(|state| {
+                state
+                    .regions()
+                    .handing_back(asked.link)
+                    .map_err(Refusal::from)?;
+                compare(state, &unsealed, &asked)
+            })?;
             reply.receiving_key = keys.receiving_key().into();
             return Ok(reply);
         }
@@ -44,7 +55,7 @@ impl LinkApi {
         let HandBack {
             link,
             keyring,
-            items,
+            mut items,
             encapsulated,
             ..
         } = asked;
@@ -54,6 +65,9 @@ impl LinkApi {
                 .regions()
                 .check_hand_back(link, &keyring)
                 .map_err(Refusal::from)?;
+            for item in &mut items {
+                drop_needless_material(state, item);
+            }
             state.check_level(Level::FOURTH)
         })?;
         let mut wrapped = Reply {
@@ -75,6 +89,38 @@ impl LinkApi {
         taken?;
         Ok(HandBackReply::default())
     }
+
+    /// For a region that is removed or restored. A stranger gets the same refusal as for any other request.
+    async fn compare_without_link(
+        &self,
+        replica: &Replica,
+        asked: &HandBack,
+    ) -> Result<HandBackReply, ServiceError> {
+        let unsealed = self.context.unsealed().ok().filter(|it| {
+            replica.with_state(|state| it.is_possession_proved(state.keys(), &asked.proofs))
+        });
+        let unsealed = unsealed.ok_or(Refusal::from(RegionRefusal::UnknownLink))?;
+        // All such regions share one rate.
+        self.rate.wait(Fingerprint::default(), Duration::MAX).await;
+        self.context
+            .catch_up(replica, Instant::now() + LINK_COMMIT_PATIENCE)
+            .await?;
+        replica.with_state(|state| compare(state, &unsealed, asked))
+    }
+}
+
+/// Otherwise a version that home has destroyed would come back into the log, beside one that home lacks.
+fn drop_needless_material(state: &State, item: &mut Update) {
+    let Update::Key(copy) = item else { return };
+    for place in 0..copy.versions.len() {
+        if state
+            .keys()
+            .holding_of_version(copy, copy.versions[place].0)
+            != Holding::Lacks
+        {
+            copy.versions[place].1.wrapped = None;
+        }
+    }
 }
 
 fn compare(
@@ -82,10 +128,6 @@ fn compare(
     unsealed: &Unsealed,
     asked: &HandBack,
 ) -> Result<HandBackReply, ServiceError> {
-    state
-        .regions()
-        .handing_back(asked.link)
-        .map_err(Refusal::from)?;
     let mut reply = HandBackReply::default();
     for (place, item) in (0..).zip(&asked.items) {
         let mut holdings = Vec::new();
@@ -104,7 +146,7 @@ fn compare(
     Ok(reply)
 }
 
-/// One for each version of the copy, which has digests in place of its material.
+/// What home has of a copy, which has digests in place of its material.
 fn holdings_of<'a>(
     state: &'a State,
     unsealed: &Unsealed,
@@ -120,6 +162,11 @@ fn holdings_of<'a>(
             }
         }
         holdings.push(holding);
+    }
+    // The compromise of other material says nothing about ours.
+    if !holdings.contains(&Holding::Conflict) && !state.keys().unknown_compromises(copy).is_empty()
+    {
+        holdings.push(Holding::Lacks);
     }
     Ok(holdings)
 }

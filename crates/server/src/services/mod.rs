@@ -34,6 +34,7 @@ mod passkeys;
 mod peer_gate;
 mod proofs;
 mod proposals;
+pub(crate) mod published;
 mod recovery;
 mod region_status;
 mod regions;

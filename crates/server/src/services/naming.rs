@@ -7,7 +7,7 @@ use crate::error::ServiceError;
 use conclave_core::{KeyId, KeyName, State};
 
 impl NodeContext {
-    /// An id becomes the key's own name. Only a key that nobody can use loses its name, so later decisions need not look at the id again.
+    /// An id becomes the key's own name. The caller remembers both, so that no later decision takes another key that has got this name.
     ///
     /// This checks no permission. So the name may get into an error only after a decision about this key.
     pub(super) async fn key_name(
@@ -19,15 +19,20 @@ impl NodeContext {
             return convert::key_name(text);
         };
         let replica = self.replica.get()?;
-        let name = |state: &State| Some(state.keys().by_id(id)?.info.name.clone());
-        if let Some(name) = replica.with_state(name) {
-            return Ok(name);
+        let find = |state: &State| Some(state.keys().by_id(id)?.info.name.clone());
+        let mut name = replica.with_state(find);
+        if name.is_none() {
+            // This node may lag.
+            Box::pin(self.catch_up(&replica, caller.deadline)).await?;
+            name = replica.with_state(find);
         }
-        // This node may lag.
-        Box::pin(self.catch_up(&replica, caller.deadline)).await?;
-        replica
-            .with_state(name)
-            .ok_or(ServiceError::NoKeyWithId(id))
+        let name = name.ok_or(ServiceError::NoKeyWithId(id))?;
+        caller
+            .resolved
+            .lock()
+            .entry(id)
+            .or_insert_with(|| name.clone());
+        Ok(name)
     }
 
     pub(super) async fn optional_key_name(

@@ -4,12 +4,14 @@ use super::region_status::{missing, versions_of_home};
 use super::regions::{RegionApi, vote};
 use crate::callers::Caller;
 use crate::error::ServiceError;
+use crate::jobs::home_has_all_keys;
 use crate::limits::{LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, REGIONS_LOOK_PAUSE};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, RegionStep, Vote, Votes};
 use conclave_core::{ClusterId, Fingerprint, Refusal, State};
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
-use tokio::time::{Instant, sleep};
+use futures::FutureExt as _;
+use tokio::time::{Instant, sleep, timeout_at};
 
 impl RegionApi {
     pub(super) async fn leave(
@@ -99,30 +101,42 @@ impl RegionApi {
         Ok(wire::KeptKeysResponse { approvals_missing })
     }
 
-    /// Home answers a region only if it has given all of the region's keyrings. A lease proves nothing: it outlasts home.
     async fn check_home_has_keys(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let (links, replica) = (&self.0.links, self.0.read(caller, Linearizable).await?);
-        let has_keys = |state: &State| {
-            let mut keyrings = state
-                .regions()
-                .home()
-                .into_iter()
-                .flat_map(|it| it.keyrings.keys());
-            keyrings.any(|it| versions_of_home(state, it.as_str()) > 0)
+        let replica = self.0.read(caller, Linearizable).await?;
+        let with_keys = |state: &State| {
+            let home = state.regions().home()?;
+            let mut keyrings = home.keyrings.keys();
+            keyrings
+                .any(|it| versions_of_home(state, it.as_str()) > 0)
+                .then(|| home.clone())
         };
-        if !replica.with_state(has_keys) {
+        let Some(home) = replica.with_state(with_keys) else {
             return Ok(());
+        };
+        // A sealed node cannot ask home, and another node may be unsealed.
+        self.0.unsealed()?;
+        let has_keys =
+            async { home_has_all_keys(&self.0, &replica, &home).await || self.is_renewed().await };
+        if timeout_at(caller.deadline, has_keys.boxed()).await != Ok(true) {
+            return Err(Refusal::from(RegionRefusal::MayBeLastCopy).into());
         }
+        Ok(())
+    }
+
+    /// For a home that cannot compare. It renews leases only if it has given all of the region's keyrings. An old lease proves
+    /// nothing: it outlasts home.
+    async fn is_renewed(&self) -> bool {
+        let links = &self.0.links;
         let (before, end) = (
             links.answers.lock().0,
             Instant::now() + LINK_HOLD_MAX + LINK_COMMIT_PATIENCE,
         );
         while links.answers.lock().0 == before {
-            if links.problem.lock().is_some() || Instant::now() >= end.min(caller.deadline) {
-                return Err(Refusal::from(RegionRefusal::MayBeLastCopy).into());
+            if links.problem.lock().is_some() || Instant::now() >= end {
+                return false;
             }
             sleep(REGIONS_LOOK_PAUSE).await;
         }
-        Ok(())
+        true
     }
 }

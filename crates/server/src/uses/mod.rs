@@ -30,4 +30,4 @@ pub(crate) use random::DrawRandom;
 pub(crate) use reencrypt::{Moved, ReEncrypt};
 pub(crate) use run::{ONE_EACH, Results, Use};
 pub(crate) use sign::{Codes, Signatures, Task};
-pub(crate) use vault::{DataKeyAsVault, EncryptAsVault, HmacAsVault};
+pub(crate) use vault::{DataKeyAsVault, EncryptAsVault, HmacAsVault, writes_vaults_format};

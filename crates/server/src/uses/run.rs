@@ -359,7 +359,10 @@ impl NodeContext {
             })?;
             Ok(())
         });
-        // After the decision: a state that has the key also has its ceremony.
+        // After the decision: a key never gets a name back, and a state that has the key also has its ceremony.
+        if !caller.resolved.lock().is_empty() {
+            replica.with_state(|state| caller.check_resolved(state))?;
+        }
         self.check_root_key(replica, unsealed)?;
         Ok((record, decided))
     }

@@ -80,7 +80,7 @@ pub(super) fn check_no_aad<'a>(
     }
 }
 
-fn writes_vaults_format(key: &Key) -> bool {
+pub(crate) fn writes_vaults_format(key: &Key) -> bool {
     let (info, origin) = (&key.info, key.info.fields().origin);
     origin.is_vault()
         && (origin == Origin::VaultConvergent

@@ -50,7 +50,7 @@ pub(crate) async fn open(
     Ok(answer.into_inner())
 }
 
-async fn get(world: &World, id: &[u8]) -> Result<wire::DataKey, Status> {
+pub(crate) async fn get(world: &World, id: &[u8]) -> Result<wire::DataKey, Status> {
     let request = wire::GetDataKeyRequest {
         data_key_id: id.to_vec(),
         ..wire::GetDataKeyRequest::default()

@@ -2,7 +2,10 @@
 
 use crate::keys::Step;
 use crate::world::{World, assert_refused};
+use conclave_mem::MemStorage;
 use conclave_proto::v1 as wire;
+use futures::FutureExt as _;
+use std::time::Duration;
 use tonic::Code;
 
 async fn id_of(world: &World, name: &str) -> String {
@@ -69,4 +72,37 @@ async fn an_id_does_not_reveal_the_name_of_a_foreign_key() {
     ] {
         assert!(!refused.message().contains("merger"), "{refused}");
     }
+}
+
+/// The node has not applied the release when the calls arrive.
+#[tokio::test(start_paused = true)]
+async fn an_id_does_not_reach_the_key_that_gets_its_name_meanwhile() {
+    let world = World::unsealed_on(MemStorage::with_sync_delay(Duration::ZERO)).await;
+    let id = id_of(&world, "demo/first").await;
+    world.step(&id, Step::ForceDestroy(7)).await.unwrap();
+    world.storage.set_sync_delay(Duration::from_millis(50));
+    let after = |time_ms| tokio::time::sleep(Duration::from_millis(time_ms));
+    let mut admin = world.keys("admin");
+    let release = admin.release_key_name(wire::ReleaseKeyNameRequest {
+        request_id: Vec::new(),
+        name: "demo/first".to_owned(),
+    });
+    let (released, (), destroyed, encrypted) = tokio::join!(
+        release,
+        after(10).then(|()| world.create("demo/first", wire::Protection::Software)),
+        after(20).then(|()| world.step(&id, Step::ForceDestroy(7))),
+        after(20).then(|()| world.encrypt("app", &id, b"x")),
+    );
+    released.unwrap();
+    assert_refused(destroyed, Code::Aborted, "CONFLICT");
+    assert_refused(encrypted, Code::Aborted, "CONTENDED");
+    assert_eq!(
+        world.key("demo/first").await.state(),
+        wire::KeyState::Active
+    );
+    assert_refused(
+        world.encrypt("app", &id, b"x").await,
+        Code::FailedPrecondition,
+        "KEY_STATE",
+    );
 }

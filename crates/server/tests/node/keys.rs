@@ -137,3 +137,16 @@ impl World {
         answer.into_inner()
     }
 }
+
+#[tokio::test]
+async fn a_list_can_leave_out_the_versions() {
+    let world = World::unsealed().await;
+    for (without_versions, versions) in [(false, 1), (true, 0)] {
+        let request = wire::ListKeysRequest {
+            without_versions,
+            ..Default::default()
+        };
+        let page = world.keys("admin").list_keys(request).await.unwrap();
+        assert_eq!(page.get_ref().keys[0].versions.len(), versions);
+    }
+}

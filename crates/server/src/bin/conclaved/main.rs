@@ -259,8 +259,10 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let running = Running::start(hsm, config).await?;
     let reloads = async {
         while hang_up.recv().await.is_some() {
-            // The result is in the log.
-            drop(running.reloader.reload().await);
+            // A refusal is in the log.
+            if let Ok(changed) = running.reloader.reload().await {
+                running.node.context().record_reload(None, &changed).await;
+            }
         }
     };
     tokio::select! {

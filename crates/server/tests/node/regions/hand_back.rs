@@ -1,10 +1,12 @@
 //! A region never erases what may be the last copy of a key, unless its custodians decide so.
 
+use super::parting::removal;
 use super::{APP, KEY, LEASE_MS, home_and_region};
 use crate::data_keys::register;
 use crate::keys::{DAY_MS, Step};
 use crate::world::{World, assert_reason, assert_says, eventually};
 use conclave_proto::v1 as wire;
+use conclave_proto::v1::KeyState::{Active, Compromised};
 use tonic::Status;
 
 /// Destroyed with a data key under it.
@@ -82,6 +84,47 @@ fn has_key(world: &World) -> bool {
     })
 }
 
+/// Returns a second region, which gets the changes that `heir` misses from now on.
+async fn outrun(home: &World, heir: &World) -> World {
+    let other = home.neighbour(2).await;
+    home.link("us", &other).await;
+    home.share("demo", "us").await.unwrap();
+    heir.cut_off(home).await;
+    home.outwait_leases().await;
+    other
+}
+
+async fn inherit(mut home: World, heir: &World, other: &World) {
+    home.stop().await;
+    for region in [heir, other] {
+        region.outwait_leases().await;
+    }
+    heir.take_over(0).await.unwrap();
+    heir.take_over(1).await.unwrap();
+    heir.leave().await.unwrap();
+}
+
+async fn hand_all_back(other: &World, heir: &World) {
+    heir.admit("us", other).await;
+    let fingerprint = fingerprint(heir).await;
+    for custodian in 0..2 {
+        hand_back(other, custodian, &fingerprint).await;
+    }
+}
+
+/// The same number gives the same id.
+async fn register_with_life(world: &World, number: u8) -> Vec<u8> {
+    let request = wire::GenerateDataKeyRequest {
+        request_id: vec![number; 16],
+        key: KEY.to_owned(),
+        register: true,
+        life: Some(wire::DataKeyLife::default()),
+        ..Default::default()
+    };
+    let made = world.crypto("app").generate_data_key(request).await;
+    made.unwrap().into_inner().data_key_id
+}
+
 /// Home is lost, and `heir` has taken over. Only `other` has version 2, a data key under it, and the key [`LATE`].
 struct Aftermath {
     heir: World,
@@ -92,12 +135,8 @@ struct Aftermath {
 
 impl Aftermath {
     async fn new() -> Self {
-        let (mut home, heir) = home_and_region().await;
-        let other = home.neighbour(2).await;
-        home.link("us", &other).await;
-        home.share("demo", "us").await.unwrap();
-        heir.cut_off(&home).await;
-        home.outwait_leases().await;
+        let (home, heir) = home_and_region().await;
+        let other = outrun(&home, &heir).await;
         home.rotate(KEY).await;
         let data_key = register(&home, KEY).await;
         home.create(GONE, wire::Protection::Software).await;
@@ -109,13 +148,7 @@ impl Aftermath {
         other.serves(LATE).await;
         let encrypt = async |key| other.encrypt(APP, key, b"canary").await.unwrap();
         let ciphertexts = [encrypt(KEY).await, encrypt(LATE).await];
-        home.stop().await;
-        for region in [&heir, &other] {
-            region.outwait_leases().await;
-        }
-        heir.take_over(0).await.unwrap();
-        heir.take_over(1).await.unwrap();
-        heir.leave().await.unwrap();
+        inherit(home, &heir, &other).await;
         Self {
             heir,
             other,
@@ -194,11 +227,7 @@ async fn a_key_whose_name_is_taken_comes_back_as_a_released_key() {
     } = Aftermath::new().await;
     heir.create(LATE, wire::Protection::Software).await;
     let newer = heir.encrypt("app", LATE, b"newer").await.unwrap();
-    heir.admit("us", &other).await;
-    let fingerprint = fingerprint(&heir).await;
-    for custodian in 0..2 {
-        hand_back(&other, custodian, &fingerprint).await;
-    }
+    hand_all_back(&other, &heir).await;
     heir.hears_all().await;
     let log = heir.log().await;
     let returned = log
@@ -239,4 +268,91 @@ async fn an_administrator_leaves_a_home_that_answers() {
     let (_home, region) = home_and_region().await;
     region.leave().await.unwrap();
     assert!(!has_key(&region));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_home_has_forgotten_leaves_if_home_has_all_keys() {
+    let (home, region) = home_and_region().await;
+    region.cut_off(&home).await;
+    home.outwait_leases().await;
+    for force in [false, true] {
+        home.regions("admin")
+            .remove_region(removal(force))
+            .await
+            .unwrap();
+    }
+    region.follow(&home, &home.web()).await.unwrap();
+    assert!(has_key(&region));
+    region.leave().await.unwrap();
+    assert!(!has_key(&region));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_does_not_leave_a_home_that_lacks_a_version_or_has_none_of_its_keys() {
+    let Aftermath { heir, other, .. } = Aftermath::new().await;
+    for home in [&heir, &heir.neighbour(3).await] {
+        other.follow(home, &home.web()).await.unwrap();
+        assert_says(other.leave().await, "REGION_STATE", "last copy");
+    }
+    assert!(has_key(&other));
+}
+
+#[tokio::test(start_paused = true)]
+async fn compromises_come_back_and_other_states_do_not() {
+    let (home, heir) = home_and_region().await;
+    let data_key_id = register_with_life(&home, 1).await;
+    for name in [GONE, LATE] {
+        home.create(name, wire::Protection::Software).await;
+    }
+    home.rotate(LATE).await;
+    let other = outrun(&home, &heir).await;
+    other.serves(KEY).await;
+    let (mut admin, state) = (home.keys("admin"), Compromised.into());
+    let change = wire::ChangeDataKeyRequest {
+        data_key_id: data_key_id.clone(),
+        state,
+        ..Default::default()
+    };
+    admin.change_data_key(change).await.unwrap();
+    let first = wire::TransitionRequest {
+        name: LATE.to_owned(),
+        version: 1,
+        ..Default::default()
+    };
+    admin.mark_key_compromised(first).await.unwrap();
+    home.step(GONE, Step::Compromise).await.unwrap();
+    home.step(KEY, Step::Disable).await.unwrap();
+    inherit(home, &heir, &other).await;
+    assert_eq!(heir.key(GONE).await.state(), Active);
+
+    hand_all_back(&other, &heir).await;
+    heir.hears_all().await;
+    assert_eq!(heir.key(GONE).await.state(), Compromised);
+    assert_eq!(heir.key(KEY).await.state(), Active);
+    let versions = heir.key(LATE).await.versions;
+    assert_eq!(
+        [versions[0].state(), versions[1].state()],
+        [Compromised, Active]
+    );
+    let data_key = crate::data_keys::get(&heir, &data_key_id).await.unwrap();
+    assert_eq!(data_key.life.unwrap().state(), Compromised);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_keeps_a_data_key_whose_id_has_other_material_at_home() {
+    let (home, heir) = home_and_region().await;
+    let other = outrun(&home, &heir).await;
+    let id = register_with_life(&home, 1).await;
+    home.create(LATE, wire::Protection::Software).await;
+    other.serves(LATE).await;
+    inherit(home, &heir, &other).await;
+    heir.clock.advance_ms(DAY_MS);
+    assert_eq!(register_with_life(&heir, 1).await, id);
+    hand_all_back(&other, &heir).await;
+    eventually("the region names the conflict", async || {
+        other.problem().await.contains("other material")
+    })
+    .await;
+    assert_says(other.leave().await, "REGION_STATE", "last copy");
+    assert!(has_key(&other));
 }

@@ -6,7 +6,7 @@ use crate::web_doors;
 use crate::world::{assert_reason, assert_says, eventually};
 use conclave_proto::v1 as wire;
 
-fn removal(force: bool) -> wire::RemoveRegionRequest {
+pub(super) fn removal(force: bool) -> wire::RemoveRegionRequest {
     wire::RemoveRegionRequest {
         request_id: vec![],
         region: "eu".to_owned(),
