@@ -33,6 +33,12 @@ class Names(unittest.TestCase):
         self.home.refusal(f"key import-vault pki/standby {export(self.home, 'aes256-gcm96', {1: os.urandom(32)})}")
         self.assertEqual([(it["name"], it["state"]) for it in self.home("key list pki/")["keys"]], [("pki/standby", "ACTIVE")])
 
+    def test_an_import_spares_an_unused_key_that_has_labels_or_is_in_the_hsm(self):
+        for name, options in ("labelled", "--label class=pci"), ("hsm", "--protection hsm"):
+            self.home(f"key create unused/{name} {options}")
+            line = f"key import-vault unused/{name} {export(self.home, 'aes256-gcm96', {1: os.urandom(32)})}"
+            self.assertIn("was not imported", self.home.refusal(line))
+
     def test_an_import_finds_a_version_with_other_material(self):
         versions = {it: os.urandom(32) for it in (1, 2, 3)}
         self.home(f"key import-vault transit/k {export(self.home, 'aes256-gcm96', versions)}")
@@ -71,6 +77,8 @@ class Names(unittest.TestCase):
         home, region, versions = Site.of(cli), Site.of(cli, "region1"), {it: os.urandom(32) for it in (1, 2, 3)}
         token, line = home.token("admin"), f"key import-vault demo/codes {export(home, 'hmac', versions)}"
         home.share("demo", "region1", "1h")
+        home("key create demo/unused")
+        self.assertIn("was not imported", home.refusal(line.replace("demo/codes", "demo/unused")))
         until(lambda: all(it["lease_left_ms"] > 60_000 for it in region.status()["keyrings"]))
         region.cut_off(home)
         for _ in range(3):

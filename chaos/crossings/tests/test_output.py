@@ -79,6 +79,12 @@ class Pipes(Case):
             code, errors = self.unread(line)
             self.assertEqual((code, b"closed" in errors), (0, False), line)
 
+    def test_an_encryption_that_nobody_reads_fails(self):
+        self.assertNotEqual(self.unread(f"encrypt {KEY} --in sealed")[0], 0)
+
+    def test_the_audit_log_goes_into_a_pipe_that_has_a_path(self):
+        self.assertIn(b"CreateKey", self.shell("conclave audit export --out >(cat)"))
+
     def test_a_check_keeps_its_exit_code(self):
         self.assertEqual(self.unread(f"status --endpoint {free_address()} --timeout 1s")[0], 1)
 
@@ -99,7 +105,19 @@ class Files(Case):
         self.assertEqual(self.shell("conclave decrypt --in sealed --out - | cat"), b"swordfish\n")
         for flag in "out", "to":
             self.cli.attempt(f"cluster backup --{flag} -")
+        self.cli.attempt("audit archive --to -")
         self.assertFalse((self.cli.folder / "-").exists())
+
+    def test_a_dash_is_standard_input_and_a_name_may_be_long(self):
+        self.assertEqual(self.shell(f"conclave decrypt --in - --out {'n' * 255} <sealed; cat nnn*"), b"swordfish\n")
+
+    def test_no_data_key_is_registered_if_its_file_cannot_be_written(self):
+        self.assertEqual(self.cli.attempt(f"datakey generate {KEY} --register --plaintext-out missing/key").returncode, 1)
+        self.assertEqual(self.cli(f"datakey list {KEY}")["data_keys"], [])
+
+    def test_a_cursor_keeps_its_mode(self):
+        export = "conclave audit export --cursor cursor >/dev/null"
+        self.assertEqual(self.shell(f"{export}; chmod 640 cursor; conclave random 1 >&2; {export}; stat -c %a cursor"), b"640\n")
 
     def test_a_name_of_standard_output_keeps_what_the_file_had(self):
         for name in "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1":

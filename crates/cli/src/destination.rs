@@ -8,7 +8,7 @@ use crate::output::Output;
 use crate::{files, stdout};
 use rustix::fs::OFlags;
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -74,6 +74,15 @@ impl Destination {
     }
 }
 
+/// Replaces a file that the user has named, that has no secret, and that a later run reads again.
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+    files::check_is_file(path)?;
+    let (mut file, draft) = open(path, Content::Public, Output::default())?;
+    file.write_all(bytes)
+        .map_err(CliError::file("write", path))?;
+    draft.map_or(Ok(()), Draft::publish)
+}
+
 /// Opens what `--out` names. If there is a draft, the caller publishes it after the last byte.
 pub(crate) fn open(
     path: &Path,
@@ -90,9 +99,7 @@ pub(crate) fn open(
             "the shell has not opened this descriptor for writing",
         )),
         Some(_) => OpenOptions::new().append(true).open(path),
-        None if fs::metadata(path).is_ok_and(|it| !it.is_file()) => {
-            OpenOptions::new().write(true).open(path)
-        }
+        None if is_stream(path) => OpenOptions::new().write(true).open(path),
         None => {
             let draft = Draft::create(path, content, output)?;
             return Ok((draft.file()?, Some(draft)));
@@ -111,6 +118,11 @@ fn is_foreign(descriptor: u32) -> bool {
     flags.is_some_and(|it| {
         it.contains(OFlags::CLOEXEC) || !it.intersects(OFlags::WRONLY | OFlags::RDWR)
     })
+}
+
+/// Whether the path names a descriptor, a pipe or a device.
+pub(crate) fn is_stream(path: &Path) -> bool {
+    descriptor(path).is_some() || fs::metadata(path).is_ok_and(|it| !it.is_file())
 }
 
 /// Whether the path is `-`, or a name of standard output.

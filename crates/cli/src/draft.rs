@@ -3,7 +3,6 @@
 use crate::error::CliError;
 use crate::files;
 use crate::output::Output;
-use std::ffi::OsString;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
@@ -45,9 +44,9 @@ impl Draft {
                 rustix::io::Errno::LOOP.into(),
             ));
         };
-        let mut name = OsString::from(".");
-        name.push(target.file_name().unwrap_or_default());
-        name.push(format!(".{}.part", std::process::id()));
+        // The whole name must fit into 255 bytes.
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        let name = format!(".{name:.50}.{}.part", std::process::id());
         let temporary = target.with_file_name(name);
         let (file, is_named) = match system::create_unnamed(&target.with_file_name(".")) {
             Some(file) => (file, false),

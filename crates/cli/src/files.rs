@@ -86,10 +86,10 @@ pub(crate) fn links(path: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Refuses `-` for a result that cannot go to standard output. Nobody wants a file of this name.
 pub(crate) fn check_is_file(path: &Path) -> Result<(), CliError> {
-    if path.starts_with(STANDARD_STREAM) {
+    if path.starts_with(STANDARD_STREAM) || path == Path::new("/dev/stdout") {
         return Err(CliError::Usage {
             problem: "this result cannot go to standard output".to_owned(),
-            remedy: "give a path in place of -",
+            remedy: "give the path of a file",
         });
     }
     Ok(())

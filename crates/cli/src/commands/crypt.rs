@@ -139,9 +139,10 @@ pub(crate) fn context(pairs: Vec<(String, String)>) -> Result<Context, CliError>
 
 pub(crate) type Input = Pin<Box<dyn AsyncRead + Send>>;
 
-/// Opens `path`, or standard input, and shows how far it has been read.
+/// Opens `path`, or standard input, and shows how far it has been read. `-` means standard input, unless a file has this name.
 pub(crate) fn open(path: Option<&Path>, session: &Session) -> Result<Input, CliError> {
-    let Some(path) = path else {
+    let Some(path) = path.filter(|it| *it != Path::new(files::STANDARD_STREAM) || it.exists())
+    else {
         return Ok(Box::pin(Progress::new(
             tokio::io::stdin(),
             None,

@@ -274,13 +274,9 @@ async fn generate(args: GenerateArgs, session: &Session) -> Result<(), CliError>
 
 /// Checked before the data key is drawn, which would otherwise be lost.
 fn must_be_new(path: Option<&Path>) -> Result<(), CliError> {
-    path.map_or(Ok(()), files::check_is_file)?;
-    match path.filter(|path| path.exists()) {
-        Some(path) => Err(CliError::Exists {
-            path: path.to_owned(),
-        }),
-        None => Ok(()),
-    }
+    let Some(path) = path else { return Ok(()) };
+    files::create_new(path)?;
+    std::fs::remove_file(path).map_err(CliError::file("remove", path))
 }
 
 async fn register(args: RegisterArgs, session: &Session) -> Result<(), CliError> {

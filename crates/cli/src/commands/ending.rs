@@ -8,9 +8,10 @@ use conclave_core::Reason;
 use conclave_evidence::words::count;
 use std::io::{self, IsTerminal as _};
 
+/// Binds the request to the key that the user has seen, because its name can go to another key while the question waits.
 pub(super) async fn confirm_deactivation(
     client: &Client,
-    asked: &v1::TransitionRequest,
+    asked: &mut v1::TransitionRequest,
     session: &Session,
 ) -> Result<(), CliError> {
     let what = match asked.version {
@@ -27,7 +28,13 @@ pub(super) async fn confirm_deactivation(
     };
     match client.get_key(request).await {
         Ok(key) if !can_be_deactivated(&key, asked.version) => return Ok(()),
-        Ok(key) => text += &in_use(&key, asked.version),
+        Ok(key) => {
+            text += &in_use(&key, asked.version);
+            // The cluster must go on refusing an alias.
+            if key.name == asked.name {
+                asked.name = hex::encode(key.key_id);
+            }
+        }
         Err(error) if error.reason() == Reason::KeyNotFound.as_str() => return Ok(()),
         // The caller may have `state` without `read`. The deactivation itself reports any other error.
         Err(_) => {}

@@ -390,9 +390,9 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
         KeyCommand::Disable(args) => client.disable_key(args.into()).await,
         KeyCommand::Enable(args) => client.enable_key(args.into()).await,
         KeyCommand::Deactivate { which, yes } => {
-            let request = which.into();
+            let mut request = which.into();
             if !yes {
-                ending::confirm_deactivation(&client, &request, session).await?;
+                ending::confirm_deactivation(&client, &mut request, session).await?;
             }
             client.deactivate_key(request).await
         }

@@ -265,7 +265,14 @@ impl Cluster<'_> {
         let unsealed: Vec<_> = unsealed
             .filter(|it| it.seal() == v1::SealState::Unsealed)
             .collect();
-        let is_replaced = |id| self.now.members.iter().any(|it| it.replaces == id);
+        // Removing the new node cancels a replacement.
+        let staying = || {
+            self.now
+                .members
+                .iter()
+                .filter(|it| !leaving.contains(&it.node_id))
+        };
+        let is_replaced = |id| staying().any(|it| it.replaces == id);
         if unsealed.is_empty()
             || unsealed
                 .iter()

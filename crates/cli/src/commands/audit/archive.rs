@@ -50,6 +50,7 @@ struct Archiver<'a> {
 }
 
 pub(super) async fn run(args: &ArchiveArgs, session: &Session) -> Result<(), CliError> {
+    crate::files::check_is_file(args.to.as_ref())?;
     let mut archiver = Archiver {
         args,
         session,

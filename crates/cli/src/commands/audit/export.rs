@@ -2,11 +2,13 @@
 
 use super::ocsf;
 use crate::commands::backup::page;
+use crate::draft::Content;
 use crate::error::CliError;
 use crate::limits::EXPORT_POLL_PAUSE;
+use crate::output::Output;
 use crate::parse::{key_name, keyring, moment, principal};
 use crate::session::Session;
-use crate::{destination, files, show, stdout};
+use crate::{destination, show, stdout};
 use clap::{Args, ValueEnum};
 use conclave_client::store::v1::{AuditRecord, Outcome};
 use conclave_client::{Client, v1};
@@ -145,9 +147,10 @@ pub(super) async fn run(args: &ExportArgs, session: &Session) -> Result<(), CliE
         .map(|it| Mark::read(it, &args.filter))
         .transpose()?
         .flatten();
+    let sink = Sink::open(args.out.as_deref(), session.output)?;
     let mut wait = EXPORT_POLL_PAUSE;
     loop {
-        match catch_up(args, &client, &mut last).await {
+        match catch_up(args, &client, &sink, &mut last).await {
             Ok(()) if args.follow => wait = EXPORT_POLL_PAUSE,
             Err(CliError::Client(error)) if args.follow && error.call().is_some_and(is_passing) => {
                 session.output.error(&error.into());
@@ -177,6 +180,7 @@ fn is_passing(failure: &conclave_client::CallFailure) -> bool {
 async fn catch_up(
     args: &ExportArgs,
     client: &Client,
+    sink: &Sink<'_>,
     last: &mut Option<Mark>,
 ) -> Result<(), CliError> {
     let request = v1::ListAuditRequest {
@@ -199,11 +203,11 @@ async fn catch_up(
             Form::Json => show::audit_json(entry).to_string() + "\n",
             Form::Ocsf => ocsf::event(entry).to_string() + "\n",
         };
-        append(args.out.as_deref(), &taken.map(line).collect::<String>())?;
+        sink.write(&taken.map(line).collect::<String>())?;
         next += entries.len() as u64;
         *last = entries.last().map(Mark::of);
         if let (Some(path), Some(Mark { record, hash })) = (&args.cursor, &last) {
-            files::replace(
+            destination::replace(
                 path,
                 format!("{record} {hash} {}\n", args.filter.tag()).as_bytes(),
             )?;
@@ -212,12 +216,38 @@ async fn catch_up(
     Ok(())
 }
 
+enum Sink<'a> {
+    Stdout,
+    /// A pipe or a device. It stays open, because its reader would take a close for the end.
+    Stream(&'a Path, File),
+    File(&'a Path),
+}
+
+impl<'a> Sink<'a> {
+    fn open(out: Option<&'a Path>, output: Output) -> Result<Self, CliError> {
+        Ok(match out.filter(|it| !destination::is_stdout(it)) {
+            None => Self::Stdout,
+            Some(path) if destination::is_stream(path) => {
+                Self::Stream(path, destination::open(path, Content::Public, output)?.0)
+            }
+            Some(path) => Self::File(path),
+        })
+    }
+
+    fn write(&self, lines: &str) -> Result<(), CliError> {
+        match self {
+            Self::Stdout => stdout::write(lines.as_bytes()),
+            Self::Stream(path, file) => (&*file)
+                .write_all(lines.as_bytes())
+                .map_err(CliError::file("write", path)),
+            Self::File(path) => append(path, lines),
+        }
+    }
+}
+
 /// Opens the file each time, so that somebody can rotate it.
-fn append(out: Option<&Path>, lines: &str) -> Result<(), CliError> {
+fn append(path: &Path, lines: &str) -> Result<(), CliError> {
     use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-    let Some(path) = out.filter(|it| !destination::is_stdout(it)) else {
-        return stdout::write(lines.as_bytes());
-    };
     let append = || {
         let mut file = File::options()
             .read(true)

@@ -91,6 +91,7 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     if let Err(error) = ruled {
         check_regions_follow(error, &visit, session)?;
     }
+    warn_of_regions(&revoked, &visit, session);
     show(&revoked, withdrawn, &authority.ledger, session)?;
     visit.check_all_reached(&authority.ledger)
 }
@@ -113,6 +114,17 @@ fn check_regions_follow(error: CliError, visit: &Visit, session: &Session) -> Re
         "only the revocation list stops these keys, because no rule was added: {error}"
     ));
     Ok(())
+}
+
+/// No rule stops a node, so nothing waits for the regions.
+fn warn_of_regions(revoked: &[Certificate], visit: &Visit, session: &Session) {
+    let regions = Vec::from_iter(visit.leased_regions()).join(", ");
+    let is_of_node = |it: &Certificate| matches!(it.identity(), Some(RemoteIdentity::Node(_)));
+    if !regions.is_empty() && revoked.iter().any(is_of_node) {
+        session.output.warning(&format!(
+            "these regions trust the node until they hear from home: {regions}. Check LAST HEARD in `conclave region status`"
+        ));
+    }
 }
 
 fn show(

@@ -1,7 +1,7 @@
 //! Keeps the newest signed checkpoint in a file. A restore learns from it whether records are missing, so it must never go back.
 
+use crate::destination;
 use crate::error::CliError;
-use crate::files;
 use conclave_backup::{BackupError, Trust};
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::audit::{AuditTree, Hash, log_up_to, root_by_path};
@@ -51,7 +51,7 @@ pub(super) async fn keep(
             });
         }
     }
-    files::replace(path, new.as_bytes())
+    destination::replace(path, new.as_bytes())
 }
 
 /// The cluster's log when it had `size` records, at least one.

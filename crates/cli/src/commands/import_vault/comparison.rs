@@ -20,9 +20,14 @@ pub(super) fn is_dispensable(key: &v1::Key) -> bool {
     let is_pair = algorithm.is_none_or(|it| it.purpose().has_public_key());
     let is_unused = key.versions.iter().all(|it| it.uses == 0 && !it.imported)
         && key.aliases.is_empty()
+        && !key.shared
         && !is_pair;
+    // Rules on labels would miss the new key.
+    let is_plain = key.protection() != v1::Protection::Hsm
+        && key.labels.keys().all(|it| it.starts_with("vault."));
     // A second run must not bring back a key that somebody has ended here.
-    !key.labels.contains_key(FINGERPRINT)
+    is_plain
+        && !key.labels.contains_key(FINGERPRINT)
         && (is_deleted(key) || (is_unused && key.state() == KeyState::Active))
 }
 

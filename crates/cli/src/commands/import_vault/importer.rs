@@ -15,12 +15,15 @@ use conclave_crypto::vault::Stored;
 use conclave_proto::vault::{self, CIPHERTEXT_FORMAT, VAULT_FORMAT};
 use std::collections::BTreeMap;
 use std::path::Path;
-use tokio::sync::OnceCell;
+use std::time::Duration;
+use tokio::sync::{Mutex, OnceCell};
+use tokio::time::Instant;
 use tonic::Code;
 
 /// A job counts against the keyring's limit until its end.
 const JOB_SECONDS: i64 = 600;
-const MOUNT_JOB_SECONDS: i64 = 3_600;
+/// A long move goes on with a new job.
+const JOB_RENEWED_AFTER: Duration = Duration::from_secs(400);
 const REPLACES: &str = "the unused or deleted key with this name has moved to the keyring's `released/`, and waits for its destruction";
 const INCOMPLETE: &str = "the import is not complete, so do not use the key yet. A second run goes on where this one has stopped";
 const NO_HMAC: &str = "its HMAC keys stay behind, because the cluster is below level 3";
@@ -29,9 +32,14 @@ pub(super) struct Importer<'a> {
     client: &'a Client,
     mount: &'a str,
     writes_vaults_format: bool,
-    job_seconds: i64,
+    checked_node: OnceCell<()>,
+    job: Mutex<Option<ReusableJob>>,
+}
+
+struct ReusableJob {
+    asked_at: Instant,
     /// `None` below level 3, where each version needs its own job.
-    job: OnceCell<Option<v1::ImportJob>>,
+    job: Option<v1::ImportJob>,
 }
 
 impl<'a> Importer<'a> {
@@ -40,15 +48,8 @@ impl<'a> Importer<'a> {
             client,
             mount,
             writes_vaults_format,
-            job_seconds: JOB_SECONDS,
-            job: OnceCell::new(),
-        }
-    }
-
-    pub(super) fn for_many_keys(self) -> Self {
-        Self {
-            job_seconds: MOUNT_JOB_SECONDS,
-            ..self
+            checked_node: OnceCell::new(),
+            job: Mutex::default(),
         }
     }
 
@@ -72,7 +73,9 @@ impl<'a> Importer<'a> {
         source: &VaultKey,
         notes: &mut Vec<&'static str>,
     ) -> Result<v1::Key, CliError> {
-        self.check_node().await?;
+        self.checked_node
+            .get_or_try_init(|| self.check_node())
+            .await?;
         let new = self.creation(name, source);
         let key = match self.find(name).await? {
             Some(key) if key.name != new.name || !is_dispensable(&key) => {
@@ -100,7 +103,8 @@ impl<'a> Importer<'a> {
         notes.extend(done.is_err().then_some(INCOMPLETE));
         notes.extend(done.iter().flat_map(|it| differences(it, source)));
         let has_hmac_keys = source.versions.values().any(|it| it.hmac_key.is_some());
-        notes.extend((has_hmac_keys && matches!(self.job.get(), Some(None))).then_some(NO_HMAC));
+        let is_below_level = matches!(*self.job.lock().await, Some(ReusableJob { job: None, .. }));
+        notes.extend((has_hmac_keys && is_below_level).then_some(NO_HMAC));
         done
     }
 
@@ -301,33 +305,37 @@ impl<'a> Importer<'a> {
         let path = Path::new("the key from Vault");
         if let Some(job) = self.reusable_job().await? {
             let whole = stored.join().expect("no key is near the limit");
-            return Ok((job.import_job_id.clone(), wrap_for(job, path, &whole)?));
+            return Ok((job.import_job_id.clone(), wrap_for(&job, path, &whole)?));
         }
-        let job = self
-            .client
-            .create_import_job(self.new_job(JOB_SECONDS, false))
-            .await?;
+        let job = self.client.create_import_job(self.new_job(false)).await?;
         let wrapped = wrap_for(&job, path, &stored.material)?;
         Ok((job.import_job_id, wrapped))
     }
 
-    async fn reusable_job(&self) -> Result<Option<&v1::ImportJob>, CliError> {
-        let create = async || match self
-            .client
-            .create_import_job(self.new_job(self.job_seconds, true))
-            .await
+    async fn reusable_job(&self) -> Result<Option<v1::ImportJob>, CliError> {
+        let mut known = self.job.lock().await;
+        if let Some(it) = known
+            .as_ref()
+            .filter(|it| it.asked_at.elapsed() < JOB_RENEWED_AFTER)
         {
-            Err(error) if error.reason() == Reason::AboveLevel => Ok(None),
+            return Ok(it.job.clone());
+        }
+        let asked_at = Instant::now();
+        let job = match self.client.create_import_job(self.new_job(true)).await {
+            Err(error) if error.reason() == Reason::AboveLevel => None,
             // A node of an earlier release ignores the field.
-            job => job.map(|it| it.reusable.then_some(it)),
+            job => Some(job?).filter(|it| it.reusable),
         };
-        Ok(self.job.get_or_try_init(create).await?.as_ref())
+        Ok(known.insert(ReusableJob { asked_at, job }).job.clone())
     }
 
-    fn new_job(&self, seconds: i64, reusable: bool) -> v1::CreateImportJobRequest {
+    fn new_job(&self, reusable: bool) -> v1::CreateImportJobRequest {
         v1::CreateImportJobRequest {
             keyring: self.mount.split('/').next().unwrap_or_default().to_owned(),
-            lifetime: Some(prost_types::Duration { seconds, nanos: 0 }),
+            lifetime: Some(prost_types::Duration {
+                seconds: JOB_SECONDS,
+                nanos: 0,
+            }),
             reusable,
             ..Default::default()
         }

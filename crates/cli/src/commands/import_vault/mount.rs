@@ -7,6 +7,7 @@ use super::settings::Settings;
 use super::source::Source;
 use crate::error::CliError;
 use crate::limits::VAULT_KEYS_AHEAD;
+use crate::output::one_line;
 use crate::session::Session;
 use clap::Args;
 use conclave_client::{Client, v1};
@@ -103,7 +104,7 @@ pub(crate) async fn run_mount(
         args: &args,
         to,
         source: Source::new(&args.mount)?,
-        importer: Importer::new(client, to, args.vault_format).for_many_keys(),
+        importer: Importer::new(client, to, args.vault_format),
         spellings: BTreeMap::new(),
     };
     let names = it
@@ -145,7 +146,7 @@ pub(crate) async fn run_mount(
         let result = if problem.is_some() { "refused" } else { done };
         let words = problem.as_deref().into_iter().chain(notes.iter().copied());
         session.output.print(
-            || words.fold(format!("{name}: {result}"), |line, it| format!("{line}; {it}")),
+            || one_line(&words.fold(format!("{name}: {result}"), |line, it| format!("{line}; {it}"))),
             || json!({ "name": name, "key": vault::key_name(to, name), "result": result, "problem": problem, "notes": notes }),
         )?;
     }
@@ -189,7 +190,7 @@ impl Move<'_> {
             }
             Some(key) if !is_dispensable(key) && !key.labels.contains_key(FINGERPRINT) => {
                 return Err(format!(
-                    "key {} is in use here: save what it has encrypted, and destroy it",
+                    "key {} is in use here, or may be: save what it has encrypted, destroy it, and release its name",
                     key.name
                 ));
             }

@@ -18,8 +18,8 @@ Examples:
   conclave region leave c588d73d240d1eea8ade158c04da3f0b
   conclave region leave c588d73d240d1eea8ade158c04da3f0b --erase
 
-While the region has keys, it leaves only a home that answers. Otherwise they may be the last copy, and as many custodians as an unseal
-needs must run the command with --erase.";
+While the region has keys, it leaves only a home that answers and has them all. Otherwise they may be the last copy, and as many
+custodians as an unseal needs must run the command with --erase.";
 
 pub(super) const HAND_BACK_HELP: &str = "\
 Example:
