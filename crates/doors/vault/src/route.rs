@@ -158,7 +158,7 @@ impl<'a> Route<'a> {
                 let more = rest
                     .iter()
                     .position(|it| OPERATIONS.contains(it))
-                    .ok_or(DoorError::NoRoute)?;
+                    .ok_or_else(|| unknown_path(verb, rest))?;
                 Self::in_mount(verb, segments[..=more].join("/"), &rest[more..])
             }
         }
@@ -358,6 +358,16 @@ pub(crate) fn query<'a>(head: &'a Parts, name: &str) -> Option<Cow<'a, str>> {
 fn is_segment(text: &[u8]) -> bool {
     let is_allowed = |it: &u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_' | b'.');
     !matches!(text, [] | [b'-' | b'.', ..]) && text.iter().all(is_allowed)
+}
+
+/// With version 1 of the key-value engine, castellan stores a secret under a UUID without dashes. It would take 404 for success.
+fn unknown_path(verb: Verb, segments: &[&str]) -> DoorError {
+    let is_id = |it: &&str| it.len() == 32 && it.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if verb == Verb::Write && segments.last().is_some_and(is_id) {
+        DoorError::ReadOnly
+    } else {
+        DoorError::NoRoute
+    }
 }
 
 fn not_offered(segments: &[&str]) -> Option<&'static str> {

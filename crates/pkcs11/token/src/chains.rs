@@ -7,7 +7,7 @@ use crate::certificate::{self, Labels};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::limits::RENEWAL_MAX;
-use crate::version::Version;
+use crate::version::{Version, id_text};
 use conclave_client::v1;
 use cryptoki_sys as ck;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ struct Renewal {
     key: String,
     since: Instant,
     has_certificate: bool,
-    /// For each key, what reverses all changes since then.
+    /// For each key's id, what reverses all changes since then.
     undo: BTreeMap<String, Change>,
 }
 
@@ -134,7 +134,7 @@ impl Chains {
             .keys()
             .map(|it| (it.clone(), key.labels.get(it).cloned()))
             .collect();
-        apply(key.name.clone(), change, cluster)?;
+        apply(id_text(&key.key_id), change, cluster)?;
         if let Some(renewal) = &mut self.renewal {
             // Of other keys, a renewal only removes authorities.
             let is_part = |(label, value): &(String, Option<String>)| {
@@ -145,7 +145,7 @@ impl Chains {
             };
             let old: Vec<_> = old.into_iter().filter(is_part).collect();
             for (label, value) in old {
-                let undo = renewal.undo.entry(key.name.clone()).or_default();
+                let undo = renewal.undo.entry(id_text(&key.key_id)).or_default();
                 undo.entry(label).or_insert(value);
             }
         }

@@ -121,7 +121,6 @@ impl Objects {
         chosen.retain(|key, (session, _)| is_chosen(key, *session));
         let mut outcome = Ok(());
         for (name, (_, key_id)) in chosen {
-            self.temporary.lock().remove(&name);
             self.handles
                 .lock()
                 .objects
@@ -134,7 +133,15 @@ impl Objects {
             };
             let destroy =
                 async move |client: Client| client.schedule_key_destruction(request).await;
-            outcome = outcome.and(self.cluster.call(destroy).map(drop));
+            let destroyed = self.cluster.call(destroy).map(drop);
+            // If no node has answered, the end of the session or of the module tries again.
+            if !destroyed
+                .as_ref()
+                .is_err_and(|it| it.code() == ck::CKR_DEVICE_ERROR)
+            {
+                self.temporary.lock().remove(&name);
+            }
+            outcome = outcome.and(destroyed);
         }
         outcome
     }

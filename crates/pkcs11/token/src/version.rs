@@ -27,11 +27,16 @@ pub(crate) struct Version {
     pub(crate) public_key: OnceLock<Vec<u8>>,
 }
 
+/// The key's id with which these bytes begin, in the form that a request takes in place of a name.
+pub(crate) fn id_text(bytes: &[u8]) -> String {
+    let id = bytes.first_chunk().copied().unwrap_or_default();
+    format!("{:032x}", u128::from_be_bytes(id))
+}
+
 impl Version {
     /// Names the key in requests. A program may hold its handle while the key's name goes to another key.
     pub(crate) fn key_id(&self) -> String {
-        let id = self.id.first_chunk().copied().unwrap_or_default();
-        format!("{:032x}", u128::from_be_bytes(id))
+        id_text(&self.id)
     }
 
     pub(crate) fn keyring(&self) -> &str {

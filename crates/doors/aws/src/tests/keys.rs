@@ -166,10 +166,7 @@ async fn an_alias_is_in_the_keyring() {
     let node = Node::default().then_read(symmetric(KeyState::Active)).then(
         |it: Request<v1::CreateAliasRequest>| {
             let it = it.into_inner();
-            assert_eq!(
-                (it.alias.as_str(), it.key.as_str()),
-                ("shop/MyApp", "shop/k")
-            );
+            assert_eq!((it.alias.as_str(), it.key.as_str()), ("shop/MyApp", UUID));
             Ok(v1::Alias::default())
         },
     );

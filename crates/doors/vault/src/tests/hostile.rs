@@ -72,6 +72,7 @@ async fn what_the_door_cannot_do_is_refused() {
         ("GET t/keys", "", 405),
         ("GET t/encrypt/k", "", 405),
         ("GET t/unknown", "", 404),
+        ("POST t/fb80420698cd43f39fe266f31e085825", "", 403),
         ("POST sys/keys/k", "", 404),
         ("POST u/random", "", 403),
         ("GET t/export/encryption-key/k", "", 400),

@@ -9,7 +9,7 @@ use crate::mechanism::Mechanism;
 use crate::naming::ID_LABEL;
 use crate::object::{Class, Object, Template, is_true, value_in};
 use crate::value::number;
-use crate::version::Version;
+use crate::version::{Version, id_text};
 use conclave_client::{Client, v1};
 use cryptoki_sys::{self as ck, CK_OBJECT_HANDLE};
 
@@ -89,7 +89,7 @@ impl Session {
             .cluster()
             .call(async move |client: Client| client.create_key(request).await)?;
         if is_temporary {
-            let key_id = half_of(&key, &Class::Private)?.version.key_id();
+            let key_id = id_text(&key.key_id);
             self.objects
                 .temporary
                 .lock()
