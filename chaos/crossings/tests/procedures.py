@@ -128,6 +128,12 @@ def link_again(estate: Estate) -> None:
     estate.values["fingerprint"] = link(estate, "eu")["hand_back_fingerprint"]
 
 
+def share_again(estate: Estate) -> None:
+    """The next step of the manual. Until then only home has the version, like any new one that no backup has."""
+    estate.home.share("pay", "eu", "5s")
+    until(lambda: estate.opens("eu"), "the region serves")
+
+
 def has_stopped(estate: Estate) -> bool:
     return not estate.opened("eu")
 
@@ -183,7 +189,11 @@ REGIONS = [
     ),
     Procedure(
         "hand back",
-        [link_again, *vote("region hand-back {fingerprint}", lambda it: not it.opens("home"), lambda it: it.opens("home"), at="eu")],
+        [
+            link_again,
+            *vote("region hand-back {fingerprint}", lambda it: not it.opens("home"), lambda it: it.opens("home"), at="eu"),
+            share_again,
+        ],
         (lose_version,),
         has_home=False,
     ),

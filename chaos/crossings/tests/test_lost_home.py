@@ -92,6 +92,23 @@ class LostHome(Case):
         home.share("pay", "eu", "1m")
         until(lambda: self.opens(ciphertext, region, home))
 
+    @slow
+    def test_the_compromise_of_a_lost_version_spares_other_material_with_its_number(self):
+        home = self.start_home()
+        region = self.region_of(home, "eu", "5s")
+        home("cluster backup --out ../backup")
+        key = home("audit root")["verifier_key"]
+        for line in f"rotate {KEY}", f"rotate {KEY}", f"compromise {KEY} --version 2":
+            home(f"key {line}")
+        self.running["home"].close()
+        restore(self.folder / "home", f"--file backup --verifier-key {key} --accept-loss")
+        self.enterContext(dev_cluster(self.folder / "home"))
+        until(lambda: home.attempt("region remove eu --force").returncode == 0)
+        home(f"key rotate {KEY}")
+        home.link("eu", region)
+        until(lambda: "other material" in (region.status()["problem"] or ""))
+        self.assertEqual([it["state"] for it in home(f"key get {KEY}")["versions"]], ["ACTIVE"] * 2)
+
     def test_custodians_see_what_they_erase(self):
         home = self.start_home()
         region = self.region_of(home, "eu", "1s")

@@ -85,6 +85,18 @@ class Pipes(Case):
     def test_the_audit_log_goes_into_a_pipe_that_has_a_path(self):
         self.assertIn(b"CreateKey", self.shell("conclave audit export --out >(cat)"))
 
+    def test_a_signal_ends_a_command_whose_reader_does_not_read(self):
+        for _ in range(10):
+            self.cli.data(f"encrypt {KEY}")
+        reader, writer = os.pipe()
+        for it in reader, writer:
+            self.addCleanup(os.close, it)
+        fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
+        process = self.spawn("audit export", stdout=writer, stderr=subprocess.DEVNULL)
+        os.read(reader, 1)
+        process.terminate()
+        self.assertEqual(process.wait(PATIENCE_S), 1)
+
     def test_a_check_keeps_its_exit_code(self):
         self.assertEqual(self.unread(f"status --endpoint {free_address()} --timeout 1s")[0], 1)
 

@@ -7,6 +7,7 @@ use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 const OWNER_BITS: u32 = 0o700;
 const GROUP_BITS: u32 = 0o070;
@@ -44,9 +45,10 @@ impl Draft {
                 rustix::io::Errno::LOOP.into(),
             ));
         };
-        // The whole name must fit into 255 bytes.
+        // The whole name must fit into 255 bytes. In a container, an earlier run had the same process id.
         let name = target.file_name().unwrap_or_default().to_string_lossy();
-        let name = format!(".{name:.50}.{}.part", std::process::id());
+        let time_ns = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos();
+        let name = format!(".{name:.50}.{}-{time_ns}.part", std::process::id());
         let temporary = target.with_file_name(name);
         let (file, is_named) = match system::create_unnamed(&target.with_file_name(".")) {
             Some(file) => (file, false),

@@ -108,3 +108,9 @@ pub(crate) const PROOFS_PER_CALL: usize = 100;
 pub(crate) const SYMLINKS_MAX: usize = 40;
 /// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
 pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
+
+/// How long the authority waits for a silent region: a little more than the default lease.
+pub(crate) const REGIONS_WAIT: Duration = Duration::from_secs(70);
+
+/// After a signal, a command has this long to remove its temporary files.
+pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);

@@ -269,21 +269,36 @@ fn wrong_usage_is_exit_code_2() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_error() {
+fn a_reader_may_go_away_from_a_plaintext_but_not_from_a_ciphertext() {
     let world = World::new();
     fs::write(world.path("in"), noise(8 * MIB)).unwrap();
-    let mut child = world
-        .command("encrypt a/b --in in")
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut some = [0; 100];
-    let mut out = child.stdout.take().unwrap();
-    out.read_exact(&mut some).unwrap();
-    drop(out);
-    let output = child.wait_with_output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty());
+    assert!(
+        world
+            .run("encrypt a/b --in in --out sealed")
+            .status
+            .success()
+    );
+    for (line, is_quiet) in [
+        ("decrypt --in sealed", true),
+        ("encrypt a/b --in in", false),
+    ] {
+        let mut child = world
+            .command(line)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut some = [0; 100];
+        let mut out = child.stdout.take().unwrap();
+        out.read_exact(&mut some).unwrap();
+        drop(out);
+        let output = child.wait_with_output().unwrap();
+        assert_eq!(
+            [output.status.success(), output.stderr.is_empty()],
+            [is_quiet; 2],
+            "{line}"
+        );
+    }
 }
 
 #[test]

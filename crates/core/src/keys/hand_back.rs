@@ -53,7 +53,7 @@ impl Keys {
 
     /// The versions, and the whole key (`None`), whose compromise only the region knows. Each comes with its state here. Other states of
     /// the region may be outdated, but nothing undoes a compromise.
-    pub fn unknown_compromises(&self, copy: &KeyCopy) -> Vec<(Option<VersionNumber>, KeyState)> {
+    pub fn unknown_compromises(&self, copy: &KeyCopy) -> Vec<(Option<VersionNumber>, Life)> {
         let key = self.by_id(copy.info.id);
         let key = key.filter(|it| it.info.name.keyring() == copy.info.name.keyring());
         let versions = copy
@@ -63,9 +63,10 @@ impl Keys {
         versions
             .chain([(None, copy.info.life())])
             .filter(|(_, theirs)| unscheduled(*theirs) == Life::COMPROMISED)
-            .filter_map(|(version, _)| Some((version, life_of(key?, version).ok()?.state)))
+            .filter_map(|(version, _)| Some((version, life_of(key?, version).ok()?)))
             .filter(|(_, ours)| {
-                *ours == KeyState::PreActive || ours.allows(Transition::MarkCompromised)
+                let state = unscheduled(*ours).state;
+                state == KeyState::PreActive || state.allows(Transition::MarkCompromised)
             })
             .collect()
     }
@@ -119,9 +120,16 @@ impl Keys {
         }
         for (version, from) in unknown {
             let mut note = self.key_note(access, &name, version);
-            note.detail = StateChange::new(from, KeyState::Compromised).into();
+            // A destruction stays scheduled, and its cancellation then leads to COMPROMISED.
+            let scheduled = Life::COMPROMISED.after(Transition::ScheduleDestruction);
+            let to = scheduled
+                .filter(|it| it.state == from.state)
+                .unwrap_or(Life::COMPROMISED);
+            note.detail = StateChange::new(from.state, to.state).into();
             self.update(shared, entry, &name, |key, rows| {
-                key.set_life(rows, version, Life::COMPROMISED, None);
+                let chosen = version.and_then(|it| key.versions.get(it));
+                let destruction = chosen.map_or(&key.info.destruction, |it| &it.destruction);
+                key.set_life(rows, version, to, destruction.clone());
             });
             shared.record_event(entry, Op::MarkKeyCompromised, note);
         }

@@ -101,7 +101,7 @@ pub enum RegionRefusal {
     )]
     NotOffered(RegionName, KeyringName),
     #[error(
-        "home does not answer for all keys of this region, so the region may have their last copy: hand them back to a new or restored home, take over, or have the custodians run `conclave region leave --erase` (manual: A lost home)"
+        "home does not answer, or lacks keys or compromises of this region, so the region may have their last copy: hand them back to a new or restored home, take over, or have the custodians run `conclave region leave --erase` (manual: A lost home)"
     )]
     MayBeLastCopy,
 }

@@ -1,7 +1,7 @@
 //! What home knows of one region.
 
 use super::lease::Leases;
-use super::messages::Offer;
+use super::messages::{Contact, Offer};
 use super::votes::Votes;
 use crate::audit::Note;
 use crate::codec::Later;
@@ -39,16 +39,21 @@ pub struct Link {
     /// The record of home that covers them.
     pub root_record: Option<AuditSequence>,
     #[serde(skip)]
-    pub(super) reported_level: ReportedLevel,
+    pub(super) reported: Reported,
     pub(super) later: Later<()>,
 }
 
-/// The highest level in the region's requests since this node loaded the link. The rows of level 3 have no room for it, so nodes may
-/// differ here, and `apply` must decide nothing by it.
+/// What the region's requests have said since this node loaded the link. The rows of level 3 have no room for it, so nodes may differ
+/// here, and `apply` must decide nothing by it.
 #[derive(Clone, Copy, Debug, Default, Eq)]
-pub(super) struct ReportedLevel(pub(super) Level);
+pub(super) struct Reported {
+    /// The highest so far.
+    pub(super) level: Level,
+    /// See [`Contact::digest`].
+    pub(super) contact: [u8; 16],
+}
 
-impl PartialEq for ReportedLevel {
+impl PartialEq for Reported {
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -133,9 +138,14 @@ impl Link {
             root: Default::default(),
             recorded: Default::default(),
             root_record: None,
-            reported_level: ReportedLevel::default(),
+            reported: Reported::default(),
             later: Later::default(),
         }
+    }
+
+    /// Whether the region has said that it has these authorities and revocation lists.
+    pub fn has_contact(&self, contact: &Contact) -> bool {
+        self.reported.contact == contact.digest()
     }
 
     /// Ends the open shares of the chosen keyrings, and forgets their refused ones.

@@ -28,7 +28,7 @@ impl Regions {
     /// The served regions that this node has not seen at this level. Home might refuse their requests if it rose to it.
     pub fn below(&self, level: Level) -> impl Iterator<Item = &RegionName> {
         self.links.iter().filter_map(move |(name, link)| {
-            let known = link.offer.level.max(link.reported_level.0);
+            let known = link.offer.level.max(link.reported.level);
             (known < level && self.served(link.id).is_ok()).then_some(name)
         })
     }
@@ -43,7 +43,8 @@ impl Regions {
         let (name, link) = self.served(request.link)?;
         let (name, mut link) = (name.clone(), link.clone());
         check_level(shared, request.level)?;
-        link.reported_level.0 = link.reported_level.0.max(request.level);
+        link.reported.level = link.reported.level.max(request.level);
+        link.reported.contact = request.contact;
         link.heard_at = Some(entry.time);
         if request.round_trip_ms > 0 {
             link.round_trip_ms = request.round_trip_ms;

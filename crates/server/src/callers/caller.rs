@@ -172,7 +172,7 @@ impl Caller {
         self.check_resolved(state)
     }
 
-    /// Fails if a key that the caller has named by its id has lost its name since. The next attempt finds the new name.
+    /// Fails if a key that the caller has named by its id has lost its name since. A new call finds the new name.
     pub(crate) fn check_resolved(&self, state: &State) -> Result<(), ServiceError> {
         let holds = state.keys().still_resolve(&self.resolved.lock());
         holds.then_some(()).ok_or(ServiceError::Contended)

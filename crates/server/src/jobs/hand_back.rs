@@ -170,6 +170,8 @@ impl<'a> Pass<'a> {
         for (place, item) in (0..).zip(items) {
             if reply.conflicting.contains(&place) {
                 self.conflicts.extend(item.key());
+                // Home would take the compromise of our version for that of its own.
+                continue;
             }
             // Under other material, a data key would not open.
             let is_useless = matches!(&item, Update::DataKey(..))

@@ -89,6 +89,16 @@ impl CertificateService for CertificateApi {
         if let Some(replica) = context.replica.any() {
             replica.with_state(|state| {
                 shown.leased_regions = context.leased_regions(state).into_keys().collect();
+                let contact = super::link::contact(context, state);
+                let lagging = state
+                    .regions()
+                    .links()
+                    .iter()
+                    .filter(|(_, it)| !it.has_contact(&contact));
+                shown.lagging_regions = lagging
+                    .map(|(name, _)| name.to_string())
+                    .filter(|it| shown.leased_regions.contains(it))
+                    .collect();
                 let custodians = state.custody().into_iter().flat_map(|it| &it.custodians);
                 for name in custodians.map(|it| &it.name) {
                     shown.custodians.push(name.to_string());

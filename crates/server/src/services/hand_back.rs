@@ -163,9 +163,7 @@ fn holdings_of<'a>(
         }
         holdings.push(holding);
     }
-    // The compromise of other material says nothing about ours.
-    if !holdings.contains(&Holding::Conflict) && !state.keys().unknown_compromises(copy).is_empty()
-    {
+    if !state.keys().unknown_compromises(copy).is_empty() {
         holdings.push(Holding::Lacks);
     }
     Ok(holdings)

@@ -104,15 +104,11 @@ impl LinkApi {
         context.catch_up(&replica, deadline).await?;
 
         let held_ms = self.hold(&replica, &request).await;
-        let (reply, api) =
-            replica.with_state(|state| (state.reply(&request), api_addresses(state)));
+        let (reply, contact) =
+            replica.with_state(|state| (state.reply(&request), contact(context, state)));
         let mut reply = Reply {
             held_ms,
             ..reply.map_err(Refusal::from)?
-        };
-        let contact = Contact {
-            api,
-            trust: context.env.network.trust(),
         };
         if request.wants_changes && contact.digest() != request.contact {
             reply.updates.push(Update::Contact(contact));
@@ -192,8 +188,11 @@ pub(super) fn signer_of(
     Ok(offer)
 }
 
-fn api_addresses(state: &State) -> Vec<String> {
+pub(super) fn contact(context: &NodeContext, state: &State) -> Contact {
     let serves = |it: &&Seat| it.has_joined() && !it.member.is_tiebreaker;
     let seats = state.members().seats().values().filter(serves);
-    seats.map(|it| it.member.api.clone()).collect()
+    Contact {
+        api: seats.map(|it| it.member.api.clone()).collect(),
+        trust: context.env.network.trust(),
+    }
 }

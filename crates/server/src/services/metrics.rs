@@ -196,7 +196,7 @@ impl Scrape {
         let (full, overdue) = replica.with_state(|state| (state.nearly_full_keys().count(), context.overdue_rotations(state).count()));
         self.gauge("keys_nearly_full", "Keys with less than a fifth of their room for versions left", signed(full));
         self.gauge("rotations_overdue", "Keys whose automatic rotation is more than an hour late", signed(overdue));
-        let warnings = replica.with_state(|state| context.limit_warnings(state, false).len());
+        let warnings = replica.with_state(|state| context.limit_warnings(state, true).len());
         self.gauge("limit_warnings", "Warnings of status about limits that the cluster reaches as it grows", signed(warnings));
     }
 }

@@ -10,7 +10,8 @@ use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, RegionStep, Vote, Votes};
 use conclave_core::{ClusterId, Fingerprint, Refusal, State};
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
-use futures::FutureExt as _;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout_at};
 
 impl RegionApi {
@@ -115,16 +116,18 @@ impl RegionApi {
         };
         // A sealed node cannot ask home, and another node may be unsealed.
         self.0.unsealed()?;
-        let has_keys =
-            async { home_has_all_keys(&self.0, &replica, &home).await || self.is_renewed().await };
-        if timeout_at(caller.deadline, has_keys.boxed()).await != Ok(true) {
+        let proofs = [
+            self.is_renewed().boxed(),
+            home_has_all_keys(&self.0, &replica, &home).boxed(),
+        ];
+        let has_keys = FuturesUnordered::from_iter(proofs).any(std::future::ready);
+        if timeout_at(caller.deadline, has_keys).await != Ok(true) {
             return Err(Refusal::from(RegionRefusal::MayBeLastCopy).into());
         }
         Ok(())
     }
 
-    /// For a home that cannot compare. It renews leases only if it has given all of the region's keyrings. An old lease proves
-    /// nothing: it outlasts home.
+    /// Home renews leases only if it has given all of the region's keyrings. An old lease proves nothing: it outlasts home.
     async fn is_renewed(&self) -> bool {
         let links = &self.0.links;
         let (before, end) = (

@@ -19,14 +19,15 @@ pub(super) const GROWING: [(SharedThing, &str, &str); 4] = [
 const WARNING_PERCENT: usize = 60;
 
 impl NodeContext {
-    /// `shows_names` is for callers who may see all keys and rules.
+    /// `shows_names` is for callers who may see all keys and rules. Only they make the node search the JWKS and the clouds.
     #[rustfmt::skip]
     pub(super) fn limit_warnings(&self, state: &State, shows_names: bool) -> Vec<String> {
         let now = self.env.clock.now();
         let full = state.nearly_full_keys().map(|(key, left)| format!("{} ({left} left)", key.info.name));
         let overdue = self.overdue_rotations(state).map(KeyName::to_string);
         let worn = state.keys().worn().filter(|it| writes_vaults_format(it)).map(|it| it.info.name.to_string());
-        let sets = published::nearly_full(state, now).into_iter().map(str::to_owned);
+        let sets = shows_names.then(|| published::nearly_full(state, now)).into_iter().flatten().map(str::to_owned);
+        let copies = shows_names.then(|| nearly_full_copies(state)).into_iter().flatten();
         let holders = state.access().with_ended_credentials(RULES_PER_SUBJECT_MAX * WARNING_PERCENT / 100, now).map(str::to_owned);
         let list = |names, what| list(names, what, shows_names);
         let named = [
@@ -36,7 +37,7 @@ impl NodeContext {
                 format!("the rotation of {it} is more than an hour overdue")),
             list(worn.collect(), "key(s)").map(|it|
                 format!("the primary version of {it} has had half of the uses that Vault's format allows: rotate the key")),
-            list(nearly_full_copies(state), "key(s)").map(|it|
+            list(copies.collect(), "key(s)").map(|it|
                 format!("a cloud has little or no room for more versions of {it}: move to a new key")),
             list(sets.collect(), "keyring(s)").map(|it|
                 format!("the JWKS of {it} is full or nearly full, and then leaves out the oldest versions: disable old versions")),

@@ -98,6 +98,11 @@ pub(crate) async fn run(args: ReplaceArgs, session: &Session) -> Result<(), CliE
     let mut visit = Visit::begin(&mut authority, session, &BTreeMap::new()).await?;
     visit.deliver(&mut authority, |_| true).await?;
     visit.check_all_reached(&authority.ledger)?;
+    visit.wait_for_regions(&authority.ledger, session).await?;
+    show_end(&authority, session)
+}
+
+fn show_end(authority: &Authority, session: &Session) -> Result<(), CliError> {
     let new = newest_fingerprint(&authority.ledger);
     let text = || {
         format!(

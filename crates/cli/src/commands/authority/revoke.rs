@@ -88,43 +88,21 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     authority.save()?;
     let ruled = add_rules(&revoked, session).await;
     visit.deliver(&mut authority, |_| true).await?;
-    if let Err(error) = ruled {
-        check_regions_follow(error, &visit, session)?;
+    // No rule stops a node. Without a rule, only the list stops a key, also in the regions.
+    let is_of_node = |it: &Certificate| matches!(it.identity(), Some(RemoteIdentity::Node(_)));
+    let needs_list = ruled.is_err() || revoked.iter().any(is_of_node);
+    match ruled {
+        Err(error) if error.reason() == Reason::RegionsPending.as_str() => return Err(error),
+        Err(error) => session.output.warning(&format!(
+            "only the revocation list stops these keys, because no rule was added: {error}"
+        )),
+        Ok(()) => {}
     }
-    warn_of_regions(&revoked, &visit, session);
+    if needs_list {
+        visit.wait_for_regions(&authority.ledger, session).await?;
+    }
     show(&revoked, withdrawn, &authority.ledger, session)?;
     visit.check_all_reached(&authority.ledger)
-}
-
-/// Without the rule, nothing says that a region has stopped a caller: no change waits until it has the revocation list.
-fn check_regions_follow(error: CliError, visit: &Visit, session: &Session) -> Result<(), CliError> {
-    let regions = Vec::from_iter(visit.leased_regions()).join(", ");
-    if error.reason() == Reason::RegionsPending.as_str() {
-        return Err(error);
-    }
-    if !regions.is_empty() {
-        return Err(CliError::Nodes {
-            problem: format!(
-                "home's nodes have the revocation list, but these regions may lack it: {regions}. No rule was added: {error}"
-            ),
-            remedy: "repeat the command with the profile of an administrator, or have one run `conclave access revoke`",
-        });
-    }
-    session.output.warning(&format!(
-        "only the revocation list stops these keys, because no rule was added: {error}"
-    ));
-    Ok(())
-}
-
-/// No rule stops a node, so nothing waits for the regions.
-fn warn_of_regions(revoked: &[Certificate], visit: &Visit, session: &Session) {
-    let regions = Vec::from_iter(visit.leased_regions()).join(", ");
-    let is_of_node = |it: &Certificate| matches!(it.identity(), Some(RemoteIdentity::Node(_)));
-    if !regions.is_empty() && revoked.iter().any(is_of_node) {
-        session.output.warning(&format!(
-            "these regions trust the node until they hear from home: {regions}. Check LAST HEARD in `conclave region status`"
-        ));
-    }
 }
 
 fn show(

@@ -1,8 +1,9 @@
 //! One visit of the authority to all nodes: it learns what they have, admits the requests that wait there, and brings them up to date.
 
 use crate::error::CliError;
-use crate::limits::STATUS_MAX;
+use crate::limits::{REGIONS_WAIT, STATUS_MAX};
 use crate::session::Session;
+use crate::waiting::Waiting;
 use conclave_client::{Client, ClientConfig, v1};
 use conclave_core::NodeId;
 use conclave_core::members::Addresses;
@@ -99,10 +100,45 @@ impl Visit {
             .collect()
     }
 
-    pub(crate) fn leased_regions(&self) -> BTreeSet<String> {
+    fn leased_regions(&self) -> BTreeSet<String> {
         self.answered()
             .flat_map(|(_, it)| it.has.leased_regions.clone())
             .collect()
+    }
+
+    /// Waits until each region has confirmed the last delivery, or has lost its lease.
+    pub(crate) async fn wait_for_regions(
+        &self,
+        ledger: &Ledger,
+        session: &Session,
+    ) -> Result<(), CliError> {
+        if self.leased_regions().is_empty() {
+            return Ok(());
+        }
+        let mut waiting = Waiting::new(session.deadline_or(REGIONS_WAIT), session.output);
+        loop {
+            // A node that was just revoked may no longer hear of the regions.
+            let known = self
+                .answered()
+                .filter(|(id, _)| ledger.nodes.iter().any(|it| it.id == *id));
+            let answers = known.map(async |(_, it)| {
+                let now = it
+                    .client
+                    .inspect_certificates(v1::InspectCertificatesRequest {})
+                    .await;
+                now.map_or_else(|_| it.has.leased_regions.clone(), |it| it.lagging_regions)
+            });
+            let lagging: BTreeSet<_> = join_all(answers).await.into_iter().flatten().collect();
+            if lagging.is_empty() {
+                return Ok(());
+            }
+            let names = Vec::from_iter(lagging).join(", ");
+            waiting
+                .pause(&format!(
+                    "regions that may still trust the old certificates: {names}"
+                ))
+                .await?;
+        }
     }
 
     pub(crate) fn custodians(&self) -> BTreeSet<String> {

@@ -324,9 +324,11 @@ async fn compromises_come_back_and_other_states_do_not() {
     home.step(KEY, Step::Disable).await.unwrap();
     inherit(home, &heir, &other).await;
     assert_eq!(heir.key(GONE).await.state(), Active);
+    heir.step(GONE, Step::Destroy(7)).await.unwrap();
 
     hand_all_back(&other, &heir).await;
     heir.hears_all().await;
+    heir.step(GONE, Step::Cancel).await.unwrap();
     assert_eq!(heir.key(GONE).await.state(), Compromised);
     assert_eq!(heir.key(KEY).await.state(), Active);
     let versions = heir.key(LATE).await.versions;
