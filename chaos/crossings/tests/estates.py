@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from harness import Failed, Process, dev_cluster, free_port, listens, split, until
+from harness.ports import temporary_ports
 from programs import restore
 from scenes import PLAINTEXT
 from sites import Relay, Site
@@ -15,6 +16,7 @@ class Estate(ExitStack):
     """A home that has a ciphertext of `pay/first`. `estate["eu"]` is another site, which starts when it is first named."""
 
     def open(self, nodes: int) -> None:
+        self.enter_context(temporary_ports())
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.sites, self.running, self.relays, self.restored = {}, {}, {}, {}
         self.home = self.start("home", nodes=nodes)

@@ -104,7 +104,7 @@ async fn wrapped_by_python(hand: &Hand<'_>) -> Result<()> {
 }
 
 async fn wrapped_by_the_command_line(hand: &Hand<'_>) -> Result<()> {
-    let line = "key import demo/signer --algorithm ecdsa-p256 --material @signing --exportable";
+    let line = "key import demo/signer --timeout 2m --algorithm ecdsa-p256 --material @signing --exportable";
     hand.must(line).await?;
     hand.must("key public demo/signer --out @told.pub").await?;
     ensure!(fs::read(hand.path("told.pub"))? == fs::read(hand.path("signing.pub"))?);
@@ -112,11 +112,11 @@ async fn wrapped_by_the_command_line(hand: &Hand<'_>) -> Result<()> {
     ensure!(taken == "KEY_EXISTS", "{taken}");
     // The material does not have 32 bytes.
     let wrong = hand
-        .refused("key import demo/x --material @signing")
+        .refused("key import demo/x --timeout 2m --material @signing")
         .await?;
     ensure!(wrong == "WRAPPED_KEY_INVALID", "{wrong}");
     fs::write(hand.path("next"), [8; 32])?;
-    let line = "key import demo/ours --as-version --material @next";
+    let line = "key import demo/ours --timeout 2m --as-version --material @next";
     let next = hand.must(line).await?;
     ensure!(next["primary_version"] == 2, "{next}");
     Ok(())
@@ -175,7 +175,7 @@ async fn keys_come_into_the_hsm() -> Result<()> {
 
     // The next version goes into the HSM, because the key is there.
     fs::write(one.path("next"), [0xC8; 32])?;
-    let line = "key import demo/inside --as-version --material @next";
+    let line = "key import demo/inside --timeout 2m --as-version --material @next";
     let next = two.must(line).await?;
     ensure!(next["primary_version"] == 2 && next["protection"] == "HSM");
 
@@ -266,7 +266,7 @@ async fn by_python_and_sha_1(hand: &Hand<'_>, other: &Hand<'_>) -> Result<()> {
     ensure!(opened.stdout == b"attack at dawn");
 
     // The command line can wrap by itself, online and offline. The MAC shows that the key is the one in the file.
-    let line = "key import demo/mac --algorithm hmac-sha-256 --protection hsm --material @key";
+    let line = "key import demo/mac --timeout 2m --algorithm hmac-sha-256 --protection hsm --material @key";
     hand.must(line).await?;
     let code = other.must("mac demo/mac --in @message").await?;
     let key = KeyMaterial::from_slice(KEY)?;
@@ -295,8 +295,9 @@ async fn pairs_by_the_command_line(hand: &Hand<'_>, other: &Hand<'_>) -> Result<
         ("ecdh-p256", "p256"),
     ] {
         let key = format!("demo/{algorithm}");
-        let line =
-            format!("key import {key} --algorithm {algorithm} --protection hsm --material @{file}");
+        let line = format!(
+            "key import {key} --timeout 2m --algorithm {algorithm} --protection hsm --material @{file}"
+        );
         hand.must(&line).await?;
         let line = format!("key public {key} --out @told.pub");
         other.must(&line).await?;
@@ -319,7 +320,7 @@ async fn pairs_by_the_command_line(hand: &Hand<'_>, other: &Hand<'_>) -> Result<
         ("aes-256-gcm", "p256"),
     ] {
         let line = format!(
-            "key import demo/no --algorithm {algorithm} --protection hsm --material @{file}"
+            "key import demo/no --timeout 2m --algorithm {algorithm} --protection hsm --material @{file}"
         );
         let reason = hand.refused(&line).await?;
         ensure!(reason == "WRAPPED_KEY_INVALID", "{line}: {reason}");
@@ -329,8 +330,7 @@ async fn pairs_by_the_command_line(hand: &Hand<'_>, other: &Hand<'_>) -> Result<
 
 /// Imports a key that decrypts what others encrypt by RSA-OAEP with SHA-1.
 async fn rsa_for_others(hand: &Hand<'_>, other: &Hand<'_>) -> Result<()> {
-    let line =
-        "key import demo/inbox --algorithm rsa-oaep-2048-sha-1 --protection hsm --material @rsa";
+    let line = "key import demo/inbox --timeout 2m --algorithm rsa-oaep-2048-sha-1 --protection hsm --material @rsa";
     hand.must(line).await?;
     let paths = ["rsa.pub", "message", "order"].map(|name| hand.path(name));
     let encrypted = Command::new("openssl")

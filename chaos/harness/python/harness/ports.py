@@ -2,7 +2,8 @@
 
 import random
 import socket
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 
 from .programs import Failed
 
@@ -26,6 +27,17 @@ def free_port(*offsets: int) -> int:
             RESERVED.append(holders.pop_all())
             return port
     raise Failed(f"cannot reserve a port in {PORTS}")
+
+
+@contextmanager
+def temporary_ports() -> Iterator[None]:
+    """Frees the ports that are reserved inside. Each takes a descriptor, which a test with a hundred clusters runs out of."""
+    earlier = len(RESERVED)
+    try:
+        yield
+    finally:
+        while len(RESERVED) > earlier:
+            RESERVED.pop().close()
 
 
 def free_address() -> str:
