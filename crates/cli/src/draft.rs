@@ -45,7 +45,7 @@ impl Draft {
                 rustix::io::Errno::LOOP.into(),
             ));
         };
-        // The whole name must fit into 255 bytes. In a container, an earlier run had the same process id.
+        // The whole name must fit into 255 bytes. In a container, process ids repeat.
         let name = target.file_name().unwrap_or_default().to_string_lossy();
         let time_ns = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos();
         let name = format!(".{name:.50}.{}-{time_ns}.part", std::process::id());
