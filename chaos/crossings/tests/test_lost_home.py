@@ -157,3 +157,5 @@ class Stopping(Case):
         region.follow(home)
         home("authority revoke app")
         self.assertFalse(self.opens(ciphertext, region, home))
+        region.cut_off(home)
+        self.assertIn("may still trust", home.refusal("authority revoke --node 1 --timeout 5s"))

@@ -116,12 +116,13 @@ impl Visit {
             return Ok(());
         }
         let mut waiting = Waiting::new(session.deadline_or(REGIONS_WAIT), session.output);
+        // A node that was just revoked may no longer hear of the regions. So it counts only if no other node has answered.
+        let (known, revoked): (Vec<_>, _) = self
+            .answered()
+            .partition(|(id, _)| ledger.nodes.iter().any(|it| it.id == *id));
+        let asked = if known.is_empty() { revoked } else { known };
         loop {
-            // A node that was just revoked may no longer hear of the regions.
-            let known = self
-                .answered()
-                .filter(|(id, _)| ledger.nodes.iter().any(|it| it.id == *id));
-            let answers = known.map(async |(_, it)| {
+            let answers = asked.iter().map(async |(_, it)| {
                 let now = it
                     .client
                     .inspect_certificates(v1::InspectCertificatesRequest {})
