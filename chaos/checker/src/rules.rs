@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const USER: &str = "encrypt decrypt sign verify mac agree random read";
 const OPERATOR: &str =
-    "read rotate state deactivate label change-data-key audit seal leader backup";
+    "read rotate state deactivate compromise label change-data-key audit seal leader backup";
 const ADMIN: &str = "create import export alias destroy delete-data-key access ceremony custody time level forget members";
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 const DAY_MINUTES: u64 = 1_440;
@@ -127,7 +127,7 @@ fn matches(line: &str, asked: &Question<'_>) -> bool {
         "admin" => has(ADMIN) || has(OPERATOR),
         "operator" => has(OPERATOR),
         "user" => has(USER),
-        "state" => has("state deactivate"),
+        "state" => has("state deactivate compromise"),
         act => has(act),
     };
     ["*", asked.principal].contains(&subject)

@@ -186,7 +186,7 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
             "see your limits with `conclave access whoami`; an administrator can raise them"
         }
         Reason::ApprovalNeeded => {
-            "ask the approvers to run `conclave approve NUMBER`; for `touch`, run it yourself"
+            "ask the approvers to run `conclave approve NUMBER`; for `touch`, run it yourself. For an import, an export, or a change of members or regions, then repeat your command"
         }
         Reason::ApproversMissing | Reason::KeyNotEnrolled => {
             "see the `enrol` rules with `conclave access list`, and compare them with `ssh-keygen -l`"

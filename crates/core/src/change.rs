@@ -294,7 +294,17 @@ impl Change {
 
     /// The level that the cluster must have for this change.
     pub fn since(&self) -> Level {
-        self.describe().since
+        let since = self.describe().since;
+        if let Self::CreateKey { material, .. }
+        | Self::RotateKey { material, .. }
+        | Self::PrepareRotation { material, .. }
+        | Self::RotateOffSchedule { material, .. }
+        | Self::Import { material, .. } = self
+            && material.later.import.is_some()
+        {
+            return since.max(Level::FOURTH);
+        }
+        since
     }
 
     /// Where the change can matter to regions. `None` if it cannot.

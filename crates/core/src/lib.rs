@@ -75,7 +75,7 @@ pub use keys::{
 };
 pub use level::Level;
 pub use lifecycle::{Direction, KeyState, Life, Transition};
-pub use material::{Material, Wrapped};
+pub use material::{ImportMarks, Material, Wrapped};
 pub use names::{KeyName, KeyringName, NameError, PrincipalName, RegionName};
 pub use outcome::{Outcome, Written};
 pub use period::{

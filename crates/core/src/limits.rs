@@ -33,6 +33,8 @@ pub const FORGOTTEN_RECORDS_MAX: usize = 1_000;
 pub const ALIASES_MAX: usize = 100_000;
 pub const ALIASES_PER_KEY_MAX: usize = 100;
 pub const IMPORT_JOBS_MAX: usize = 1_000;
+/// The memory with which a reusable import job remembers one wrapped key. It counts for the job's keyring.
+pub const WRAPPING_BYTES: usize = 128;
 /// 10 minutes to 7 days.
 pub const IMPORT_LIFE_MS: RangeInclusive<u64> = 600_000..=7 * 86_400_000;
 /// Keyrings share this room. Rules on `*` are accepted even if it is full.

@@ -39,7 +39,23 @@ pub struct Material {
     pub wrapped: Wrapped,
     /// The public half, as `SubjectPublicKeyInfo` in DER (RFC 5280). `None` if the key has no public half.
     pub public: Option<Box<[u8]>>,
+    pub later: Later<MaterialFields>,
+}
+
+/// The fields that material has since the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MaterialFields {
+    pub import: Option<ImportMarks>,
     pub later: Later<()>,
+}
+
+/// What the proposer of an import has found in the wrapped key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportMarks {
+    /// An HMAC of the material and the key's name under the integrity key. It is the same however the material was wrapped.
+    pub fingerprint: [u8; 32],
+    /// A digest of the wrapped key. Only somebody who can open the wrapped key can get another digest for its material.
+    pub wrapping: [u8; 16],
 }
 
 impl Material {

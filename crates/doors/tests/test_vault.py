@@ -2,11 +2,12 @@
 
 import hashlib
 import json
+import os
 from base64 import b64decode, b64encode, urlsafe_b64decode
 from pathlib import Path
 
 import hvac
-from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, padding, utils
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
@@ -105,6 +106,22 @@ class Keys(VaultCase):
         conclave("key", "enable", old)
         (self.directory / "message").write_bytes(payload(ciphertext))
         self.assertEqual(conclave("decrypt", "--in", self.directory / "message"), MESSAGE.decode())
+
+    def test_a_wrapped_key_goes_to_one_key(self) -> None:
+        public = load_pem_public_key(self.client.read(f"{self.keyring}/wrapping_key")["data"]["public_key"].encode())
+        material, oaep = os.urandom(32), padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
+        first, second = [b64(public.encrypt(it, oaep) + keywrap.aes_key_wrap_with_padding(it, material)) for it in map(os.urandom, [32, 32])]
+
+        def bring(path: str, ciphertext: str) -> None:
+            self.client.write_data(f"{self.keyring}/keys/{path}", data={"ciphertext": ciphertext})
+
+        bring("k/import", first)
+        bring("k/import_version", first)
+        self.assertRaisesRegex(InvalidRequest, "has taken this wrapped key", bring, "copy/import", first)
+        self.transit.update_key_configuration("k", deletion_allowed=True)
+        self.transit.delete_key("k")
+        self.assertRaisesRegex(InvalidRequest, "has taken this wrapped key", bring, "k/import", first)
+        bring("k/import", second)
 
     def test_a_name_that_a_rule_guards_is_not_released(self) -> None:
         self.transit.create_key("k")

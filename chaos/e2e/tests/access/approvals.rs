@@ -220,3 +220,43 @@ async fn touch_needs_the_requesters_own_token() -> Result<()> {
     lead.export_key(export("pay/wrap")).await?;
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_members_waits_and_finishes_when_it_is_repeated() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let admin = cluster.client("admin")?;
+    for [ssh, _] in ["ciso", "dpo"].map(|it| enrol(it, it, "*")) {
+        add(&admin, &[&ssh]).await?;
+    }
+    let rule = requests::add_rule("require 2 of ciso,dpo,lead for members on *");
+    let proposal = proposed(&admin, admin.change_rules(rule).await).await?;
+    pass(&cluster, &proposal, &["ciso", "dpo"]).await?;
+
+    let learner = v1::AddMemberRequest {
+        name: "new".to_owned(),
+        api_address: "localhost:1".to_owned(),
+        peer_address: "localhost:2".to_owned(),
+        learner: true,
+        ..Default::default()
+    };
+    let proposal = proposed(&admin, admin.add_member(learner.clone()).await).await?;
+    pass(&cluster, &proposal, &["ciso", "dpo"]).await?;
+    let added = admin.add_member(learner.clone()).await?;
+    ensure!(!added.join_file.is_empty() && admin.add_member(learner).await? == added);
+
+    // Not even the first step of a move happens without approvals.
+    let first_step = v1::MoveMembersRequest {
+        members: vec![v1::MemberAddresses {
+            node_id: added.node_id,
+            api_address: "localhost:3".to_owned(),
+            peer_address: "localhost:4".to_owned(),
+        }],
+        prepare_only: true,
+        ..Default::default()
+    };
+    let proposal = proposed(&admin, admin.move_members(first_step.clone()).await).await?;
+    ensure!(proposal.statement.contains("is new at localhost:1"));
+    pass(&cluster, &proposal, &["ciso", "dpo"]).await?;
+    admin.move_members(first_step).await?;
+    cluster.finish()
+}

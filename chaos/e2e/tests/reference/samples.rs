@@ -331,7 +331,8 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::AliasMoved { .. } => It::ImportJobNotFound(id),
         It::ImportJobNotFound(_) => It::ImportJobExpired { id, at: TimeMs(0) },
         It::ImportJobExpired { .. } => It::ImportJobUsed(id),
-        It::ImportJobUsed(_) => It::Loan(LoanRefusal::NotLent(name)),
+        It::ImportJobUsed(_) => It::WrappedKeyUsed(id),
+        It::WrappedKeyUsed(_) => It::Loan(LoanRefusal::NotLent(name)),
         It::Loan(LoanRefusal::NotLent(_)) => It::Loan(LoanRefusal::OtherMaterial(name)),
         It::Loan(LoanRefusal::OtherMaterial(_)) => It::Loan(LoanRefusal::Guarded(name)),
         It::Loan(_) => It::ImportJobElsewhere {

@@ -56,8 +56,7 @@ impl RulesChange {
             0 => format!("{verb} `{first}`"),
             more => format!("{verb} `{first}`, and change {more} more"),
         };
-        let named = self.rules().flat_map(|it| it.acts.named());
-        let since = named.map(Act::since).fold(Level::FIRST, Level::max);
+        let since = self.rules().map(Rule::since).fold(Level::FIRST, Level::max);
         Descriptor::new(
             Op::ChangeRules,
             Act::ManageAccess,

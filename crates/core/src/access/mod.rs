@@ -249,12 +249,30 @@ impl Access {
 
     /// The `require` rules that cover an act.
     pub fn requiring<'a>(&'a self, act: Act, target: Target<'_>) -> impl Iterator<Item = &'a Rule> {
-        let rules = self
-            .own(target.keyring)
+        let rules = self.about_everybody(target.keyring);
+        rules.filter(move |it| it.requirement().is_some() && it.covers(act, target))
+    }
+
+    /// The rules that reach a keyring and name no principal.
+    pub(crate) fn about_everybody<'a>(
+        &'a self,
+        keyring: &str,
+    ) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.own(keyring)
             .list(EVERY)
             .iter()
-            .chain(self.above.list(EVERY));
-        rules.filter(move |it| it.requirement().is_some() && it.covers(act, target))
+            .chain(self.above.list(EVERY))
+    }
+
+    /// The rules that reach a keyring, for this principal and for everybody.
+    pub(crate) fn about<'a>(
+        &'a self,
+        principal: &PrincipalName,
+        keyring: &str,
+    ) -> impl Iterator<Item = &'a Rule> + use<'a> {
+        self.own(keyring)
+            .about(principal)
+            .chain(self.above.about(principal))
     }
 
     /// Without the `require` rules from above.

@@ -38,12 +38,7 @@ impl Keys {
             step,
             ..
         } = change;
-        check_label_change(set, remove)?;
-        let old = self.data_key(*id).ok_or(Refusal::DataKeyNotFound(*id))?;
-        if change.expected.is_some_and(|it| it != old.revision) {
-            return Err(DataKeyRefusal::Changed(*id).into());
-        }
-        let new = changed_data_key(entry, (*id, old), (set, remove), *step)?;
+        let (old, new) = self.changed_by(entry, change)?;
         let taken = self.labels_taken(old.key, change)?;
         if let Some(name) = self
             .names
@@ -66,6 +61,24 @@ impl Keys {
         self.replace_data_key(shared, *id, new);
         (note.set_labels, note.removed_labels) = (set.clone(), remove.iter().cloned().collect());
         Ok(())
+    }
+
+    /// The data key before the change, and after it.
+    pub(crate) fn changed_by(
+        &self,
+        entry: Entry,
+        change: &DataKeyChange,
+    ) -> Result<(&DataKey, DataKey), Refusal> {
+        let (id, labels) = (change.id, (&change.set, &change.remove));
+        check_label_change(&change.set, &change.remove)?;
+        let old = self.data_key(id).ok_or(Refusal::DataKeyNotFound(id))?;
+        if change.expected.is_some_and(|it| it != old.revision) {
+            return Err(DataKeyRefusal::Changed(id).into());
+        }
+        Ok((
+            old,
+            changed_data_key(entry, (id, old), labels, change.step)?,
+        ))
     }
 
     /// The unique labels that the change takes from another data key.

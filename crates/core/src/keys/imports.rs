@@ -10,7 +10,7 @@ use crate::entry::Entry;
 use crate::ids::{ImportJobId, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::limits::PUBLIC_KEY_BYTES_MAX;
-use crate::material::Material;
+use crate::material::{Material, Wrapped};
 use crate::names::KeyName;
 use crate::refusal::{Malformation, Refusal, SharedThing};
 use crate::rows::Table;
@@ -78,11 +78,49 @@ impl Keys {
         (target, is_guarded): (&ImportTarget, bool),
         note: &mut Note,
     ) -> Result<KeyView, Refusal> {
+        let name = target.name();
+        let is_reusable = self.usable_job(id, target, entry.time)?.later.is_reusable;
+        let marks = material.later.import;
+        if marks.is_some() && material.wrapped == Wrapped::nothing() {
+            // The node has expected a refusal, and has left the material out.
+            return Err(Refusal::Conflict);
+        }
+        let (key, version) = self.take_in(
+            shared,
+            custodians,
+            entry,
+            (target, is_guarded),
+            material,
+            note,
+        )?;
+        note.key_id = key.as_bytes().to_vec();
+        self.mark_imported(shared, name, version);
+        if let Some(marks) = marks.filter(|_| is_reusable) {
+            self.note_wrapping(
+                shared,
+                ((id, marks.wrapping), &name.keyring()),
+                (key, version),
+            );
+        }
+        let job = self.imports.get_mut(&id).expect("it was just found");
+        job.wrapped.take_if(|_| !is_reusable);
+        job.used = Some((key, version));
+        shared.rows.save_import_job(id, job);
+        self.view_of(name)
+    }
+
+    /// Refuses a job that cannot import into this target.
+    pub(crate) fn usable_job(
+        &self,
+        id: ImportJobId,
+        target: &ImportTarget,
+        now: TimeMs,
+    ) -> Result<&ImportJob, Refusal> {
         let job = self
             .imports
             .get(&id)
             .ok_or(Refusal::ImportJobNotFound(id))?;
-        if job.expires_at <= entry.time {
+        if job.expires_at <= now {
             let at = job.expires_at;
             return Err(Refusal::ImportJobExpired { id, at });
         }
@@ -110,21 +148,7 @@ impl Keys {
                 asked,
             });
         }
-        let (key, version) = self.take_in(
-            shared,
-            custodians,
-            entry,
-            (target, is_guarded),
-            material,
-            note,
-        )?;
-        note.key_id = key.as_bytes().to_vec();
-        self.mark_imported(shared, name, version);
-        let job = self.imports.get_mut(&id).expect("it was just found");
-        job.wrapped.take_if(|_| !job.later.is_reusable);
-        job.used = Some((key, version));
-        shared.rows.save_import_job(id, job);
-        self.view_of(name)
+        Ok(job)
     }
 
     fn take_in(
@@ -197,6 +221,7 @@ impl Keys {
             .collect::<Vec<_>>()
         {
             self.imports.remove(&id);
+            self.forget_wrappings(shared, id, &keyring);
             shared.capacity.remove(SharedThing::ImportJobs, &keyring, 0);
             shared.rows.remove(Table::Imports, *id.as_bytes());
         }

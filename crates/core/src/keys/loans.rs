@@ -35,8 +35,7 @@ impl Keys {
         if loan.until.is_some_and(|until| until <= now) {
             return Err(Refusal::Malformed(Malformation::LoanEnd));
         }
-        // An import has material, so it cannot wait as a proposal.
-
+        // An import waits only for the rules that name `import`.
         if self.shortens_loan(name, loan) && is_guarded {
             return Err(LoanRefusal::Guarded(name.clone()).into());
         }

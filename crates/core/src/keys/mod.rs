@@ -31,6 +31,7 @@ mod spellings;
 mod states;
 mod tick;
 mod update;
+mod wrappings;
 
 pub(crate) use aliases::Aliases;
 pub use aliases::{Alias, AliasView, ExpectedAlias};
@@ -58,6 +59,7 @@ pub use sharing::KeyCopy;
 pub(crate) use sharing::check_shareable;
 pub(crate) use update::Move;
 pub use update::{ExpectedKey, Goal, KeyUpdate, NewRotation};
+pub(crate) use wrappings::Wrapping;
 
 use crate::access::Access;
 use crate::audit::Note;
@@ -86,6 +88,7 @@ pub struct Keys {
     registered: DataKeys,
     rewraps: Rewraps,
     imports: BTreeMap<ImportJobId, ImportJob>,
+    wrappings: BTreeMap<wrappings::WrappingId, Wrapping>,
     /// When the last round of destructions began.
     pub(crate) destroying: TimeMs,
     /// Computed from the keys, so it has no row.

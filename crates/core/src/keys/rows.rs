@@ -7,6 +7,7 @@ use super::destruction::Destruction;
 use super::import_job::ImportJob;
 use super::key::{Key, KeyInfo, KeyVersion, Usage, Versions};
 use super::origin::Origin;
+use super::wrappings::{Wrapping, WrappingId, wrapping_of, wrapping_row};
 use crate::custody::Custodians;
 use crate::ids::{DataKeyId, ImportJobId, KeyId, Revision, VersionNumber};
 use crate::lifecycle::KeyState;
@@ -124,11 +125,14 @@ impl<'a> KeyRows<'a> {
                 .by_name
                 .iter()
                 .for_each(|(name, alias)| sink.add(table, name.as_str().as_bytes(), alias)),
-            Table::Imports => self
-                .keys
-                .imports
-                .iter()
-                .for_each(|(id, job)| sink.add(table, id.as_bytes(), job)),
+            Table::Imports => {
+                for (id, job) in &self.keys.imports {
+                    sink.add(table, id.as_bytes(), job);
+                    for (id, wrapping) in self.keys.wrappings_of(*id) {
+                        sink.add(table, &wrapping_row(id), wrapping);
+                    }
+                }
+            }
             _ => {}
         }
     }
@@ -143,6 +147,7 @@ pub(crate) struct KeysLoader {
     data_keys: BTreeMap<DataKeyId, DataKey>,
     aliases: BTreeMap<KeyName, Alias>,
     imports: BTreeMap<ImportJobId, ImportJob>,
+    wrappings: BTreeMap<WrappingId, Wrapping>,
 }
 
 impl KeysLoader {
@@ -170,6 +175,9 @@ impl KeysLoader {
                     .insert(row.name(DataKeyId::from_slice)?, row.value()?),
             ),
             Table::Aliases => drop(self.aliases.insert(row.name(key_name)?, row.value()?)),
+            Table::Imports if row.name(wrapping_of).is_ok() => {
+                self.wrappings.insert(row.name(wrapping_of)?, row.value()?);
+            }
             Table::Imports => drop(
                 self.imports
                     .insert(row.name(ImportJobId::from_slice)?, row.value()?),
@@ -190,6 +198,12 @@ impl KeysLoader {
         keys.join_data_keys(shared, self.data_keys)?;
         for (id, job) in self.imports {
             keys.put_import_job(shared, id, job);
+        }
+        for (id, wrapping) in self.wrappings {
+            let orphan =
+                || CorruptRow::new(Table::Imports, &wrapping_row(id), "a wrapped key of no job");
+            let keyring = keys.import_job(id.0).ok_or_else(orphan)?.keyring.clone();
+            keys.put_wrapping(shared, (id, &keyring), wrapping);
         }
         keys.join_aliases(shared, self.aliases)?;
         Ok(keys)

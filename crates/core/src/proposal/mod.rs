@@ -1,9 +1,11 @@
 //! Proposals: a change that a `require` rule covers waits here, until enough people have signed its statement (docs/adr/0031).
 
+mod repetition;
 mod statement;
 
+pub(crate) use repetition::{asks_the_same, must_be_repeated, without_material};
 pub use statement::heading;
-pub(crate) use statement::statement;
+pub(crate) use statement::{indented, statement};
 
 use crate::access::LostPasskeys;
 use crate::codec::Later;

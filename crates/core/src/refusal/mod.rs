@@ -237,6 +237,11 @@ pub enum Refusal {
     Region(#[from] RegionRefusal),
     #[error(transparent)]
     Changed(#[from] ChangedRefusal),
+    #[error(
+        "import job {0} has taken this wrapped key before, and takes it for no other key, no longer loan, and no \
+         version that has ended: ask the owner of the material to wrap it again"
+    )]
+    WrappedKeyUsed(ImportJobId),
 }
 
 impl Refusal {
@@ -269,7 +274,7 @@ impl Refusal {
             Self::AliasMoved { .. } => Reason::AliasMoved,
             Self::ImportJobNotFound(_) => Reason::ImportJobNotFound,
             Self::ImportJobExpired { .. } => Reason::ImportJobExpired,
-            Self::ImportJobUsed(_) => Reason::ImportJobUsed,
+            Self::ImportJobUsed(_) | Self::WrappedKeyUsed(_) => Reason::ImportJobUsed,
             Self::ImportJobElsewhere { .. } => Reason::ImportJobKeyring,
             Self::ImportJobProtection { .. } => Reason::ImportJobProtection,
             Self::NotJoined(_) => Reason::CustodianNotJoined,

@@ -4,6 +4,7 @@ use crate::ids::ClusterId;
 use crate::level::Level;
 use crate::limits::{REGIONS_MAX, SHARED_KEY_BYTES_MAX, SHARES_MAX};
 use crate::names::{KeyName, KeyringName, RegionName};
+use crate::rules::Rule;
 use conclave_record::{DurationMs, Reason};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -104,13 +105,20 @@ pub enum RegionRefusal {
         "home does not answer, or lacks keys or compromises of this region, so the region may have their last copy: hand them back to a new or restored home, take over, or have the custodians run `conclave region leave --erase` (manual: A lost home)"
     )]
     MayBeLastCopy,
+    #[error(
+        "a region would have key {0}, and the rule `{1}` denies its export: keep the key in a keyring that is not shared, or remove the rule"
+    )]
+    ExportDenied(KeyName, Box<Rule>),
 }
 
 impl RegionRefusal {
     pub fn reason(&self) -> Reason {
         if matches!(self, Self::NotFound(_) | Self::UnknownLink) {
             Reason::RegionNotFound
-        } else if matches!(self, Self::InHsm(_) | Self::Lent(_) | Self::TooLarge(_)) {
+        } else if matches!(
+            self,
+            Self::InHsm(_) | Self::Lent(_) | Self::TooLarge(_) | Self::ExportDenied(..)
+        ) {
             Reason::KeyNotShareable
         } else {
             Reason::RegionState

@@ -89,6 +89,7 @@ acts! {
     ChangeDataKey,      "change-data-key", ADMIN | OPERATOR,        Key,        "change this data key";
     Bridge,             "bridge",          0,                       Keyring,    "act as the bridge to clouds";
     Deactivate,         "deactivate",      ADMIN | OPERATOR,        Key,        "deactivate this key";
+    Compromise,         "compromise",      ADMIN | OPERATOR,        Key,        "mark this key as compromised";
 }
 
 impl Act {
@@ -105,7 +106,9 @@ impl Act {
     }
 
     pub(crate) fn since(self) -> Level {
-        if self >= Self::Deactivate {
+        if self >= Self::Compromise {
+            Level::FOURTH
+        } else if self >= Self::Deactivate {
             Level::THIRD
         } else if self >= Self::ChangeDataKey {
             Level::SECOND
@@ -151,8 +154,8 @@ impl Acts {
     };
 
     pub fn contains(self, act: Act) -> bool {
-        // Older rules have only `state`, so it includes `deactivate`.
-        let wider = if act == Act::Deactivate {
+        // Older rules have only `state`, so it includes `deactivate` and `compromise`.
+        let wider = if matches!(act, Act::Deactivate | Act::Compromise) {
             Act::ChangeState
         } else {
             act

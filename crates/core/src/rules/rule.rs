@@ -5,6 +5,7 @@ use super::call::{Call, Target, has};
 use super::identity::Identity;
 use crate::codec::Later;
 use crate::ids::TimeMs;
+use crate::level::Level;
 use crate::names::{KeyName, KeyringName, PrincipalName};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
@@ -107,6 +108,15 @@ impl Rule {
     /// Lists of rules are sorted by this.
     pub fn place(&self) -> (&str, &str, &Self) {
         (self.scope.keyring(), self.subject(), self)
+    }
+
+    /// The level that a cluster needs for this rule.
+    pub(crate) fn since(&self) -> Level {
+        let since = |act| match (self.requirement(), act) {
+            (Some(_), Act::ImportKey | Act::ManageMembers) => Level::FOURTH,
+            _ => act.since(),
+        };
+        self.acts.named().map(since).fold(Level::FIRST, Level::max)
     }
 
     /// For a rule on the target's keyring, or on `*`.
@@ -264,8 +274,8 @@ pub struct Requirement {
     pub or_custodians: bool,
 }
 
-/// The acts that a `require` rule can name. Their changes hold no key material, so they can wait.
-pub const ACTS: [Act; 10] = [
+/// The acts that a `require` rule can name.
+pub const ACTS: [Act; 13] = [
     Act::ExportKey,
     Act::ChangeState,
     Act::Deactivate,
@@ -276,4 +286,7 @@ pub const ACTS: [Act; 10] = [
     Act::ManageAccess,
     Act::ForgetPersonalData,
     Act::RefreshIssuer,
+    Act::Compromise,
+    Act::ImportKey,
+    Act::ManageMembers,
 ];

@@ -4,9 +4,11 @@ use super::State;
 use crate::access::{LoginStep, panels};
 use crate::change::Change;
 use crate::entry::Entry;
+use crate::ids::Revision;
+use crate::keys::LifeStep;
 use crate::level::Level;
 use crate::limits::APPROVALS_MAX;
-use crate::members::Member;
+use crate::members::{Member, MemberChange};
 use crate::names::PrincipalName;
 use crate::proposal::Proposal;
 use crate::refusal::ApprovalRefusal;
@@ -41,8 +43,22 @@ impl State {
     /// Those of [`Self::requirements`] that are in force, for a single change.
     fn rules_requiring(&self, change: &Change) -> BTreeSet<&Rule> {
         let it = change.describe();
-        let keeps_keys = matches!(change, Change::Login(LoginStep::Refresh { issuer, keys: text }) if self.logins.has_keys(issuer, text));
-        if !ACTS.contains(&it.act) || keeps_keys {
+        let naming = |act| {
+            let rules = self
+                .targets(&it)
+                .into_iter()
+                .flat_map(|target| self.access.requiring(act, target));
+            rules
+                .filter(|rule| rule.acts.named().any(|named| named == act))
+                .collect()
+        };
+        // `state` has never covered data keys. An import that shortens a guarded loan is refused, and does not wait.
+        if matches!(change, Change::DataKey(it) if it.step == Some(LifeStep::MarkCompromised)) {
+            return naming(Act::Compromise);
+        } else if matches!(change, Change::Import { .. }) {
+            return naming(Act::ImportKey);
+        }
+        if !ACTS.contains(&it.act) || self.is_harmless(change) {
             return BTreeSet::new();
         }
         let acts = self.targets(&it).into_iter().flat_map(|target| {
@@ -64,6 +80,7 @@ impl State {
             let guards =
                 |it: &&Rule| it.requirement().is_some() && it.acts.contains(Act::ExportKey);
             rules.extend(self.access.reaching(keyring.as_str()).filter(guards));
+            rules.extend(self.access.requiring(Act::ManageMembers, Target::CLUSTER));
         }
         // A `require` rule guards the keys that can meet it.
         if let Change::Rules(change) = change
@@ -74,6 +91,21 @@ impl State {
             rules.extend(self.access.requirements_on(key.scope.keyring()));
         }
         rules
+    }
+
+    /// Whether a change has an act that can need approval, but does nothing that approvers must know.
+    fn is_harmless(&self, change: &Change) -> bool {
+        // The command prints the join file again.
+        let is_member = |it: &MemberChange| {
+            matches!(it, MemberChange::Add { .. })
+                && self
+                    .members
+                    .changed(it, Revision(0))
+                    .is_ok_and(|next| next == self.members)
+        };
+        matches!(change, Change::Login(LoginStep::Refresh { issuer, keys }) if self.logins.has_keys(issuer, keys))
+            || matches!(change, Change::Members(it) if is_member(it))
+            || matches!(change, Change::CreateImportJob(_))
     }
 
     fn is_named(&self, who: &PrincipalName, rule: &Rule, proposal: &Proposal) -> bool {

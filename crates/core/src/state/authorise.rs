@@ -165,17 +165,14 @@ impl State {
         let knows_deactivate = self.shared.level >= Level::THIRD;
         let deactivates = knows_deactivate
             && matches!(change, Change::SetRewrap { policy, .. } if policy.deactivate_old);
-        let is_deactivation = knows_deactivate
-            && matches!(
-                change,
-                Change::Transition {
-                    transition: Transition::Deactivate,
-                    ..
-                }
-            );
+        let is_step =
+            |step| matches!(change, Change::Transition { transition, .. } if *transition == step);
+        let is_deactivation = knows_deactivate && is_step(Transition::Deactivate);
         // At level 3, such a policy also needs `state`.
         let own = if is_deactivation || (deactivates && self.shared.level >= Level::FOURTH) {
             Act::Deactivate
+        } else if is_step(Transition::MarkCompromised) && self.shared.level >= Level::FOURTH {
+            Act::Compromise
         } else {
             own
         };
@@ -184,7 +181,7 @@ impl State {
             || matches!(change, Change::ScheduleDestruction { name, version, .. } if self.keys.is_in_service(name, *version));
         let shortens = matches!(change, Change::Import { target: ImportTarget::Loan { name, loan, .. }, .. } if self.keys.shortens_loan(name, loan));
         let destroy = shortens.then_some(Act::DestroyKey);
-        // A region gets all keys of the keyring, whatever the rules on single keys say.
+        // A region gets the rules of the keyring, and also the keys that are not exportable.
         let shares =
             matches!(change, Change::Region(step) if matches!(**step, RegionStep::Share { .. }));
         std::iter::once(own)

@@ -9,7 +9,9 @@ mod approvals;
 mod authorise;
 mod changes;
 mod decide;
+mod facts;
 mod following;
+mod imports;
 mod parting;
 mod proposals;
 mod read;
@@ -18,6 +20,7 @@ mod regions;
 mod released;
 mod restore;
 mod rows;
+mod sharing;
 #[cfg(test)]
 mod tests;
 mod update;

@@ -1,22 +1,21 @@
 //! Keeps writes as proposals, and carries a write out with its last approval.
 
 use super::State;
-use crate::access::{ApprovalStep, ConsoleStep, Export, ExportedTo};
+use crate::access::{ApprovalStep, ConsoleStep, Export};
 use crate::audit::Note;
 use crate::change::Change;
 use crate::codec::{self, Later};
 use crate::command::Write;
 use crate::descriptor::About;
 use crate::entry::Entry;
-use crate::ids::{KeyId, ProposalId, RequestId, Revision};
+use crate::ids::{ProposalId, RequestId, Revision};
 use crate::keys::check_label_change;
-use crate::level::Level;
 use crate::limits::{FORGOTTEN_RECORDS_MAX, PROPOSAL_LIFE_MS, STATEMENT_BYTES_MAX};
-use crate::names::{KeyName, PrincipalName};
+use crate::names::PrincipalName;
 use crate::outcome::{WriteResult, Written};
-use crate::proposal::{Proposal, statement};
+use crate::proposal::{Proposal, asks_the_same, must_be_repeated, statement, without_material};
 use crate::refusal::LoginRefusal;
-use crate::refusal::{ApprovalRefusal, LimitedThing, Malformation, Refusal};
+use crate::refusal::{ApprovalRefusal, LimitedThing, Malformation, Refusal, RegionRefusal};
 use crate::regions::RegionStep;
 use crate::rules::Authentication;
 use crate::rules::{Actor, Call, Ended, Rule, Target};
@@ -46,7 +45,7 @@ impl State {
         if self.time >= proposal.expires_at {
             return Err(ApprovalRefusal::Expired);
         }
-        if !self.keys.still_resolve(&proposal.write.later.resolved) {
+        if !self.keys.still_resolve(&proposal.write.later.resolved) || !self.facts_hold(proposal) {
             return Err(ApprovalRefusal::Outdated);
         }
         if self.is_revoked(proposal)
@@ -72,12 +71,19 @@ impl State {
             return record.key.as_ref().is_some_and(is_due);
         }
         Export::of(record).is_some_and(|export| {
-            let change = Change::Approval(ApprovalStep::Export(export.into()));
-            self.requirements(&change).is_empty()
-                || self
-                    .find_proposal(&record.principal, &change)
-                    .is_some_and(|(_, it)| self.unmet(it).next().is_none())
+            self.is_approved(
+                &record.principal,
+                &Change::Approval(ApprovalStep::Export(export.into())),
+            )
         })
+    }
+
+    /// Whether the change needs no approval, or the requester has all approvals for it.
+    pub fn is_approved(&self, requester: &PrincipalName, change: &Change) -> bool {
+        self.requirements(change).is_empty()
+            || self
+                .find_proposal(requester, change)
+                .is_some_and(|(_, it)| self.unmet(it).next().is_none())
     }
 
     /// Whether a principal may take this step. No rule allows it: the proposal names who may.
@@ -126,7 +132,7 @@ impl State {
                 }
                 .into());
             }
-            if !matches!(write.change, Change::Approval(_)) {
+            if !matches!(write.change, Change::Approval(_)) && !must_be_repeated(&write.change) {
                 self.proposals.remove(&mut self.shared, id);
             }
             return Ok(());
@@ -154,6 +160,7 @@ impl State {
             write: Write {
                 request: RequestId(codec::digest(&(id, write.request))),
                 attempt: 0,
+                change: without_material(&write.change),
                 ..write.clone()
             },
             statement: String::new(),
@@ -163,16 +170,12 @@ impl State {
 
             later: Later::default(),
         };
-        proposal
-            .write
-            .later
-            .resolved
-            .extend(self.wrapping_key_of(&write.change));
         proposal.statement = statement(
             self.cluster.unwrap_or_default(),
             self.level(),
             id,
             &proposal,
+            &self.facts(&write.change),
         );
         if proposal.statement.len() > STATEMENT_BYTES_MAX {
             return Err(Refusal::limit(
@@ -221,6 +224,9 @@ impl State {
         else {
             return Ok(Written::Done);
         };
+        if must_be_repeated(&proposal.write.change) {
+            return Ok(Written::Approved);
+        }
         self.proposals.remove(&mut self.shared, id);
         self.write_once(entry, &proposal.write, Some(id))?;
         if matches!(proposal.write.change, Change::Approval(_)) {
@@ -228,6 +234,13 @@ impl State {
             self.proposals.put(&mut self.shared, id, proposal);
         }
         Ok(Written::Approved)
+    }
+
+    /// An approval is for one change. A repetition that has failed does not use it up.
+    pub(super) fn spend_approval(&mut self, change: &Change, id: ProposalId) {
+        if must_be_repeated(change) && self.proposals.contains_key(&id) {
+            self.proposals.remove(&mut self.shared, id);
+        }
     }
 
     /// Otherwise a thief's proposal would come back when somebody removes the revocation.
@@ -282,6 +295,11 @@ impl State {
                     .check_step(&self.shared, &self.access, &self.keys, step)
             }
             Change::Region(step) => {
+                if let RegionStep::Remove { name, .. } = &**step
+                    && !self.regions.links().contains_key(name)
+                {
+                    return Err(RegionRefusal::NotFound(name.clone()).into());
+                }
                 if let RegionStep::Share {
                     name,
                     link,
@@ -293,6 +311,12 @@ impl State {
                         .check_share(&self.keys, (name, *link), (keyring, *lease_ms))?;
                 }
                 Ok(())
+            }
+            Change::Members(it) => Ok(self.members.changed(it, entry.revision).map(drop)?),
+            Change::DataKey(it) => self.keys.changed_by(entry, it).map(drop),
+            // The node could not use the job, or did not know the level. It tries again.
+            Change::Import { material, .. } if material.later.import.is_none() => {
+                Err(Refusal::Conflict)
             }
             Change::RemoveMaterial { name } => self.keys.lent_key(name).map(drop),
             Change::SetLabels { set, remove, .. } => check_label_change(set, remove),
@@ -316,25 +340,11 @@ impl State {
         requester: &PrincipalName,
         change: &Change,
     ) -> Option<(ProposalId, &Proposal)> {
-        let mut own = self
-            .proposals
-            .iter()
-            .filter(|(_, it)| it.requester == *requester && self.check_open(it).is_ok());
-        own.find(|(_, it)| it.write.change == *change)
+        let is_same =
+            |it: &Proposal| it.requester == *requester && asks_the_same(&it.write.change, change);
+        let mut all = self.proposals.iter();
+        all.find(|(_, it)| is_same(it) && self.check_open(it).is_ok())
             .map(|(id, it)| (*id, it))
-    }
-
-    /// The revision of a proposal covers only the exported key. So from level 4 on, the proposal also has the id of the wrapping key.
-    fn wrapping_key_of(&self, change: &Change) -> Option<(KeyId, KeyName)> {
-        if let Change::Approval(ApprovalStep::Export(export)) = change
-            && let ExportedTo::Key(name, ..) = &export.to
-            && self.level() >= Level::FOURTH
-        {
-            // If the name has just been released, no later key has this id.
-            let id = self.keys.get(name).map(|it| it.info.id);
-            return Some((id.unwrap_or_default(), name.clone()));
-        }
-        None
     }
 
     fn revision_for(&self, change: &Change) -> Revision {

@@ -106,7 +106,11 @@ impl State {
 
     /// Keys for which a node must make the next version, the longest overdue first.
     pub fn due_rotations(&self, now: TimeMs) -> impl Iterator<Item = &Key> {
-        self.keys.due_rotations(&self.shared, now)
+        let due = self.keys.due_rotations(&self.shared, now);
+        due.filter(|key| {
+            self.check_stays_home(&key.info.name, &key.info.labels)
+                .is_ok()
+        })
     }
 
     /// At home: whether the key's keyring is shared with a region.

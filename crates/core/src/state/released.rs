@@ -29,6 +29,9 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "Refusal.50 Changed: enum ChangedRefusal",
     "RegionRefusal.30 NoHandBack: string",
     "RegionRefusal.31 NotOffered: tuple(2)",
+    "RegionRefusal.33 ExportDenied: tuple(2)",
+    "Refusal.51 WrappedKeyUsed: tuple(16)",
+    "Act.36 Compromise: unit",
     // Only nodes give these.
     "NameRefusal.3 WrapsObjects: tuple(2)",
     "RegionRefusal.29 KeepsKeys: unit",

@@ -147,6 +147,7 @@ impl State {
             .authorise(entry, write, approved.is_some())
             .and_then(|()| self.check_level(write.change.since()))
             .and_then(|()| self.check_own_name(&write.change))
+            .and_then(|()| self.check_material(entry, write))
             .and_then(|()| {
                 if approved.is_some() {
                     Ok(())
@@ -172,6 +173,7 @@ impl State {
                 self.record_write(entry, (write, 1), note, outcome, refusal.reason().as_str());
             }
             Ok(_) => {
+                self.spend_approval(&write.change, ProposalId(note.proposal));
                 if note.is_in_history {
                     self.clouds
                         .note_change_of(&mut self.shared, entry, &note.key);
@@ -247,6 +249,18 @@ impl State {
         if let (AuditOutcome::Allowed, Change::Erased { through }) = (outcome, &write.change) {
             self.shared.rows.save_erasure(record, entry.node, *through);
         }
+    }
+
+    /// From level 4: refuses a change that would bring material where it may not be.
+    fn check_material(&self, entry: Entry, write: &Write) -> Result<(), Refusal> {
+        if self.level() < Level::FOURTH {
+            return Ok(());
+        }
+        self.check_import(&write.change, (entry.time, entry.clock))?;
+        if let Actor::Principal(principal, proof) = &write.actor {
+            self.check_first_copy(&self.call(principal, proof, &write.source), &write.change)?;
+        }
+        Ok(self.check_later_copy(&write.change)?)
     }
 
     /// Refuses a change that names its key by an alias. The alias could have moved since the caller looked at it.

@@ -105,6 +105,7 @@ fn wrong_permission_checked() {
         Act::RotateKey
         | Act::ChangeState
         | Act::Deactivate
+        | Act::Compromise
         | Act::TransferLeader
         | Act::TakeBackup
         | Act::Seal

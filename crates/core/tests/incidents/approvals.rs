@@ -215,7 +215,9 @@ fn a_label_in_a_rule_needs_approval_and_cannot_fake_a_statement() {
     });
     let statement = cluster.leaves().pop().unwrap().statement;
     assert!(
-        statement.ends_with("    remove \"env\"\n    remove \"x\\n  set \\u{202e}\"\n"),
+        statement.contains(
+            "    remove \"env\"\n    remove \"x\\n  set \\u{202e}\"\n  where key a/k has"
+        ),
         "{statement}"
     );
 }
@@ -279,7 +281,10 @@ fn approvers_see_which_name_is_released() {
     cluster.propose(Change::ReleaseName { name: key("a/k") });
     let statement = cluster.leaves().pop().unwrap().statement;
     assert!(
-        statement.ends_with("  release the name of key a/k\n"),
+        statement.ends_with(&format!(
+            "  release the name of key a/k\n  where key a/k has the id {}\n",
+            "01".repeat(16)
+        )),
         "{statement}"
     );
 }

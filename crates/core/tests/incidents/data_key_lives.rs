@@ -10,7 +10,7 @@ use conclave_core::{
 };
 
 const NAME: &str = "unique:disk";
-const ONE: DataKeyId = DataKeyId([1; 16]);
+pub(crate) const ONE: DataKeyId = DataKeyId([1; 16]);
 const TWO: DataKeyId = DataKeyId([2; 16]);
 
 fn named() -> Pairs {
@@ -108,7 +108,7 @@ fn state_at(state: &State, time: u64) -> KeyState {
 }
 
 /// [`ONE`] has the name.
-fn cluster() -> Cluster {
+pub(crate) fn cluster() -> Cluster {
     let mut cluster = Cluster::with_custody();
     cluster.must("root", create("a/k", 9, None));
     cluster.must("root", Change::add_rule(grant("ann", &ring("a"), "user")));

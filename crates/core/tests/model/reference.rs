@@ -422,6 +422,7 @@ pub(crate) fn roles(act: Act) -> &'static [Role] {
         Act::RotateKey
         | Act::ChangeState
         | Act::Deactivate
+        | Act::Compromise
         | Act::TransferLeader
         | Act::TakeBackup
         | Act::Seal

@@ -179,6 +179,7 @@ fn refusal_code(refusal: &Refusal) -> Code {
         | Refusal::Destroyed(_)
         | Refusal::ImportJobExpired { .. }
         | Refusal::ImportJobUsed(_)
+        | Refusal::WrappedKeyUsed(_)
         | Refusal::ImportJobElsewhere { .. }
         | Refusal::ImportJobProtection { .. }
         | Refusal::CustodySettled

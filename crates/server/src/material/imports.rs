@@ -8,8 +8,8 @@ use crate::callers::parallel::{self, turn_at_primes};
 use crate::error::ServiceError;
 use conclave_core::algorithm::{ReceivingKind, SigningKind};
 use conclave_core::{
-    ImportJob, ImportJobId, ImportMethod, KeyId, KeyInfo, Later, Level, Material, Protection,
-    Purpose, VersionNumber, Wrapped, sha256,
+    ImportJob, ImportJobId, ImportMarks, ImportMethod, KeyId, KeyInfo, KeyName, Later, Level,
+    Material, Protection, Purpose, VersionNumber, Wrapped, sha256,
 };
 use conclave_crypto::import::{fits, takes};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
@@ -111,6 +111,30 @@ impl Unsealed {
             &binding,
             &digest.unwrap_or_default(),
         ))
+    }
+
+    /// `secret` is the material in clear, or what stands for it if only the HSM has it.
+    pub(crate) fn import_marks(
+        &self,
+        job: &ImportJob,
+        name: &KeyName,
+        wrapped: &[u8],
+        secret: &[u8],
+    ) -> ImportMarks {
+        let binding = Binding {
+            algorithm: "",
+            purpose: "import-fingerprint",
+            ..self.job_binding(ImportJobId::default(), job.method, job.protection)
+        };
+        let place = [binding.encode().as_slice(), name.as_str().as_bytes()].concat();
+        // An HSM may take several encodings of the RSA block. The rest has only one, as long as the AES key stays secret.
+        let rest = wrapped
+            .get(job.method.rsa().0.bytes()..)
+            .unwrap_or_default();
+        ImportMarks {
+            fingerprint: wrap::bind_tag(&self.integrity, &place, &sha256(secret)),
+            wrapping: *sha256(rest).first_chunk().expect("a digest has 32 bytes"),
+        }
     }
 
     /// Converts and wraps imported material for a version.

@@ -63,7 +63,8 @@ impl Unsealed {
     }
 
     /// Takes material that was wrapped for an import job, and wraps it for a version. [`ServiceError::Tampered`] is
-    /// about the job's own key, and [`ServiceError::WrappedKeyInvalid`] about the material.
+    /// about the job's own key, and [`ServiceError::WrappedKeyInvalid`] about the material. Also returns bytes that are the
+    /// same for each import of this material: its public half, or the material under the HSM's KEK.
     pub(crate) async fn import_inside(
         &self,
         env: &Env,
@@ -72,7 +73,7 @@ impl Unsealed {
         wrapped: &[u8],
         place: VersionPlace,
         asker: &Asker,
-    ) -> Result<Material, ServiceError> {
+    ) -> Result<(Material, Vec<u8>), ServiceError> {
         let algorithm = place.algorithm;
         let kind = self.offered(algorithm)?;
         if !self.hsm.imports(kind) {
@@ -111,7 +112,12 @@ impl Unsealed {
         };
         let imported = imported.map_err(|e| if is_refused(&e) { invalid() } else { e.into() })?;
         let binding = self.new_binding(place);
-        Ok(Material {
+        let same = imported
+            .public
+            .as_ref()
+            .unwrap_or(&imported.wrapped)
+            .clone();
+        let material = Material {
             wrapped: self.wrap_inside(
                 &*env.entropy,
                 &binding,
@@ -120,6 +126,7 @@ impl Unsealed {
             )?,
             public: imported.public.map(Vec::into_boxed_slice),
             later: Later::default(),
-        })
+        };
+        Ok((material, same))
     }
 }

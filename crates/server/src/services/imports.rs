@@ -11,8 +11,8 @@ use crate::time::timestamp;
 use conclave_core::keys::JobFields;
 use conclave_core::{
     Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
-    KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob, Protection, Refusal, State,
-    TimeMs, VersionNumber, Wrapped, Written, sha256,
+    KeyName, KeySpec, KeyringName, Later, Level, Loan, Material, NewImportJob, Protection, Refusal,
+    State, TimeMs, VersionNumber, Wrapped, Written, sha256,
 };
 use conclave_crypto::PublicKey;
 use conclave_proto::v1 as wire;
@@ -259,12 +259,30 @@ impl KeyApi {
             if let ImportTarget::Loan { loan, .. } = &mut place.target {
                 loan.fingerprint = context.unsealed()?.fingerprint(place.bound, &material)?;
             }
-            match context.write(caller, change(place.target, material)).await {
+            let import = self.without_refused_material(caller, change(place.target, material))?;
+            match context.write(caller, import).await {
                 Err(ServiceError::Refused(Refusal::Conflict)) => {}
                 answer => return self.key_of(answer?),
             }
         }
         Err(ServiceError::Contended)
+    }
+
+    /// `apply` then says why it refuses, or makes the proposal.
+    fn without_refused_material(
+        &self,
+        caller: &Caller,
+        mut import: Change,
+    ) -> Result<Change, ServiceError> {
+        let replica = self.0.replica.get()?;
+        let now = replica.time().unwrap_or_default();
+        if !replica.with_state(|state| state.takes_material(&caller.principal, &import, now))
+            && let Change::Import { material, .. } = &mut import
+            && material.later.import.is_some()
+        {
+            material.wrapped = Wrapped::nothing();
+        }
+        Ok(import)
     }
 
     pub(super) async fn remove_material(
@@ -351,12 +369,24 @@ impl KeyApi {
         let Some((job, private)) = job.and_then(|job| Some((job.clone(), job.wrapped?))) else {
             return Ok(Wrapped::nothing().into());
         };
+        // The first part of any other wrapped key would pass as such material, and that part is its AES key.
+        if job.later.is_reusable && !has_aes_key {
+            return Err(ServiceError::invalid(
+                "without_aes_key",
+                "it needs an import job that is not reusable",
+            ));
+        }
         let unsealed = context.unsealed()?;
         let (asker, private) = (&caller.asker(), &private);
+        let marked = |mut material: Material, secret: &[u8]| {
+            let marks = || unsealed.import_marks(&job, place.target.name(), wrapped, secret);
+            material.later.import = (bound.level >= Level::FOURTH).then(marks);
+            material
+        };
         if job.protection == Protection::Hsm {
-            let material =
+            let inside =
                 unsealed.import_inside(&self.0.env, (id, &job), private, wrapped, bound, asker);
-            return material.await;
+            return inside.await.map(|(material, same)| marked(material, &same));
         }
         let opened = unsealed.open_import((id, &job), private, (wrapped, has_aes_key), asker);
         let opened = opened.await?;
@@ -364,6 +394,9 @@ impl KeyApi {
             algorithm: bound.algorithm.as_str(),
             takes: conclave_crypto::import::takes(bound.algorithm, bound.protection),
         })?;
-        unsealed.take_in(&context.env, bound, &opened)
+        Ok(marked(
+            unsealed.take_in(&context.env, bound, &opened)?,
+            opened.expose(),
+        ))
     }
 }

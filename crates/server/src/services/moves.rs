@@ -47,12 +47,27 @@ impl ClusterApi {
         replica.with_state(|state| state.check_level(change.since()))?;
         replica.members().check_move(&all).map_err(Refusal::from)?;
         if asked.prepare_only {
+            self.ask_for_approval(caller, change).await?;
             self.prepare(all).await?;
         } else {
             self.check_reachable(&all).await?;
             self.0.write_here(caller, change).await?;
         }
         self.members_now()
+    }
+
+    /// No node changes its ports for a move that still needs approvals. Without a leader nobody could approve, and the move may be
+    /// what brings the quorum back. Then only its last step waits.
+    async fn ask_for_approval(&self, caller: &Caller, change: Change) -> Result<(), ServiceError> {
+        let replica = self.0.replica.get()?;
+        let waits = || !replica.with_state(|state| state.is_approved(&caller.principal, &change));
+        if replica.is_led() && waits() {
+            self.0.catch_up(&replica, caller.deadline).await?;
+            if waits() {
+                self.0.write_here(caller, change).await?;
+            }
+        }
+        Ok(())
     }
 
     /// The caller can try only the addresses for clients.

@@ -216,16 +216,23 @@ impl RegionApi {
             .transpose()?
             .or(present_ms)
             .unwrap_or(LEASE_DEFAULT_MS);
-        self.take(
-            caller,
-            RegionStep::Share {
-                name: name.clone(),
-                link,
-                keyring: keyring.clone(),
-                lease_ms,
-            },
-        )
-        .await?;
+        let step = RegionStep::Share {
+            name: name.clone(),
+            link,
+            keyring: keyring.clone(),
+            lease_ms,
+        };
+        // Below level 4, `apply` does not look at single keys.
+        let change = Change::Region(step.clone().into());
+        if self.0.level()? < Level::FOURTH && self.0.authorise(caller, &change).await?.is_none() {
+            let check = |state: &State| state.check_first_copy(&caller.call(state), &change);
+            self.0
+                .replica
+                .get()?
+                .with_state(check)
+                .map_err(Refusal::from)?;
+        }
+        self.take(caller, step).await?;
         self.region(&name, Some(&keyring))
     }
 

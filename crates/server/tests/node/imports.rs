@@ -378,3 +378,74 @@ async fn with_an_imported_key_goes_that_of_its_job() {
     world.wait_until_erased(KEY).await;
     assert_eq!(world.storage.find(&piece), None);
 }
+
+#[tokio::test]
+async fn a_reusable_job_takes_a_wrapped_key_for_one_key_only() {
+    let world = World::unsealed().await;
+    let request = wire::CreateImportJobRequest {
+        keyring: "demo".to_owned(),
+        method: wire::ImportMethod::RsaOaep2048Sha256Aes256.into(),
+        reusable: true,
+        ..wire::CreateImportJobRequest::default()
+    };
+    let job = world
+        .keys("admin")
+        .create_import_job(request)
+        .await
+        .unwrap()
+        .into_inner();
+    let (wrapped, aes) = (wrap(&job, &[7; 32]), wire::Algorithm::Aes256Gcm);
+    for _ in 0..2 {
+        import_under(
+            &world,
+            vec![3; 16],
+            &job,
+            wrapped.clone(),
+            new_key(KEY, aes),
+        )
+        .await
+        .unwrap();
+    }
+    let longer = [&wrapped[..], &[0; 8]].concat();
+    for (bytes, why) in [
+        (wrapped.clone(), "IMPORT_JOB_USED"),
+        (longer, "WRAPPED_KEY_INVALID"),
+    ] {
+        assert_reason(
+            import(&world, &job, bytes, new_key("demo/copy", aes)).await,
+            why,
+        );
+    }
+    // Alone, the RSA block would bring the AES key, which opens the rest.
+    let lent = wire::CreateKeyRequest {
+        name: "demo/lent".to_owned(),
+        algorithm: aes.into(),
+        origin: wire::Origin::Lent.into(),
+        exportable: true,
+        ..wire::CreateKeyRequest::default()
+    };
+    let name = world
+        .keys("admin")
+        .create_key(lent)
+        .await
+        .unwrap()
+        .into_inner()
+        .name;
+    let loan = Target::Loan(wire::Loan {
+        name,
+        expires_at: None,
+        without_aes_key: true,
+    });
+    assert_reason(
+        import(&world, &job, wrapped[..256].to_vec(), loan).await,
+        "INVALID_REQUEST",
+    );
+    import(
+        &world,
+        &job,
+        wrap(&job, &[8; 32]),
+        new_key("demo/other", aes),
+    )
+    .await
+    .unwrap();
+}

@@ -128,6 +128,7 @@ async fn replace(
     }
     effect::print(present, &change, session)?;
     effect::warn_of_prefixes(&change, client, session).await;
+    effect::warn_of_regions(&change, client, session).await;
     terminal::confirm("Change the rules?", yes).await?;
     send(&change, client).await?;
     session.output.note("changed the rules");

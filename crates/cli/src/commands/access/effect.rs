@@ -77,6 +77,35 @@ pub(super) async fn warn_of_prefixes(change: &RulesChange, client: &Client, sess
     }
 }
 
+/// A denial is never refused, but it cannot take back what a region has.
+pub(super) async fn warn_of_regions(change: &RulesChange, client: &Client, session: &Session) {
+    let is_denial = |it: &&Rule| {
+        it.effect == Effect::Deny && it.principal.is_none() && it.acts.contains(Act::ExportKey)
+    };
+    let Some(scope) = change
+        .add
+        .iter()
+        .find(is_denial)
+        .map(|it| it.scope.keyring())
+    else {
+        return;
+    };
+    let all = client.get_regions(v1::GetRegionsRequest {}).await;
+    for region in all.map(|it| it.regions).unwrap_or_default() {
+        for keyring in region
+            .keyrings
+            .iter()
+            .filter(|it| ["*", &it.name].contains(&scope))
+        {
+            session.output.warning(&format!(
+                "region {1} keeps the keys that it has of keyring {0}. From level 4, a key whose export is always denied cannot be created or \
+                 rotated there: to take the keys back, run `conclave region unshare {0} {1}`",
+                keyring.name, region.name
+            ));
+        }
+    }
+}
+
 pub(super) async fn who(name: String, client: &Client, session: &Session) -> Result<(), CliError> {
     let key = client
         .get_key(v1::GetKeyRequest {

@@ -196,6 +196,7 @@ async fn make(change: &RulesChange, client: &Client, session: &Session) -> Resul
     send(change, client).await?;
     effect::print(&present, change, session)?;
     effect::warn_of_prefixes(change, client, session).await;
+    effect::warn_of_regions(change, client, session).await;
     Ok(())
 }
 
