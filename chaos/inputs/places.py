@@ -157,6 +157,7 @@ PLACES = [
     *custodian("confirm"),
     *custodian("unseal"),
     *custodian("rehearse"),
+    *custodian("require-signatures"),
     *custodian("attend --yes --wait 10s", unsteady=("share",)),
     Place(
         "conclave custody join --identity",
@@ -169,6 +170,7 @@ PLACES = [
     *vote("take-over", "follows no home"),
     *vote(f"hand-back {'0' * 32}", "follows no home"),
     *vote(f"leave {'0' * 32} --erase", "follows no home"),
+    *vote(f"follow {'0' * 32} --web kms1:7301 --home-ca cluster/ca.pem --approve", "follows no home"),
     Place("conclave region follow --home-ca", "authorities", AUTHORITY, until_refused(follow_itself, "cannot follow itself")),
     Place(
         "conclave custody accept --identity",

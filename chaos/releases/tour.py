@@ -137,6 +137,7 @@ def custody(cli: Cluster) -> None:
     for who in ("alice", "bob"):
         cli(f"custody unseal {share(who)}")
     cli(f"custody confirm {share('alice')}")
+    cli(f"custody require-signatures {share('alice')}")
     for proposal in ("rotate-kek", "rotate-root"):
         cli(f"custody {proposal}")
         cli("custody abandon")

@@ -298,7 +298,7 @@ hold_ceremony() {
     rm -rf "$fresh"
     mkdir "$fresh"
     say "the ceremony: a root key for ${#custodians[@]} custodians (${custodians[*]}), threshold $threshold"
-    conclave custody init "${arguments[@]}" --threshold "$threshold" --out "$fresh" >/dev/null
+    conclave custody init "${arguments[@]}" --threshold "$threshold" --require-signatures --out "$fresh" >/dev/null
     for name in "${custodians[@]}"; do
         mv "$fresh/$name/share.age" "$run_dir/custodians/$name/share.age"
     done

@@ -61,7 +61,11 @@ pub(super) async fn link(cluster: &Cluster) -> Result<()> {
             region: NAME.to_owned(),
             fingerprint: offer.fingerprint().to_string(),
             set_id: hand.confirmation.set_id.clone(),
-            proof: hand.confirmation.proof.clone(),
+            proof: Vec::new(),
+            vote: Some(v1::CustodianVote {
+                share: hand.request.share.clone(),
+                ..Default::default()
+            }),
         };
         cluster.client(&hand.name)?.approve_region(approval).await?;
     }
@@ -80,6 +84,7 @@ async fn ask(attacker: &mut Attacker<'_>, signer: &RegionKeys) -> Result<()> {
     let request = RenewRequest {
         signature: signer.sign(&request)?.into(),
         request: request.into(),
+        ..Default::default()
     };
     let call = |channel, _| {
         let request = request.clone();

@@ -185,6 +185,21 @@ REGIONS = [
         reuse=follow_other_home,
     ),
     Procedure(
+        "follow another home",
+        [
+            note("other", lambda it: it["other"]),
+            *vote(
+                "region follow {other.id} --web {other.addresses[web]} --home-ca {other.ca} --approve",
+                lambda it: it["eu"].status()["cluster_id"] == it.home.id,
+                lambda it: it["eu"].status()["cluster_id"] == it["other"].id and it["eu"].status()["keyrings"],
+                at="eu",
+            ),
+        ],
+        (lose_home,),
+        has_home=False,
+        restores="eu",
+    ),
+    Procedure(
         "take over", vote("region take-over", has_stopped, lambda it: it.opens("eu"), at="eu"), (lose_home,), has_home=False, restores="eu"
     ),
     Procedure(
@@ -238,6 +253,10 @@ def is_confirmed(estate: Estate) -> bool:
     return [it["confirmed"] for it in custody(estate)["custodians"]] == [True, True]
 
 
+def requires_signatures(estate: Estate) -> bool:
+    return custody(estate)["requires_signatures"]
+
+
 def hand_out_shares(estate: Estate) -> None:
     for who in CUSTODIANS:
         (estate.home.folder / f"shares/{who}/share.age").replace(estate.home.folder / f"{who}.share")
@@ -279,6 +298,7 @@ CUSTODY = [
             hand_out_shares,
             *vote("custody confirm", lambda it: custodian(it, "alice")["confirmed"], is_confirmed),
             Estate.add_key,
+            *vote("custody require-signatures --yes", lambda it: not requires_signatures(it), requires_signatures),
             Estate.restart,
         ],
         (Estate.start_without_ceremony,),

@@ -84,7 +84,14 @@ class Site:
         return self.http.post(url, json=body, headers={"X-Vault-Token": token}, timeout=PATIENCE_S)
 
     def follow(self, home: "Site", port: str = "web") -> dict:
-        return self(f"region follow {home.id} --web {home.addresses[port]} --home-ca {home.ca}")
+        line = f"region follow {home.id} --web {home.addresses[port]} --home-ca {home.ca}"
+        try:
+            return self(line)
+        except Failed as refusal:
+            if "--approve" not in str(refusal):
+                raise
+        self.vote(f"{line} --approve")
+        return self(line)
 
     def cut_off(self, home: "Site") -> None:
         """The region keeps its leases, and calls a wrong port."""

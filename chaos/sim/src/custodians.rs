@@ -170,6 +170,7 @@ impl Custodians {
         let request = v1::InitRequest {
             custodians: self.names().map(str::to_owned).collect(),
             threshold: u32::try_from(self.shared.plan.custodians.1).unwrap_or(2),
+            require_signatures: !(self.shared.plan.seed / 2).is_multiple_of(4),
             ..v1::InitRequest::default()
         };
         let node = self.any_node();

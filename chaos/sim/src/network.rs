@@ -5,6 +5,7 @@
 use super::plan::Plan;
 use super::shared::elapsed;
 use async_trait::async_trait;
+use conclave_core::regions::Trust;
 use conclave_core::{Authentication, NodeId, PrincipalName};
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use conclave_tls::subject_of;
@@ -343,6 +344,13 @@ impl Network for SimNetwork {
             .buffer_unordered(INTRODUCTIONS_MAX)
             .filter(|welcomed| std::future::ready(welcomed.is_ok()));
         Ok(incoming.boxed())
+    }
+
+    fn trust(&self) -> Trust {
+        Trust {
+            authorities: vec![conclave_mem::AUTHORITY.to_vec()],
+            ..Trust::default()
+        }
     }
 
     async fn connect_home(&self, address: &str) -> io::Result<Io> {

@@ -7,7 +7,7 @@ use crate::audit::Reach;
 use crate::clouds::CloudStep;
 use crate::codec;
 use crate::context::Labels;
-use crate::custody::{BackupStep, Custody, CustodyEvent, HandoverStep};
+use crate::custody::{BackupStep, Custody, CustodyEvent, HandoverStep, RequireSignatures};
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{
     AttemptId, AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, VersionNumber,
@@ -187,6 +187,7 @@ pub enum Change {
         /// The names of the settings that have changed, without their values.
         changed: String,
     },
+    RequireSignatures(Box<RequireSignatures>),
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
 }
@@ -260,7 +261,10 @@ impl Change {
             Self::Rules(change) => change.describe(),
 
             // A repeated ceremony makes new shares, so the first answer would be wrong.
-            Self::InitCustody(it) => of(Op::InitCustody, May::InitCustody, cluster).not_remembered().detail(it.share_set()),
+            Self::InitCustody(it) => of(Op::InitCustody, May::InitCustody, cluster).not_remembered().detail(it.share_set())
+                .since(it.since()),
+            Self::RequireSignatures(it) => of(Op::RequireSignatures, May::ChangeCustody, cluster).by(By::Node).since(Level::FOURTH)
+                .detail(format!("set {}; regions that stay linked: {}", it.set, it.signers.inherited.len())),
             // Joining gives no power: the ceremony names the custodians.
             Self::JoinCustody { recipient } =>
                 of(Op::JoinCustody, May::Unseal, cluster).by(By::Anybody).detail(describe_recipient(recipient)),

@@ -221,3 +221,6 @@ pub const RESOLVED_IDS_MAX: usize = 2;
 
 /// Half of the uses that a version may have with random nonces of 96 bits (NIST SP 800-38D, section 8.3). Status warns from here on.
 pub const WORN_USES: u64 = 1 << 31;
+
+/// An armored SSH signature of Ed25519 has about 320 bytes.
+pub const CUSTODIAN_SIGNATURE_BYTES_MAX: usize = 512;

@@ -50,6 +50,13 @@ pub fn ssh_strings(parts: &[&[u8]]) -> Vec<u8> {
         .collect()
 }
 
+/// What the key of an SSH signature signs.
+pub(crate) fn ssh_message(statement: &str) -> Vec<u8> {
+    let digest = digest(&SHA512, statement.as_bytes());
+    let fields = ssh_strings(&[NAMESPACE.as_bytes(), b"", b"sha512", digest.as_ref()]);
+    [b"SSHSIG".as_slice(), &fields].concat()
+}
+
 fn ssh(armored: &str, statement: &str) -> Option<Signed> {
     let body: String = armored
         .lines()
@@ -66,12 +73,7 @@ fn ssh(armored: &str, statement: &str) -> Option<Signed> {
     if namespace != NAMESPACE.as_bytes() || hash != b"sha512" || kind != signature_kind {
         return None;
     }
-    let digest = digest(&SHA512, statement.as_bytes());
-    let message = [
-        b"SSHSIG",
-        &ssh_strings(&[namespace, b"", hash, digest.as_ref()])[..],
-    ]
-    .concat();
+    let message = ssh_message(statement);
     let of_token =
         |application| [&sha256(application), flags_and_counter, &sha256(&message)].concat();
     let key = match (kind, flags_and_counter.len()) {

@@ -30,6 +30,7 @@ pub mod attestation;
 pub mod audit;
 pub mod context;
 pub mod credential;
+pub mod custodian;
 mod encoding;
 mod error;
 mod hkdf;

@@ -11,6 +11,7 @@ use crate::context::sha256;
 use crate::error::ShareError;
 use crate::secret::{RootKey, Secret};
 use conclave_types::{Generation, SetId};
+use shamirsecretsharing::hazmat::combine_keyshares;
 use shamirsecretsharing::{DATA_SIZE, SHARE_SIZE, combine_shares, create_shares};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -159,6 +160,24 @@ pub fn combine(shares: &[&Share], set: &ShareSet) -> Result<RootKey, ShareError>
         .map(Zeroizing::new)
         .ok_or(ShareError::DoNotCombine)?;
     set.root_in(&secret)
+}
+
+/// Makes all shares of a set from a threshold of them, which [`combine`] has accepted.
+pub fn complete(shares: &[&Share], set: &ShareSet) -> Result<Vec<Share>, ShareError> {
+    check_numbers(shares, set)?;
+    let common = shares.first().and_then(|it| it.expose().get(POINT_BYTES..));
+    let common = common.ok_or(ShareError::Layout)?;
+    let at = |x: u8| {
+        // The library evaluates at 0. Subtracting x from each number, which is XOR in GF(2^8), moves x there.
+        let moved = shares.iter().map(|share| {
+            let y = share.expose().get(1..POINT_BYTES).unwrap_or_default();
+            [&[share.x() ^ x], y].concat()
+        });
+        let y = combine_keyshares(&Zeroizing::new(moved.collect::<Vec<_>>()));
+        let y = Zeroizing::new(y.map_err(|_| ShareError::DoNotCombine)?);
+        Share::from_bytes(&Zeroizing::new([&[x], y.as_slice(), common].concat()))
+    };
+    (1..=set.count).map(at).collect()
 }
 
 fn check_numbers(shares: &[&Share], set: &ShareSet) -> Result<(), ShareError> {
@@ -393,5 +412,22 @@ mod tests {
             let lowered = ShareSet { threshold: known.threshold - 1, ..known };
             prop_assert!(combine(few, &lowered).is_err());
         }
+    }
+
+    #[test]
+    fn any_threshold_of_shares_gives_all_others() {
+        let set = ShareSet {
+            set_id: SetId([1; 16]),
+            generation: Generation(1),
+            threshold: 3,
+            count: 7,
+        };
+        let all = split(&RootKey::from_fn(|it| it.fill(9)), &set).unwrap();
+        let proofs = |shares: &[Share]| shares.iter().map(Share::proof).collect::<Vec<_>>();
+        for places in [[0, 1, 2], [6, 3, 1], [2, 4, 5]] {
+            let made = complete(&places.map(|it| &all[it]), &set).unwrap();
+            assert_eq!(proofs(&made), proofs(&all));
+        }
+        assert!(complete(&[&all[0], &all[1]], &set).is_err());
     }
 }

@@ -82,7 +82,8 @@ impl Population {
 
             InitCustody | JoinCustody | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | ProposeHandover
             | ApproveHandover | DrawHandover | CompleteHandover | AbandonHandover | DeclareCustodianLost | DiscardShare
-            | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver | ApproveHandBack | ApproveErasure => Self::Custody,
+            | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver | ApproveHandBack | ApproveErasure | ApproveHome
+            | RequireSignatures => Self::Custody,
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
             | RemoveCloudTarget | PushKey | RetireCopy | AddRegion | RemoveRegion | UnshareKeyring | FollowHome | LeaveHome

@@ -29,7 +29,7 @@ names! {
         // Custody.
         InitCustody, JoinCustody, ConfirmShare, SubmitShare, Unseal, ResumeUnsealed, CancelUnseal, Seal,
         ProposeHandover, ApproveHandover, DrawHandover, CompleteHandover, AbandonHandover, RenewNode, RewrapVersions, DropOldKek,
-        DeclareCustodianLost, DiscardShare,
+        DeclareCustodianLost, DiscardShare, RequireSignatures,
 
         // Members.
         AddMember, JoinCluster, PromoteMembers, DemoteMembers, RemoveMembers, MoveMembers, TransferLeader,
@@ -42,7 +42,7 @@ names! {
         AddRegion, ApproveRegion, LinkRegion, RemoveRegion, ShareKeyring, UnshareKeyring, PromoteVersion,
         RegionRoot, RegionErased, LeaseEnded,
         FollowHome, LeaveHome, ReceiveKeyring, DropKeyring, ReceiveKey, ReceiveRules, ApproveTakeover, TakeOver,
-        ApproveHandBack, HandBackKey, ApproveErasure,
+        ApproveHandBack, HandBackKey, ApproveErasure, ApproveHome,
 
         // The cluster.
         FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive, ReloadConfiguration,

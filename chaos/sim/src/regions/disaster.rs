@@ -4,6 +4,7 @@
 use super::founding::{Cluster, follow, unseal, until_done};
 use super::keys::{self, DESTROYED, LATE, LEAKED, ROTATED, STEADY, UNSHARED, encrypt};
 use super::parting::{Decision, forget, leave, link_again, take_over};
+use super::votes::require_signatures;
 use super::{HOME, World, opening, verdict};
 use crate::disaster::{pieces, read_backup};
 use crate::machine::{Machine, api, host, peer};
@@ -97,6 +98,9 @@ impl<'a> Disaster<'a> {
 
     async fn recover(&self, destroyed: &[Vec<u8>]) -> Result<()> {
         let world = self.world;
+        for site in 0..world.sites.len() {
+            require_signatures(world, &Cluster::of(world, site, &self.shares)).await;
+        }
         if self.site == HOME {
             self.add_late_keys().await;
         }

@@ -1,21 +1,21 @@
 //! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
 
 use super::keys::{KEYRINGS, KEYS, LEAKED, PORTAL_RULE, create};
+use super::votes::{approval, ceremony_requires_signatures, forge_approvals};
 use super::{HOME, World};
 use crate::machine::{Machine, web};
 use crate::shared::elapsed;
 use conclave_checker::shares::{confirmation, submission};
 use conclave_client::{Client, ClientError, v1};
+use conclave_core::regions::{Decision, Trust};
 use conclave_crypto::{ShareFile, decrypt_with, generate_identity};
+use conclave_mem::AUTHORITY;
 use futures::future::join_all;
 use std::time::Duration;
 use tokio::time::sleep;
 
 const CUSTODIANS: [&str; 2] = ["alice", "bob"];
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// Any certificate of an authority: the simulated network verifies none.
-const AUTHORITY: &[u8] = include_bytes!("authority.der");
 
 /// A cluster where it runs now, with its custodians.
 #[derive(Clone, Copy)]
@@ -132,6 +132,7 @@ async fn hold_ceremony(world: &World, site: usize) -> Vec<ShareFile> {
     let request = v1::InitRequest {
         custodians: CUSTODIANS.map(str::to_owned).into(),
         threshold: 2,
+        require_signatures: ceremony_requires_signatures(world),
         ..Default::default()
     };
     let held = until_done(world, || admin.custody_init(request.clone())).await;
@@ -165,13 +166,37 @@ pub(super) async fn unseal(world: &World, machines: &[Machine], files: &[ShareFi
 
 /// Makes `region` call `home`.
 pub(super) async fn follow(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) -> v1::Home {
-    let own_admin = region.client(world, "admin");
     let request = v1::FollowHomeRequest {
-        request_id: Vec::new(),
         cluster_id: home.id(world),
         web_addresses: home.machines.iter().map(|it| web(it.id)).collect(),
         authorities: vec![AUTHORITY.to_vec()],
+        ..Default::default()
     };
+    let is_other = region
+        .home(world)
+        .await
+        .is_some_and(|it| it.cluster_id != request.cluster_id);
+    if is_other && region.requires_signatures(world).await {
+        let trust = Trust {
+            authorities: request.authorities.clone(),
+            ..Trust::default()
+        };
+        let decision = Decision::Follow {
+            home: world.sites[home.site].cluster,
+            web: Vec::new(),
+            trust,
+        };
+        for file in region.shares {
+            let request = v1::FollowHomeRequest {
+                set_id: file.set.set_id.as_bytes().to_vec(),
+                vote: region.vote_on(world, file, &decision).await,
+                ..request.clone()
+            };
+            let custodian = region.client(world, file.custodian.as_str());
+            until_done(world, || custodian.follow_home(request.clone())).await;
+        }
+    }
+    let own_admin = region.client(world, "admin");
     until_done(world, || own_admin.follow_home(request.clone())).await
 }
 
@@ -183,22 +208,10 @@ pub(super) async fn link(world: &World, region: &Cluster<'_>, home: &Cluster<'_>
         offer: follow(world, region, home).await.offer,
         ..Default::default()
     };
-    let fingerprint = until_done(world, || admin.add_region(request.clone()))
-        .await
-        .fingerprint;
+    let link = until_done(world, || admin.add_region(request.clone())).await;
+    forge_approvals(world, home, &link).await;
     for file in home.shares {
-        let v1::ConfirmRequest {
-            request_id,
-            set_id,
-            proof,
-        } = confirmation(file);
-        let request = v1::ApproveRegionRequest {
-            request_id,
-            region: name.to_owned(),
-            fingerprint: fingerprint.clone(),
-            set_id,
-            proof,
-        };
+        let request = approval(file, &link, home.vote(world, file, &link.decision).await);
         let custodian = home.client(world, file.custodian.as_str());
         until_done(world, || custodian.approve_region(request.clone())).await;
     }

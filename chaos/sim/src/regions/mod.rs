@@ -9,6 +9,7 @@ mod names;
 mod opening;
 mod parting;
 mod verdict;
+mod votes;
 mod workload;
 
 use crate::invariants::broken;

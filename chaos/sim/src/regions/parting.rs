@@ -2,8 +2,8 @@
 
 use super::World;
 use super::founding::{Cluster, link, share_all, until_done};
-use conclave_checker::shares::confirmation;
 use conclave_client::v1;
+use conclave_core::{Fingerprint, regions};
 
 /// What a region does with the keys that it has kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,15 +16,13 @@ pub(super) enum Decision {
 
 pub(super) async fn take_over(world: &World, region: &Cluster<'_>) {
     for file in region.shares {
-        let v1::ConfirmRequest {
-            request_id,
-            set_id,
-            proof,
-        } = confirmation(file);
         let request = v1::TakeOverRequest {
-            request_id,
-            set_id,
-            proof,
+            set_id: file.set.set_id.as_bytes().to_vec(),
+            proof: file.share.proof().to_vec(),
+            vote: region
+                .vote_on(world, file, &regions::Decision::TakeOver)
+                .await,
+            ..Default::default()
         };
         let custodian = region.client(world, file.custodian.as_str());
         until_done(world, || custodian.take_over(request.clone())).await;
@@ -87,16 +85,14 @@ async fn hand_back(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
         return;
     };
     for file in region.shares {
-        let v1::ConfirmRequest {
-            request_id,
-            set_id,
-            proof,
-        } = confirmation(file);
+        let receiver = Fingerprint::from_slice(&fingerprint).unwrap_or_default();
         let request = v1::HandBackRequest {
-            request_id,
             fingerprint: fingerprint.clone(),
-            set_id,
-            proof,
+            set_id: file.set.set_id.as_bytes().to_vec(),
+            vote: region
+                .vote_on(world, file, &regions::Decision::HandBack(receiver))
+                .await,
+            ..Default::default()
         };
         let custodian = region.client(world, file.custodian.as_str());
         until_done(world, || custodian.hand_back(request.clone())).await;
@@ -105,16 +101,12 @@ async fn hand_back(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
 
 async fn erase(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
     for file in region.shares {
-        let v1::ConfirmRequest {
-            request_id,
-            set_id,
-            proof,
-        } = confirmation(file);
+        let decision = regions::Decision::Erase(world.sites[home.site].cluster);
         let request = v1::EraseKeptKeysRequest {
-            request_id,
             cluster_id: home.id(world),
-            set_id,
-            proof,
+            set_id: file.set.set_id.as_bytes().to_vec(),
+            vote: region.vote_on(world, file, &decision).await,
+            ..Default::default()
         };
         let custodian = region.client(world, file.custodian.as_str());
         until_done(world, || custodian.erase_kept_keys(request.clone())).await;

@@ -1,20 +1,25 @@
 //! `conclave region`.
 
+mod follow;
 mod parting;
+mod vote;
 
-use super::custody::share::{ShareArgs, confirmation};
+use super::custody::share::ShareArgs;
 use crate::error::CliError;
-use crate::parse::{self, Identifier};
+use crate::parse;
 use crate::session::Session;
 use crate::show::regions::{home_json, home_text, region_json, regions_text};
 use crate::waiting::Waiting;
 use clap::Subcommand;
 use conclave_client::v1;
+use conclave_core::Fingerprint;
 use conclave_core::limits::LEASE_MS;
+use conclave_core::regions::Link;
 use conclave_input::{Input, Kind};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use vote::{Ballot, ballot};
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -35,20 +40,8 @@ pub(crate) enum RegionCommand {
     #[command(after_help = "Example:\n  conclave region status")]
     Status,
     /// Make this cluster a region, and print the offer for its home
-    #[command(
-        after_help = "Example:\n  conclave region follow c588d73d240d1eea8ade158c04da3f0b --web kms1.example.net:7301 --home-ca home-ca.pem > eu.offer"
-    )]
-    Follow {
-        /// The id of home's cluster, as `conclave region status` shows it there
-        #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
-        home: Identifier,
-        /// The web ports of home's nodes, with commas between them
-        #[arg(long, required = true, value_name = "HOST:PORT", value_delimiter = ',')]
-        web: Vec<String>,
-        /// Home's certificate authority
-        #[arg(long, value_name = "FILE")]
-        home_ca: PathBuf,
-    },
+    #[command(after_help = follow::HELP)]
+    Follow(follow::FollowArgs),
     /// At home, propose a region to the custodians
     #[command(after_help = "Example:\n  conclave region add eu eu.offer --quota 25")]
     Add {
@@ -122,7 +115,7 @@ pub(crate) enum RegionCommand {
 pub(crate) async fn run(command: RegionCommand, session: &Session) -> Result<(), CliError> {
     match command {
         RegionCommand::Status => status(session).await,
-        RegionCommand::Follow { home, web, home_ca } => follow(session, home, &web, &home_ca).await,
+        RegionCommand::Follow(args) => follow::run(session, &args).await,
         RegionCommand::Add { region, offer, quota, without_credentials } => add(session, region, &offer, (quota, without_credentials)).await,
         RegionCommand::Approve { region, fingerprint, share } => approve(session, region, fingerprint, &share).await,
         RegionCommand::Share { keyring, region, lease } => share(session, keyring, region, lease).await,
@@ -161,19 +154,34 @@ async fn approve(
     fingerprint: String,
     share: &ShareArgs,
 ) -> Result<(), CliError> {
-    let v1::ConfirmRequest {
-        request_id,
+    let share = share.open(session)?;
+    let regions = session
+        .client()?
+        .get_regions(v1::GetRegionsRequest {})
+        .await?
+        .regions;
+    // The node chooses the rest of the line, which the custodian is shown. A line for another region gets no signature.
+    let typed = hex::decode(fingerprint.trim())
+        .ok()
+        .and_then(|it| Fingerprint::from_slice(&it));
+    let prefix = Link::decision_prefix(&region, typed.unwrap_or_default());
+    let mut lines = regions.into_iter().map(|it| it.decision);
+    let decision = lines.find(|it| it.starts_with(&prefix) && !it.contains(char::is_control));
+    let Ballot {
+        client,
         set_id,
         proof,
-    } = confirmation(&share.open(session)?);
+        vote,
+    } = ballot(session, &share, &decision.unwrap_or_default()).await?;
     let request = v1::ApproveRegionRequest {
-        request_id,
         region,
         fingerprint,
         set_id,
         proof,
+        vote,
+        ..Default::default()
     };
-    show_link(session, &session.client()?.approve_region(request).await?)
+    show_link(session, &client.approve_region(request).await?)
 }
 
 async fn share(
@@ -273,29 +281,6 @@ async fn status(session: &Session) -> Result<(), CliError> {
         || format!("{}\n\nThe id of this cluster is {id}.", text()),
         || json!({ "cluster_id": id, "regions": regions(), "home": all.home.as_ref().map(home_json) }),
     )
-}
-
-async fn follow(
-    session: &Session,
-    home: Identifier,
-    web: &[String],
-    ca: &Path,
-) -> Result<(), CliError> {
-    let authorities = Input::read(ca, Kind::CERTIFICATES).and_then(|it| it.certificates());
-    let request = v1::FollowHomeRequest {
-        cluster_id: home.0,
-        web_addresses: web.iter().map(|it| it.trim().to_owned()).collect(),
-        authorities: authorities.map_err(CliError::input("BAD_CREDENTIALS"))?,
-        ..Default::default()
-    };
-    let home = session.client()?.follow_home(request).await?;
-    session.output.note(&format!(
-        "Give this offer to `conclave region add` at home. Tell home's custodians the fingerprint yourself: {}",
-        home.fingerprint
-    ));
-    session
-        .output
-        .print(|| home.offer.clone(), || home_json(&home))
 }
 
 fn show_link(session: &Session, region: &v1::Region) -> Result<(), CliError> {

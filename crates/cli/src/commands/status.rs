@@ -52,6 +52,12 @@ pub(crate) async fn run(session: &Session) -> Result<(), CliError> {
             Vec::from_iter(classical).join(", ")
         ));
     }
+    if answers
+        .iter()
+        .any(|(_, it)| it.as_ref().is_ok_and(|it| it.lacks_signatures))
+    {
+        session.output.note(super::custody::NOT_REQUIRED);
+    }
     note_progress(session, &quick, &answers).await;
     verdict::check(&answers)
 }

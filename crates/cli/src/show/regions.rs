@@ -110,6 +110,12 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
             time(Some(it))
         });
     lines.push(format!("Last answer of home: {answered}"));
+    if home.follow_approvals_missing > 0 {
+        lines.push(format!(
+            "Custodians who must still approve another home or authority: {}",
+            home.follow_approvals_missing
+        ));
+    }
     if !home.problem.is_empty() {
         lines.push(format!(
             "This node gets no lease: {}",
@@ -154,6 +160,7 @@ pub(crate) fn region_json(it: &v1::Region) -> Value {
         "audit_records": it.audit_records,
         "audit_root_record": it.audit_root_record,
         "kept_keyrings": it.kept_keyrings,
+        "decision": it.decision,
         "hand_back_fingerprint": hex::encode(&it.hand_back_fingerprint),
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
     })
@@ -170,6 +177,7 @@ pub(crate) fn home_json(it: &v1::Home) -> Value {
         "answered_at": it.answered_at.as_ref().map(|it| time(Some(it))),
         "taken_over": it.taken_over,
         "approvals_missing": it.approvals_missing,
+        "follow_approvals_missing": it.follow_approvals_missing,
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),
     })
 }

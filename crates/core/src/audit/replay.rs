@@ -40,7 +40,7 @@ impl Handling {
             | RefreshIssuer | AddPasskey | RenewPasskey
             | InitCustody | JoinCustody | ProposeHandover | ApproveHandover | DropOldKek | DeclareCustodianLost | DiscardShare
             | AddCloudTarget | RemoveCloudTarget | PushKey | RetireCopy | CorrectTime | SetKeyNote
-            | AddRegion | ShareKeyring | FollowHome => Self::ToRepeat,
+            | AddRegion | ShareKeyring | FollowHome | RequireSignatures => Self::ToRepeat,
 
             CreateKey | ImportKey | RotateKey | PrepareRotation | RewrapDataKeys | DrawHandover | CompleteHandover
             | HandBackKey => Self::Lost,
@@ -52,7 +52,7 @@ impl Handling {
             | MemberPromoted | MemberDemoted | MemberRemoved
             | ReportCloud | CompleteCloudOrder | CloudDrift
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
-            | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | UpdateKey
+            | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | ApproveHome | UpdateKey
             | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | RestoreCluster | ReinstateKey
             | UpgradeCluster | AdoptKey | ReloadConfiguration => Self::Nothing,
         }

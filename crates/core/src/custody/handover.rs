@@ -246,7 +246,9 @@ impl HandoverStep {
                 format!("handover {id}"),
             ),
             Self::Approve { id } => of(Op::ApproveHandover, Act::Unseal, format!("handover {id}")),
-            Self::Draw { id, .. } => by_node(Op::DrawHandover, format!("handover {id}")),
+            Self::Draw { id, drawn } => {
+                by_node(Op::DrawHandover, format!("handover {id}")).since(drawn.custody.since())
+            }
             Self::NodeRenewed { kek } => by_node(
                 Op::RenewNode,
                 format!("ready for KEK {kek}, and has nothing of an older root key"),

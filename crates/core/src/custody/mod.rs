@@ -6,6 +6,7 @@ mod handover;
 mod renewal;
 mod seal;
 mod set;
+mod signers;
 mod steps;
 
 pub use backup::{Backup, BackupStep};
@@ -15,7 +16,11 @@ pub use handover::{
 };
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;
-pub use set::{Custodian, Custody, HandedOver, RootWrapped};
+pub use set::{Custodian, Custody, CustodyFields, HandedOver, RootWrapped};
+pub use signers::{
+    CustodianSignature, RequireSignatures, Signatures, Signers, custodian_statement,
+    require_signatures_digest,
+};
 
 use crate::codec::Later;
 use crate::names::PrincipalName;

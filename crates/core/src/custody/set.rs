@@ -1,7 +1,9 @@
 //! The public part of the root key's custody: who holds the shares, and the wrapped keys that depend on the root key.
 
+use super::signers::Signers;
 use crate::codec::Later;
 use crate::ids::{Generation, SetId};
+use crate::level::Level;
 use crate::limits::{CUSTODIANS_MAX, RECIPIENT_BYTES_MAX, TEXT_BYTES_MAX};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
@@ -73,12 +75,19 @@ pub struct Custody {
     pub later: Later<HandedOver>,
 }
 
-/// What a custody has only after a handover.
+/// What the first custody of the first level lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandedOver {
     pub first_set: Option<SetId>,
     /// The software KEK before the present one, until it wraps nothing any more.
     pub old_kek: Option<Wrapped>,
+    pub later: Later<CustodyFields>,
+}
+
+/// The fields that came with the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CustodyFields {
+    pub signers: Option<Signers>,
     pub later: Later<()>,
 }
 
@@ -86,6 +95,15 @@ impl Custody {
     /// The set of the ceremony. It stays the same through all handovers, because they keep all keys.
     pub fn first_set(&self) -> SetId {
         self.later.first_set.unwrap_or(self.set)
+    }
+
+    /// The level that the cluster must have for this custody.
+    pub(crate) fn since(&self) -> Level {
+        if self.later.later == Later::default() {
+            Level::FIRST
+        } else {
+            Level::FOURTH
+        }
     }
 
     pub(crate) fn share_set(&self) -> ShareSet {
@@ -112,6 +130,7 @@ impl Custody {
                 .custodians
                 .iter()
                 .all(|c| (1..=RECIPIENT_BYTES_MAX).contains(&c.recipient.len()))
+            && self.signers().is_none_or(|it| it.is_well_formed(count))
             && self.audit_verifier_key.len() <= TEXT_BYTES_MAX
             && [
                 &keys.hsm_kek,

@@ -286,7 +286,9 @@ impl Custodians {
 
         if kind == HandoverKind::Reshare {
             // A renewal may be under way. Its old KEK is only in the present custody.
+            let signers = new.later.later.signers.take();
             (new.wrapped, new.later) = (old.wrapped.clone(), old.later.clone());
+            new.later.later.signers = signers;
         } else {
             self.succession.renewal = Some(Renewal::default());
         }
@@ -355,6 +357,7 @@ fn fits(
         }
         && new.is_well_formed()
         && new.threshold == handover.threshold
+        && new.signers().is_some() == now.signers().is_some()
         && Some(new.generation.0) == generation
         && new.audit_verifier_key == now.audit_verifier_key
 }

@@ -109,6 +109,32 @@ pub enum RegionRefusal {
         "a region would have key {0}, and the rule `{1}` denies its export: keep the key in a keyring that is not shared, or remove the rule"
     )]
     ExportDenied(KeyName, Box<Rule>),
+    #[error(
+        "this cluster requires the custodians' signatures, and the vote has none: vote with `conclave` of version 0.3.0 or later"
+    )]
+    NeedsSignature,
+    #[error(
+        "the signature is not from your share, or is for something else: see `conclave region status`, and vote again"
+    )]
+    WrongSignature,
+    #[error("the signature is dated more than a day from now: check your clock, and vote again")]
+    OldSignature,
+    #[error(
+        "another home or authority could name callers of home's keys, so the region's custodians decide: each runs this command with `--approve`. For new addresses only, name an authority that the region trusts"
+    )]
+    NeedsCustodians,
+    #[error(
+        "the digest of a share is public, so a vote needs the share itself: vote with `conclave` of version 0.3.0 or later"
+    )]
+    NeedsShare,
+    #[error(
+        "the custodians have not signed this, or this node needs the shares of the new root key: see `conclave custody status`. If it needs none, somebody has forged the replicated state: call the security officer"
+    )]
+    Unsigned,
+    #[error(
+        "the region trusts an authority that home does not have: repeat `conclave region follow` with home's present authority alone, and add the new offer at home. If the region has keys, its custodians repeat it with `--approve`"
+    )]
+    ForeignAuthority,
 }
 
 impl RegionRefusal {

@@ -3,6 +3,7 @@
 use super::messages::{Contact, Position, Request};
 use super::votes::Votes;
 use crate::codec::Later;
+use crate::custody::Signatures;
 use crate::ids::{ClusterId, Fingerprint, Revision};
 use crate::names::KeyringName;
 use conclave_types::Trust;
@@ -37,16 +38,31 @@ pub struct Home {
     pub later: Later<HomeFields>,
 }
 
-/// The decisions of a region's custodians since the fourth level. Each is about one home and one copy, so it ends when either changes.
+/// The fields that came with the fourth level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeFields {
+    pub decisions: Decisions,
+    /// The digests of the authorities that people have named, and not home. Home checks them, because each could have posed as home.
+    pub vouched_authorities: BTreeSet<[u8; 32]>,
+    /// The last entry at which people named a new authority. No earlier lease counts.
+    pub trusted: Revision,
+    later: Later<()>,
+}
+
+/// The votes of a region's custodians. Each is about one home and one copy, so it ends when either changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decisions {
     pub hand_back: Votes,
     /// The votes are for the key of home that has this fingerprint.
     pub receiver: Fingerprint,
     /// Enough custodians have agreed that home gets the material that it lacks.
     pub may_hand_back: bool,
+    /// Of the hand-back.
+    pub signatures: Signatures,
     pub erasure: Votes,
-    later: Later<()>,
+    pub follow: Votes,
+    /// The digest of the decision that `follow` counts.
+    pub(crate) to_follow: [u8; 32],
 }
 
 impl Home {
@@ -67,6 +83,15 @@ impl Home {
 
     pub fn trust(&self) -> &Trust {
         &self.contact.trust
+    }
+
+    pub(crate) fn trusts_all(&self, other: &Trust) -> bool {
+        let known = &self.trust().authorities;
+        other.authorities.iter().all(|it| known.contains(it))
+    }
+
+    pub(crate) fn has_answered(&self) -> bool {
+        !self.contact.api.is_empty()
     }
 
     /// The parts of a request that say how far the copy is.

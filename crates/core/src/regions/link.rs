@@ -5,6 +5,7 @@ use super::messages::{Contact, Offer};
 use super::votes::Votes;
 use crate::audit::Note;
 use crate::codec::Later;
+use crate::custody::Signatures;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, Fingerprint, Revision, TimeMs};
 use crate::level::Level;
@@ -40,7 +41,16 @@ pub struct Link {
     pub root_record: Option<AuditSequence>,
     #[serde(skip)]
     pub(super) reported: Reported,
-    pub(super) later: Later<()>,
+    pub later: Later<LinkFields>,
+}
+
+/// The fields that came with the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkFields {
+    /// The entry that added the region. Signatures name it, so they count for no later link.
+    pub(super) proposed: Revision,
+    pub signatures: Signatures,
+    later: Later<()>,
 }
 
 /// What the region's requests have said since this node loaded the link. The rows of level 3 have no room for it, so nodes may differ
@@ -141,6 +151,26 @@ impl Link {
             reported: Reported::default(),
             later: Later::default(),
         }
+    }
+
+    /// The line that custodians sign for this link. Its fingerprint is computed from the keys, because a forged row could have any id.
+    pub fn decision(&self, name: &RegionName) -> String {
+        let with = if self.has_credentials {
+            "with"
+        } else {
+            "without"
+        };
+        format!(
+            "{}as added at revision {}, {with} credentials{}",
+            Self::decision_prefix(name.as_str(), self.offer.fingerprint()),
+            self.later.proposed,
+            self.offer.kept_words()
+        )
+    }
+
+    /// A custodian's program checks this beginning of [`Self::decision`] against what the custodian has typed.
+    pub fn decision_prefix(name: &str, fingerprint: Fingerprint) -> String {
+        format!("link region {name} with fingerprint {fingerprint}, ")
     }
 
     /// Whether the region has said that it has these authorities and revocation lists.

@@ -3,16 +3,16 @@
 use super::Regions;
 use super::link::{Link, LinkState, Share, ShareState};
 use super::messages::Offer;
-use super::votes::Vote;
+use super::votes::{Ballot, Votes};
 use crate::audit::Note;
-use crate::custody::Custodians;
 use crate::entry::Entry;
 use crate::ids::{ClusterId, Fingerprint, Revision};
 use crate::keys::{Keys, check_shareable};
+use crate::level::Level;
 use crate::limits::{LEASE_ROUND_TRIPS_MIN, QUOTA_PERCENT, REGIONS_MAX, SHARES_MAX};
 use crate::names::{KeyringName, RegionName};
 use crate::refusal::{Refusal, RegionRefusal};
-use crate::rules::{Actor, Identity, Rule};
+use crate::rules::{Identity, Rule};
 use crate::shared::Shared;
 use conclave_record::details::Sharing;
 use conclave_record::{AuditOperation as Op, AuditRecord, UnreadableRecord};
@@ -48,12 +48,15 @@ impl Regions {
         if quota_percent > left {
             return Err(RegionRefusal::QuotaLeft(left));
         }
-        let link = Link::new(
+        let mut link = Link::new(
             offer.clone(),
             quota_percent,
             has_credentials,
             entry.revision,
         );
+        if shared.level >= Level::FOURTH {
+            link.later.proposed = entry.revision;
+        }
         self.put_link(shared, name, Some(link));
         Ok(())
     }
@@ -61,17 +64,17 @@ impl Regions {
     pub(crate) fn approve(
         &mut self,
         shared: &mut Shared,
-        (entry, custodians): (Entry, &Custodians),
         (name, id): (&RegionName, Fingerprint),
-        vote: (&Actor, &Vote),
+        ballot: &mut Ballot<'_>,
     ) -> Result<(), Refusal> {
         let mut link = self.find(name, Some(id))?.clone();
+        let decision = link.decision(name);
         match &mut link.state {
             LinkState::Proposed(votes) => {
-                if votes.add(custodians, entry, vote)? {
+                if votes.add(ballot, &decision, &mut link.later.signatures)? {
                     link.state = LinkState::Linked;
                     let words = format!("region {name} with fingerprint {id}");
-                    shared.record_event(entry, Op::LinkRegion, Note::of(words));
+                    shared.record_event(ballot.entry, Op::LinkRegion, Note::of(words));
                 }
             }
             LinkState::Linked => {}
@@ -81,6 +84,15 @@ impl Regions {
         }
         self.put_link(shared, name, Some(link));
         Ok(())
+    }
+
+    pub(crate) fn end_votes(&mut self, shared: &mut Shared) {
+        for (name, mut link) in self.links.clone() {
+            if let LinkState::Proposed(votes) = &mut link.state {
+                *votes = Votes::default();
+                self.put_link(shared, &name, Some(link));
+            }
+        }
     }
 
     pub(crate) fn remove(
@@ -252,7 +264,7 @@ pub(crate) fn unbound<'a>(removed: impl Iterator<Item = &'a Rule>) -> u64 {
 }
 
 /// A region of a lower level could not read all that home sends.
-pub(super) fn check_level(shared: &Shared, region: crate::Level) -> Result<(), RegionRefusal> {
+pub(super) fn check_level(shared: &Shared, region: Level) -> Result<(), RegionRefusal> {
     let home = shared.level;
     if region < home {
         return Err(RegionRefusal::LowerLevel { region, home });

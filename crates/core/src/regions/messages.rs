@@ -182,6 +182,15 @@ impl Offer {
         Fingerprint(codec::digest(&(self.region, self.home, keys)))
     }
 
+    /// Continues a sentence about the link. Empty if the region keeps no keyrings.
+    pub(super) fn kept_words(&self) -> String {
+        let names: Vec<_> = self.later.keeps.iter().map(KeyringName::as_str).collect();
+        if names.is_empty() {
+            return String::new();
+        }
+        format!(", and take back its keys of {}", names.join(", "))
+    }
+
     pub fn is_bounded(&self) -> bool {
         self.receiving_key.len() <= PUBLIC_KEY_BYTES_MAX
             && self.audit_key.len() <= TEXT_BYTES_MAX
@@ -202,6 +211,11 @@ impl HandBack {
 }
 
 impl Request {
+    /// What the region signs to say which authorities people have named in it.
+    pub fn authorities_form(digests: &[u8]) -> Vec<u8> {
+        [b"conclave/1/link-authorities".as_slice(), digests].concat()
+    }
+
     pub fn is_bounded(&self) -> bool {
         self.keyrings.len().saturating_add(self.refused.len()) <= SHARES_MAX
             && self.checkpoint.len() <= CHECKPOINT_BYTES_MAX

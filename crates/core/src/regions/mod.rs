@@ -1,6 +1,7 @@
 //! Regions: other clusters that use keyrings of this one under a lease, or the home that this cluster follows (docs/adr/0061). A cluster
 //! has links or follows a home, never both. Without either, nothing here runs.
 
+mod decision;
 mod feed;
 mod hand_back;
 mod home;
@@ -17,9 +18,11 @@ mod tracking;
 mod votes;
 
 pub use conclave_types::Trust;
+pub(crate) use decision::authorities;
+pub use decision::{Decision, authority_digests};
 pub use feed::{Cursor, Item};
 pub(crate) use hand_back::kept_items;
-pub use home::Home;
+pub use home::{Decisions, Home};
 pub use lease::{Grant, Lease, Leases, Timer};
 pub use link::{Link, LinkState, Share, ShareState};
 pub(crate) use links::unbound;
@@ -29,7 +32,8 @@ pub use messages::{
 };
 pub(crate) use rows::{REGION_ROW, RegionsLoader};
 pub use step::{LinkEvent, RegionStep};
-pub use votes::{Vote, Votes};
+pub(crate) use votes::Ballot;
+pub use votes::{Proof, Vote, Votes};
 
 use crate::ids::{Fingerprint, Revision};
 use crate::limits::FEED_ITEMS_MAX;
@@ -56,6 +60,13 @@ impl Regions {
 
     pub fn link(&self, fingerprint: Fingerprint) -> Option<(&RegionName, &Link)> {
         self.links.iter().find(|(_, it)| it.id == fingerprint)
+    }
+
+    /// The linked regions, each with the decision that has linked it.
+    pub fn linked(&self) -> impl Iterator<Item = (String, &Link)> {
+        let linked = self.links.iter();
+        let linked = linked.filter(|(_, it)| it.state == LinkState::Linked);
+        linked.map(|(name, link)| (link.decision(name), link))
     }
 
     /// Also after a takeover, as long as home's callers count here.

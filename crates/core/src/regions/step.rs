@@ -1,12 +1,14 @@
 //! What people and nodes can do about regions.
 
+use super::decision::Decision;
 use super::messages::{Offer, Request, Update, are_addresses, is_trust_bounded};
-use super::votes::Vote;
+use super::votes::{Proof, Vote};
 use crate::codec::Later;
+use crate::custody::CustodianSignature;
 use crate::descriptor::{About, Descriptor};
-use crate::ids::{ClusterId, Fingerprint, Revision};
+use crate::ids::{ClusterId, Fingerprint, Revision, SetId};
 use crate::level::Level;
-use crate::limits::{LEASE_MS, QUOTA_PERCENT};
+use crate::limits::{CUSTODIAN_SIGNATURE_BYTES_MAX, LEASE_MS, QUOTA_PERCENT};
 use crate::names::{KeyringName, RegionName};
 use crate::rules::{Act, Scope};
 use conclave_record::details::Sharing;
@@ -54,17 +56,15 @@ pub enum RegionStep {
     },
     Leave,
     TakeOver(Vote),
-    /// In a region. Material leaves it, so no administrator can decide this alone (P3).
-    HandBack {
-        /// Of home's key. An administrator can make any cluster answer under home's id.
-        receiver: Fingerprint,
-        vote: Vote,
+    /// Like [`Self::Approve`], in a cluster that requires signatures.
+    Sign {
+        name: RegionName,
+        link: Fingerprint,
+        set: SetId,
+        signature: CustodianSignature,
     },
-    /// In a region. Like [`Self::Leave`], although home may lack the keys.
-    Erase {
-        home: ClusterId,
-        vote: Vote,
-    },
+    /// In a region. Each of these decisions can give keys away or lose them, so no administrator makes it alone (P3).
+    Decide(Decision, Proof),
 }
 
 /// What a node commits for a link. It has no audit record of its own, because it comes every few seconds.
@@ -102,8 +102,8 @@ impl RegionStep {
             Self::Follow { .. } => of(Op::FollowHome, Act::ManageMembers),
             Self::Leave => of(Op::LeaveHome, Act::ManageMembers),
             Self::TakeOver(_) => of(Op::ApproveTakeover, Act::Unseal),
-            Self::HandBack { .. } => of(Op::ApproveHandBack, Act::Unseal).since(Level::FOURTH),
-            Self::Erase { .. } => of(Op::ApproveErasure, Act::Unseal).since(Level::FOURTH),
+            Self::Sign { .. } => of(Op::ApproveRegion, Act::Unseal).since(Level::FOURTH),
+            Self::Decide(decision, _) => of(operation_of(decision), Act::Unseal).since(Level::FOURTH),
         };
         let keeps_keys = matches!(self, Self::Add { offer, .. } if offer.later != Later::default());
         let it = it.since(if keeps_keys { Level::FOURTH } else { Level::THIRD });
@@ -126,9 +126,9 @@ impl RegionStep {
                 offer.region,
                 offer.fingerprint(),
                 if *has_credentials { "with" } else { "without" },
-                kept_words(offer)
+                offer.kept_words()
             ),
-            Self::Approve { name, link, .. } => {
+            Self::Approve { name, link, .. } | Self::Sign { name, link, .. } => {
                 format!("approve region {name} with fingerprint {link}")
             }
             Self::Remove { name, force: false } => format!("remove region {name}"),
@@ -149,13 +149,8 @@ impl RegionStep {
             }
             Self::Follow { home, .. } => format!("follow cluster {home}"),
             Self::Leave => "leave home".to_owned(),
-            Self::TakeOver(_) => "take over the keyrings of home".to_owned(),
-            Self::HandBack { receiver, .. } => {
-                format!("give the home with fingerprint {receiver} the keys that it lacks")
-            }
-            Self::Erase { home, .. } => {
-                format!("leave cluster {home}, and erase its keyrings even if it lacks them")
-            }
+            Self::TakeOver(_) => Decision::TakeOver.to_string(),
+            Self::Decide(decision, _) => decision.to_string(),
         }
     }
 
@@ -168,21 +163,25 @@ impl RegionStep {
             } => offer.is_bounded() && QUOTA_PERCENT.contains(quota_percent),
             Self::Share { lease_ms, .. } => LEASE_MS.contains(lease_ms),
             Self::Follow { web, trust, .. } => are_addresses(web) && is_trust_bounded(trust),
+            Self::Sign { signature, .. } => signature.ssh.len() <= CUSTODIAN_SIGNATURE_BYTES_MAX,
+            Self::Decide(decision, proof) => {
+                !matches!(proof, Proof::Signed(_, it) if it.ssh.len() > CUSTODIAN_SIGNATURE_BYTES_MAX)
+                    && !matches!(decision, Decision::Follow { web, trust, .. } if !are_addresses(web) || !is_trust_bounded(trust))
+            }
             Self::Approve { .. }
             | Self::Remove { .. }
             | Self::Unshare { .. }
             | Self::Leave
-            | Self::TakeOver(_)
-            | Self::HandBack { .. }
-            | Self::Erase { .. } => true,
+            | Self::TakeOver(_) => true,
         }
     }
 }
 
-fn kept_words(offer: &Offer) -> String {
-    let names: Vec<_> = offer.later.keeps.iter().map(KeyringName::as_str).collect();
-    if names.is_empty() {
-        return String::new();
+fn operation_of(decision: &Decision) -> Op {
+    match decision {
+        Decision::TakeOver => Op::ApproveTakeover,
+        Decision::HandBack(_) => Op::ApproveHandBack,
+        Decision::Erase(_) => Op::ApproveErasure,
+        Decision::Follow { .. } => Op::ApproveHome,
     }
-    format!(", and take back its keys of {}", names.join(", "))
 }

@@ -76,6 +76,7 @@ impl State {
             Change::JoinCustody { recipient } => self.custodians.join_custody(&mut self.shared, actor, recipient)?.into(),
             Change::ConfirmShare { set, proof } => self.custodians.confirm_share(&mut self.shared, entry, actor, *set, proof)?.into(),
             Change::Handover(step) => self.custodians.step_handover(&mut self.shared, &self.members, entry, (actor, step), &mut self.keys, note)?.into(),
+            Change::RequireSignatures(new) => self.require_signatures(new)?.into(),
             Change::Backup(step) => self.custodians.step_backup(&mut self.shared, step).map(|()| self.keys.count_versions_without_backup(&self.custodians))?.into(),
 
             Change::Cloud(step) => {
@@ -84,7 +85,7 @@ impl State {
                 }
                 Written::Done
             }
-            Change::Region(step) => self.step_region(entry, actor, step)?.into(),
+            Change::Region(step) => self.step_region(entry, actor, step, note)?.into(),
             Change::Members(change) => self.members.change(&mut self.shared.rows, entry.revision, change, note)?.into(),
             Change::Reloaded { .. } => Written::Done,
             Change::CorrectTime => self.correct_time(entry, note)?.into(),

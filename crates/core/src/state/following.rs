@@ -2,7 +2,6 @@
 
 use super::State;
 use crate::audit::Note;
-use crate::codec::Later;
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{ClusterId, Revision};
@@ -12,7 +11,10 @@ use crate::limits::{
 };
 use crate::names::KeyringName;
 use crate::refusal::{Refusal, RegionRefusal};
-use crate::regions::{Home, Position, Regions, Reply, Trust, Update, unbound};
+use crate::regions::{
+    Decisions, Home, Position, Regions, Reply, Trust, Update, authorities, authority_digests,
+    unbound,
+};
 use crate::rules::{EVERY, Rule, Scope};
 use conclave_record::AuditOperation as Op;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,8 +80,50 @@ impl State {
         home.ok_or(RegionRefusal::NoHome)
     }
 
+    /// An administrator can change home's addresses. In a cluster that requires signatures, only the custodians can widen the trust of a
+    /// link that home has answered.
+    pub(super) fn follow_without_custodians(
+        &mut self,
+        entry: Entry,
+        (cluster, web, trust): (ClusterId, &[String], &Trust),
+        note: &mut Note,
+    ) -> Result<(), Refusal> {
+        if self.level() >= Level::FOURTH {
+            note.detail =
+                format!("follow cluster {cluster}, and trust {}", authorities(trust)).into();
+        }
+        if let Some(home) = self.followed().ok().filter(|_| self.requires_signatures()) {
+            let is_same = home.cluster == cluster;
+            let is_in_use = !home.keyrings.is_empty() || (is_same && home.has_answered());
+            if is_in_use && !(is_same && home.trusts_all(trust)) {
+                return Err(RegionRefusal::NeedsCustodians.into());
+            }
+            if is_same && !is_in_use && authority_digests(trust) != home.later.vouched_authorities {
+                // The link begins again with other keys, so nothing that was said under the earlier authorities counts for it.
+                self.leave(entry, Cause::Leaving)?;
+            }
+        }
+        self.follow(entry, cluster, web, trust)
+    }
+
+    /// Home sends its rules on `*` and its service key again, because a false home may have sent the present ones.
+    pub(super) fn follow_with_custodians(
+        &mut self,
+        entry: Entry,
+        (cluster, web, trust): (ClusterId, &[String], &Trust),
+    ) -> Result<(), Refusal> {
+        self.follow(entry, cluster, web, trust)?;
+        let mut home = self.followed()?.clone();
+        (home.later.vouched_authorities, home.later.trusted) =
+            (authority_digests(trust), entry.revision);
+        (home.above, home.service_key) = (Revision(0), None);
+        self.logins.end_logins_of_home(&mut self.shared);
+        self.put_home(home);
+        Ok(())
+    }
+
     /// The keyrings of an earlier home stay, unusable, until the new home has shown that it has their keys.
-    pub(super) fn follow(
+    fn follow(
         &mut self,
         entry: Entry,
         cluster: ClusterId,
@@ -108,8 +152,19 @@ impl State {
             Some(other) => return Err(RegionRefusal::HasHome(other.cluster).into()),
             None => Home::new(cluster, entry.revision),
         };
-        (home.web, home.contact.trust) = (web.to_vec(), trust.clone());
-        home.later = Later::default();
+        let mut trust = trust.clone();
+        if self.level() >= Level::FOURTH {
+            if home.since == entry.revision || !self.requires_signatures() {
+                home.later.vouched_authorities = authority_digests(&trust);
+            }
+            if home.trusts_all(&trust) {
+                (trust.revocation_lists).clone_from(&home.trust().revocation_lists);
+            } else {
+                home.later.trusted = entry.revision;
+            }
+        }
+        (home.web, home.contact.trust) = (web.to_vec(), trust);
+        home.later.decisions = Decisions::default();
         self.put_home(home);
         Ok(())
     }
@@ -124,7 +179,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let home = self.followed().ok().filter(|it| it.count == count);
         let mut home = home.ok_or(Refusal::Conflict)?.clone();
-        home.later = Later::default();
+        home.later.decisions = Decisions::default();
         let (mut done, mut skips) = (Ok(()), false);
         for update in updates {
             if skips {

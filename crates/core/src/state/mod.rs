@@ -9,6 +9,7 @@ mod approvals;
 mod authorise;
 mod changes;
 mod decide;
+mod decisions;
 mod facts;
 mod following;
 mod imports;

@@ -3,16 +3,14 @@
 use super::State;
 use super::following::is_on;
 use crate::audit::{Note, Replay, Replayed};
-use crate::codec::Later;
 use crate::entry::Entry;
 use crate::erasure::Cause;
-use crate::ids::{ClusterId, Fingerprint};
 use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::names::KeyringName;
 use crate::refusal::{Refusal, RegionRefusal};
-use crate::regions::{Home, Regions, Vote, Votes};
-use crate::rules::{Actor, EVERY, Rule, Scope};
+use crate::regions::{Decisions, Home, Regions};
+use crate::rules::{EVERY, Rule, Scope};
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,65 +23,6 @@ impl State {
             self.give_up((entry, cause), &mut home, keyring);
         }
         self.leave_quietly(entry);
-        Ok(())
-    }
-
-    pub(super) fn vote_for_takeover(
-        &mut self,
-        entry: Entry,
-        vote: (&Actor, &Vote),
-    ) -> Result<(), Refusal> {
-        let mut home = self.followed()?.clone();
-        if home.takeover.add(&self.custodians, entry, vote)? {
-            let names: Vec<_> = home.keyrings.keys().map(KeyringName::as_str).collect();
-            let words = format!("from cluster {}: {}", home.cluster, names.join(", "));
-            self.shared
-                .record_event(entry, Op::TakeOver, Note::of(words));
-            self.take_over(entry, home);
-        } else {
-            self.put_home(home);
-        }
-        Ok(())
-    }
-
-    pub(super) fn vote_for_hand_back(
-        &mut self,
-        entry: Entry,
-        receiver: Fingerprint,
-        vote: (&Actor, &Vote),
-    ) -> Result<(), Refusal> {
-        let mut home = self.followed()?.clone();
-        if home.later.receiver != receiver {
-            let it = &mut home.later;
-            (it.receiver, it.hand_back, it.may_hand_back) = (receiver, Votes::default(), false);
-        }
-        if home.later.hand_back.add(&self.custodians, entry, vote)? {
-            home.later.may_hand_back = true;
-        }
-        self.put_home(home);
-        Ok(())
-    }
-
-    pub(super) fn vote_for_erasure(
-        &mut self,
-        entry: Entry,
-        named: ClusterId,
-        vote: (&Actor, &Vote),
-    ) -> Result<(), Refusal> {
-        let mut home = self.followed()?.clone();
-        if home.cluster != named {
-            return Err(RegionRefusal::HasHome(home.cluster).into());
-        }
-        if home.later.erasure.add(&self.custodians, entry, vote)? {
-            self.leave(entry, Cause::Vote)?;
-            self.shared.record_event(
-                entry,
-                Op::LeaveHome,
-                Note::of(format!("leave cluster {named}")),
-            );
-        } else {
-            self.put_home(home);
-        }
         Ok(())
     }
 
@@ -181,7 +120,7 @@ impl State {
     }
 
     /// Home's rules join this cluster's own, also those on `*`.
-    fn take_over(&mut self, entry: Entry, mut home: Home) {
+    pub(super) fn take_over(&mut self, entry: Entry, mut home: Home) {
         let theirs = self.access.stop_following(true);
         let mut by_home: BTreeMap<Scope, BTreeSet<Rule>> = BTreeMap::new();
         for rule in theirs.rules() {
@@ -200,7 +139,7 @@ impl State {
             self.keys.take_over(&mut self.shared, entry, keyring);
         }
         self.keys.count_versions_without_backup(&self.custodians);
-        (home.has_taken_over, home.later) = (true, Later::default());
+        (home.has_taken_over, home.later.decisions) = (true, Decisions::default());
         self.put_home(home);
     }
 }

@@ -1,6 +1,7 @@
 //! Hands the steps and the events of regions to their subject, and tells it what each entry has changed.
 
 use super::State;
+use crate::audit::Note;
 use crate::command::Write;
 use crate::entry::Entry;
 use crate::erasure::Cause;
@@ -11,7 +12,9 @@ use crate::members::Seat;
 use crate::names::KeyringName;
 use crate::outcome::{Outcome, WriteResult};
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
-use crate::regions::{Cursor, LinkEvent, RegionStep, Reply, Request, Update, kept_items};
+use crate::regions::{
+    Cursor, Decision, LinkEvent, Proof, RegionStep, Reply, Request, Update, kept_items,
+};
 use crate::rules::Actor;
 
 impl State {
@@ -51,23 +54,26 @@ impl State {
     }
 
     #[rustfmt::skip]
-    pub(super) fn step_region(&mut self, entry: Entry, actor: &Actor, step: &RegionStep) -> Result<(), Refusal> {
+    pub(super) fn step_region(&mut self, entry: Entry, actor: &Actor, step: &RegionStep, note: &mut Note) -> Result<(), Refusal> {
         let (regions, shared) = (&mut self.regions, &mut self.shared);
         match step {
             RegionStep::Add { name, offer, quota_percent, has_credentials } =>
                 regions.add(shared, (entry, self.cluster.unwrap_or_default()), name, (offer, *quota_percent, *has_credentials))?,
-            RegionStep::Approve { name, link, vote } => regions.approve(shared, (entry, &self.custodians), (name, *link), (actor, vote))?,
+            RegionStep::Approve { name, link, vote } =>
+                self.approve_link(entry, (name, *link), (actor.principal()?, &Proof::Unsigned(*vote)), note)?,
+            RegionStep::Sign { name, link, set, signature } =>
+                self.approve_link(entry, (name, *link), (actor.principal()?, &Proof::Signed(*set, signature.clone())), note)?,
             RegionStep::Remove { name, force } => regions.remove(shared, entry, name, *force)?,
             RegionStep::Share { name, link, keyring, lease_ms } => {
                 regions.check_quotas((&self.access, &self.meters), (name, keyring), entry.time)?;
                 regions.share(shared, (entry, &self.keys), (name, *link), (keyring, *lease_ms))?;
             }
             RegionStep::Unshare { name, keyring } => regions.unshare(shared, entry, name, keyring)?,
-            RegionStep::Follow { home, web, trust } => self.follow(entry, *home, web, trust)?,
+            RegionStep::Follow { home, web, trust } => self.follow_without_custodians(entry, (*home, web, trust), note)?,
             RegionStep::Leave => self.leave(entry, Cause::Leaving)?,
-            RegionStep::TakeOver(vote) => self.vote_for_takeover(entry, (actor, vote))?,
-            RegionStep::HandBack { receiver, vote } => self.vote_for_hand_back(entry, *receiver, (actor, vote))?,
-            RegionStep::Erase { home, vote } => self.vote_for_erasure(entry, *home, (actor, vote))?,
+            RegionStep::TakeOver(vote) =>
+                self.decide_in_region(entry, &Decision::TakeOver, (actor.principal()?, &Proof::Unsigned(*vote)), note)?,
+            RegionStep::Decide(decision, proof) => self.decide_in_region(entry, decision, (actor.principal()?, proof), note)?,
         }
         Ok(())
     }

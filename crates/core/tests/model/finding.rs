@@ -136,6 +136,7 @@ impl Model {
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
             | Change::Reloaded { .. }
+            | Change::RequireSignatures(_)
             | Change::RewrapDataKeys { .. }
             | Change::DeleteDataKey { .. }
             | Change::DataKey(_)

@@ -128,6 +128,7 @@ impl Model {
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
             | Change::Reloaded { .. }
+            | Change::RequireSignatures(_)
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
@@ -243,6 +244,7 @@ impl Model {
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
             | Change::Reloaded { .. }
+            | Change::RequireSignatures(_)
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
@@ -393,6 +395,7 @@ fn asked(change: &Change) -> String {
         | Change::ReleaseName { .. }
         | Change::UpdateKey { .. }
         | Change::Reloaded { .. }
+        | Change::RequireSignatures(_)
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }
         | Change::DataKey(_)

@@ -17,7 +17,7 @@ mod syncs;
 pub use archive::MemArchive;
 pub use clock::MemClock;
 pub use entropy::MemEntropy;
-pub use network::MemNetwork;
+pub use network::{AUTHORITY, MemNetwork};
 pub use storage::{Cut, MemStorage, Written};
 
 /// An HSM whose keys repeat with the seed.

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
-use conclave_types::{Authentication, TimeMs};
+use conclave_types::{Authentication, TimeMs, Trust};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -19,6 +19,9 @@ struct Listener {
     audience: Audience,
     accepted: mpsc::Sender<io::Result<Io>>,
 }
+
+/// The certificate of an authority, which has issued nothing: simulated networks verify no certificates.
+pub const AUTHORITY: &[u8] = include_bytes!("authority.der");
 
 type Listeners = Arc<Mutex<BTreeMap<String, Listener>>>;
 
@@ -100,6 +103,13 @@ impl Network for MemNetwork {
             .map_err(|_| ErrorKind::ConnectionRefused)?;
         let remote = Self::remote(&owner, address, TimeMs(u64::MAX));
         Ok(Io::new(ours, remote))
+    }
+
+    fn trust(&self) -> Trust {
+        Trust {
+            authorities: vec![AUTHORITY.to_vec()],
+            ..Trust::default()
+        }
     }
 
     async fn connect_home(&self, address: &str) -> io::Result<Io> {

@@ -78,6 +78,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("signature", &[1; 64]),
     ("target", b"demo/cloud"),
     ("threshold", b"2"),
+    ("vote", b"filled"),
     ("wanted", b"1"),
     ("web_addresses", b"kms9:7301"),
     ("wrapped_key", &[1; 400]),
@@ -91,6 +92,9 @@ static VALUES: &[(&str, &[u8])] = &[
     ("ExportKeyRequest.target", b""),
     ("ListCloudTargetsRequest.keyring", b""),
     ("handover_digest", b""),
+    ("FollowHomeRequest.set_id", b""),
+    ("FollowHomeRequest.vote", b""),
+    ("CustodianVote.signature", b""),
 ];
 
 /// Fields that no call needs.
@@ -101,7 +105,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     learner manifest segments_held replaces tiebreaker waiting_period without_plaintext without_private_key \
     expected_revision source time after nanos with_details only_leaves origin loan vault_context life intent \
     take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
-    attestation_roots without_approvals only_different copies others ends_round problem request authorities \
+    require_signatures signed_at_ms attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting closed_invitations reusable keep_schedule vault_hash \
     any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting without_versions \
     wait_for_regions expected_key_id states set_labels remove_labels release_name";

@@ -1,14 +1,16 @@
 //! The ceremony: makes a root key, splits it, gives the shares to the custodians, and puts the KEKs into this node's HSM.
 
 use super::keeper::{check_caller, close, open};
+use super::signatures::key_ids;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::material::{self, Keks, Unsealed, keep_from_swap, random};
-use conclave_core::custody::Drawn;
+use conclave_core::custody::{Drawn, Signers};
 use conclave_core::refusal::Malformation;
 use conclave_core::{
-    Act, Change, ClusterId, Custodian, Custody, Generation, Later, PrincipalName, Refusal, SetId,
+    Act, Change, ClusterId, Custodian, Custody, Generation, Later, Level, PrincipalName, Refusal,
+    SetId,
 };
 use conclave_crypto::{RootKey, Share, ShareFile, ShareSet, encrypt_to, root, share};
 use conclave_env::Env;
@@ -26,7 +28,7 @@ pub(crate) async fn hold_ceremony(
     context: &NodeContext,
     caller: &Caller,
     custodians: Vec<PrincipalName>,
-    threshold: u8,
+    (threshold, requires_signatures): (u8, bool),
 ) -> Result<Ceremony, ServiceError> {
     let replica = context.replica.get()?;
     check_caller(&replica, caller, Act::InitCustody)?;
@@ -36,7 +38,8 @@ pub(crate) async fn hold_ceremony(
     let closings = context.seal.closings().await;
     let recipients = check_before(context, caller, &custodians, threshold).await?;
     let custodians = custodians.into_iter().zip(recipients).collect();
-    let (drawn, keks) = draw(context, custodians, threshold).await?;
+    let signers = (requires_signatures && context.level()? >= Level::FOURTH).then(Signers::default);
+    let (drawn, keks) = draw(context, custodians, threshold, signers).await?;
     let cluster = context.config.cluster;
     let unsealed = Unsealed::open(&context.env, cluster, &drawn.custody, keks).await?;
     let names = drawn.custody.custodians.iter().map(|it| it.name.clone());
@@ -63,9 +66,11 @@ async fn draw(
     context: &NodeContext,
     custodians: Vec<(PrincipalName, String)>,
     threshold: u8,
+    signers: Option<Signers>,
 ) -> Result<(Drawn, Keks), ServiceError> {
     let (env, cluster) = (&context.env, context.config.cluster);
-    let (root_key, custody) = new_custody(env, cluster, threshold).await?;
+    let (root_key, mut custody) = new_custody(env, cluster, threshold).await?;
+    custody.later.later.signers = signers;
     let drawn = deal(cluster, &root_key, custodians, custody)?;
     let keks = Keks::import(env, cluster, &drawn.custody, &root_key).await?;
     Ok((drawn, keks))
@@ -100,7 +105,7 @@ pub(super) async fn new_root_key(env: &Env) -> Result<RootKey, ServiceError> {
     Ok(root_key)
 }
 
-/// Splits the root key, and gives `custody` its custodians and its check value.
+/// Splits the root key, and gives `custody` its custodians, their signing keys, and its check value.
 pub(super) fn deal(
     cluster: ClusterId,
     root_key: &RootKey,
@@ -115,6 +120,10 @@ pub(super) fn deal(
     };
     let shares = share::split(root_key, &set).map_err(|e| ServiceError::invalid("threshold", e))?;
     let proofs: Vec<_> = shares.iter().map(Share::proof).collect();
+    if let Some(signers) = &mut custody.later.later.signers {
+        signers.keys = key_ids(&shares);
+    }
+    material::anchor(cluster, root_key, &mut custody)?;
     let shares = encrypt(cluster, &custodians, set, shares)?;
     let custodians = custodians.into_iter().zip(&proofs);
     custody.custodians = custodians

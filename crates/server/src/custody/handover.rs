@@ -3,6 +3,7 @@
 
 use super::ceremony::{deal, new_root_key};
 use super::keeper::{prepare_share, rebuild, refuse_share};
+use super::signatures::with_inherited_links;
 use super::{SubmittedShare, check_share};
 use crate::callers::Caller;
 use crate::context::NodeContext;
@@ -89,7 +90,7 @@ async fn draw(
     old_root: RootKey,
 ) -> Result<Drawn, ServiceError> {
     let (env, cluster) = (&context.env, context.config.cluster);
-    let mut custody = now.clone();
+    let mut custody = with_inherited_links(context, now, &old_root)?;
     // A renewal may drop its old KEK before the new custody is in the log.
     custody.later.old_kek = None;
     let mut new_root = None;
@@ -109,6 +110,7 @@ async fn draw(
         (custody.wrapped, custody.later.old_kek) = (wrapped, Some(old_kek));
     }
     if handover.kind == HandoverKind::RotateKek {
+        material::anchor(cluster, root_key, &mut custody)?;
         return Ok(Drawn {
             custody,
             shares: Vec::new(),

@@ -218,27 +218,29 @@ fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
     next
 }
 
+pub(super) fn share_set(custody: &Custody) -> ShareSet {
+    ShareSet {
+        set_id: custody.set,
+        generation: custody.generation,
+        threshold: custody.threshold,
+        count: u8::try_from(custody.custodians.len()).unwrap_or(u8::MAX),
+    }
+}
+
 pub(super) fn rebuild(
     context: &NodeContext,
     custody: &Custody,
     attempt: &Attempt,
 ) -> Result<RootKey, ServiceError> {
-    let count = u8::try_from(custody.custodians.len()).unwrap_or(u8::MAX);
-    let (set_id, generation, threshold) = (custody.set, custody.generation, custody.threshold);
-    let set = ShareSet {
-        set_id,
-        generation,
-        threshold,
-        count,
-    };
+    let set = share_set(custody);
     let shares: Vec<_> = attempt.shares.values().collect();
     let broken = |detail: String| ServiceError::Share(ShareProblem::NotRebuilt { detail });
     let root_key = share::combine(&shares, &set).map_err(|e| broken(e.to_string()))?;
     root::verify_check_value(
         &root_key,
         context.config.cluster,
-        set_id,
-        generation,
+        set.set_id,
+        set.generation,
         &custody.check_value,
     )
     .map_err(|_| broken("the check value is different".to_owned()))?;

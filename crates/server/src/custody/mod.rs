@@ -7,6 +7,7 @@ mod keeper;
 mod order;
 mod rehearsal;
 mod share_check;
+mod signatures;
 
 pub(crate) use ceremony::hold_ceremony;
 pub(crate) use custodians::{confirm, join};
@@ -17,3 +18,4 @@ pub(crate) use keeper::{
 };
 pub use rehearsal::Rehearsal;
 pub(crate) use share_check::{SubmittedShare, check_share};
+pub(crate) use signatures::{is_for_signatures, require_signatures};

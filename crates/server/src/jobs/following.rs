@@ -1,7 +1,7 @@
 //! A node of a region asks home for leases, again and again. The leader also fetches home's changes, and commits them.
 
 use super::hand_back::Pass;
-use super::home_connection::{Connection, Problem};
+use super::home_connection::{Connection, Problem, signed_request};
 use crate::commit::commit;
 use crate::context::{NodeContext, Notice, until};
 use crate::error::ServiceError;
@@ -23,8 +23,8 @@ use tokio::time::Instant;
 
 #[derive(Default)]
 pub(super) struct Follower {
-    /// See [`Home::since`].
-    since: Revision,
+    /// The entries that began the link, and that last gave it a new authority. No lease or connection outlasts either.
+    since: (Revision, Revision),
     connection: Option<Connection>,
     /// Counts the connections, to try home's addresses in turn.
     dialled: usize,
@@ -48,7 +48,7 @@ impl Follower {
     pub(super) fn trust(&mut self, context: &NodeContext, home: Option<&Home>) {
         let since = home
             .filter(|it| !it.has_taken_over)
-            .map(|it| it.since)
+            .map(|it| (it.since, it.later.trusted))
             .unwrap_or_default();
         if self.since != since {
             *self = Self {
@@ -229,20 +229,19 @@ async fn signed(
     let unsealed = context
         .signer(replica, Instant::now() + LINK_COMMIT_PATIENCE)
         .await?;
-    let (mut request, keys, count, log) = replica.with_state(|state| {
+    let (mut request, keys, count, log, home) = replica.with_state(|state| {
         let (offer, keys) = context.offer(state, &unsealed)?;
         let (mut request, count) = state.request(offer.fingerprint()).map_err(Refusal::from)?;
         fill(state, &mut request);
-        Ok::<_, ServiceError>((request, keys, count, state.audit().clone()))
+        let home = state.regions().home().cloned().unwrap_or_default();
+        Ok::<_, ServiceError>((request, keys, count, state.audit().clone(), home))
     })?;
     request.checkpoint = unsealed.checkpoint(log.size(), &log.root());
     let request = request.encode();
-    let signature = keys
-        .sign(&request)
-        .map_err(ServiceError::KeyNotMade)?
-        .into();
-    let request = request.into();
-    Ok((RenewRequest { request, signature }, count))
+    Ok((
+        signed_request(&keys, &home, request.clone(), &request)?,
+        count,
+    ))
 }
 
 /// Commits what home has sent, unless another node has changed the copy since the request.

@@ -1,14 +1,16 @@
 //! A node of a region that has keys from an earlier link compares them with its new home, hands back what home lacks, and only then lets
 //! the region erase them (docs/adr/0065).
 
-use super::home_connection::{Connection, Problem};
+use super::home_connection::{Connection, Problem, signed_request};
 use crate::commit::commit;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{HAND_BACK_CONFLICT_PAUSE, HAND_BACK_PAUSE, LINK_COMMIT_PATIENCE};
-use conclave_core::regions::{Cursor, HandBack, Home, LinkEvent, PossessionProof, Reply, Update};
+use conclave_core::regions::{
+    Cursor, Decision, HandBack, Home, LinkEvent, PossessionProof, Reply, Update,
+};
 use conclave_core::{Body, Command, KeyId, KeyringName, Later, Revision};
-use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
+use conclave_proto::peer::v1::HandBackReply;
 use conclave_raft::Replica;
 use futures::FutureExt as _;
 use futures::future::select_ok;
@@ -124,7 +126,7 @@ impl<'a> Pass<'a> {
         if lacking.is_empty() {
             return Ok(());
         }
-        let decided = &self.home.later;
+        let decided = &self.home.later.decisions;
         if !decided.may_hand_back || decided.receiver != HandBack::fingerprint_of(&receiving_key) {
             let wrong = if decided.may_hand_back {
                 "the cluster that answers has another fingerprint than the custodians have named, and "
@@ -144,11 +146,18 @@ impl<'a> Pass<'a> {
             updates: lacking.clone(),
             ..Reply::default()
         };
-        self.context.unsealed()?.wrap_items(
-            &*self.context.env.entropy,
-            &mut wrapped,
-            &receiving_key,
-        )?;
+        let custody = self.replica.with_state(|state| state.custody().cloned());
+        let decision =
+            Decision::HandBack(decided.receiver).text(self.home.cluster, self.home.since);
+        let (custody, unsealed) = (
+            custody.ok_or(ServiceError::NoCustody)?,
+            self.context.unsealed()?,
+        );
+        unsealed
+            .check_decided(&custody, &decision, &decided.signatures)
+            .await?;
+        unsealed.wrap_items(&*self.context.env.entropy, &mut wrapped, &receiving_key)?;
+        drop(unsealed);
         self.send(keyring, wrapped.updates, wrapped.encapsulated)
             .await?;
         if !self.compare(keyring, lacking).await?.0.is_empty() {
@@ -203,15 +212,9 @@ impl<'a> Pass<'a> {
             later,
         }
         .encode();
-        let signature = keys
-            .sign(&HandBack::signed_form(&request))
-            .map_err(ServiceError::KeyNotMade)?;
-        self.connection
-            .hand_back(RenewRequest {
-                request: request.into(),
-                signature: signature.into(),
-            })
-            .await
+        let message = HandBack::signed_form(&request);
+        let request = signed_request(&keys, self.home, request, &message)?;
+        self.connection.hand_back(request).await
     }
 }
 

@@ -7,7 +7,8 @@ use crate::limits::{
     LINK_KEEPALIVE_TIMEOUT, LINK_REPLY_BYTES_MAX, LINK_WINDOW_BYTES,
 };
 use conclave_core::limits::TEXT_BYTES_MAX;
-use conclave_core::regions::Reply;
+use conclave_core::regions::{Home, Reply, Request, authority_digests};
+use conclave_crypto::link::RegionKeys;
 use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use hyper_util::rt::TokioIo;
@@ -70,6 +71,28 @@ impl Connection {
     ) -> Result<HandBackReply, Problem> {
         answer_of(&self.address, self.client.hand_back(request)).await
     }
+}
+
+/// `message` is what the region signs for the request.
+pub(super) fn signed_request(
+    keys: &RegionKeys,
+    home: &Home,
+    request: Vec<u8>,
+    message: &[u8],
+) -> Result<RenewRequest, ServiceError> {
+    let sign = |message: &[u8]| keys.sign(message).map_err(ServiceError::KeyNotMade);
+    let mut authorities = home.later.vouched_authorities.clone();
+    if authorities.is_empty() {
+        // The region began to follow below level 4.
+        authorities = authority_digests(home.trust());
+    }
+    let authorities: Vec<u8> = authorities.into_iter().flatten().collect();
+    Ok(RenewRequest {
+        request: request.into(),
+        signature: sign(message)?.into(),
+        authorities_signature: sign(&Request::authorities_form(&authorities))?.into(),
+        authorities: authorities.into(),
+    })
 }
 
 impl From<String> for Problem {

@@ -33,6 +33,7 @@ pub(super) async fn renew(context: Arc<NodeContext>, mut stopping: watch::Receiv
         };
         let turn = async {
             follow(&context, &replica).await?;
+            verify_links(&context, &replica).await;
             job.rewrap(&context, &replica).await
         };
         rest = turn.await.unwrap_or_else(|error| {
@@ -99,6 +100,29 @@ async fn follow(context: &NodeContext, replica: &Replica) -> Result<(), ServiceE
     Ok(())
 }
 
+/// Verifies the signers and the links while this node can: after a rotation of the root key, it first needs the new shares. Whoever
+/// asks for material reports a failure.
+async fn verify_links(context: &NodeContext, replica: &Replica) {
+    let (custody, links) = replica.with_state(|state| {
+        let links = state
+            .regions()
+            .linked()
+            .map(|(decision, it)| (decision, it.later.signatures.clone()));
+        (
+            state.custody().filter(|it| it.signers().is_some()).cloned(),
+            links.collect::<Vec<_>>(),
+        )
+    });
+    let (Some(custody), Ok(keys)) = (custody, context.unsealed()) else {
+        return;
+    };
+    if custody.generation == keys.generation() && keys.check_signers(&custody).await.is_ok() {
+        for (decision, signatures) in links {
+            drop(keys.check_decided(&custody, &decision, &signatures).await);
+        }
+    }
+}
+
 struct Job {
     /// The renewal at the last look, and since when it has not changed.
     seen: Option<Renewal>,
@@ -147,7 +171,12 @@ impl Job {
         let (due, is_at_end) = replica.with_state(|state| self.next(state, kek));
         let mut versions = Vec::new();
         for (key, number, old) in &due {
-            match keys.rewrap(&*context.env.entropy, key, *number, old) {
+            match keys.rewrap(
+                &*context.env.entropy,
+                (key, *number),
+                old,
+                replica.with_state(State::level),
+            ) {
                 Ok(new) => versions.push((key.id, *number, new)),
                 Err(error) => {
                     tracing::error!(%error, "a version cannot be re-wrapped, so the old KEK stays until the version is destroyed");

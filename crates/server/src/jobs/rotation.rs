@@ -23,11 +23,11 @@ pub(crate) struct NextVersion {
 }
 
 impl NextVersion {
-    pub(crate) fn of(key: &Key, level: Level) -> Self {
-        Self {
+    pub(crate) fn of(context: &NodeContext, key: &Key, level: Level) -> Result<Self, ServiceError> {
+        Ok(Self {
             name: key.info.name.clone(),
-            place: VersionPlace::next(key, level),
-        }
+            place: context.unsealed()?.next_place(key, level)?,
+        })
     }
 
     /// Makes the material, in turn with others who ask.
@@ -77,7 +77,7 @@ pub(crate) async fn rotate_due_keys(
         {
             continue;
         }
-        for next in due_now(&replica, of_primes) {
+        for next in due_now(&context, &replica, of_primes) {
             let name = next.name.clone();
             if let Err(error) = rotate(&context, next).await {
                 tracing::warn!(
@@ -94,7 +94,7 @@ pub(crate) async fn rotate_due_keys(
     }
 }
 
-fn due_now(replica: &Replica, of_primes: bool) -> Vec<NextVersion> {
+fn due_now(context: &NodeContext, replica: &Replica, of_primes: bool) -> Vec<NextVersion> {
     let Some(now) = replica.time() else {
         return Vec::new();
     };
@@ -108,7 +108,8 @@ fn due_now(replica: &Replica, of_primes: bool) -> Vec<NextVersion> {
         let due = state.due_rotations(at).take(ROTATIONS_EXAMINED_MAX);
         due.filter(|key| is_made_of_primes(key.info.algorithm) == of_primes)
             .take(ROTATIONS_PER_TURN_MAX)
-            .map(|key| NextVersion::of(key, state.level()))
+            // A node that lacks a new KEK has it a moment later.
+            .filter_map(|key| NextVersion::of(context, key, state.level()).ok())
             .collect()
     })
 }

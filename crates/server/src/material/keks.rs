@@ -80,7 +80,7 @@ pub(crate) async fn renew(
     };
     for (kind, part) in [
         (SOFTWARE_KEK, old),
-        (INTEGRITY, integrity_key),
+        (integrity_kind(now), integrity_key),
         (AUDIT, audit_signing_key),
     ] {
         check_tag(
@@ -162,7 +162,27 @@ fn binding((cluster, generation, kind): Label, number: KekNumber) -> KekBinding<
     }
 }
 
-fn tampered(kind: &str, part: &Wrapped) -> ServiceError {
+/// A cluster that requires signatures has its own kind. So whoever removes the signers from the state makes this tag wrong.
+pub(super) fn integrity_kind(custody: &Custody) -> &'static str {
+    custody
+        .signers()
+        .map_or(INTEGRITY, |_| "integrity key with signers")
+}
+
+pub(super) fn integrity_tag(
+    integrity: &IntegrityKey,
+    cluster: ClusterId,
+    custody: &Custody,
+) -> Vec<u8> {
+    let part = &custody.wrapped.integrity_key;
+    let place = binding(
+        (cluster, custody.generation, integrity_kind(custody)),
+        part.kek,
+    );
+    wrap::bind_tag(integrity, &place.encode(), &part.blob).to_vec()
+}
+
+pub(super) fn tampered(kind: &str, part: &Wrapped) -> ServiceError {
     ServiceError::Tampered {
         key: format!("the {kind}"),
         version: part.kek.0,

@@ -19,6 +19,7 @@ mod receiving;
 mod seal;
 mod service;
 mod sharing;
+mod signers;
 mod signing;
 mod software_keks;
 mod trial;
@@ -43,7 +44,7 @@ use drawn::Drawn;
 pub(crate) use generate::is_made_of_primes;
 pub use keks::UnderRoot;
 pub(crate) use keks::{Keks, create, renew};
-use keks::{check_tag, unwrap_checked};
+use keks::{check_tag, integrity_kind, unwrap_checked};
 use loaded::{Forgotten, Loaded, LoadedVersions};
 pub(crate) use many::{Coded, Signed};
 use pairs::PairKind;
@@ -52,6 +53,7 @@ pub use place::{VersionPlace, locked_in};
 pub(crate) use ready::Ready;
 pub(crate) use receiving::Receiving;
 pub(crate) use seal::{Closings, Seal};
+pub(crate) use signers::{anchor, check_anchor};
 use signing::signing_kind;
 use software_keks::SoftwareKeks;
 use std::sync::Arc;
@@ -72,6 +74,7 @@ pub struct Unsealed {
     audit_seed: AuditSigningSeed,
     service: service::Service,
     linked: sharing::Linked,
+    verified: signers::Verified,
     versions: Arc<LoadedVersions>,
     drawn: Drawn,
     at_hsm: Turns,
@@ -118,7 +121,7 @@ impl Unsealed {
         };
         for (kind, part) in [
             (SOFTWARE_KEK, &wrapped.software_kek),
-            (INTEGRITY, &wrapped.integrity_key),
+            (integrity_kind(custody), &wrapped.integrity_key),
         ] {
             check(kind, part, &part.blob)?;
         }
@@ -148,6 +151,7 @@ impl Unsealed {
             audit_seed,
             service: service::Service::new(&integrity),
             linked: sharing::Linked::default(),
+            verified: signers::Verified::default(),
             integrity,
             versions: Arc::new(LoadedVersions::new(LOADED_VERSIONS_MAX, hsm.clone())),
             drawn: Drawn::new(),
@@ -170,6 +174,7 @@ impl Unsealed {
                 custody.old_kek().unwrap_or(&wrapped.software_kek).kek,
             )
             .await?;
+        unsealed.check_signers(custody).await?;
         Ok(unsealed)
     }
 

@@ -1,6 +1,7 @@
 //! What the material of a new version is bound to (docs/internals/format/wrap.md).
 
 use super::Unsealed;
+use crate::error::ServiceError;
 use conclave_core::{Algorithm, Key, KeyId, KeySpec, Level, Protection, VersionNumber};
 use conclave_crypto::Binding;
 
@@ -49,6 +50,22 @@ pub fn locked_in<'a>(binding: &Binding<'a>) -> Option<Binding<'a>> {
 }
 
 impl Unsealed {
+    /// Like [`VersionPlace::next`], but does not believe a row that calls the key exportable: the material of the key says so, too, and
+    /// nobody can change that without the KEK.
+    pub(crate) fn next_place(&self, key: &Key, level: Level) -> Result<VersionPlace, ServiceError> {
+        let mut place = VersionPlace::next(key, level);
+        let stored = key
+            .versions
+            .iter()
+            .filter_map(|(number, it)| Some((number, it.wrapped.as_ref()?)));
+        if let Some((number, wrapped)) = stored.last().filter(|_| key.info.exportable) {
+            let binding = self.binding(place.id, number, place.algorithm, place.protection);
+            let opened = self.unwrap_either(&binding, wrapped)?;
+            place.is_locked_in = opened.is_some_and(|(it, _)| it.protection != binding.protection);
+        }
+        Ok(place)
+    }
+
     pub(super) fn new_binding(&self, place: VersionPlace) -> Binding<'static> {
         let binding = self.binding(place.id, place.version, place.algorithm, place.protection);
         locked_in(&binding)

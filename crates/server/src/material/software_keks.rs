@@ -5,7 +5,7 @@ use super::keks::unwrap_checked;
 use super::place::locked_in;
 use super::{SOFTWARE_KEK, Unsealed, bind_public, keep_from_swap, signing};
 use crate::error::ServiceError;
-use conclave_core::{Custody, KekNumber, KeyInfo, VersionNumber, Wrapped};
+use conclave_core::{Custody, KekNumber, KeyInfo, Level, VersionNumber, Wrapped};
 use conclave_crypto::{Binding, PrivateMaterial, SoftwareKek, wrap};
 use conclave_env::Entropy;
 use std::collections::BTreeMap;
@@ -129,12 +129,13 @@ impl Unsealed {
         Ok(self.unwrap(binding, wrapped)?.filter(is_bound))
     }
 
+    /// Also locks in the versions of level 1, whose binding does not say that their key is not exportable.
     pub(crate) fn rewrap(
         &self,
         entropy: &dyn Entropy,
-        key: &KeyInfo,
-        number: VersionNumber,
+        (key, number): (&KeyInfo, VersionNumber),
         old: &Wrapped,
+        level: Level,
     ) -> Result<Wrapped, ServiceError> {
         let tampered = || ServiceError::Tampered {
             key: key.name.to_string(),
@@ -142,6 +143,8 @@ impl Unsealed {
         };
         let binding = self.binding(key.id, number, key.algorithm, key.protection);
         let (binding, material) = self.unwrap_either(&binding, old)?.ok_or_else(tampered)?;
+        let locks_in = !key.exportable && level >= Level::SECOND;
+        let binding = locked_in(&binding).filter(|_| locks_in).unwrap_or(binding);
         let new = self.wrap(entropy, &binding, material.expose())?;
         // The new blob replaces the only copy of the key.
         self.unwrap_exactly(&binding, &new)?.ok_or_else(tampered)?;

@@ -148,6 +148,7 @@ impl NodeContext {
             custody_warning: replica
                 .with_state(|state| warning(self, state))
                 .unwrap_or_default(),
+            lacks_signatures: has_custody && !replica.with_state(State::requires_signatures),
             recovery: replica.with_state(|state| self.recovery(state)),
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),

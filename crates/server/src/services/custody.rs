@@ -85,7 +85,8 @@ impl CustodyService for CustodyApi {
         let (custodians, threshold) = custodians(&asked.custodians, asked.threshold)?;
         let context = self.0.clone();
         let held = to_its_end(async move {
-            custody::hold_ceremony(&context, &caller, custodians, threshold).await
+            let terms = (threshold, asked.require_signatures);
+            custody::hold_ceremony(&context, &caller, custodians, terms).await
         });
         let held = held.await?;
         let share = |(name, share): (PrincipalName, Vec<u8>)| wire::EncryptedShare {
@@ -97,6 +98,7 @@ impl CustodyService for CustodyApi {
             threshold: held.custody.threshold.into(),
             generation: held.custody.generation.0,
             set_id: held.custody.set.as_bytes().to_vec(),
+            requires_signatures: held.custody.signers().is_some(),
             audit_public_key: held.custody.audit_verifier_key,
         }))
     }
@@ -129,6 +131,15 @@ impl CustodyService for CustodyApi {
         to_its_end(async move {
             if asked.handover_digest.is_empty() {
                 return custody::submit(&context, &caller, share).await;
+            }
+            if custody::is_for_signatures(&context, &asked.handover_digest) {
+                return custody::require_signatures(
+                    &context,
+                    &caller,
+                    &asked.handover_digest,
+                    share,
+                )
+                .await;
             }
             custody::approve(&context, &caller, &asked.handover_digest, share).await
         })

@@ -73,6 +73,8 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
         set_id: custody.set.as_bytes().to_vec(),
         custodians: custody.custodians.iter().map(custodian).collect(),
         attempt: attempt(context, &context.seal.attempt, custody.set),
+        requires_signatures: custody.signers().is_some(),
+        requiring_signatures: attempt(context, &context.seal.approvals, custody.set),
         kek: custody.wrapped.software_kek.kek.0,
         handover: succession
             .handover

@@ -29,12 +29,10 @@ impl LinkApi {
         if !asked.proofs.is_empty() {
             return self.compare_without_link(&replica, &asked).await;
         }
-        let offer = signer_of(
-            &replica,
-            asked.link,
-            &HandBack::signed_form(&signed.request),
-            &signed.signature,
-        )?;
+        let message = HandBack::signed_form(&signed.request);
+        let offer = signer_of(context, &replica, (asked.link, &message), signed)?
+            .link
+            .offer;
         self.rate.wait(asked.link, Duration::MAX).await;
         let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         let unsealed = context.signer(&replica, deadline).await?;

@@ -92,7 +92,14 @@ impl KeyApi {
                 context.catch_up(&replica, caller.deadline).await?;
             }
             let next = replica
-                .with_state(|state| Some(NextVersion::of(state.keys().get(&name)?, state.level())));
+                .with_state(|state| {
+                    Some(NextVersion::of(
+                        context,
+                        state.keys().get(&name)?,
+                        state.level(),
+                    ))
+                })
+                .transpose()?;
             if let Some((expected, next)) = expected.zip(next.as_ref()) {
                 expected.check(&name, next.place)?;
             }

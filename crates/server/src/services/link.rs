@@ -10,8 +10,8 @@ use crate::limits::{
 };
 use conclave_core::members::Seat;
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{self, Contact, LinkEvent, Offer, Reply, Update};
-use conclave_core::{Body, Command, Fingerprint, Outcome, Refusal, State};
+use conclave_core::regions::{self, Contact, Link, LinkEvent, Reply, Update, authority_digests};
+use conclave_core::{Body, Command, Custody, Fingerprint, Outcome, Refusal, State};
 use conclave_crypto::{audit, link};
 use conclave_proto::peer::v1::link_service_server::LinkService;
 use conclave_proto::peer::v1::{HandBackReply, RenewReply, RenewRequest};
@@ -24,6 +24,13 @@ use tonic::{Request, Response, Status};
 pub(crate) struct LinkApi {
     pub(super) context: Arc<NodeContext>,
     pub(super) rate: Rate<Fingerprint>,
+}
+
+/// A link and the custody that must have signed it, from one state.
+pub(super) struct Served {
+    pub(super) link: Link,
+    decision: String,
+    custody: Custody,
 }
 
 #[tonic::async_trait]
@@ -69,8 +76,9 @@ impl LinkApi {
     async fn answer(&self, signed: &RenewRequest) -> Result<Reply, ServiceError> {
         let context = &self.context;
         let replica = context.replica.get()?;
-        let (request, offer) = verified(&replica, signed)?;
-        let checkpoint = audit::verify_checkpoint(&offer.audit_key, &request.checkpoint);
+        let (request, served) = verified(context, &replica, signed)?;
+        let checkpoint =
+            audit::verify_checkpoint(&served.link.offer.audit_key, &request.checkpoint);
         let (records, _) = checkpoint.map_err(|why| ServiceError::invalid("checkpoint", why))?;
         // A region that asks too often must not fill the log. A refusal would cost a busy region its connection.
         self.rate.wait(request.link, Duration::MAX).await;
@@ -113,23 +121,40 @@ impl LinkApi {
         if request.wants_changes && contact.digest() != request.contact {
             reply.updates.push(Update::Contact(contact));
         }
+        self.wrap_secrets(&served, &request, reply).await
+    }
+
+    /// Only here does material leave home. So this node checks the custodians' signatures itself, whatever the state says of the link.
+    async fn wrap_secrets(
+        &self,
+        served: &Served,
+        request: &regions::Request,
+        mut reply: Reply,
+    ) -> Result<Reply, ServiceError> {
+        let (
+            Served {
+                link,
+                decision,
+                custody,
+            },
+            unsealed,
+        ) = (served, self.context.unsealed()?);
+        // A removed region only reports that it has erased its keys.
+        if !reply.grants.is_empty() || reply.updates.iter().any(Update::is_item) {
+            unsealed
+                .check_decided(custody, decision, &link.later.signatures)
+                .await?;
+        }
         // A region without a keyring has no use for credentials.
-        let has_credentials = |state: &State| {
-            state
-                .regions()
-                .link(request.link)
-                .is_some_and(|(_, it)| it.has_credentials)
-        };
         let with_service_key = request.wants_changes
             && !request.has_service_key
             && !reply.grants.is_empty()
             && !request.keyrings.is_empty()
-            && replica.with_state(has_credentials);
-        let unsealed = context.unsealed()?;
+            && link.has_credentials;
         unsealed.wrap_reply(
-            &*context.env.entropy,
+            &*self.context.env.entropy,
             &mut reply,
-            &offer.receiving_key,
+            &link.offer.receiving_key,
             with_service_key,
         )?;
         Ok(reply)
@@ -161,31 +186,65 @@ impl LinkApi {
 
 /// A stranger learns nothing, not even whether a link exists.
 fn verified(
+    context: &NodeContext,
     replica: &Replica,
     signed: &RenewRequest,
-) -> Result<(regions::Request, Offer), ServiceError> {
+) -> Result<(regions::Request, Served), ServiceError> {
     let request = regions::Request::decode(&signed.request)
         .ok()
         .filter(regions::Request::is_bounded);
     let request = request.ok_or_else(|| {
         ServiceError::invalid("request", "this node cannot read it: upgrade home")
     })?;
-    let offer = signer_of(replica, request.link, &signed.request, &signed.signature)?;
-    Ok((request, offer))
+    let served = signer_of(context, replica, (request.link, &signed.request), signed)?;
+    Ok((request, served))
 }
 
-/// The offer of a link that home serves, if its region has signed the message.
+/// A link that home serves, if its region has signed the message.
 pub(super) fn signer_of(
+    context: &NodeContext,
     replica: &Replica,
-    id: Fingerprint,
-    message: &[u8],
-    signature: &[u8],
-) -> Result<Offer, Refusal> {
-    let offer = replica.with_state(|state| Some(state.regions().link(id)?.1.offer.clone()));
-    let offer = offer.filter(|it| link::verify(&it.signing_key, message, signature).is_ok());
-    let offer = offer.ok_or(RegionRefusal::UnknownLink)?;
+    (id, message): (Fingerprint, &[u8]),
+    signed: &RenewRequest,
+) -> Result<Served, Refusal> {
+    let served = replica.with_state(|state| {
+        let (name, link) = state.regions().link(id)?;
+        Some(Served {
+            link: link.clone(),
+            decision: link.decision(name),
+            custody: state.custody()?.clone(),
+        })
+    });
+    let served = served
+        .filter(|it| link::verify(&it.link.offer.signing_key, message, &signed.signature).is_ok());
+    let served = served.ok_or(RegionRefusal::UnknownLink)?;
     replica.with_state(|state| state.regions().served(id).map(drop))?;
-    Ok(offer)
+    if served.custody.signers().is_some() && served.link.heard_at.is_none() {
+        check_authorities(context, &served.link, signed)?;
+    }
+    Ok(served)
+}
+
+/// The region's administrator has named home's authorities. With one of their own, they could pose as home and as its callers.
+fn check_authorities(
+    context: &NodeContext,
+    link: &Link,
+    signed: &RenewRequest,
+) -> Result<(), RegionRefusal> {
+    let message = regions::Request::authorities_form(&signed.authorities);
+    let is_signed = link::verify(
+        &link.offer.signing_key,
+        &message,
+        &signed.authorities_signature,
+    )
+    .is_ok();
+    let ours = authority_digests(&context.env.network.trust());
+    let is_ours = |it: &[u8]| it.try_into().is_ok_and(|it: &[u8; 32]| ours.contains(it));
+    if is_signed && signed.authorities.chunks(32).all(is_ours) {
+        Ok(())
+    } else {
+        Err(RegionRefusal::ForeignAuthority)
+    }
 }
 
 pub(super) fn contact(context: &NodeContext, state: &State) -> Contact {

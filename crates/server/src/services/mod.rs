@@ -40,6 +40,7 @@ mod region_status;
 mod regions;
 mod room;
 mod updates;
+mod votes;
 
 pub(crate) use access::AccessApi;
 pub(crate) use audit::AuditApi;

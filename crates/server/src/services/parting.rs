@@ -1,13 +1,14 @@
 //! In a region: the calls that end its copy of home's keys. None of them erases what may be the last copy, unless the custodians decide so.
 
 use super::region_status::{missing, versions_of_home};
-use super::regions::{RegionApi, vote};
+use super::regions::RegionApi;
+use super::votes::Voted;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::jobs::home_has_all_keys;
 use crate::limits::{LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, REGIONS_LOOK_PAUSE};
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{Home, RegionStep, Vote, Votes};
+use conclave_core::regions::{Decision, Home, Proof, RegionStep, Votes};
 use conclave_core::{ClusterId, Fingerprint, Refusal, State};
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
 use futures::stream::FuturesUnordered;
@@ -31,9 +32,12 @@ impl RegionApi {
         caller: &Caller,
         asked: wire::TakeOverRequest,
     ) -> Result<wire::Home, ServiceError> {
-        let vote = vote(&asked.set_id, &asked.proof)?;
-        self.authorise(caller, RegionStep::TakeOver(Vote::default()))
-            .await?;
+        let step = |proof| match proof {
+            Proof::Unsigned(vote) => RegionStep::TakeOver(vote),
+            signed @ Proof::Signed(..) => RegionStep::Decide(Decision::TakeOver, signed),
+        };
+        let voted = Voted::new(asked.set_id, asked.proof, asked.vote);
+        let proof = self.read_vote(caller, voted, step).await?;
         // A sealed node has no lease, whatever has become of home.
         self.0.unsealed()?;
         let is_leased = |state: &State| {
@@ -45,7 +49,7 @@ impl RegionApi {
         if self.0.replica.get()?.with_state(is_leased) {
             return Err(Refusal::from(RegionRefusal::HomeAnswers).into());
         }
-        self.take(caller, RegionStep::TakeOver(vote)).await?;
+        self.take(caller, step(proof)).await?;
         self.home()
     }
 
@@ -56,13 +60,10 @@ impl RegionApi {
     ) -> Result<wire::KeptKeysResponse, ServiceError> {
         let receiver = Fingerprint::from_slice(&asked.fingerprint)
             .ok_or_else(|| ServiceError::invalid("fingerprint", "must have 16 bytes"))?;
-        let (step, vote) = (
-            |vote| RegionStep::HandBack { receiver, vote },
-            vote(&asked.set_id, &asked.proof)?,
-        );
+        let voted = Voted::new(asked.set_id, Vec::new(), asked.vote);
         // The votes are gone when the keys have been handed back.
-        self.decide(caller, step, vote, |it| {
-            Some(&it.later.hand_back).filter(|it| **it != Votes::default())
+        self.decide(caller, Decision::HandBack(receiver), voted, |it| {
+            Some(&it.later.decisions.hand_back).filter(|it| **it != Votes::default())
         })
         .await
     }
@@ -74,28 +75,28 @@ impl RegionApi {
     ) -> Result<wire::KeptKeysResponse, ServiceError> {
         let home = ClusterId::from_slice(&asked.cluster_id)
             .ok_or_else(|| ServiceError::invalid("cluster_id", "must have 16 bytes"))?;
-        let (step, vote) = (
-            |vote| RegionStep::Erase { home, vote },
-            vote(&asked.set_id, &asked.proof)?,
-        );
-        self.decide(caller, step, vote, |it| Some(&it.later.erasure))
-            .await
+        let voted = Voted::new(asked.set_id, Vec::new(), asked.vote);
+        self.decide(caller, Decision::Erase(home), voted, |it| {
+            Some(&it.later.decisions.erasure)
+        })
+        .await
     }
 
     async fn decide(
         &self,
         caller: &Caller,
-        step: impl Fn(Vote) -> RegionStep,
-        vote: Vote,
-        votes: fn(&Home) -> Option<&Votes>,
+        decision: Decision,
+        voted: Voted,
+        counted_in: fn(&Home) -> Option<&Votes>,
     ) -> Result<wire::KeptKeysResponse, ServiceError> {
-        self.authorise(caller, step(Vote::default())).await?;
-        self.take(caller, step(vote)).await?;
+        let step = |proof| RegionStep::Decide(decision.clone(), proof);
+        let proof = self.read_vote(caller, voted, step).await?;
+        self.take(caller, step(proof)).await?;
         let count = |state: &State| {
             state
                 .regions()
                 .home()
-                .and_then(votes)
+                .and_then(counted_in)
                 .map_or(0, |it| missing(state, it))
         };
         let approvals_missing = self.0.replica.get()?.with_state(count);

@@ -103,6 +103,7 @@ pub(super) fn region_status(
         without_credentials: !link.has_credentials,
         kept_keyrings: kept.map(ToString::to_string).collect(),
         hand_back_fingerprint: Vec::new(),
+        decision: link.decision(name),
         keyrings: shares
             .map(|(keyring, share)| share_status(context, state, keyring, share))
             .collect(),
@@ -206,6 +207,10 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
         keyrings,
         answered_at: context.links.answers.lock().1.map(timestamp),
         taken_over: home.has_taken_over,
+        since_revision: home.since.0,
+        follow_approvals_missing: Some(&home.later.decisions.follow)
+            .filter(|it| **it != Votes::default())
+            .map_or(0, |it| missing(state, it)),
         approvals_missing: if home.has_taken_over {
             0
         } else {

@@ -1,6 +1,7 @@
 //! `RegionService`: links regions, and shares keyrings with them.
 
 use super::region_status::{OFFER_PREFIX, home_status, region_status, versions_of_home};
+use super::votes::Voted;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -9,10 +10,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_core::limits::{LEASE_MS, MEMBERS_MAX, QUOTA_PERCENT};
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{HandBack, Offer, RegionStep, ShareState, Trust, Vote};
+use conclave_core::regions::{Decision, HandBack, Offer, Proof, RegionStep, ShareState, Trust};
 use conclave_core::{
-    Act, Change, ClusterId, Fingerprint, KeyringName, Later, Level, Refusal, RegionName, SetId,
-    Standing, State, Target,
+    Act, Change, ClusterId, Fingerprint, KeyringName, Later, Level, Refusal, RegionName, Standing,
+    State, Target,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, region_service_server::RegionService};
@@ -86,12 +87,21 @@ impl RegionApi {
         caller: &Caller,
         asked: wire::FollowHomeRequest,
     ) -> Result<wire::Home, ServiceError> {
-        let step = |home, web, trust| RegionStep::Follow { home, web, trust };
-        self.authorise(
-            caller,
-            step(ClusterId::default(), Vec::new(), Trust::default()),
-        )
-        .await?;
+        let step = |(home, web, trust), proof| match proof {
+            None => RegionStep::Follow { home, web, trust },
+            Some(proof) => RegionStep::Decide(Decision::Follow { home, web, trust }, proof),
+        };
+        let proof = if asked.vote.is_some() {
+            let voted = Voted::new(asked.set_id, Vec::new(), asked.vote);
+            Some(
+                self.read_vote(caller, voted, |it| step(Default::default(), Some(it)))
+                    .await?,
+            )
+        } else {
+            self.authorise(caller, step(Default::default(), None))
+                .await?;
+            None
+        };
         let home = ClusterId::from_slice(&asked.cluster_id)
             .ok_or_else(|| ServiceError::invalid("cluster_id", "must have 16 bytes"))?;
         let (web, authorities) = (asked.web_addresses, asked.authorities);
@@ -130,7 +140,7 @@ impl RegionApi {
             authorities,
             ..Trust::default()
         };
-        self.take(caller, step(home, web, trust)).await?;
+        self.take(caller, step((home, web, trust), proof)).await?;
         self.home()
     }
 
@@ -174,13 +184,19 @@ impl RegionApi {
         caller: &Caller,
         asked: wire::ApproveRegionRequest,
     ) -> Result<wire::Region, ServiceError> {
-        let (name, vote) = (region(&asked.region)?, vote(&asked.set_id, &asked.proof)?);
-        let step = |link, vote| RegionStep::Approve {
-            name: name.clone(),
-            link,
-            vote,
+        let name = region(&asked.region)?;
+        let step = |link, proof| match (name.clone(), proof) {
+            (name, Proof::Unsigned(vote)) => RegionStep::Approve { name, link, vote },
+            (name, Proof::Signed(set, signature)) => RegionStep::Sign {
+                name,
+                link,
+                set,
+                signature,
+            },
         };
-        self.authorise(caller, step(Fingerprint::default(), Vote::default()))
+        let voted = Voted::new(asked.set_id, asked.proof, asked.vote);
+        let proof = self
+            .read_vote(caller, voted, |it| step(Fingerprint::default(), it))
             .await?;
         let link = hex::decode(asked.fingerprint.trim())
             .ok()
@@ -188,7 +204,7 @@ impl RegionApi {
         let link = link.ok_or_else(|| {
             ServiceError::invalid("fingerprint", "must have 32 hexadecimal digits")
         })?;
-        self.take(caller, step(link, vote)).await?;
+        self.take(caller, step(link, proof)).await?;
         self.region(&name, None)
     }
 
@@ -321,16 +337,6 @@ fn region(text: &str) -> Result<RegionName, ServiceError> {
 
 fn keyring(text: &str) -> Result<KeyringName, ServiceError> {
     KeyringName::new(text).map_err(|why| ServiceError::invalid("keyring", why))
-}
-
-pub(super) fn vote(set: &[u8], proof: &[u8]) -> Result<Vote, ServiceError> {
-    Ok(Vote {
-        set: SetId::from_slice(set)
-            .ok_or_else(|| ServiceError::invalid("set_id", "must have 16 bytes"))?,
-        proof: proof
-            .try_into()
-            .map_err(|_| ServiceError::invalid("proof", "must have 32 bytes"))?,
-    })
 }
 
 fn lease_ms(lease: prost_types::Duration) -> Result<u64, ServiceError> {

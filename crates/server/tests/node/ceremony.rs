@@ -46,6 +46,7 @@ impl World {
             request_id: vec![],
             custodians: custodians.iter().map(|name| (*name).to_owned()).collect(),
             threshold: 2,
+            require_signatures: self.requires_signatures,
         };
         let held = self.custody("admin").init(request).await?;
         Ok(held.into_inner())
@@ -75,6 +76,25 @@ impl World {
         who: &str,
         number: usize,
     ) -> Result<wire::CustodyStatus, Status> {
+        self.send_share(who, number, &[]).await
+    }
+
+    /// Approves what has this digest.
+    pub(crate) async fn submit_for(
+        &self,
+        number: usize,
+        digest: &[u8],
+    ) -> Result<wire::CustodyStatus, Status> {
+        self.send_share(self.shares[number].custodian.as_str(), number, digest)
+            .await
+    }
+
+    async fn send_share(
+        &self,
+        who: &str,
+        number: usize,
+        digest: &[u8],
+    ) -> Result<wire::CustodyStatus, Status> {
         let file = &self.shares[number];
         let request = wire::SubmitShareRequest {
             request_id: vec![],
@@ -83,7 +103,7 @@ impl World {
             set_id: file.set.set_id.as_bytes().to_vec(),
             generation: file.set.generation.0,
             share: file.share.expose().to_vec(),
-            handover_digest: vec![],
+            handover_digest: digest.to_vec(),
         };
         let answer = self.custody(who).submit_share(request).await?;
         Ok(answer.into_inner().status.unwrap())

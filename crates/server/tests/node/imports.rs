@@ -1,7 +1,7 @@
 //! Users import their own key material by an import job, and export the material of exportable keys.
 
 use crate::keys::{DAY_MS, Step};
-use crate::world::{World, assert_reason, assert_refused, reason};
+use crate::world::{World, assert_reason, assert_refused, assert_says, reason};
 use conclave_crypto::oaep::{self, DecryptingKey, EncryptingKey};
 use conclave_crypto::sign::{self, SigningKey, SigningKind};
 use conclave_crypto::{KeyMaterial, OaepHash, PrivateMaterial, PublicKey, RsaSize, rsa_aes};
@@ -325,9 +325,18 @@ async fn a_changed_disk_makes_no_key_exportable() {
     let at = pairs.position(|it| it == (&[0, 0, 0], &[0, 0, 1])).unwrap() + 2;
     world.overwrite(&row, &[&row[..at], &[1]].concat());
     world.run_unsealed().await;
-    let to = To::PublicKey(recipient().1);
-    let refused = export(&world, "admin", "demo/first", to).await;
+    let to = || To::PublicKey(recipient().1);
+    let refused = export(&world, "admin", "demo/first", to()).await;
     assert_reason(refused, "MATERIAL_TAMPERED");
+
+    // Nor its next version.
+    let rotation = wire::RotateKeyRequest {
+        name: "demo/first".to_owned(),
+        ..Default::default()
+    };
+    world.keys("admin").rotate_key(rotation).await.unwrap();
+    let refused = export(&world, "admin", "demo/first", to()).await;
+    assert_says(refused, "MATERIAL_TAMPERED", "version 2");
 }
 
 /// Whoever exports under another key must be allowed to encrypt with that key. Whoever may decrypt with it gets the

@@ -7,8 +7,14 @@ mod linking;
 mod parting;
 mod quotas;
 mod sharing;
+mod signatures;
 
 use crate::world::{World, eventually, reason};
+use conclave_core::custody::custodian_statement;
+use conclave_core::regions::{Decision, Trust};
+use conclave_core::{ClusterId, Revision};
+use conclave_crypto::custodian::CustodianKey;
+use conclave_env::Clock as _;
 use conclave_proto::v1 as wire;
 use conclave_proto::v1::region_service_client::RegionServiceClient;
 use std::time::Duration;
@@ -36,6 +42,15 @@ fn impatient<T>(message: T) -> Request<T> {
     request
 }
 
+fn following(home: &World, web: &str) -> wire::FollowHomeRequest {
+    wire::FollowHomeRequest {
+        cluster_id: home.cluster_id().as_bytes().to_vec(),
+        web_addresses: vec![web.to_owned()],
+        authorities: vec![conclave_mem::AUTHORITY.to_vec()],
+        ..Default::default()
+    }
+}
+
 impl World {
     fn regions(&self, principal: &str) -> RegionServiceClient<Channel> {
         RegionServiceClient::new(self.channel(principal))
@@ -50,18 +65,77 @@ impl World {
     }
 
     async fn follow(&self, home: &Self, web: &str) -> Result<wire::Home, Status> {
-        let authority = rcgen::generate_simple_self_signed([]).unwrap();
-        let request = wire::FollowHomeRequest {
-            request_id: vec![],
-            cluster_id: home.cluster_id().as_bytes().to_vec(),
-            web_addresses: vec![web.to_owned()],
-            authorities: vec![authority.cert.der().to_vec()],
-        };
+        let request = following(home, web);
+        let present = self.region_status().await.home;
+        let has_other_keys = present.is_some_and(|it| {
+            it.cluster_id != request.cluster_id
+                && it.keyrings.iter().any(|it| it.lease_left_ms == 0)
+        });
+        if has_other_keys && self.custody_status().await.requires_signatures {
+            let trust = Trust {
+                authorities: request.authorities.clone(),
+                ..Trust::default()
+            };
+            let decision = Decision::Follow {
+                home: home.cluster_id(),
+                web: Vec::new(),
+                trust,
+            };
+            for custodian in 0..2 {
+                self.approve_home(custodian, &decision, request.clone())
+                    .await;
+            }
+        }
         Ok(self
             .regions("admin")
             .follow_home(request)
             .await?
             .into_inner())
+    }
+
+    async fn approve_home(
+        &self,
+        custodian: usize,
+        decision: &Decision,
+        request: wire::FollowHomeRequest,
+    ) -> wire::Home {
+        let request = wire::FollowHomeRequest {
+            set_id: self.set_id(),
+            vote: self.vote_on(custodian, decision).await,
+            ..request
+        };
+        let mut custodian = self.regions(self.shares[custodian].custodian.as_str());
+        custodian.follow_home(request).await.unwrap().into_inner()
+    }
+
+    fn set_id(&self) -> Vec<u8> {
+        self.shares[0].set.set_id.as_bytes().to_vec()
+    }
+
+    async fn vote(&self, custodian: usize, decision: &str) -> Option<wire::CustodianVote> {
+        let (file, now, mut vote) = (
+            &self.shares[custodian],
+            self.clock.now(),
+            wire::CustodianVote::default(),
+        );
+        if self.custody_status().await.requires_signatures {
+            let statement = custodian_statement((file.cluster, file.set.set_id), now, decision);
+            (vote.signature, vote.signed_at_ms) =
+                (CustodianKey::of(&file.share).sign(&statement), now.0);
+        } else {
+            vote.share = file.share.expose().to_vec();
+        }
+        Some(vote)
+    }
+
+    async fn vote_on(&self, custodian: usize, decision: &Decision) -> Option<wire::CustodianVote> {
+        let home = self.region_status().await.home.unwrap_or_default();
+        let cluster = ClusterId::from_slice(&home.cluster_id).unwrap_or_default();
+        self.vote(
+            custodian,
+            &decision.text(cluster, Revision(home.since_revision)),
+        )
+        .await
     }
 
     async fn add_region(&self, name: &str, offer: &str) -> Result<wire::Region, Status> {
@@ -77,19 +151,24 @@ impl World {
             .into_inner())
     }
 
-    fn approval(
+    async fn approval(
         &self,
         custodian: usize,
         name: &str,
         fingerprint: &str,
     ) -> wire::ApproveRegionRequest {
-        let file = &self.shares[custodian];
+        let (file, regions) = (&self.shares[custodian], self.region_status().await.regions);
+        let link = regions
+            .into_iter()
+            .find(|it| it.name == name)
+            .unwrap_or_default();
         wire::ApproveRegionRequest {
             request_id: vec![],
             region: name.to_owned(),
             fingerprint: fingerprint.to_owned(),
             set_id: file.set.set_id.as_bytes().to_vec(),
             proof: file.share.proof().to_vec(),
+            vote: self.vote(custodian, &link.decision).await,
         }
     }
 
@@ -107,7 +186,7 @@ impl World {
         let followed = region.follow(self, &self.web()).await.unwrap();
         self.add_region(name, &followed.offer).await.unwrap();
         for custodian in 0..2 {
-            let approval = self.approval(custodian, name, &followed.fingerprint);
+            let approval = self.approval(custodian, name, &followed.fingerprint).await;
             self.approve(custodian, approval).await.unwrap();
         }
     }
@@ -148,16 +227,11 @@ impl World {
     }
 
     async fn take_over(&self, custodian: usize) -> Result<wire::Home, Status> {
-        let wire::ApproveRegionRequest {
-            request_id,
-            set_id,
-            proof,
-            ..
-        } = self.approval(custodian, "", "");
         let request = wire::TakeOverRequest {
-            request_id,
-            set_id,
-            proof,
+            set_id: self.set_id(),
+            proof: self.shares[custodian].share.proof().to_vec(),
+            vote: self.vote_on(custodian, &Decision::TakeOver).await,
+            ..Default::default()
         };
         let mut custodian = self.regions(self.shares[custodian].custodian.as_str());
         Ok(custodian.take_over(request).await?.into_inner())

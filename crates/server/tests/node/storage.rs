@@ -26,7 +26,7 @@ impl World {
     /// The table, the key and the value of the first row of a stopped node that contains these bytes.
     pub(crate) fn row_with(&self, part: &[u8]) -> (&'static str, Vec<u8>, Vec<u8>) {
         let state = self.open_state();
-        let mut rows = ["versions", "imports", "keys"]
+        let mut rows = ["versions", "imports", "keys", "aliases", "custody"]
             .into_iter()
             .flat_map(|table| {
                 let rows = state.scan(table, Unbounded, Unbounded, 100).unwrap();

@@ -43,6 +43,8 @@ pub(crate) struct World {
     starts: u64,
     /// The highest level that the node supports from its next start.
     pub(crate) level: Level,
+    /// What the ceremony asks for.
+    pub(crate) requires_signatures: bool,
     pub(crate) node: Option<Node>,
 }
 
@@ -161,7 +163,7 @@ impl World {
         let network = self.network.seen_by(RemoteIdentity::Node(NodeId(id)));
         let hsm = Arc::new(conclave_mem::seeded_hsm(id));
         let mut world = Self::prepare(id, 1, network, (MemStorage::new(), hsm.clone(), hsm)).await;
-        world.level = self.level;
+        (world.level, world.requires_signatures) = (self.level, self.requires_signatures);
         world.run().await;
         world.hold_ceremony().await;
         world
@@ -191,6 +193,7 @@ impl World {
             clock: Arc::new(MemClock::new(TimeMs(1_800_000_000_000))),
             starts: 0,
             level: Level::NEWEST,
+            requires_signatures: true,
             node: None,
         }
     }
@@ -247,6 +250,13 @@ impl World {
     /// A world whose node is unsealed, where `app` may use keyring `demo` and `demo/first` exists.
     pub(crate) async fn unsealed() -> Self {
         Self::start().await.unseal().await
+    }
+
+    /// Like [`Self::unsealed`], after a ceremony that does not ask for signatures.
+    pub(crate) async fn without_signatures() -> Self {
+        let mut world = Self::start().await;
+        world.requires_signatures = false;
+        world.unseal().await
     }
 
     /// Like [`Self::unsealed`], with a node of the release that has this level.

@@ -241,6 +241,7 @@ impl Ceremony<'_> {
                 request_id: Vec::new(),
                 custodians,
                 threshold: self.threshold,
+                require_signatures: true,
             })
             .await?;
         self.session.output.note("the root key is made, and split");

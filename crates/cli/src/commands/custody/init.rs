@@ -35,6 +35,9 @@ pub(crate) struct InitArgs {
     /// The directory to write the shares to
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
+    /// Make regions and their trust depend on the custodians' signatures, as `ceremony` does
+    #[arg(long)]
+    require_signatures: bool,
 }
 
 fn custodian(text: &str) -> Result<String, String> {
@@ -52,9 +55,13 @@ pub(crate) async fn run(args: InitArgs, session: &Session) -> Result<(), CliErro
         request_id: client.request_id().to_vec(),
         custodians: args.custodians,
         threshold: args.threshold,
+        require_signatures: args.require_signatures,
     };
     let answer = client.custody_init(request).await?;
     keep(&answer, &places)?;
+    if !answer.requires_signatures {
+        session.output.warning(super::NOT_REQUIRED);
+    }
     let json = || {
         json!({
             "threshold": answer.threshold,

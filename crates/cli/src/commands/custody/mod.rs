@@ -12,10 +12,12 @@ mod nodes;
 mod progress;
 mod record;
 pub(super) mod share;
+mod signatures;
 mod unseal;
 
 pub(super) use nodes::status_json;
 pub(super) use share::own_identity;
+pub(super) use signatures::NOT_REQUIRED;
 
 use crate::error::CliError;
 use crate::session::Session;
@@ -50,6 +52,8 @@ pub(crate) enum CustodyCommand {
         after_help = "Example:\n  conclave custody rehearse --share share.age --identity identity.txt"
     )]
     Rehearse(confirm::ConfirmArgs),
+    /// Once, for a cluster that does not yet: make regions and their trust depend on the custodians' signatures
+    RequireSignatures(signatures::RequireArgs),
     #[command(flatten)]
     Handover(handover::HandoverCommand),
 }
@@ -66,6 +70,7 @@ pub(crate) async fn run(command: CustodyCommand, session: &Session) -> Result<()
             confirm::run(&args, session).await
         }
         CustodyCommand::Unseal(args) => unseal::run(&args, session).await,
+        CustodyCommand::RequireSignatures(args) => signatures::run(&args, session).await,
         CustodyCommand::Status => nodes::status(session).await,
         CustodyCommand::Cancel => nodes::cancel(session).await,
         CustodyCommand::Seal(args) => nodes::seal(args, session).await,

@@ -39,6 +39,11 @@ pub(crate) async fn status(session: &Session) -> Result<(), CliError> {
     let nodes = fleet::discover(&client).await;
     let answers = ask_all(&client, nodes).await;
     show(&answers, session)?;
+    let mut statuses = answers.iter().filter_map(|(_, it)| it.as_ref().ok());
+    if statuses.any(|it| it.generation > 0 && !it.requires_signatures) && !session.output.is_json()
+    {
+        session.output.warning(super::NOT_REQUIRED);
+    }
     fleet::someone_answered(&answers)
 }
 
@@ -267,6 +272,7 @@ pub(crate) fn status_json(status: &v1::CustodyStatus) -> Value {
         "state": show::seal(status.state),
         "seal_reason": status.seal_reason,
         "threshold": status.threshold,
+        "requires_signatures": status.requires_signatures,
         "generation": status.generation,
         "set_id": hex::encode(&status.set_id),
         "cluster_id": hex::encode(&status.cluster_id),

@@ -1,7 +1,8 @@
 //! The commands with which a region ends its copy of home's keys: `leave`, `hand-back` and `take-over`.
 
 use super::done;
-use crate::commands::custody::share::{ShareArgs, confirmation};
+use super::vote::{Ballot, ballot, decision_text};
+use crate::commands::custody::share::ShareArgs;
 use crate::error::CliError;
 use crate::limits::HAND_BACK_WAIT;
 use crate::parse::{self, Identifier};
@@ -11,6 +12,8 @@ use crate::waiting::Waiting;
 use crate::{output, terminal};
 use clap::Args;
 use conclave_client::{Client, v1};
+use conclave_core::regions::Decision;
+use conclave_core::{ClusterId, Fingerprint};
 use serde_json::json;
 
 pub(super) const LEAVE_HELP: &str = "\
@@ -56,18 +59,7 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
     let client = session.client()?;
     let home = followed(&client, &args.home).await?;
     if args.erase && !home.as_ref().is_some_and(|it| it.taken_over) {
-        let v1::ConfirmRequest {
-            request_id,
-            set_id,
-            proof,
-        } = confirmation(&args.share.open(session)?);
-        let cluster_id = args.home.0.clone();
-        let request = v1::EraseKeptKeysRequest {
-            request_id,
-            cluster_id,
-            set_id,
-            proof,
-        };
+        let share = args.share.open(session)?;
         if let Some(home) = &home {
             let shown = format!(
                 "{}\n\nIf home lacks any of these versions, its data is lost for good.",
@@ -76,9 +68,22 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
             output::say(&output::printable(&shown));
             terminal::confirm("Erase them?", args.yes).await?;
         }
+        let decision = Decision::Erase(ClusterId::from_slice(&args.home.0).unwrap_or_default());
+        let Ballot {
+            client,
+            set_id,
+            vote,
+            ..
+        } = ballot(session, &share, &decision_text(&decision, home.as_ref())).await?;
+        let request = v1::EraseKeptKeysRequest {
+            cluster_id: args.home.0.clone(),
+            set_id,
+            vote,
+            ..Default::default()
+        };
         let missing = client.erase_kept_keys(request).await?.approvals_missing;
         if missing > 0 {
-            return counted(session, missing);
+            return show_counted(session, missing);
         }
     } else {
         client.leave_home(v1::LeaveHomeRequest::default()).await?;
@@ -87,18 +92,7 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
 }
 
 pub(super) async fn hand_back(session: &Session, args: &HandBackArgs) -> Result<(), CliError> {
-    let v1::ConfirmRequest {
-        request_id,
-        set_id,
-        proof,
-    } = confirmation(&args.share.open(session)?);
-    let (client, fingerprint) = (session.client()?, args.fingerprint.0.clone());
-    let request = v1::HandBackRequest {
-        request_id,
-        fingerprint,
-        set_id,
-        proof,
-    };
+    let (share, client) = (args.share.open(session)?, session.client()?);
     // A lease alone may be one of the lost home.
     let is_unsure = |it: &v1::SharedKeyring| {
         it.state() == v1::SharedKeyringState::Kept
@@ -110,10 +104,25 @@ pub(super) async fn hand_back(session: &Session, args: &HandBackArgs) -> Result<
     let look = async || Ok::<_, CliError>(client.get_regions(v1::GetRegionsRequest {}).await?.home);
     let home = look().await?;
     if home.as_ref().is_none_or(is_open) {
-        home.inspect(|it| session.output.note(&home_text(it)));
+        home.as_ref()
+            .inspect(|it| session.output.note(&home_text(it)));
+        let decision =
+            Decision::HandBack(Fingerprint::from_slice(&args.fingerprint.0).unwrap_or_default());
+        let Ballot {
+            client,
+            set_id,
+            vote,
+            ..
+        } = ballot(session, &share, &decision_text(&decision, home.as_ref())).await?;
+        let request = v1::HandBackRequest {
+            fingerprint: args.fingerprint.0.clone(),
+            set_id,
+            vote,
+            ..Default::default()
+        };
         let missing = client.hand_back(request).await?.approvals_missing;
         if missing > 0 {
-            return counted(session, missing);
+            return show_counted(session, missing);
         }
     }
     let mut waiting = Waiting::new(session.deadline_or(HAND_BACK_WAIT), session.output);
@@ -129,27 +138,34 @@ pub(super) async fn hand_back(session: &Session, args: &HandBackArgs) -> Result<
 }
 
 pub(super) async fn take_over(session: &Session, share: &ShareArgs) -> Result<(), CliError> {
-    let v1::ConfirmRequest {
-        request_id,
+    let share = share.open(session)?;
+    let followed = session
+        .client()?
+        .get_regions(v1::GetRegionsRequest {})
+        .await?
+        .home;
+    if let Some(home) = followed.as_ref().filter(|it| !it.taken_over) {
+        check_takeover(session, home)?;
+    }
+    let decision = decision_text(&Decision::TakeOver, followed.as_ref());
+    let Ballot {
+        client,
         set_id,
         proof,
-    } = confirmation(&share.open(session)?);
-    let client = session.client()?;
-    let followed = client.get_regions(v1::GetRegionsRequest {}).await?.home;
-    if let Some(home) = followed.filter(|it| !it.taken_over) {
-        check_takeover(session, &home)?;
-    }
+        vote,
+    } = ballot(session, &share, &decision).await?;
     let home = client
         .take_over(v1::TakeOverRequest {
-            request_id,
             set_id,
             proof,
+            vote,
+            ..Default::default()
         })
         .await?;
     let text = || {
         match home.approvals_missing {
         0 => "Home's keyrings and rules are this cluster's own now. Take a backup: `conclave cluster backup`.".to_owned(),
-        missing => format!("Your decision counts for a day. Custodians who must still decide: {missing}."),
+        missing => counted(missing),
     }
     };
     session.output.print(text, || home_json(&home))
@@ -197,9 +213,13 @@ async fn followed(client: &Client, named: &Identifier) -> Result<Option<v1::Home
     Ok(home)
 }
 
-fn counted(session: &Session, missing: u32) -> Result<(), CliError> {
+pub(super) fn counted(missing: u32) -> String {
+    format!("Your decision counts for a day. Custodians who must still decide: {missing}.")
+}
+
+fn show_counted(session: &Session, missing: u32) -> Result<(), CliError> {
     session.output.print(
-        || format!("Your decision counts for a day. Custodians who must still decide: {missing}."),
+        || counted(missing),
         || json!({ "done": false, "approvals_missing": missing }),
     )
 }

@@ -5,6 +5,8 @@ use super::{APP, KEY, LEASE_MS, home_and_region};
 use crate::data_keys::register;
 use crate::keys::{DAY_MS, Step};
 use crate::world::{World, assert_reason, assert_says, eventually};
+use conclave_core::Fingerprint;
+use conclave_core::regions::Decision;
 use conclave_proto::v1 as wire;
 use conclave_proto::v1::KeyState::{Active, Compromised};
 use tonic::Status;
@@ -13,19 +15,14 @@ use tonic::Status;
 const GONE: &str = "demo/gone";
 const LATE: &str = "demo/late";
 
-fn decision(region: &World, custodian: usize, home: &World) -> wire::EraseKeptKeysRequest {
-    let wire::ApproveRegionRequest {
-        request_id,
-        set_id,
-        proof,
-        ..
-    } = region.approval(custodian, "", "");
-    let cluster_id = home.cluster_id().as_bytes().to_vec();
+async fn decision(region: &World, custodian: usize, home: &World) -> wire::EraseKeptKeysRequest {
     wire::EraseKeptKeysRequest {
-        request_id,
-        cluster_id,
-        set_id,
-        proof,
+        cluster_id: home.cluster_id().as_bytes().to_vec(),
+        set_id: region.set_id(),
+        vote: region
+            .vote_on(custodian, &Decision::Erase(home.cluster_id()))
+            .await,
+        ..Default::default()
     }
 }
 
@@ -38,17 +35,12 @@ async fn fingerprint(home: &World) -> Vec<u8> {
 }
 
 async fn hand_back(region: &World, custodian: usize, fingerprint: &[u8]) -> u32 {
-    let wire::ApproveRegionRequest {
-        request_id,
-        set_id,
-        proof,
-        ..
-    } = region.approval(custodian, "", "");
+    let decision = Decision::HandBack(Fingerprint::from_slice(fingerprint).unwrap());
     let request = wire::HandBackRequest {
-        request_id,
         fingerprint: fingerprint.to_vec(),
-        set_id,
-        proof,
+        set_id: region.set_id(),
+        vote: region.vote_on(custodian, &decision).await,
+        ..Default::default()
     };
     let mut caller = region.regions(region.shares[custodian].custodian.as_str());
     caller
@@ -62,7 +54,7 @@ async fn hand_back(region: &World, custodian: usize, fingerprint: &[u8]) -> u32 
 async fn erase(region: &World, custodian: usize, home: &World) -> Result<u32, Status> {
     let mut caller = region.regions(region.shares[custodian].custodian.as_str());
     let counted = caller
-        .erase_kept_keys(decision(region, custodian, home))
+        .erase_kept_keys(decision(region, custodian, home).await)
         .await?;
     Ok(counted.into_inner().approvals_missing)
 }
@@ -251,7 +243,7 @@ async fn only_custodians_erase_keys_for_which_no_home_answers() {
     region.clock.advance_uptime_ms(LEASE_MS);
     let by_admin = region
         .regions("admin")
-        .erase_kept_keys(decision(&region, 0, &home))
+        .erase_kept_keys(decision(&region, 0, &home).await)
         .await;
     assert_reason(by_admin, "PERMISSION_DENIED");
     for _ in 0..2 {

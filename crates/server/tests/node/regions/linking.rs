@@ -21,19 +21,19 @@ async fn a_region_gets_nothing_until_enough_custodians_have_approved_its_fingerp
 
     let approval = |custodian| home.approval(custodian, "eu", &followed.fingerprint);
     assert_says(
-        home.approve(0, home.approval(0, "eu", &"ab".repeat(16)))
+        home.approve(0, home.approval(0, "eu", &"ab".repeat(16)).await)
             .await,
         "REGION_STATE",
         "another fingerprint",
     );
     home.regions("admin")
-        .approve_region(approval(0))
+        .approve_region(approval(0).await)
         .await
         .unwrap_err();
-    home.approve(0, approval(1)).await.unwrap_err();
+    home.approve(0, approval(1).await).await.unwrap_err();
     for _twice in 0..2 {
         assert_eq!(
-            home.approve(0, approval(0))
+            home.approve(0, approval(0).await)
                 .await
                 .unwrap()
                 .approvals_missing,
@@ -42,7 +42,7 @@ async fn a_region_gets_nothing_until_enough_custodians_have_approved_its_fingerp
     }
     assert_says(home.share("demo", "eu").await, "REGION_STATE", "not linked");
     assert_eq!(
-        home.approve(1, approval(1)).await.unwrap().state(),
+        home.approve(1, approval(1).await).await.unwrap().state(),
         wire::RegionState::Linked
     );
 }

@@ -100,6 +100,7 @@ async fn hold_ceremony(files: &Files, admin: Channel) -> Result<()> {
         request_id: Vec::new(),
         custodians: CUSTODIANS.map(str::to_owned).into(),
         threshold: THRESHOLD.into(),
+        require_signatures: true,
     };
     for it in custody::INIT.call(&admin, request).await?.shares {
         files.write(&format!("{}.share", it.custodian), it.share)?;

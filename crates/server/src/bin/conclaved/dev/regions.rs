@@ -4,8 +4,12 @@ use super::FIRST_KEYRING;
 use super::files::{CUSTODIANS, Files};
 use super::people::{THRESHOLD, connect, share};
 use anyhow::{Context as _, Result};
+use conclave_core::custody::custodian_statement;
+use conclave_crypto::custodian::CustodianKey;
+use conclave_env::Clock as _;
+use conclave_env::os::OsClock;
 use conclave_input::{Input, Kind};
-use conclave_proto::methods::region;
+use conclave_proto::methods::{custody, region};
 use conclave_proto::v1::{self as wire, RegionState, SharedKeyringState};
 use tonic::Status;
 
@@ -68,16 +72,29 @@ pub(super) async fn link(home: &Files, name: &str, region: &Files) -> Result<()>
 async fn approve(home: &Files, link: &wire::Region) -> Result<()> {
     for custodian in CUSTODIANS.into_iter().take(THRESHOLD.into()) {
         let file = share(home, custodian)?;
+        let (client, mut vote) = (connect(home, custodian, 0)?, wire::CustodianVote::default());
+        // The cluster may be from an earlier release.
+        if custody::STATUS
+            .call(&client, wire::CustodyStatusRequest {})
+            .await?
+            .requires_signatures
+        {
+            let (set, now) = ((file.cluster, file.set.set_id), OsClock.now());
+            let statement = custodian_statement(set, now, &link.decision);
+            (vote.signature, vote.signed_at_ms) =
+                (CustodianKey::of(&file.share).sign(&statement), now.0);
+        } else {
+            vote.share = file.share.expose().to_vec();
+        }
         let request = wire::ApproveRegionRequest {
             request_id: Vec::new(),
             region: link.name.clone(),
             fingerprint: link.fingerprint.clone(),
             set_id: file.set.set_id.as_bytes().to_vec(),
-            proof: file.share.proof().to_vec(),
+            proof: Vec::new(),
+            vote: Some(vote),
         };
-        region::APPROVE_REGION
-            .call(&connect(home, custodian, 0)?, request)
-            .await?;
+        region::APPROVE_REGION.call(&client, request).await?;
     }
     Ok(())
 }
@@ -86,9 +103,9 @@ fn following(home: &Files) -> Result<wire::FollowHomeRequest> {
     let first = home.configs.first().context("home has no node")?;
     let web = home.configs.iter().filter_map(|it| it.web.as_ref());
     Ok(wire::FollowHomeRequest {
-        request_id: Vec::new(),
         cluster_id: first.cluster.as_bytes().to_vec(),
         web_addresses: web.map(|it| it.listen.clone()).collect(),
         authorities: Input::read(&home.path("ca.pem"), Kind::CERTIFICATES)?.certificates()?,
+        ..Default::default()
     })
 }

@@ -1,0 +1,89 @@
+//! `conclave region follow`.
+
+use super::parting::counted;
+use super::vote::{Ballot, ballot, decision_text};
+use crate::commands::custody::share::ShareArgs;
+use crate::error::CliError;
+use crate::parse::{self, Identifier};
+use crate::session::Session;
+use crate::show::regions::home_json;
+use clap::Args;
+use conclave_client::v1;
+use conclave_core::ClusterId;
+use conclave_core::regions::{Decision, Trust};
+use conclave_input::{Input, Kind};
+use std::path::PathBuf;
+
+pub(super) const HELP: &str = "\
+Example:
+  conclave region follow c588d73d240d1eea8ade158c04da3f0b --web kms1.example.net:7301 --home-ca home-ca.pem > eu.offer
+
+Repeat the command to change home's addresses. Once home has answered, another authority or another home needs the region's custodians:
+as many as an unseal needs run the same command with --approve. They get the authority's certificate from home's people.";
+
+#[derive(Debug, Args)]
+pub(crate) struct FollowArgs {
+    /// The id of home's cluster, as `conclave region status` shows it there
+    #[arg(value_name = "HOME_ID", value_parser = parse::identifier)]
+    home: Identifier,
+    /// The web ports of home's nodes, with commas between them
+    #[arg(long, required = true, value_name = "HOST:PORT", value_delimiter = ',')]
+    web: Vec<String>,
+    /// Home's certificate authority
+    #[arg(long, value_name = "FILE")]
+    home_ca: PathBuf,
+    /// Decide as a custodian that the region trusts this home and this authority
+    #[arg(long)]
+    approve: bool,
+    #[command(flatten)]
+    share: ShareArgs,
+}
+
+pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliError> {
+    let authorities =
+        Input::read(&args.home_ca, Kind::CERTIFICATES).and_then(|it| it.certificates());
+    let mut request = v1::FollowHomeRequest {
+        cluster_id: args.home.0.clone(),
+        web_addresses: args.web.iter().map(|it| it.trim().to_owned()).collect(),
+        authorities: authorities.map_err(CliError::input("BAD_CREDENTIALS"))?,
+        ..Default::default()
+    };
+    let mut client = session.client()?;
+    if args.approve {
+        let (share, present) = (
+            args.share.open(session)?,
+            client.get_regions(v1::GetRegionsRequest {}).await?.home,
+        );
+        let decision = Decision::Follow {
+            home: ClusterId::from_slice(&request.cluster_id).unwrap_or_default(),
+            web: Vec::new(),
+            trust: Trust {
+                authorities: request.authorities.clone(),
+                ..Trust::default()
+            },
+        };
+        let ballot = ballot(session, &share, &decision_text(&decision, present.as_ref())).await?;
+        Ballot {
+            client,
+            set_id: request.set_id,
+            vote: request.vote,
+            ..
+        } = ballot;
+    }
+    let home = client.follow_home(request).await?;
+    if args.approve && home.follow_approvals_missing > 0 {
+        // Standard output may be the file of the offer.
+        if session.output.is_json() {
+            return session.output.print(String::new, || home_json(&home));
+        }
+        session.output.note(&counted(home.follow_approvals_missing));
+        return Ok(());
+    }
+    session.output.note(&format!(
+        "Give this offer to `conclave region add` at home. Tell home's custodians the fingerprint yourself: {}",
+        home.fingerprint
+    ));
+    session
+        .output
+        .print(|| home.offer.clone(), || home_json(&home))
+}
