@@ -67,6 +67,7 @@ PASSED_ON = {
     **options("conclave access issuer refresh", token_file=f"{ISSUER} --from message"),
     **options("conclave cluster plan", authority_module=f"{NEW_PLAN} --authority-token inputs --authority {{new}} --out {{new}}"),
     "conclaved enrol --pin-file": enrol_with_pin,
+    **options("conclave custody keygen", with_plugin="--out {new}"),
 }
 
 # The programs only write there. Some commands get a request that fails, so that the shared cluster stays as it is.
@@ -116,7 +117,10 @@ OUTPUTS = {
     **options("conclaved restore", report=f"{RECOVERY} {RESTORE}", report_json=f"{RECOVERY} {RESTORE}"),
 }
 
-ELSEWHERE = {"conclaved dev --data": "it starts a cluster, so test_node.py tests it"}
+ELSEWHERE = {
+    "conclaved dev --data": "it starts a cluster, so test_node.py tests it",
+    "conclave enrol --with-plugin": "it needs a custodian's invitation, and shares its code with `custody keygen`",
+}
 NO_PATHS = {
     "conclave datakey register --format",
     "conclave cluster plan --authority-token",

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from datetime import datetime
 
 from harness import Failed, clock, slow
 from world import DAY_S, SOFTHSM, Case, Node, blocks
@@ -124,6 +125,32 @@ class Authority(Case):
         ops.all_gets_right()
         ops.round_trip()
 
+    def test_short_certificates_stay_short_and_ended_ones_stay_ended(self):
+        world = self.world(1)
+        offset = world.folder / "offset"
+        offset.write_text("+0")
+        variables = clock(1) | {"FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_NO_CACHE": "1"}
+        del variables["FAKETIME"]
+        for machine in (world.ops, *world.nodes):
+            machine.variables |= variables
+        ops = world.plan().start().ops
+        for name, days in (("gone", 1), ("visitor", 10)):
+            ops(f"authority issue --principal {name} --days {days} --key-out {name}.key --out {name}.pem")
+        (world.folder / "later").write_text(f"+{2 * DAY_S}")
+        (world.folder / "later").replace(offset)
+
+        def ends():
+            return {it["name"]: datetime.fromisoformat(it["ends_at"]) for it in ops("authority list")["certificates"]}
+
+        first = ends()
+        self.assertEqual(ops("authority replace --yes")["old_certificates"], ["ops", "visitor"])
+        self.assertEqual([(it - first[name]).days for name, it in sorted(ends().items())], [0, 0, 2, 0])
+        self.assertEqual(ends()["visitor"], first["visitor"])
+        self.assertEqual({it["name"] for it in ops("authority renew --all")["renewed"]}, {"kms1", "ops", "visitor"})
+        self.assertEqual([(it - first[name]).days for name, it in sorted(ends().items())], [0, 2, 2, 2])
+        ops("authority renew gone")
+        self.assertEqual((ends()["gone"] - first["gone"]).days, 731)
+
 
 class Members(Case):
     @slow
@@ -188,7 +215,9 @@ class Members(Case):
         world.nodes[2].kill()
         for who in (ops, *world.custodians):
             world.tell_endpoints(who, [*world.nodes[:2], new])
-        world.unseal()
+        self.assertIn(new.fingerprint, world.alice.refused("conclave custody unseal"))
+        world.unseal(f"--trust-node {new.fingerprint}")
+        self.assertEqual(world.alice.known_nodes(), ["kms1", "kms2", "kms4"])
         ops.round_trip(f"--endpoint {new.api}")
         self.assertTrue(thief.is_locked_out(new))
         ops("authority renew")

@@ -37,6 +37,9 @@ class Rekey(Case):
 
         for who, told in zip((alice, dave), reshare(world, (alice, dave)), strict=True):
             self.assertIn(str(who.profile / "share.age"), told)
+        self.assertEqual([*alice.home.glob("known-nodes-*"), *dave.home.rglob("known-nodes-*")], [])
+        self.assertIn("pinned no nodes", dave.attempt(f"conclave custody unseal {NEW}").stderr.decode())
+        self.assertEqual(alice.attempt(f"conclave custody unseal {NEW}").stderr, b"")
         self.assertIn("--share and --identity", alice.refused("conclave custody rehearse"))
         alice(f"custody rehearse {NEW}")
         ops("cluster backup --out after")

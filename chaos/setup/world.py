@@ -3,18 +3,23 @@
 import base64
 import itertools
 import json
+import os
+import pty
 import random
 import re
+import select
 import socket
 import ssl
+import subprocess
 import tempfile
 import unittest
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 import harness
 from harness import PATIENCE_S, Done, Failed, Process, documents, free_port, run, split, until
+from harness.programs import environment, words
 
 DAY_S = 86_400
 PASSPHRASE = "correct horse battery"
@@ -65,6 +70,26 @@ class Machine:
         self.world.stack.callback(process.kill)
         return process
 
+    def types(self, line: str, *answers: tuple[str, str]) -> tuple[int, str]:
+        """Runs a command at a terminal, and answers each question. Returns the exit code and the screen."""
+        ours, theirs = pty.openpty()
+        variables = {name: it for name, it in environment(self.variables).items() if name != "CONCLAVE_PASSPHRASE_FILE"}
+        command, left, screen, start = ["setsid", "--ctty", "--wait", *words(line)], list(answers), "", 0
+        child = subprocess.Popen(command, cwd=self.home, env=variables, stdin=theirs, stdout=theirs, stderr=theirs)
+        os.close(theirs)
+        # Reading fails when the command has closed the terminal.
+        with child, os.fdopen(ours, "r+b", buffering=0) as terminal, suppress(OSError):
+            while True:
+                if not select.select([terminal], [], [], PATIENCE_S)[0]:
+                    raise Failed(f"{self.name}: `{line}` waits after: {screen}")
+                screen += terminal.read(4096).decode(errors="replace")
+                if left and left[0][0] in screen[start:]:
+                    terminal.write(f"{left.pop(0)[1]}\n".encode())
+                    start = len(screen)
+        if left:
+            raise Failed(f"{self.name}: `{line}` did not ask '{left[0][0]}': {screen}")
+        return child.returncode, screen
+
     def make_token(self, label: str) -> None:
         """The PIN is the passphrase, and is also in the file `pin`."""
         (self.home / "tokens").mkdir()
@@ -91,6 +116,10 @@ class Person(Machine):
     @property
     def profile(self) -> Path:
         return next((self.home / ".config/conclave/profiles").glob("[!.]*"))
+
+    def known_nodes(self, folder: Path | None = None) -> list[str]:
+        (file,) = (folder or self.profile).glob("known-nodes-*")
+        return [it.split()[2] for it in file.read_text().splitlines() if not it.startswith("#")]
 
     def status(self) -> str:
         done = self.attempt("conclave status")
@@ -147,6 +176,11 @@ class Node(Machine, harness.Node):
         self.kill()
         self.start().says("the node runs")
 
+    @property
+    def fingerprint(self) -> str:
+        """That of its key, as its operator reads it in the log."""
+        return str(re.findall(r"fingerprint\W+([0-9a-f-]{29})", self.process.says("the node runs").said)[-1])
+
     def shown(self, address: str | None = None) -> bytes:
         """The certificate at one of the node's ports."""
         return ssl.PEM_cert_to_DER_cert(ssl.get_server_certificate(split(address or self.api), timeout=PATIENCE_S))
@@ -183,8 +217,8 @@ class World:
         return self.ops.home / f"invitations/{name}.invitation"
 
     def plan(self, options: str = "--hsm software") -> "World":
-        nodes = ",".join(it.place for it in self.nodes)
-        self.ops(f"cluster plan --node {nodes} --admin ops --custodian alice,bob --backup-to none {options}")
+        nodes, custodians = ",".join(it.place for it in self.nodes), ",".join(it.name for it in self.custodians)
+        self.ops(f"cluster plan --node {nodes} --admin ops --custodian {custodians} --backup-to none {options}")
         return self
 
     def start(self) -> "World":
@@ -216,10 +250,19 @@ class World:
         self.ops("access add 'allow ops user on demo'")
         self.ops("key create demo/first")
 
-    def unseal(self) -> None:
+    def unseal(self, options: str = "") -> None:
         for who in self.custodians:
-            who("custody unseal")
+            who(f"custody unseal {options}")
         self.ops.all_gets_right()
+
+    def add_learner(self, node: Node) -> None:
+        """Ends when all nodes know the learner, which is sealed."""
+        self.ops(f"cluster add --learner --name {node.name} --api {node.api} --peer {node.peer} --out {node.name}.join")
+        self.ops(f"authority invite --join-file {node.name}.join")
+        node.run(node.enrolment())
+        node.start()
+        self.ops("authority admit")
+        self.ops.status_says(rf"(?m)^{node.name} +\d+ +learner +sealed")
 
     def tell_endpoints(self, who: Person, nodes: list[Node]) -> None:
         who(f"renew {' '.join(f'--endpoint {it.api}' for it in nodes)}")

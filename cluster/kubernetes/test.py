@@ -214,6 +214,8 @@ class Chart(unittest.TestCase):
         self.assertEqual((container["image"], container["resources"]["requests"]["cpu"]), ("conclave:1", "2"))
         self.assertEqual(*({name: item["metadata"]["uid"] for name, item in objects.items()} for objects in (before, after)))
         for name in before:
+            if name.startswith("Certificate/kms"):
+                before[name]["spec"]["privateKey"]["rotationPolicy"] = "Never"
             if not name.startswith(("ConfigMap/", "StatefulSet/", "NetworkPolicy/")):
                 self.assertEqual(after[name]["spec"], before[name]["spec"])
         for section in "cluster", "tls":
@@ -227,6 +229,11 @@ class Chart(unittest.TestCase):
         objects = self.admitted("kms1")
         (container,) = objects["Pod/kms1-0"]["spec"]["containers"]
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        commands = re.findall(r"^ +((?:openssl|printf) (?:.*\\\n)*.*)", notes, re.MULTILINE)
+        make_authority, request, *signing = commands
+        run("bash", "-ec", make_authority + "\nmv ca.pem ca.crt", cwd=folder)
+        self.assertIn("pathlen:0", run("openssl", "x509", "-in", "ca.crt", "-noout", "-text", cwd=folder))
+        self.assertEqual(objects["Certificate/kms1"]["spec"]["privateKey"]["rotationPolicy"], "Never")
         issue_certificate(objects["Certificate/kms1"]["spec"], folder)
         text = on_this_host(objects["ConfigMap/kms1"]["data"]["node.toml"], folder)
         (folder / "node.toml").write_text(text)
@@ -242,13 +249,14 @@ class Chart(unittest.TestCase):
         for host in ["127.0.0.1", "[::1]"] if has_ipv6() else ["127.0.0.1"]:
             self.assertEqual([probe(name, host) for name in ("startupProbe", "livenessProbe", "readinessProbe")], [200, 200, 503])
 
-        # The node admits an admin whose certificate was made as the notes say.
+        # The node admits an admin whose certificate was made as the notes say. What else the request asks for does not count.
         admin = folder / "admin"
         admin.mkdir()
         (admin / "ca.pem").symlink_to(folder / "ca.crt")
         (admin / "ca.key").symlink_to(folder / "ca.key")
-        script = "\n".join(re.findall(r"^ +(?:openssl|-addext) .*", notes, re.MULTILINE))
-        run("bash", "-ec", "NAME=ops-admin\n" + script, cwd=admin)
+        greedy = request.replace("principal/$NAME", "principal/other") + " -addext basicConstraints=critical,CA:TRUE"
+        run("bash", "-ec", "\n".join(["NAME=ops-admin", greedy, *signing]), cwd=admin)
+        self.assertNotRegex(run("openssl", "x509", "-in", "tls.crt", "-noout", "-text", cwd=admin), "CA:TRUE|principal/other")
         connection = f"--endpoint {settings['cluster']['members'][0]['api']} --ca ca.pem --cert tls.crt --cert-key tls.key"
         run(PROGRAMS / "conclave", "custody", "status", *connection.split(), cwd=admin)
 
@@ -320,7 +328,6 @@ def issue_certificate(spec: dict[str, Any], folder: Path) -> None:
     """Makes the files that cert-manager would put into the Secret, with one more name for this host."""
     names = [f"URI:{uri}" for uri in spec["uris"]] + [f"DNS:{name}" for name in spec["dnsNames"]] + ["IP:127.0.0.1"]
     usages = [usage.replace(" auth", "Auth") for usage in spec["usages"] if usage.endswith(" auth")]
-    run(*f"{NEW_KEY} -subj /CN=authority -keyout ca.key -out ca.crt".split(), cwd=folder)
     run(
         *f"{NEW_KEY} -subj /CN=node -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key".split(),
         *("-addext", "basicConstraints=CA:FALSE"),

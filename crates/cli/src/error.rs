@@ -10,6 +10,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
 
+const UNKNOWN_NODE_REMEDY: &str = "read the fingerprint of the node's key on its own machine: in its log, or with `conclaved check`. If it \
+    is the same, answer y at a terminal, or add --trust-node FINGERPRINT. If nobody knows the node, call the security officer";
+
 /// The errors of commands.
 #[derive(Debug, Error)]
 pub(crate) enum CliError {
@@ -66,6 +69,15 @@ pub(crate) enum CliError {
     /// A share or an identity file is not valid.
     #[error("{}: {source}", path.display())]
     Custody { path: PathBuf, source: CryptoError },
+    /// The passphrase or the token of an identity is missing or wrong.
+    #[error("{problem}")]
+    Locked {
+        problem: String,
+        remedy: &'static str,
+    },
+    /// A custodian has not pinned the key of a node that wants their share.
+    #[error("{0}")]
+    UnknownNode(String),
     /// A file does not contain the expected kind of key.
     #[error("{} is not {expected}", path.display())]
     NoKey {
@@ -224,7 +236,8 @@ impl CliError {
             Self::Input { reason, .. } => reason,
             Self::Material { .. } => "WRAPPED_KEY_INVALID",
             Self::Mismatch { .. } => "MATERIAL_MISMATCH",
-            Self::Custody { .. } => "SHARE_UNREADABLE",
+            Self::Custody { .. } | Self::Locked { .. } => "SHARE_UNREADABLE",
+            Self::UnknownNode(_) => "UNKNOWN_NODE",
             Self::NoKey { .. } => "KEY_UNREADABLE",
             Self::Proof { .. } => "PROOF_INVALID",
             Self::Pack { .. } => "PACK_INVALID",
@@ -279,6 +292,7 @@ impl CliError {
             | Self::Witness { remedy, .. }
             | Self::Invitation { remedy, .. }
             | Self::Aws { remedy, .. }
+            | Self::Locked { remedy, .. }
             | Self::Nodes { remedy, .. }
             | Self::NothingDone { remedy, .. } => remedy,
             Self::Tls { .. } => {
@@ -293,6 +307,7 @@ impl CliError {
                 "add --out FILE, or send it into a pipe; encrypt writes text with --base64"
             }
             Self::BrokenPipe | Self::Unread => "check why the next program of the pipe has ended",
+            Self::UnknownNode(_) => UNKNOWN_NODE_REMEDY,
             Self::No => "nothing",
             Self::Refused(_) => "ask an administrator of the keyring",
             Self::Backup(_) => {
@@ -326,6 +341,8 @@ impl CliError {
             | Self::Material { .. }
             | Self::Mismatch { .. }
             | Self::Custody { .. }
+            | Self::Locked { .. }
+            | Self::UnknownNode(_)
             | Self::NoKey { .. }
             | Self::Backup(_)
             | Self::Archive(_)

@@ -114,3 +114,8 @@ pub(crate) const REGIONS_WAIT: Duration = Duration::from_secs(70);
 
 /// After a signal, a command has this long to remove its temporary files.
 pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);
+
+/// For the passphrase of a custodian's identity: scrypt with 256 MiB, as age itself uses.
+pub(crate) const SCRYPT_WORK_FACTOR: u8 = 18;
+/// 4 GiB.
+pub(crate) const SCRYPT_WORK_FACTOR_MAX: u8 = 22;

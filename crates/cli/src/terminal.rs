@@ -53,13 +53,17 @@ pub(crate) async fn confirm(question: &str, has_agreed: bool) -> Result<(), CliE
         return Ok(());
     }
     let answer = ask(&format!("{question} [y/N]")).await;
-    if answer.is_ok_and(|it| ["y", "yes"].contains(&it.to_lowercase().as_str())) {
+    if answer.is_ok_and(|it| is_yes(&it)) {
         return Ok(());
     }
     Err(CliError::NothingDone {
         problem: "you did not agree".to_owned(),
         remedy: "answer y, or add --yes",
     })
+}
+
+pub(crate) fn is_yes(answer: &str) -> bool {
+    ["y", "yes"].contains(&answer.to_lowercase().as_str())
 }
 
 pub(crate) fn can_ask() -> bool {
@@ -91,6 +95,18 @@ pub(crate) async fn ask_secret(question: &str) -> Result<Zeroizing<String>, CliE
     }
     output::say(question);
     read_line().await.map(Zeroizing::new)
+}
+
+/// Somebody who chooses a passphrase types it twice.
+pub(crate) async fn choose_secret(question: &str) -> Result<Zeroizing<String>, CliError> {
+    let typed = ask_secret(question).await?;
+    if typed != ask_secret("Once more:").await? {
+        return Err(CliError::NothingDone {
+            problem: "the two passphrases differ".to_owned(),
+            remedy: "run the command again",
+        });
+    }
+    Ok(typed)
 }
 
 async fn read_line() -> Result<String, CliError> {

@@ -4,6 +4,7 @@ use crate::error::ClientError;
 use crate::limits::{CONNECT_MAX, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::session::Session;
 use conclave_env::{Expect, Io, Network};
+use conclave_types::Authentication;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use std::io;
@@ -21,6 +22,10 @@ pub(crate) struct Networks {
 pub(crate) struct Node {
     address: String,
     expect: Expect,
+    /// The SHA-256 of the public key that each connection must prove.
+    pin: Option<[u8; 32]>,
+    /// That of the latest connection.
+    proved_key: Arc<Mutex<Option<[u8; 32]>>>,
     endpoint: Endpoint,
     networks: Arc<Networks>,
     connections: Vec<Mutex<Option<Connection>>>,
@@ -73,12 +78,23 @@ impl Node {
         Ok(Self {
             address: address.to_owned(),
             expect,
+            pin: None,
+            proved_key: Arc::default(),
             endpoint,
             networks,
             connections: (0..connections.max(1)).map(|_| Mutex::default()).collect(),
             calls: AtomicUsize::new(0),
             reconnects: AtomicU64::new(0),
         })
+    }
+
+    pub(crate) fn pinned(self, key: [u8; 32]) -> Self {
+        let pin = Some(key);
+        Self { pin, ..self }
+    }
+
+    pub(crate) fn proved_key(&self) -> Option<[u8; 32]> {
+        *self.proved_key.lock()
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -130,10 +146,15 @@ impl Node {
 
     fn open(&self) -> Channel {
         let (network, address) = (self.networks.current.lock().clone(), self.address.clone());
-        let expect = self.expect;
+        let (expect, pin, proved_key) = (self.expect, self.pin, self.proved_key.clone());
         let connector = tower::service_fn(move |_: Uri| {
             let (network, address) = (Arc::clone(&network), address.clone());
-            async move { connect(&*network, &address, expect).await.map(TokioIo::new) }
+            let proved_key = proved_key.clone();
+            async move {
+                let io = connect(&*network, &address, expect).await?;
+                *proved_key.lock() = check_key(&io, pin)?;
+                Ok::<_, io::Error>(TokioIo::new(io))
+            }
         });
         self.endpoint.connect_with_connector_lazy(connector)
     }
@@ -147,6 +168,23 @@ async fn connect(network: &dyn Network, address: &str, expect: Expect) -> io::Re
             let text = format!("no connection within {} ms", CONNECT_MAX.as_millis());
             Err(io::Error::new(io::ErrorKind::TimedOut, text))
         })
+}
+
+/// Returns the key that the handshake has proved. HTTP/2 gets no connection that fails here, so no request is written to it.
+fn check_key(io: &Io, pin: Option<[u8; 32]>) -> io::Result<Option<[u8; 32]>> {
+    let key = if let Some(Authentication::Certificate(key)) = io.remote().authentication {
+        Some(key)
+    } else {
+        None
+    };
+    if pin.is_some() && key != pin {
+        let text = format!(
+            "{} has another key than the pinned one",
+            io.remote().address
+        );
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+    }
+    Ok(key)
 }
 
 /// `host:port`, with an IPv6 address in brackets.

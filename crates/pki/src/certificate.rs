@@ -1,7 +1,7 @@
 //! An X.509 certificate that is known to parse.
 
 use crate::error::PkiError;
-use crate::limits::BACKDATED;
+use crate::limits::{BACKDATED, CERTIFICATE_DAYS_DEFAULT, DAY};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_env::Clock as _;
@@ -99,6 +99,22 @@ impl Certificate {
     pub fn may_replace(&self, old: &Self) -> bool {
         let issued = Duration::from_millis(self.begins().0) + BACKDATED;
         self != old && now() < self.ends() && Duration::from_millis(old.begins().0) <= issued
+    }
+
+    /// Whether it was issued for less than the usual time. A certificate that ends with its issuer may have been meant for longer.
+    pub fn is_short(&self, issuer: &Self) -> bool {
+        self.days() < CERTIFICATE_DAYS_DEFAULT && self.ends() < issuer.ends()
+    }
+
+    /// For how many days it was issued, and at least 1.
+    pub fn days(&self) -> u16 {
+        let life = Duration::from_millis(self.ends().0.saturating_sub(self.begins().0));
+        let days = life.as_secs() / DAY.as_secs();
+        days.max(1).try_into().unwrap_or(u16::MAX)
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.ends() <= now()
     }
 
     /// The end, for people.
@@ -249,6 +265,10 @@ fn time_of(time: ASN1Time) -> TimeMs {
 
 /// 96 bits of the SHA-256, for people to read to each other.
 pub fn fingerprint(bytes: &[u8]) -> String {
-    let groups: Vec<_> = sha256(bytes)[..12].chunks(2).map(hex::encode).collect();
+    fingerprint_of_digest(&sha256(bytes))
+}
+
+pub fn fingerprint_of_digest(sha256: &[u8; 32]) -> String {
+    let groups: Vec<_> = sha256[..12].chunks(2).map(hex::encode).collect();
     groups.join("-")
 }

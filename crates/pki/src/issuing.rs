@@ -13,6 +13,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
+#[derive(Clone, Copy)]
+enum Life<'a> {
+    Days(u16),
+    AsOf(&'a Certificate),
+}
+
 impl Authority {
     /// Withdraws the invitee's earlier invitations.
     pub fn invite(&mut self, invitee: Invitee, life: Duration) -> Result<Invitation, PkiError> {
@@ -120,6 +126,24 @@ impl Authority {
         hosts: &[String],
         days: u16,
     ) -> Result<Certificate, PkiError> {
+        self.issue_for(who, public_key, hosts, Life::Days(days))
+    }
+
+    /// The same certificate, from the authority that signs now. It ends when the old one does.
+    pub fn sign_again(&mut self, old: &Certificate) -> Result<Certificate, PkiError> {
+        let who = old
+            .identity()
+            .expect("the ledger has only certificates with names");
+        self.issue_for(&who, old.public_key(), &old.hosts(), Life::AsOf(old))
+    }
+
+    fn issue_for(
+        &mut self,
+        who: &RemoteIdentity,
+        public_key: &[u8],
+        hosts: &[String],
+        life: Life<'_>,
+    ) -> Result<Certificate, PkiError> {
         let (mut hosts, mut generation) = (hosts.to_vec(), self.ledger.newest());
         if let RemoteIdentity::Node(id) = who {
             let node = self.ledger.nodes.iter().filter(|it| it.id == *id);
@@ -148,7 +172,11 @@ impl Authority {
                 "make a new key",
             ));
         }
-        let params = params::of((self.ledger.cluster, who), &hosts, DAY * days.into())?;
+        let owner = (self.ledger.cluster, who);
+        let params = match life {
+            Life::Days(days) => params::of(owner, &hosts, DAY * days.into())?,
+            Life::AsOf(old) => params::with_dates_of(old, params::of(owner, &hosts, DAY)?),
+        };
         let certificate = params::sign(params, public_key, self.issuer(generation))?;
         self.ledger.issued.push(Issued {
             certificate: certificate.clone(),

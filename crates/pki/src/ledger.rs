@@ -152,6 +152,11 @@ impl Ledger {
             .contains_key(&it.certificate.serial())
     }
 
+    pub fn is_short(&self, it: &Issued) -> bool {
+        it.certificate
+            .is_short(&self.generations[it.generation].certificate)
+    }
+
     /// The last certificate of each key, with its owner. A node has only one key.
     pub fn latest(&self) -> Vec<(RemoteIdentity, &Issued)> {
         let mut latest = BTreeMap::new();

@@ -18,7 +18,7 @@ mod template;
 mod tests;
 
 pub use authority::{Admission, Authority, Delivery, KeySource};
-pub use certificate::{Certificate, bundle, fingerprint, pem};
+pub use certificate::{Certificate, bundle, fingerprint, fingerprint_of_digest, pem};
 pub use error::PkiError;
 pub use invitation::{Backup, Invitation, Invitee, Node, NodeHsm, NodeTerms, Terms};
 pub use key::{Signer, Token};

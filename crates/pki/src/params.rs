@@ -73,6 +73,13 @@ pub(crate) fn of(
     Ok(params)
 }
 
+/// Also takes the beginning, so that a later renewal still sees for how long the certificate was meant.
+pub(crate) fn with_dates_of(old: &Certificate, mut params: CertificateParams) -> CertificateParams {
+    let at = |time: TimeMs| date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
+    (params.not_before, params.not_after) = (at(old.begins()), at(old.ends()));
+    params
+}
+
 /// The certificate ends with its issuer at the latest.
 pub(crate) fn sign(
     mut params: CertificateParams,

@@ -75,7 +75,6 @@ doors = {{ toJson $values.doors }}
 {{/* What the certificates of nodes and of principals share. */}}
 {{- define "conclave.certificate" -}}
 issuerRef: {{ include "conclave.issuer" . }}
-privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Always }
 # 90 days. Renewed before the last 30 days, in which the node warns.
 duration: 2160h
 renewBefore: 960h

@@ -118,5 +118,6 @@ spec:
   uris:
     - conclave://{{ $.Values.clusterId }}/principal/{{ . }}
   usages: [digital signature, client auth]
+  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Always }
   {{- include "conclave.certificate" $ | nindent 2 }}
 {{- end }}

@@ -23,6 +23,8 @@ spec:
     - {{ quote . }}
     {{- end }}
   usages: [digital signature, server auth, client auth]
+  # Custodians know a node by its key, so a renewal keeps the key.
+  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Never }
   {{- include "conclave.certificate" $ | nindent 2 }}
 ---
 # Each node is a StatefulSet of its own. The pods of one StatefulSet would share their Secrets, so each node could pose as the

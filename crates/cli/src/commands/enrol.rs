@@ -1,7 +1,7 @@
 //! `conclave enrol`: makes a person's key, gets its certificate, and writes their profile.
 
 use super::authority::AuthorityArgs;
-use super::custody::own_identity;
+use super::custody::{LockArgs, own_identity};
 use super::renew::accept;
 use crate::connection;
 use crate::error::CliError;
@@ -44,6 +44,8 @@ pub(crate) struct EnrolArgs {
     #[arg(long)]
     post_quantum: bool,
     #[command(flatten)]
+    lock: LockArgs,
+    #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
     authority: AuthorityArgs,
@@ -67,11 +69,8 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
             remedy: "on that node, run `conclaved-setup enrol` with it",
         });
     };
-    if args.post_quantum && !is_custodian {
-        return Err(CliError::Usage {
-            problem: format!("--post-quantum is for custodians, and {name} is not invited as one"),
-            remedy: "leave it out: certificates stay classical",
-        });
+    if !is_custodian {
+        check_no_identity(&args, name.as_str())?;
     }
     let (file, label) = (
         connection::profiles_file()?,
@@ -95,7 +94,7 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
     }
     let mut is_late = false;
     let recipient = if *is_custodian {
-        let recipient = own_identity(&profile.identity(), args.post_quantum)?;
+        let recipient = own_identity(&profile.identity(), args.post_quantum, &args.lock).await?;
         is_late = !join(&recipient, &session.with_profile(Some(label)), &mut waiting).await?;
         Some(recipient)
     } else {
@@ -118,6 +117,24 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         )
     };
     session.output.print(text, || json!({ "principal": name, "profile": label, "directory": profile.dir(), "recipient": recipient }))
+}
+
+fn check_no_identity(args: &EnrolArgs, name: &str) -> Result<(), CliError> {
+    if args.post_quantum {
+        return Err(CliError::Usage {
+            problem: format!("--post-quantum is for custodians, and {name} is not invited as one"),
+            remedy: "leave it out: certificates stay classical",
+        });
+    }
+    if args.lock.is_given() {
+        return Err(CliError::Usage {
+            problem: format!(
+                "only a custodian has an identity to protect, and {name} is not invited as one"
+            ),
+            remedy: "leave out --with-passphrase and --with-plugin",
+        });
+    }
+    Ok(())
 }
 
 /// Only a custodian has a `recipient`. They are late if the ceremony is over.

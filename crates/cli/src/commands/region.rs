@@ -4,7 +4,7 @@ mod follow;
 mod parting;
 mod vote;
 
-use super::custody::share::ShareArgs;
+use super::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::parse;
 use crate::session::Session;
@@ -64,7 +64,7 @@ pub(crate) enum RegionCommand {
         /// From `conclave region status` in the region itself, not from home
         fingerprint: String,
         #[command(flatten)]
-        share: ShareArgs,
+        share: SendArgs,
     },
     /// At home, give a region the keys and the rules of a keyring, or change their lease
     #[command(after_help = "Example:\n  conclave region share payments eu --lease 5m")]
@@ -107,7 +107,7 @@ pub(crate) enum RegionCommand {
     #[command(after_help = "Example:\n  conclave region take-over")]
     TakeOver {
         #[command(flatten)]
-        share: ShareArgs,
+        share: SendArgs,
     },
 }
 
@@ -152,9 +152,9 @@ async fn approve(
     session: &Session,
     region: String,
     fingerprint: String,
-    share: &ShareArgs,
+    share: &SendArgs,
 ) -> Result<(), CliError> {
-    let share = share.open(session)?;
+    let share = share.open(session).await?;
     let regions = session
         .client()?
         .get_regions(v1::GetRegionsRequest {})
@@ -172,7 +172,7 @@ async fn approve(
         set_id,
         proof,
         vote,
-    } = ballot(session, &share, &decision.unwrap_or_default()).await?;
+    } = ballot(session, share, &decision.unwrap_or_default()).await?;
     let request = v1::ApproveRegionRequest {
         region,
         fingerprint,

@@ -141,6 +141,29 @@ impl Client {
         Ok(self.only(Arc::new(Pool::new(vec![Arc::new(node)]))))
     }
 
+    /// Like [`Client::member`], but each connection must also prove one public key. So a new certificate from the authority is not enough
+    /// to pose as this node. `key` is the SHA-256 of the `SubjectPublicKeyInfo`.
+    ///
+    /// # Errors
+    /// [`ClientError::Endpoint`] if that is not an address.
+    pub fn member_with_key(
+        &self,
+        id: u64,
+        address: &str,
+        key: [u8; 32],
+    ) -> Result<Self, ClientError> {
+        let target = (address, Expect::Node(NodeId(id)));
+        let node = Node::new(target, Arc::clone(&self.networks), self.connections)?;
+        Ok(self.only(Arc::new(Pool::new(vec![Arc::new(node.pinned(key))]))))
+    }
+
+    /// The key that the node has proved on its latest connection, as [`Client::member_with_key`] takes it. `None` before the first call,
+    /// and for a client of several nodes.
+    pub fn node_key(&self) -> Option<[u8; 32]> {
+        let key = self.given.node(0).proved_key();
+        key.filter(|_| self.given.len() == 1)
+    }
+
     pub(crate) fn only(&self, given: Arc<Pool>) -> Self {
         Self {
             given,

@@ -33,7 +33,8 @@ Examples:
   conclave authority renew alice billing-app
 
 The keys stay the same. Nodes use the new certificate at once, also if the old one has ended. Principals fetch theirs with
-`conclave renew`. If a principal's old certificate has ended, send them their file from principals/ in the authority's directory.";
+`conclave renew`. If a principal's old certificate has ended, send them their file from principals/ in the authority's directory.
+With --all, a principal's certificate of less than 730 days keeps its number of days, and one that has ended is left out.";
 
 #[derive(Debug, Args)]
 #[command(after_help = ISSUE_HELP, group = ArgGroup::new("owner").required(true), group = ArgGroup::new("key").required(true))]
@@ -158,14 +159,23 @@ pub(crate) async fn renew(args: RenewArgs, session: &Session) -> Result<(), CliE
         .current()
         .into_iter()
         .filter(|(who, _)| is_meant(who));
-    let chosen: Vec<_> = chosen
-        .map(|(who, it)| (ledger.name_of(&who), it.certificate.clone()))
-        .collect();
+    let mut due = Vec::new();
+    for (who, it) in chosen {
+        let (name, mut days) = (ledger.name_of(&who), args.life.days);
+        if args.all && is_lapsed(&who, &it.certificate) {
+            session.output.warning(&format!("a certificate of {name} has ended, and stays so. To revive it: conclave authority renew {name}"));
+            continue;
+        }
+        if args.all && matches!(who, RemoteIdentity::Principal(_)) && ledger.is_short(it) {
+            days = days.min(it.certificate.days());
+        }
+        due.push((name, it.certificate.clone(), days));
+    }
     let unknown = args
         .owners
         .iter()
-        .find(|name| chosen.iter().all(|(it, _)| it != *name));
-    if unknown.is_some() || chosen.is_empty() {
+        .find(|name| due.iter().all(|(it, ..)| it != *name));
+    if unknown.is_some() || due.is_empty() {
         return Err(CliError::NothingDone {
             problem: format!(
                 "the authority has no certificate of {} that it could renew",
@@ -175,8 +185,8 @@ pub(crate) async fn renew(args: RenewArgs, session: &Session) -> Result<(), CliE
         });
     }
     let mut renewed = Vec::new();
-    for (name, old) in chosen {
-        renewed.push((name, authority.renew(&old, &args.dropped, args.life.days)?));
+    for (name, old, days) in due {
+        renewed.push((name, authority.renew(&old, &args.dropped, days)?));
     }
     visit.deliver(&mut authority, |_| true).await?;
     let line = |(name, it): &(String, Certificate)| match it.hosts().as_slice() {
@@ -189,6 +199,11 @@ pub(crate) async fn renew(args: RenewArgs, session: &Session) -> Result<(), CliE
     let text = || renewed.iter().map(line).collect::<Vec<_>>().join("\n");
     session.output.print(text, || json!({ "renewed": renewed.iter().map(|(name, it)| describe(name, it)).collect::<Value>() }))?;
     visit.check_all_reached(&authority.ledger)
+}
+
+/// Whether only a renewal by name revives this certificate. A member of the cluster always needs one.
+pub(super) fn is_lapsed(who: &RemoteIdentity, certificate: &Certificate) -> bool {
+    matches!(who, RemoteIdentity::Principal(_)) && certificate.has_ended()
 }
 
 pub(super) fn describe(name: &str, certificate: &Certificate) -> Value {

@@ -73,21 +73,11 @@ pub(crate) async fn secret(is_pin: bool, is_new: bool) -> Result<Zeroizing<Strin
             remedy: "run it at a terminal, or name a file that has this secret with --passphrase-file",
         });
     }
-    let typed = terminal::ask_secret(&format!(
-        "{} {what}:",
-        if is_new && !is_pin {
-            "Choose the"
-        } else {
-            "The"
-        }
-    ))
-    .await?;
-    if is_new && !is_pin && typed != terminal::ask_secret("Once more:").await? {
-        return Err(CliError::NothingDone {
-            problem: "the two passphrases differ".to_owned(),
-            remedy: "run the command again",
-        });
-    }
+    let typed = if is_new && !is_pin {
+        terminal::choose_secret(&format!("Choose the {what}:")).await?
+    } else {
+        terminal::ask_secret(&format!("The {what}:")).await?
+    };
     conclave_input::use_passphrase(typed.clone());
     Ok(typed)
 }

@@ -1,5 +1,6 @@
 //! `conclave authority replace`. Nodes show a certificate of the new authority only after all principals trust it.
 
+use super::issue::is_lapsed;
 use super::open::AuthorityArgs;
 use super::visit::Visit;
 use crate::error::CliError;
@@ -19,7 +20,7 @@ Example:
   conclave authority replace --finish   nodes get new certificates, and stop trusting the old authority
 
 No node restarts, and you can repeat each step. If the authority's key was stolen, first look for strangers in `conclave authority
-list`, and finish with --force.";
+list`, and finish with --force. A certificate of less than 730 days keeps its end, and a principal whose certificate has ended gets none.";
 
 const BEGIN: &str =
     "This makes a new authority. Each principal must then run `conclave renew`. Begin?";
@@ -127,11 +128,16 @@ fn renew_old(
         .current()
         .into_iter()
         .filter(|(who, it)| is_meant(who) && !has_left(who) && it.generation < ledger.newest());
-    for certificate in old
-        .map(|(_, it)| it.certificate.clone())
-        .collect::<Vec<_>>()
-    {
-        authority.renew(&certificate, &[], CERTIFICATE_DAYS_DEFAULT)?;
+    let old: Vec<_> = old
+        .filter(|(who, it)| !is_lapsed(who, &it.certificate))
+        .map(|(_, it)| (it.certificate.clone(), ledger.is_short(it)))
+        .collect();
+    for (certificate, is_short) in old {
+        if is_short && !certificate.has_ended() {
+            authority.sign_again(&certificate)?;
+        } else {
+            authority.renew(&certificate, &[], CERTIFICATE_DAYS_DEFAULT)?;
+        }
     }
     Ok(())
 }
@@ -141,8 +147,26 @@ fn late(ledger: &Ledger, visit: &Visit) -> Vec<(String, String)> {
     const UNKNOWN: &str = "has no certificate from this directory: invite them, or run `conclave authority import --certificate FILE`";
     let (mut current, custodians) = (ledger.current(), visit.custodians());
     current.retain(|(who, _)| matches!(who, RemoteIdentity::Principal(_)));
-    let unused = current.iter().filter(|(_, it)| !it.is_in_use);
+    let is_valid = |who: &RemoteIdentity| {
+        current
+            .iter()
+            .any(|(other, it)| other == who && !it.certificate.has_ended())
+    };
+    // Whose certificate has ended is locked out already. That matters only for a custodian.
+    let unused = current.iter().filter(|(who, it)| {
+        if it.certificate.has_ended() {
+            custodians.contains(&ledger.name_of(who)) && !is_valid(who)
+        } else {
+            !it.is_in_use
+        }
+    });
     let task = |who: &RemoteIdentity, it: &Certificate| {
+        if it.has_ended() {
+            return format!(
+                "has a certificate that has ended: conclave authority renew {}",
+                ledger.name_of(who)
+            );
+        }
         let (task, key) = ("must run `conclave renew`", fingerprint(it.public_key()));
         if current.iter().filter(|(other, _)| other == who).count() == 1 {
             return task.to_owned();

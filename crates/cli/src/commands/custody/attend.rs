@@ -1,10 +1,12 @@
 //! `conclave custody attend`: a custodian's part of the ceremony.
 
 use super::census::key_holders;
+use super::identity::{Identity, read_identity};
 use super::nodes::{ask_all, status_json};
-use super::record::{agreed, ceremony_fingerprint, fingerprints, still_missing};
-use super::share::{Mismatch, ShareArgs, SharePaths, confirmation, read_identity, wrong};
-use super::unseal::give;
+use super::record::{agreed, ceremony_fingerprint, fingerprints, node_fingerprints, still_missing};
+use super::sender::{Sender, TrustArgs, look};
+use super::share::{Mismatch, ShareArgs, SharePaths, confirmation, wrong};
+use super::unseal::{Progress, give_all, needs_share};
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::session::Session;
@@ -16,25 +18,26 @@ use conclave_client::{Client, ClientError};
 use conclave_crypto::{ShareFile, decrypt_with, recipient_of};
 use conclave_pki::fingerprint;
 use serde_json::json;
-use tokio::sync::Mutex;
 
 const HELP: &str = "\
 Examples:
   conclave custody attend
   conclave custody attend --identity identity.txt --share share.age
 
-Waits for the administrator's `conclave custody ceremony`. Then it shows the ceremony's fingerprint: compare it with the other custodians,
-by voice. It saves your share, confirms it, and unseals the nodes. It ends when all custodians have done this. Keep a copy of the share and
-of the identity in another place. After a restart of a node, run `conclave custody unseal`.";
+Waits for the administrator's `conclave custody ceremony`. Then it shows the fingerprints of the ceremony and of the nodes: compare
+them with the other custodians, by voice. It pins the nodes' keys, saves your share, confirms it, and unseals these nodes. It ends when all
+custodians have done this. Keep a copy of the share, the identity and the known nodes in another place.
+After a restart of a node, run `conclave custody unseal`.";
 
-const QUESTION: &str = "Do the other custodians see the same fingerprint of the ceremony?";
+const QUESTION: &str =
+    "Do the other custodians see the same fingerprints, of the ceremony and of the nodes?";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct AttendArgs {
     #[command(flatten)]
     share: ShareArgs,
-    /// Do not ask whether the fingerprint is right
+    /// Do not ask whether the fingerprints are right
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -47,15 +50,18 @@ struct Custodian<'a> {
     paths: SharePaths,
     name: String,
     recipient: String,
-    share: Option<ShareFile>,
+    identity: Identity,
+    /// From the moment at which the share is saved.
+    sender: Option<Sender<'a>>,
     has_agreed: bool,
 }
 
 pub(crate) async fn run(args: AttendArgs, session: &Session) -> Result<(), CliError> {
     let paths = args.share.paths(session)?;
-    let recipient =
-        recipient_of(&read_identity(&paths.identity)?).map_err(wrong(&paths.identity))?;
-    let share = paths.share.exists().then(|| paths.open()).transpose()?;
+    let identity = read_identity(&paths.identity).await?;
+    let recipient = recipient_of(&identity).map_err(wrong(&paths.identity))?;
+    let open = || paths.decrypt(&paths.read()?, &identity);
+    let share = paths.share.exists().then(open).transpose()?;
     let (client, name) = (session.custody_client()?, session.principal()?);
     session.output.note(&format!(
         "you are {name}, and your fingerprint is {}",
@@ -67,9 +73,11 @@ pub(crate) async fn run(args: AttendArgs, session: &Session) -> Result<(), CliEr
         paths,
         name,
         recipient,
-        share,
+        identity,
+        sender: None,
         has_agreed: args.yes,
     };
+    me.sender = share.map(|it| me.sender_of(it)).transpose()?;
     let mut waiting = args.wait.begin(session.output);
     let status = loop {
         match me.step().await {
@@ -82,21 +90,25 @@ pub(crate) async fn run(args: AttendArgs, session: &Session) -> Result<(), CliEr
         }
     };
     let print = ceremony_fingerprint(&status.cluster_id, status.threshold, &status.custodians);
+    let known = me.sender.as_ref().map(|it| &it.known);
+    let known = known.filter(|it| it.pins.is_some()).map(|it| &it.path);
     let text = || {
         format!(
-            "The ceremony {print} is over, and all nodes are unsealed.\nKeep copies of {} and {} in a safe place: nobody else has them.\n\
+            "The ceremony {print} is over, and all nodes are unsealed.\nKeep copies of {}{} and {} in a safe place: nobody else has them.\n\
              After a restart of a node, run: conclave custody unseal{}",
             me.paths.share.display(),
+            known.map_or_else(String::new, |it| format!(", {}", it.display())),
             me.paths.identity.display(),
             args.share.options(session)
         )
     };
     let mut shown = status_json(&status);
     (shown["fingerprint"], shown["share"]) = (json!(print), json!(me.paths.share));
+    shown["known_nodes"] = json!(known);
     session.output.print(text, || shown)
 }
 
-impl Custodian<'_> {
+impl<'a> Custodian<'a> {
     /// Does what can be done now. Returns the cluster's status if the ceremony is over, and otherwise whom it waits for.
     async fn step(&mut self) -> Result<Result<CustodyStatus, String>, CliError> {
         let nodes = match key_holders(&self.client, |_| true).await {
@@ -108,27 +120,32 @@ impl Custodian<'_> {
             return Ok(Err("the nodes to agree".to_owned()));
         };
         if self
-            .share
+            .sender
             .as_ref()
-            .is_none_or(|it| Mismatch::between(it, status).is_some())
+            .is_none_or(|it| Mismatch::between(&it.share, status).is_some())
             && let Some(missing) = self.fetch(status, &answers).await?
         {
             return Ok(Err(missing));
         }
-        let share = self.share.as_ref().expect("it was there, or was fetched");
+        let sender = self.sender.as_mut().expect("it was there, or was fetched");
         if !status
             .custodians
             .iter()
             .any(|it| it.name == self.name && it.confirmed)
         {
-            self.client.custody_confirm(confirmation(share)).await?;
+            self.client
+                .custody_confirm(confirmation(&sender.share))
+                .await?;
             self.session.output.note("you have confirmed your share");
         }
         let Some(missing) = still_missing(&answers, status) else {
             return Ok(Ok(status.clone()));
         };
-        let turn = Mutex::new(());
-        let given = fleet::ask_each(&self.client, nodes, |node| give(node, share, &turn)).await;
+        // The ceremony has one question. Only a custodian who has their share without pins gets that of `unseal`.
+        sender.can_ask &= sender.known.pins.is_none() && !self.has_agreed;
+        let seen = sender.meet(nodes, needs_share).await?;
+        let given = give_all(sender, seen).await;
+        check_strangers(&given, status)?;
         // Another custodian may just have unsealed the node, so only a failure that lasts matters. The next look shows it.
         let failed = given.iter().filter_map(|(node, it)| {
             Some(format!(
@@ -189,17 +206,36 @@ impl Custodian<'_> {
                 joined.join(", ")
             )));
         };
-        let opened = decrypt_with(&read_identity(&self.paths.identity)?, encrypted)
-            .and_then(|it| ShareFile::parse(it.expose()));
+        let opened =
+            decrypt_with(&self.identity, encrypted).and_then(|it| ShareFile::parse(it.expose()));
         let share = opened.ok().filter(|it| {
             it.custodian.as_str() == self.name && Mismatch::between(it, status).is_none()
         });
         let share = share.ok_or(ClientError::BadAnswer {
             what: "its share is not yours",
         })?;
+        self.agree(share, encrypted, (status, answers)).await
+    }
+
+    /// Asks the question, and saves the pins and the share. Returns what is missing for that.
+    async fn agree(
+        &mut self,
+        share: ShareFile,
+        encrypted: &[u8],
+        (status, answers): (&CustodyStatus, &[Answer<CustodyStatus>]),
+    ) -> Result<Option<String>, CliError> {
+        let nodes = answers.iter().map(|(node, _)| node.clone()).collect();
+        let mut keys = Vec::new();
+        for (node, seen) in look(&self.client, nodes).await {
+            let Ok(seen) = seen else {
+                return Ok(Some(format!("{} to answer", node.name)));
+            };
+            keys.push((node, seen.key));
+        }
         let shown = format!(
-            "\n{}\n",
-            fingerprints(&status.cluster_id, status.threshold, &status.custodians)
+            "\n{}\n\n{}\n",
+            fingerprints(&status.cluster_id, status.threshold, &status.custodians),
+            node_fingerprints(&keys)
         );
         if self.has_agreed {
             self.session.output.note(&shown);
@@ -207,17 +243,34 @@ impl Custodian<'_> {
             output::say(&output::printable(&shown));
         }
         terminal::confirm(QUESTION, self.has_agreed).await?;
+        let mut sender = self.sender_of(share)?;
+        // Any node can claim that the ceremony begins again. That must not make it known.
+        if sender.known.pins.is_none() {
+            for (node, key) in keys {
+                sender.known.pin(node.id, &node.name, key);
+            }
+            sender.known.save()?;
+        }
         self.save(encrypted)?;
-        self.share = Some(share);
+        self.sender = Some(sender);
         Ok(None)
+    }
+
+    fn sender_of(&self, share: ShareFile) -> Result<Sender<'a>, CliError> {
+        Sender::new(
+            share,
+            &self.paths.share,
+            &TrustArgs::default(),
+            self.session,
+        )
     }
 
     /// An earlier share stays under another name, because only the nodes say that it is void.
     fn save(&self, encrypted: &[u8]) -> Result<(), CliError> {
         let path = &self.paths.share;
-        if let Some(old) = &self.share {
+        if let Some(old) = &self.sender {
             let mut kept = path.clone().into_os_string();
-            kept.push(format!(".{}", old.set.set_id));
+            kept.push(format!(".{}", old.share.set.set_id));
             std::fs::rename(path, &kept).map_err(CliError::file("rename", path))?;
             self.session.output.note(&format!(
                 "note: your earlier share is now in {}",
@@ -226,4 +279,24 @@ impl Custodian<'_> {
         }
         files::replace(path, encrypted)
     }
+}
+
+/// Fails if all that is left of the ceremony is a node that the custodian does not know.
+fn check_strangers(given: &[Answer<Progress>], status: &CustodyStatus) -> Result<(), CliError> {
+    let (mut strangers, mut is_left) =
+        (Vec::new(), status.custodians.iter().any(|it| !it.confirmed));
+    for (_, progress) in given {
+        match progress {
+            Ok(Progress::Unknown(why)) => strangers.push(why.to_string()),
+            Ok(Progress::Keyless | Progress::UnsealedAlready) => {}
+            Ok(Progress::NotSent(_) | Progress::Counted(_)) | Err(_) => is_left = true,
+        }
+    }
+    if is_left || strangers.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::UnknownNode(format!(
+        "the nodes that you know are unsealed, and others get your share only from `conclave custody unseal`: {}",
+        strangers.join("; ")
+    )))
 }

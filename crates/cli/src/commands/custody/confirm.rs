@@ -23,7 +23,7 @@ pub(crate) struct ConfirmArgs {
 }
 
 pub(crate) async fn run(args: &ConfirmArgs, session: &Session) -> Result<(), CliError> {
-    let share = args.share.open(session)?;
+    let share = args.share.open(session).await?;
     let client = session.custody_client()?;
     let before = client.custody_status(v1::CustodyStatusRequest {}).await?;
     if let Some(mismatch) = Mismatch::between(&share, &before) {

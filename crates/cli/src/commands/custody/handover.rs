@@ -1,10 +1,10 @@
 //! The commands of `conclave custody` that replace custodians, the root key or the KEK.
 
+use super::identity::read_identity;
 use super::nodes::{self, NOTHING_SAID, status_json};
 use super::progress;
-use super::share::{
-    Mismatch, ShareArgs, SharePaths, confirmation, read_identity, submission, wrong,
-};
+use super::sender::{SendArgs, Sender, TrustArgs};
+use super::share::{Mismatch, SharePaths, confirmation, wrong};
 use crate::error::CliError;
 use crate::parse::{Identifier, identifier, principal};
 use crate::parse_bytes::{Bytes, digest};
@@ -38,7 +38,7 @@ pub(crate) enum HandoverCommand {
         #[arg(long, value_name = "ID")]
         node: Option<u64>,
         #[command(flatten)]
-        share: ShareArgs,
+        share: SendArgs,
     },
     /// As a new custodian: fetch your new share, and prove that it opens
     #[command(
@@ -51,6 +51,8 @@ pub(crate) enum HandoverCommand {
         /// Where to write the new share
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
+        #[command(flatten)]
+        trust: TrustArgs,
     },
     /// Give up the handover that has not taken effect yet
     #[command(after_help = "Example:\n  conclave custody abandon")]
@@ -128,9 +130,22 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
             digest,
             node,
             share,
-        } => approve(session, &client, &digest.0, node, &share.open(session)?).await?,
-        HandoverCommand::Accept { identity, out } => {
-            let after = accept(&client, &identity, &out).await?;
+        } => {
+            approve(
+                session,
+                &client,
+                &digest.0,
+                node,
+                share.open(session).await?,
+            )
+            .await?
+        }
+        HandoverCommand::Accept {
+            identity,
+            out,
+            trust,
+        } => {
+            let after = accept(session, &client, (&identity, &out), &trust).await?;
             session.output.note(&format!(
                 "your new share is in {}: keep a copy in another place",
                 out.display()
@@ -155,7 +170,7 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
                 .await?
         }
         HandoverCommand::Discard { set } => {
-            check_destroyed(session, &set.0)?;
+            check_destroyed(session, &set.0).await?;
             client
                 .discard_share(v1::DiscardShareRequest {
                     request_id,
@@ -195,11 +210,13 @@ async fn propose(
 }
 
 /// The audit log must not say that a share is destroyed while it lies in the profile.
-fn check_destroyed(session: &Session, set: &[u8]) -> Result<(), CliError> {
-    let is_of_set = |own: &SharePaths| own.open().is_ok_and(|it| it.set.set_id.as_bytes() == set);
-    match SharePaths::of_profile(session).filter(is_of_set) {
-        None => Ok(()),
-        Some(own) => Err(CliError::NothingDone {
+async fn check_destroyed(session: &Session, set: &[u8]) -> Result<(), CliError> {
+    let Some(own) = SharePaths::of_profile(session) else {
+        return Ok(());
+    };
+    match own.open().await {
+        Err(locked @ CliError::Locked { .. }) => Err(locked),
+        Ok(share) if share.set.set_id.as_bytes() == set => Err(CliError::NothingDone {
             problem: format!(
                 "{} is still a share of this set, and {} opens it",
                 own.share.display(),
@@ -208,6 +225,7 @@ fn check_destroyed(session: &Session, set: &[u8]) -> Result<(), CliError> {
             remedy: "if `conclave custody status` says to destroy this set, replace both files with your new ones, or delete them if you \
                      leave. Then repeat the command",
         }),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -238,7 +256,7 @@ async fn approve(
     client: &Client,
     digest: &[u8],
     chosen: Option<u64>,
-    share: &ShareFile,
+    mut sender: Sender<'_>,
 ) -> Result<v1::CustodyStatus, CliError> {
     let mut voters = under_way(client).await?.into_iter();
     let found = voters.find(|(node, ..)| chosen.is_none_or(|id| id == node.id));
@@ -246,7 +264,7 @@ async fn approve(
         problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
         remedy: "agree with the other custodians on another --node",
     })?;
-    if let Some(mismatch) = Mismatch::between(share, &status) {
+    if let Some(mismatch) = Mismatch::between(&sender.share, &status) {
         return Err(CliError::NothingDone {
             problem: mismatch.problem().to_owned(),
             remedy: mismatch.remedy(),
@@ -261,26 +279,23 @@ async fn approve(
     if handover.drawn {
         return Ok(status);
     }
+    let recipient = sender.recipient(&node).await?;
     let request = v1::SubmitShareRequest {
         handover_digest: digest.to_vec(),
-        ..submission(share)
+        ..Default::default()
     };
     session.output.note(&format!(
         "your share goes to node {}; all approvals must go to the same node",
         node.id
     ));
-    Ok(node
-        .client(client)?
-        .submit_share(request)
-        .await?
-        .status
-        .ok_or(NOTHING_SAID)?)
+    Ok(recipient.submit(request).await?)
 }
 
 async fn accept(
+    session: &Session,
     client: &Client,
-    identity: &Path,
-    out: &Path,
+    (identity, out): (&Path, &Path),
+    trust: &TrustArgs,
 ) -> Result<v1::CustodyStatus, CliError> {
     let known = under_way(client).await?;
     let shares = known.iter().map(|(.., it)| &it.encrypted_share);
@@ -304,14 +319,20 @@ async fn accept(
             remedy: "repeat the command when all voters answer. If this goes on, call the security officer",
         });
     }
-    let opened = decrypt_with(&read_identity(identity)?, &encrypted).map_err(wrong(identity))?;
+    let opened =
+        decrypt_with(&read_identity(identity).await?, &encrypted).map_err(wrong(identity))?;
     let share = ShareFile::parse(opened.expose()).map_err(wrong(out))?;
     // The share must be on the disk first: the cluster deletes its copy when the last custodian confirms.
     if !std::fs::read(out).is_ok_and(|there| there == encrypted) {
         files::write_new(out, &encrypted)?;
     }
+    let mut sender = Sender::new(share, out, trust, session)?;
+    // A new custodian gets pins here. If the endpoints disagree, `unseal` asks later.
+    if let Ok(members) = sender.members().await {
+        sender.meet(members, |_| false).await?;
+    }
     Ok(client
-        .custody_confirm(confirmation(&share))
+        .custody_confirm(confirmation(&sender.share))
         .await?
         .status
         .ok_or(NOTHING_SAID)?)

@@ -1,6 +1,7 @@
 //! `conclave custody join`.
 
-use super::share::{read_identity, shown, wrong};
+use super::identity::{read_identity, shown};
+use super::share::wrong;
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Args;
@@ -35,7 +36,7 @@ pub(crate) struct JoinArgs {
 pub(crate) async fn run(args: JoinArgs, session: &Session) -> Result<(), CliError> {
     let recipient = match (args.recipient, args.identity) {
         (Some(recipient), _) => recipient,
-        (None, Some(path)) => recipient_of(&read_identity(&path)?).map_err(wrong(&path))?,
+        (None, Some(path)) => recipient_of(&read_identity(&path).await?).map_err(wrong(&path))?,
         (None, None) => unreachable!("clap asks for one of the two"),
     };
     let request = v1::JoinRequest {

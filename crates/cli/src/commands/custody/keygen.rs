@@ -1,6 +1,6 @@
 //! `conclave custody keygen`.
 
-use super::share::new_identity;
+use super::identity::LockArgs;
 use crate::error::CliError;
 use crate::files;
 use crate::session::Session;
@@ -9,8 +9,10 @@ use serde_json::json;
 use std::path::PathBuf;
 
 const HELP: &str = "\
-Example:
+Examples:
   conclave custody keygen --out identity.txt
+  conclave custody keygen --out identity.txt --with-passphrase
+  conclave custody keygen --out identity.txt --with-plugin yubikey-identity.txt
 
 Then join with this identity: `conclave custody join --identity identity.txt`. The identity file
 opens your share: keep the file where only you can read it, and keep a copy in another place. The
@@ -26,11 +28,13 @@ pub(crate) struct KeygenArgs {
     /// Use ML-KEM-768 with X25519. This needs nodes of 0.2.0, and age 1.3
     #[arg(long)]
     post_quantum: bool,
+    #[command(flatten)]
+    lock: LockArgs,
 }
 
-pub(crate) fn run(args: &KeygenArgs, session: &Session) -> Result<(), CliError> {
-    let (identity, recipient) = new_identity(args.post_quantum);
-    files::write_new(&args.out, identity.expose())?;
+pub(crate) async fn run(args: &KeygenArgs, session: &Session) -> Result<(), CliError> {
+    let (identity, recipient) = args.lock.generate(args.post_quantum).await?;
+    files::write_new(&args.out, &identity)?;
     session
         .output
         .note(&format!("the identity is in {}", args.out.display()));

@@ -5,18 +5,22 @@ mod census;
 mod ceremony;
 mod confirm;
 mod handover;
+mod identity;
 mod init;
 mod join;
 mod keygen;
+mod known_nodes;
 mod nodes;
+mod plugin;
 mod progress;
 mod record;
+pub(super) mod sender;
 pub(super) mod share;
 mod signatures;
 mod unseal;
 
+pub(super) use identity::{LockArgs, own_identity};
 pub(super) use nodes::status_json;
-pub(super) use share::own_identity;
 pub(super) use signatures::NOT_REQUIRED;
 
 use crate::error::CliError;
@@ -37,7 +41,7 @@ pub(crate) enum CustodyCommand {
     Init(init::InitArgs),
     /// After the ceremony: prove that you can open your share
     Confirm(confirm::ConfirmArgs),
-    /// Give your share to every sealed node
+    /// Give your share to every sealed node that you know
     Unseal(unseal::UnsealArgs),
     /// Show which nodes are sealed, and who the custodians are
     #[command(after_help = "Example:\n  conclave custody status")]
@@ -63,7 +67,7 @@ pub(crate) async fn run(command: CustodyCommand, session: &Session) -> Result<()
         CustodyCommand::Ceremony(args) => ceremony::run(args, session).await,
         CustodyCommand::Attend(args) => attend::run(args, session).await,
         CustodyCommand::Init(args) => init::run(args, session).await,
-        CustodyCommand::Keygen(args) => keygen::run(&args, session),
+        CustodyCommand::Keygen(args) => keygen::run(&args, session).await,
         CustodyCommand::Join(args) => join::run(args, session).await,
         CustodyCommand::Handover(command) => handover::run(command, session).await,
         CustodyCommand::Confirm(args) | CustodyCommand::Rehearse(args) => {

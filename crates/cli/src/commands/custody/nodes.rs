@@ -217,10 +217,13 @@ fn joined_text(status: &v1::CustodyStatus) -> String {
     if status.joined.is_empty() {
         return String::new();
     }
-    let joined = status
-        .joined
-        .iter()
-        .map(|one| format!("\n  {}: {}", one.name, super::share::shown(&one.recipient)));
+    let joined = status.joined.iter().map(|one| {
+        format!(
+            "\n  {}: {}",
+            one.name,
+            super::identity::shown(&one.recipient)
+        )
+    });
     format!(
         "joined, so that a ceremony can name them:{}",
         joined.collect::<String>()

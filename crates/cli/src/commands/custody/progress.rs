@@ -1,7 +1,7 @@
 //! Shows how far a handover is, and who must do what next.
 
+use super::identity::shown;
 use super::nodes::names;
-use super::share::shown;
 use crate::show;
 use conclave_client::v1;
 use serde_json::{Value, json};

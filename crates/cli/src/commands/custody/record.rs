@@ -1,7 +1,8 @@
 //! What all people at a ceremony see: the fingerprints to compare, who is missing, and the record at its end.
 
+use super::known_nodes::{NodeKey, shown};
 use super::nodes::missing;
-use crate::fleet::Answer;
+use crate::fleet::{Answer, Node};
 use crate::{show, table};
 use conclave_client::v1::{self, CustodyStatus, SealState};
 use conclave_pki::fingerprint;
@@ -30,6 +31,30 @@ pub(super) fn fingerprints(cluster: &[u8], threshold: u32, custodians: &[v1::Cus
         ceremony_fingerprint(cluster, threshold, custodians),
         custodians.len(),
         table::render(&["CUSTODIAN", "FINGERPRINT"], &rows)
+    )
+}
+
+/// Names and addresses are not in the fingerprint, because two custodians may see different ones.
+pub(super) fn node_fingerprints(nodes: &[(Node, NodeKey)]) -> String {
+    let mut pins: Vec<_> = nodes
+        .iter()
+        .map(|(it, key)| [&it.id.to_be_bytes()[..], key].concat())
+        .collect();
+    pins.sort();
+    let row = |(it, key): &(Node, NodeKey)| {
+        vec![
+            it.id.to_string(),
+            it.name.clone(),
+            it.address.clone(),
+            shown(key),
+        ]
+    };
+    let rows: Vec<_> = nodes.iter().map(row).collect();
+    format!(
+        "The nodes' fingerprint is {}: only these {} get your share. Each has shown its key at its enrolment, and in its log.\n\n{}",
+        fingerprint(&pins.concat()),
+        nodes.len(),
+        table::render(&["ID", "NODE", "ADDRESS", "KEY"], &rows)
     )
 }
 

@@ -1,18 +1,14 @@
 //! Opens a custodian's share file with their identity, and compares the share with a node before sending
 //! it.
 
+use super::identity::read_identity;
 use crate::error::CliError;
-use crate::files;
 use crate::profiles::Enrolled;
 use crate::session::Session;
 use clap::Args;
 use conclave_client::v1;
-use conclave_crypto::{
-    CryptoError, SecretBytes, ShareFile, decrypt_with, generate_identity,
-    generate_post_quantum_identity, recipient_of,
-};
+use conclave_crypto::{CryptoError, ShareFile, decrypt_with};
 use conclave_input::{Input, Kind};
-use conclave_pki::fingerprint;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -56,8 +52,9 @@ impl ShareArgs {
         given.collect()
     }
 
-    pub(crate) fn open(&self, session: &Session) -> Result<ShareFile, CliError> {
-        self.paths(session)?.open()
+    /// For a command that does not send the share. The others use [`super::sender`].
+    pub(crate) async fn open(&self, session: &Session) -> Result<ShareFile, CliError> {
+        self.paths(session)?.open().await
     }
 }
 
@@ -78,46 +75,6 @@ fn or_of_profile(
     })
 }
 
-/// Makes the identity if there is none. Returns its recipient.
-pub(crate) fn own_identity(path: &Path, post_quantum: bool) -> Result<String, CliError> {
-    if !path.exists() {
-        files::replace(path, new_identity(post_quantum).0.expose())?;
-    }
-    let recipient = recipient_of(&read_identity(path)?).map_err(wrong(path))?;
-    if post_quantum && !is_post_quantum(&recipient) {
-        return Err(CliError::NothingDone {
-            problem: format!("your identity in {} is classical", path.display()),
-            remedy: "before the ceremony, delete this file, and repeat the command. Later, the file opens your share: get a new share by a handover (manual: Rekey)",
-        });
-    }
-    Ok(recipient)
-}
-
-/// Also returns its recipient.
-pub(super) fn new_identity(post_quantum: bool) -> (SecretBytes, String) {
-    if post_quantum {
-        generate_post_quantum_identity()
-    } else {
-        generate_identity()
-    }
-}
-
-fn is_post_quantum(recipient: &str) -> bool {
-    recipient.starts_with("age1pq1")
-}
-
-/// Nobody can compare the 1,959 characters of a post-quantum recipient by voice.
-pub(super) fn shown(recipient: &str) -> String {
-    if is_post_quantum(recipient) {
-        format!(
-            "age1pq1… (fingerprint {})",
-            fingerprint(recipient.as_bytes())
-        )
-    } else {
-        recipient.to_owned()
-    }
-}
-
 impl SharePaths {
     /// `None` unless the profile is from `conclave enrol`. The files need not exist.
     pub(super) fn of_profile(session: &Session) -> Option<Self> {
@@ -127,11 +84,18 @@ impl SharePaths {
         })
     }
 
-    pub(super) fn open(&self) -> Result<ShareFile, CliError> {
+    pub(super) async fn open(&self) -> Result<ShareFile, CliError> {
+        let encrypted = self.read()?;
+        self.decrypt(&encrypted, &read_identity(&self.identity).await?)
+    }
+
+    pub(super) fn read(&self) -> Result<Vec<u8>, CliError> {
         let encrypted = Input::read(&self.share, Kind::SHARE)?.age_file();
-        let encrypted = encrypted.map_err(CliError::input("SHARE_UNREADABLE"))?;
-        let identity = read_identity(&self.identity)?;
-        let opened = decrypt_with(&identity, &encrypted).map_err(|error| {
+        encrypted.map_err(CliError::input("SHARE_UNREADABLE"))
+    }
+
+    pub(super) fn decrypt(&self, encrypted: &[u8], identity: &str) -> Result<ShareFile, CliError> {
+        let opened = decrypt_with(identity, encrypted).map_err(|error| {
             let at_identity = matches!(
                 error,
                 CryptoError::AgeIdentity { .. } | CryptoError::AgeIdentityMissing
@@ -152,24 +116,6 @@ pub(crate) fn confirmation(share: &ShareFile) -> v1::ConfirmRequest {
         proof: share.share.proof().to_vec(),
         ..v1::ConfirmRequest::default()
     }
-}
-
-pub(super) fn submission(share: &ShareFile) -> v1::SubmitShareRequest {
-    v1::SubmitShareRequest {
-        request_id: Vec::new(),
-        custodian: share.custodian.to_string(),
-        handover_digest: Vec::new(),
-        cluster_id: share.cluster.as_bytes().to_vec(),
-        set_id: share.set.set_id.as_bytes().to_vec(),
-        generation: share.set.generation.0,
-        share: share.share.expose().to_vec(),
-    }
-}
-
-/// The text of an identity file, wiped when it is dropped.
-pub(super) fn read_identity(path: &Path) -> Result<zeroize::Zeroizing<String>, CliError> {
-    let identities = Input::read(path, Kind::IDENTITY)?.age_identities();
-    identities.map_err(CliError::input("SHARE_UNREADABLE"))
 }
 
 pub(super) fn wrong(path: &Path) -> impl FnOnce(CryptoError) -> CliError {
@@ -226,7 +172,7 @@ impl Mismatch {
 pub(super) mod tests {
     use super::*;
     use conclave_core::{ClusterId, Generation, PrincipalName, SetId};
-    use conclave_crypto::{Share, ShareSet, encrypt_to};
+    use conclave_crypto::{Share, ShareSet, encrypt_to, generate_identity};
 
     pub(crate) fn share() -> ShareFile {
         ShareFile {
@@ -242,8 +188,8 @@ pub(super) mod tests {
         }
     }
 
-    #[test]
-    fn shares_open_with_the_identity_that_they_were_made_for_only() {
+    #[tokio::test]
+    async fn shares_open_with_the_identity_that_they_were_made_for_only() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let (mine, recipient) = generate_identity();
@@ -252,21 +198,23 @@ pub(super) mod tests {
         std::fs::write(path("share"), encrypted).unwrap();
         std::fs::write(path("mine"), mine.expose()).unwrap();
         std::fs::write(path("other"), other.expose()).unwrap();
-        let open = |share: &str, identity: &str| {
+        let open = async |share: &str, identity: &str| {
             let (share, identity) = (path(share), path(identity));
-            SharePaths { share, identity }.open()
+            SharePaths { share, identity }.open().await
         };
-        let opened = open("share", "mine").map_err(|error| error.to_string());
+        let opened = open("share", "mine")
+            .await
+            .map_err(|error| error.to_string());
         assert_eq!(
             opened.map(|share| share.custodian.to_string()),
             Ok("alice".to_owned())
         );
-        let refused = open("share", "other").err().unwrap();
+        let refused = open("share", "other").await.err().unwrap();
         assert!(
             refused.to_string().contains("another recipient"),
             "{refused}"
         );
-        let swapped = open("mine", "share").err().unwrap();
+        let swapped = open("mine", "share").await.err().unwrap();
         assert_eq!(swapped.reason(), "SHARE_UNREADABLE");
         assert!(swapped.to_string().contains("found an age identity"));
     }

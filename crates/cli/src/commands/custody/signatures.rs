@@ -1,7 +1,8 @@
 //! `conclave custody require-signatures`.
 
-use super::nodes::{NOTHING_SAID, ask_all, status_json};
-use super::share::{Mismatch, ShareArgs, submission};
+use super::nodes::{ask_all, status_json};
+use super::sender::SendArgs;
+use super::share::Mismatch;
 use crate::error::CliError;
 use crate::session::Session;
 use crate::{fleet, output, terminal};
@@ -15,7 +16,8 @@ Example:
 
 A cluster of `conclave custody ceremony` requires signatures from its first day. In any other, as many custodians as an unseal needs run
 this command within ten minutes, with the shares that they have. From then on, a node gives keys to a region only if the custodians have
-signed its link. Nobody can undo this (manual: Custodians' signatures).";
+signed its link. The command also asks you about each node, and pins its key: your share then goes to no other node.
+Nobody can undo this (manual: Custodians' signatures).";
 
 const DONE: &str = "This cluster requires the custodians' signatures.";
 
@@ -27,7 +29,7 @@ pub(crate) const NOT_REQUIRED: &str = "this cluster does not require the custodi
 #[command(after_help = HELP)]
 pub(crate) struct RequireArgs {
     #[command(flatten)]
-    share: ShareArgs,
+    share: SendArgs,
     /// The id of the node that gets the shares [default: the voter with the lowest id that answers]
     #[arg(long, value_name = "ID")]
     node: Option<u64>,
@@ -37,7 +39,7 @@ pub(crate) struct RequireArgs {
 }
 
 pub(super) async fn run(args: &RequireArgs, session: &Session) -> Result<(), CliError> {
-    let (share, client) = (args.share.open(session)?, session.custody_client()?);
+    let (mut sender, client) = (args.share.open(session).await?, session.custody_client()?);
     let mut voters = super::census::key_holders(&client, |node| node.votes).await?;
     voters.retain(|it| args.node.is_none_or(|id| id == it.id));
     voters.sort_by_key(|it| it.id);
@@ -49,14 +51,19 @@ pub(super) async fn run(args: &RequireArgs, session: &Session) -> Result<(), Cli
         problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
         remedy: "agree with the other custodians on another --node",
     })?;
-    if let Some(mismatch) = Mismatch::between(&share, &status) {
+    if let Some(mismatch) = Mismatch::between(&sender.share, &status) {
         return Err(CliError::NothingDone {
             problem: mismatch.problem().to_owned(),
             remedy: mismatch.remedy(),
         });
     }
-    if !status.requires_signatures {
-        let client = node.client(&client)?;
+    if status.requires_signatures {
+        let members = sender.members().await?;
+        sender.meet(members, |_| true).await?;
+    } else {
+        sender.pin_members().await?;
+        let (share, recipient) = (&sender.share, sender.to(&node)?);
+        let client = &recipient.client;
         let regions = client.get_regions(v1::GetRegionsRequest {}).await?.regions;
         let linked = regions
             .iter()
@@ -76,30 +83,24 @@ pub(super) async fn run(args: &RequireArgs, session: &Session) -> Result<(), Cli
         let request = v1::SubmitShareRequest {
             handover_digest: require_signatures_digest((share.cluster, share.set.set_id), links)
                 .to_vec(),
-            ..submission(&share)
+            ..Default::default()
         };
-        status = client
-            .submit_share(request)
-            .await?
-            .status
-            .ok_or(NOTHING_SAID)?;
+        status = recipient.submit(request).await?;
     }
-    let text = || {
-        if status.requires_signatures {
-            return DONE.to_owned();
-        }
-        let names = status
-            .requiring_signatures
-            .clone()
-            .unwrap_or_default()
-            .submitted_by;
-        format!(
-            "Node {} has {} of {} shares ({}). The other custodians run this command within ten minutes.",
-            node.id,
-            names.len(),
-            status.threshold,
-            names.join(", ")
-        )
-    };
+    let text = || progress(node.id, &status);
     session.output.print(text, || status_json(&status))
+}
+
+fn progress(node: u64, status: &v1::CustodyStatus) -> String {
+    if status.requires_signatures {
+        return DONE.to_owned();
+    }
+    let attempt = status.requiring_signatures.clone();
+    let names = attempt.unwrap_or_default().submitted_by;
+    format!(
+        "Node {node} has {} of {} shares ({}). The other custodians run this command within ten minutes.",
+        names.len(),
+        status.threshold,
+        names.join(", ")
+    )
 }

@@ -1,13 +1,14 @@
 //! `conclave custody unseal`.
 
-use super::share::{Mismatch, ShareArgs, submission};
+use super::sender::{Seen, SendArgs, Sender};
+use super::share::Mismatch;
 use crate::error::CliError;
-use crate::fleet::{self, Answer};
+use crate::fleet::{Answer, Node};
 use crate::limits::DISCOVERY_MAX;
 use crate::session::Session;
 use clap::Args;
-use conclave_client::{Client, ClientError, v1};
-use conclave_crypto::ShareFile;
+use conclave_client::{ClientError, v1};
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -15,17 +16,21 @@ const HELP: &str = "\
 Examples:
   conclave custody unseal
   conclave custody unseal --share share.age --identity identity.txt
+  conclave custody unseal --trust-node 5f0c-9a41-d2b3-4e6f-8a7b-1c2d
 
-Your share goes to every sealed node, so each custodian does this once for the whole cluster. When
-enough custodians have done this within ten minutes, the nodes are unsealed. A node that an
-attacker controls can claim to be sealed. So if you know which nodes were restarted, name them.
-Take each id from the log of the restarted node, because a hostile node can lie about ids and names.";
+Your share goes to every sealed node that you know, so each custodian does this once for the whole
+cluster. When enough custodians have done this within ten minutes, the nodes are unsealed. The
+command shows a new node with the fingerprint of its key, and asks you (manual: Custodians).
+
+A node that an attacker controls can claim to be sealed. So if you know which nodes were restarted,
+name them. Take each id from the log of the restarted node, because a hostile node can lie about ids
+and names.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct UnsealArgs {
     #[command(flatten)]
-    share: ShareArgs,
+    share: SendArgs,
     /// The id of a node that gets the share; repeat it for several [default: every sealed node]
     #[arg(long, value_name = "ID")]
     node: Vec<u64>,
@@ -37,14 +42,15 @@ pub(super) enum Progress {
     Keyless,
     /// The share does not fit the node, and was not sent.
     NotSent(Mismatch),
+    /// The custodian does not know the node, so the share was not sent.
+    Unknown(CliError),
     /// The share counts.
     Counted(Box<v1::CustodyStatus>),
 }
 
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
-    let share = args.share.open(session)?;
-    let client = session.custody_client()?;
-    let mut nodes = super::census::key_holders(&client, |_| true).await?;
+    let mut sender = args.share.open(session).await?;
+    let mut nodes = sender.members().await?;
     if let Some(id) = args
         .node
         .iter()
@@ -56,51 +62,75 @@ pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliE
         });
     }
     nodes.retain(|it| args.node.is_empty() || args.node.contains(&it.id));
-    let turn = Mutex::new(());
-    let answers = fleet::ask_each(&client, nodes, |node| give(node, &share, &turn)).await;
+    let seen = sender.meet(nodes, needs_share).await?;
+    let answers = give_all(&sender, seen).await;
     session.output.print(|| text(&answers), || json(&answers))?;
     judge(&answers)
 }
 
-pub(super) async fn give(
-    node: Client,
-    share: &ShareFile,
+pub(super) async fn give_all(
+    sender: &Sender<'_>,
+    seen: Vec<Answer<Seen>>,
+) -> Vec<Answer<Progress>> {
+    let turn = Mutex::new(());
+    let each = async |(node, seen): Answer<Seen>| {
+        let progress = match seen {
+            Ok(seen) => give(sender, &node, &seen.status, &turn).await,
+            Err(error) => Err(error),
+        };
+        (node, progress)
+    };
+    join_all(seen.into_iter().map(each)).await
+}
+
+pub(super) fn needs_share(status: &v1::CustodyStatus) -> bool {
+    status.state() != v1::SealState::Keyless && !is_unsealed(status)
+}
+
+async fn give(
+    sender: &Sender<'_>,
+    node: &Node,
+    seen: &v1::CustodyStatus,
     turn: &Mutex<()>,
 ) -> Result<Progress, ClientError> {
-    // A node that is down must not keep the custodian waiting.
+    if let Some(progress) = without_sending(sender, seen) {
+        return Ok(progress);
+    }
+    let recipient = match sender.to(node) {
+        Ok(recipient) => recipient,
+        Err(CliError::Client(error)) => return Err(error),
+        Err(unknown) => return Ok(Progress::Unknown(unknown)),
+    };
+    // A question may have taken minutes, so the command looks again.
+    let node = &recipient.client;
     let quick = node.with_deadline(node.deadline().min(DISCOVERY_MAX));
     let before = quick.custody_status(v1::CustodyStatusRequest {}).await?;
-    if before.state() == v1::SealState::Keyless {
-        return Ok(Progress::Keyless);
+    if let Some(progress) = without_sending(sender, &before) {
+        return Ok(progress);
     }
-    // Also on an unsealed node. Otherwise a custodian would believe that a replaced share works.
-    if let Some(mismatch) = Mismatch::between(share, &before) {
-        return Ok(Progress::NotSent(mismatch));
-    }
-    if is_unsealed(&before) {
-        return Ok(Progress::UnsealedAlready);
-    }
-
-    let custodian = share.custodian.to_string();
+    let custodian = sender.share.custodian.to_string();
     let given = before.attempt.as_ref().map(|it| &it.submitted_by);
     if given.is_some_and(|names| names.contains(&custodian)) {
         return Ok(Progress::Counted(Box::new(before)));
     }
-    let nothing = ClientError::BadAnswer {
-        what: "it does not say how many shares the node has",
-    };
     // A node is sealed for a moment when it moves to a new root key. So the nodes move one after the other.
     let _turn = if before.needs_new_shares {
         Some(turn.lock().await)
     } else {
         None
     };
-    let after = node
-        .submit_share(submission(share))
-        .await?
-        .status
-        .ok_or(nothing)?;
+    let after = recipient.submit(v1::SubmitShareRequest::default()).await?;
     Ok(Progress::Counted(Box::new(after)))
+}
+
+/// `None` if the node needs this share.
+fn without_sending(sender: &Sender<'_>, status: &v1::CustodyStatus) -> Option<Progress> {
+    if status.state() == v1::SealState::Keyless {
+        return Some(Progress::Keyless);
+    }
+    // Also on an unsealed node. Otherwise a custodian would believe that a replaced share works.
+    let mismatch = Mismatch::between(&sender.share, status).map(Progress::NotSent);
+    mismatch.or_else(|| is_unsealed(status).then_some(Progress::UnsealedAlready))
 }
 
 fn is_unsealed(status: &v1::CustodyStatus) -> bool {
@@ -122,6 +152,7 @@ fn describe(progress: &Progress) -> String {
         Progress::NotSent(mismatch) => {
             format!("not sent: {}: {}", mismatch.problem(), mismatch.remedy())
         }
+        Progress::Unknown(why) => format!("not sent: {why}"),
         Progress::Counted(status) if is_unsealed(status) => "unsealed".to_owned(),
         Progress::Counted(status) => super::nodes::attempt_text(status),
     }
@@ -134,6 +165,9 @@ fn json(answers: &[Answer<Progress>]) -> Value {
             Ok(Progress::UnsealedAlready) => json!({ "state": "unsealed", "counted": false }),
             Ok(Progress::NotSent(mismatch)) => {
                 json!({ "error": mismatch.problem(), "reason": mismatch.reason() })
+            }
+            Ok(Progress::Unknown(why)) => {
+                json!({ "error": why.to_string(), "reason": why.reason() })
             }
             Ok(Progress::Counted(status)) => {
                 let mut shown = super::nodes::status_json(status);
@@ -150,7 +184,8 @@ fn json(answers: &[Answer<Progress>]) -> Value {
 
 /// Succeeds if every node has the share, or is already unsealed.
 fn judge(answers: &[Answer<Progress>]) -> Result<(), CliError> {
-    let is_done = |progress: &Progress| !matches!(progress, Progress::NotSent(_));
+    let is_done =
+        |progress: &Progress| !matches!(progress, Progress::NotSent(_) | Progress::Unknown(_));
     let lack = answers
         .iter()
         .filter(|(_, answer)| !answer.as_ref().is_ok_and(is_done));
@@ -158,8 +193,15 @@ fn judge(answers: &[Answer<Progress>]) -> Result<(), CliError> {
     if names.is_empty() {
         return Ok(());
     }
+    let problem = format!("the share does not count on {}", names.join(", "));
+    if answers
+        .iter()
+        .any(|(_, it)| matches!(it, Ok(Progress::Unknown(_))))
+    {
+        return Err(CliError::UnknownNode(problem));
+    }
     Err(CliError::Nodes {
-        problem: format!("the share does not count on {}", names.join(", ")),
+        problem,
         remedy: "fix the problems that these nodes report above, and run the command again",
     })
 }
@@ -170,10 +212,10 @@ mod tests {
     use conclave_client::v1::{SealState, UnsealAttempt};
 
     fn answers() -> Vec<Answer<Progress>> {
-        let node = |id| fleet::Node {
+        let node = |id| Node {
             id,
             name: format!("node{id}"),
-            ..fleet::Node::unknown("a:1")
+            ..Node::unknown("a:1")
         };
         let attempt = UnsealAttempt {
             submitted_by: vec!["alice".into(), "bob".into()],

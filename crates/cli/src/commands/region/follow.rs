@@ -2,7 +2,7 @@
 
 use super::parting::counted;
 use super::vote::{Ballot, ballot, decision_text};
-use crate::commands::custody::share::ShareArgs;
+use crate::commands::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::parse::{self, Identifier};
 use crate::session::Session;
@@ -36,7 +36,7 @@ pub(crate) struct FollowArgs {
     #[arg(long)]
     approve: bool,
     #[command(flatten)]
-    share: ShareArgs,
+    share: SendArgs,
 }
 
 pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliError> {
@@ -51,7 +51,7 @@ pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliE
     let mut client = session.client()?;
     if args.approve {
         let (share, present) = (
-            args.share.open(session)?,
+            args.share.open(session).await?,
             client.get_regions(v1::GetRegionsRequest {}).await?.home,
         );
         let decision = Decision::Follow {
@@ -62,7 +62,7 @@ pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliE
                 ..Trust::default()
             },
         };
-        let ballot = ballot(session, &share, &decision_text(&decision, present.as_ref())).await?;
+        let ballot = ballot(session, share, &decision_text(&decision, present.as_ref())).await?;
         Ballot {
             client,
             set_id: request.set_id,

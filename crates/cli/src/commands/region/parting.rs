@@ -2,7 +2,7 @@
 
 use super::done;
 use super::vote::{Ballot, ballot, decision_text};
-use crate::commands::custody::share::ShareArgs;
+use crate::commands::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::limits::HAND_BACK_WAIT;
 use crate::parse::{self, Identifier};
@@ -43,7 +43,7 @@ pub(crate) struct LeaveArgs {
     #[arg(long, requires = "erase")]
     yes: bool,
     #[command(flatten)]
-    share: ShareArgs,
+    share: SendArgs,
 }
 
 #[derive(Debug, Args)]
@@ -52,14 +52,14 @@ pub(crate) struct HandBackArgs {
     #[arg(value_parser = parse::identifier)]
     fingerprint: Identifier,
     #[command(flatten)]
-    share: ShareArgs,
+    share: SendArgs,
 }
 
 pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), CliError> {
     let client = session.client()?;
     let home = followed(&client, &args.home).await?;
     if args.erase && !home.as_ref().is_some_and(|it| it.taken_over) {
-        let share = args.share.open(session)?;
+        let share = args.share.open(session).await?;
         if let Some(home) = &home {
             let shown = format!(
                 "{}\n\nIf home lacks any of these versions, its data is lost for good.",
@@ -74,7 +74,7 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
             set_id,
             vote,
             ..
-        } = ballot(session, &share, &decision_text(&decision, home.as_ref())).await?;
+        } = ballot(session, share, &decision_text(&decision, home.as_ref())).await?;
         let request = v1::EraseKeptKeysRequest {
             cluster_id: args.home.0.clone(),
             set_id,
@@ -92,7 +92,7 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
 }
 
 pub(super) async fn hand_back(session: &Session, args: &HandBackArgs) -> Result<(), CliError> {
-    let (share, client) = (args.share.open(session)?, session.client()?);
+    let (share, client) = (args.share.open(session).await?, session.client()?);
     // A lease alone may be one of the lost home.
     let is_unsure = |it: &v1::SharedKeyring| {
         it.state() == v1::SharedKeyringState::Kept
@@ -113,7 +113,7 @@ pub(super) async fn hand_back(session: &Session, args: &HandBackArgs) -> Result<
             set_id,
             vote,
             ..
-        } = ballot(session, &share, &decision_text(&decision, home.as_ref())).await?;
+        } = ballot(session, share, &decision_text(&decision, home.as_ref())).await?;
         let request = v1::HandBackRequest {
             fingerprint: args.fingerprint.0.clone(),
             set_id,
@@ -137,8 +137,8 @@ pub(super) async fn hand_back(session: &Session, args: &HandBackArgs) -> Result<
     )
 }
 
-pub(super) async fn take_over(session: &Session, share: &ShareArgs) -> Result<(), CliError> {
-    let share = share.open(session)?;
+pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(), CliError> {
+    let share = share.open(session).await?;
     let followed = session
         .client()?
         .get_regions(v1::GetRegionsRequest {})
@@ -153,7 +153,7 @@ pub(super) async fn take_over(session: &Session, share: &ShareArgs) -> Result<()
         set_id,
         proof,
         vote,
-    } = ballot(session, &share, &decision).await?;
+    } = ballot(session, share, &decision).await?;
     let home = client
         .take_over(v1::TakeOverRequest {
             set_id,

@@ -1,12 +1,12 @@
 //! Makes a custodian's vote: a signature, or the share itself for a cluster that requires no signatures.
 
+use crate::commands::custody::sender::Sender;
 use crate::error::CliError;
 use crate::session::Session;
 use conclave_client::{Client, v1};
 use conclave_core::custody::custodian_statement;
 use conclave_core::regions::Decision;
 use conclave_core::{ClusterId, Level, Revision, TimeMs};
-use conclave_crypto::ShareFile;
 use conclave_crypto::custodian::CustodianKey;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -28,12 +28,13 @@ pub(super) fn decision_text(decision: &Decision, home: Option<&v1::Home>) -> Str
 
 pub(super) async fn ballot(
     session: &Session,
-    share: &ShareFile,
+    mut sender: Sender<'_>,
     decision: &str,
 ) -> Result<Ballot, CliError> {
-    let (client, mut vote) = (session.client()?, v1::CustodianVote::default());
+    let (mut client, mut vote) = (session.client()?, v1::CustodianVote::default());
     let custody = client.custody_status(v1::CustodyStatusRequest {}).await?;
     if custody.requires_signatures {
+        let share = &sender.share;
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -49,9 +50,12 @@ pub(super) async fn ballot(
             session.output.note(&format!("you sign: {decision}"));
         }
     } else if client.level(v1::LevelRequest {}).await?.level >= Level::FOURTH.number() {
-        vote.share = share.share.expose().to_vec();
+        let recipient = sender.any_recipient().await?;
+        client = recipient.client.with_deadline(client.deadline());
+        vote.share = recipient.share_bytes();
         session.output.note("your share goes to a node, which checks it. After `conclave custody require-signatures`, a signature is enough");
     }
+    let share = &sender.share;
     Ok(Ballot {
         client,
         set_id: share.set.set_id.as_bytes().to_vec(),

@@ -43,6 +43,7 @@ struct Findings {
     works: bool,
     error: Option<String>,
     version: String,
+    key_fingerprint: Option<String>,
     ceremony: Option<bool>,
     restart_without_custodians: Option<bool>,
     software_keys: Option<bool>,
@@ -144,7 +145,7 @@ async fn start(
 ) -> anyhow::Result<Env> {
     let (config, _) = subject;
     let Some(token) = open(config, scratch).await? else {
-        return checked_env(hsm::open(config).await?, subject).await;
+        return checked_env(hsm::open(config).await?, subject, findings).await;
     };
     if findings.device.is_none() {
         findings.device = Some(token.report().await?);
@@ -152,17 +153,19 @@ async fn start(
         findings.tls_key = Some(tls_key.is_ok());
         findings.why_no_tls_key = tls_key.err().map(|error| error.to_string());
     }
-    checked_env(token, subject).await
+    checked_env(token, subject, findings).await
 }
 
 async fn checked_env(
     hsm: Arc<dyn Hsm>,
     (config, has_certificate): Subject<'_>,
+    findings: &mut Findings,
 ) -> anyhow::Result<Env> {
     if !has_certificate {
         return env_on(Arc::new(NoNetwork), hsm, config);
     }
     let network = network::open(&hsm, config).await?;
+    findings.key_fingerprint = Some(network::key_fingerprint(&network));
     network.check_own_certificate()?;
     env_on(network, hsm, config)
 }
@@ -267,6 +270,8 @@ impl Findings {
                 &said(self.tls_key, self.why_no_tls_key.as_ref()),
             )?;
         }
+        let fingerprint = self.key_fingerprint.as_deref().unwrap_or("not tried");
+        line("fingerprint of its TLS key", &fingerprint)?;
         if self.ceremony.is_none() {
             return Ok(());
         }

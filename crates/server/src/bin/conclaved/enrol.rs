@@ -96,10 +96,12 @@ pub(crate) async fn enrol(args: &EnrolArgs, path: &Path) -> Result<()> {
     keep(&invitation, &managed)?;
     warn_of_other_machine(&own.node.addresses.api, name);
     say(&format!(
-        "{name} is prepared. Once it runs, it waits for its certificate at {}.\nThe fingerprint of its authority is {}.\nWhat to do \
+        "{name} is prepared. Once it runs, it waits for its certificate at {}.\nThe fingerprint of its authority is {}.\nThe \
+         fingerprint of its key is {}: tell it to the custodians.\nWhat to do \
          next: the holder of the authority runs `conclave custody ceremony`, or later `conclave authority admit`.",
         own.node.addresses.api,
-        invitation.authority_fingerprint()
+        invitation.authority_fingerprint(),
+        conclave_pki::fingerprint(&key)
     ))
 }
 

@@ -3,6 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use conclave_core::members::{Addresses, Member};
 use conclave_env::{Audience, Expect, Hsm, Incoming, Io, Network, RemoteIdentity};
+use conclave_pki::{Certificate, fingerprint};
 use conclave_server::config::{Config, ManagedFiles, TlsKey};
 use conclave_tls::{CertificateKey, PrivateKey, Site, TlsFiles, TlsNetwork};
 use std::io;
@@ -26,6 +27,12 @@ pub(crate) async fn open(hsm: &Arc<dyn Hsm>, config: &Config) -> Result<Arc<TlsN
         .with_connections_max(config.connections_max)
         .with_site(site(config)?);
     Ok(Arc::new(network.with_proxies(config.proxies.clone())))
+}
+
+/// Custodians know the node by this (docs/operate/custodians.md).
+pub(crate) fn key_fingerprint(network: &TlsNetwork) -> String {
+    let own = Certificate::parse(&network.certificate()).expect("the network has parsed it");
+    fingerprint(own.public_key())
 }
 
 pub(crate) async fn files(hsm: &Arc<dyn Hsm>, config: &Config) -> Result<TlsFiles> {

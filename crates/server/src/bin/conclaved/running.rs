@@ -31,6 +31,8 @@ impl Running {
         if let Err(error) = network.check_own_certificate() {
             tracing::warn!(%error, "others may refuse this node");
         }
+        let fingerprint = network::key_fingerprint(&network);
+        tracing::info!(node = %config.node, %fingerprint, "custodians know this node by the fingerprint of its key");
         let env = env_on(network.clone(), hsm, &config)?;
         let address = config.metrics.as_ref().map(|it| it.listen.clone());
         let listener = probes::listen(address.as_deref()).await?;

@@ -1,0 +1,147 @@
+//! The file in which a custodian pins the keys of the nodes that they know (docs/adr/0067). Only [`super::sender`] decides by it.
+
+use super::share::SharePaths;
+use crate::error::CliError;
+use crate::session::Session;
+use crate::{files, output};
+use conclave_crypto::ShareFile;
+use conclave_input::{Input, Kind};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const HEAD: &str = "\
+# Your share goes only to these nodes. Each line has an id, the SHA-256 of the node's public key, and a name.
+# Delete a line to forget a node. Keep the file with your share: without the file, nothing is pinned.
+";
+
+/// The SHA-256 of a `SubjectPublicKeyInfo`.
+pub(super) type NodeKey = [u8; 32];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Pin {
+    pub(super) key: NodeKey,
+    /// Only for the reader of the file.
+    pub(super) name: String,
+}
+
+pub(super) struct KnownNodes {
+    pub(super) path: PathBuf,
+    /// By the id of the node. `None` without a file: then nothing is enforced.
+    pub(super) pins: Option<BTreeMap<u64, Pin>>,
+}
+
+impl KnownNodes {
+    /// Reads the file beside the share, or else that of the profile. A new file belongs beside the share.
+    pub(super) fn of(share: &ShareFile, path: &Path, session: &Session) -> Result<Self, CliError> {
+        let in_profile = SharePaths::of_profile(session).map(|it| it.share);
+        let places = [Some(path), in_profile.as_deref()].into_iter().flatten();
+        let name = file_name(share);
+        for path in places.map(|it| it.with_file_name(&name)) {
+            if let Some(pins) = read(&path)? {
+                let pins = Some(pins);
+                return Ok(Self { path, pins });
+            }
+        }
+        // Nothing lies beside a pipe.
+        let is_pipe = path.metadata().is_ok_and(|it| !it.is_file());
+        let beside = in_profile.as_deref().filter(|_| is_pipe).unwrap_or(path);
+        Ok(Self {
+            path: beside.with_file_name(name),
+            pins: None,
+        })
+    }
+
+    pub(super) fn key_of(&self, id: u64) -> Option<NodeKey> {
+        Some(self.pins.as_ref()?.get(&id)?.key)
+    }
+
+    /// Replaces an earlier key of this node.
+    pub(super) fn pin(&mut self, id: u64, name: &str, key: NodeKey) {
+        let name = output::one_line(name);
+        let pins = self.pins.get_or_insert_default();
+        pins.insert(id, Pin { key, name });
+    }
+
+    pub(super) fn save(&self) -> Result<(), CliError> {
+        let line = |(id, it): (&u64, &Pin)| format!("{id} {} {}\n", hex::encode(it.key), it.name);
+        let lines: Vec<_> = self.pins.iter().flatten().map(line).collect();
+        files::replace(&self.path, (HEAD.to_owned() + &lines.concat()).as_bytes())
+    }
+}
+
+/// The same for all shares of one custodian in one cluster, so that the pins outlive a rekey.
+fn file_name(share: &ShareFile) -> String {
+    let cluster = hex::encode(&share.cluster.as_bytes()[..4]);
+    let custodian = share.custodian.as_str().replace('/', "-");
+    format!("known-nodes-{custodian}-{cluster}.txt")
+}
+
+/// `None` only if there is no such file: a damaged file must not switch the pins off.
+fn read(path: &Path) -> Result<Option<BTreeMap<u64, Pin>>, CliError> {
+    let text = match Input::read(path, Kind::SETTINGS) {
+        Err(error) if error.is_not_found() && !path.is_symlink() => return Ok(None),
+        Ok(input) if input.raw().is_empty() => return Ok(Some(BTreeMap::new())),
+        input => input.and_then(|it| it.text()),
+    };
+    let pins = parse(&text.map_err(CliError::input("IO_FAILED"))?);
+    pins.map(Some).map_err(|line| CliError::Settings {
+        problem: format!(
+            "{}: line {line} is not the id of a node and 64 hex digits, or repeats an id",
+            path.display()
+        ),
+        remedy: "correct the line, or delete it: `conclave custody unseal` then asks about that node",
+    })
+}
+
+/// Fails with the number of a wrong line.
+fn parse(text: &str) -> Result<BTreeMap<u64, Pin>, usize> {
+    let entry = |line: &str| {
+        let mut words = line.split_whitespace();
+        let id = words.next()?.parse().ok()?;
+        let key = hex::decode(words.next()?).ok()?.try_into().ok()?;
+        let name = words.collect::<Vec<_>>().join(" ");
+        Some((id, Pin { key, name }))
+    };
+    let mut pins = BTreeMap::new();
+    for (line, number) in text.lines().map(str::trim).zip(1_usize..) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let (id, pin) = entry(line).ok_or(number)?;
+        if pins.insert(id, pin).is_some() {
+            return Err(number);
+        }
+    }
+    Ok(pins)
+}
+
+/// As [`conclave_pki::fingerprint`] shows the key itself.
+pub(super) fn shown(key: &NodeKey) -> String {
+    conclave_pki::fingerprint_of_digest(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_node_cannot_add_a_pin() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pins");
+        assert_eq!(read(&path).unwrap(), None);
+        let mut known = KnownNodes { path, pins: None };
+        known.pin(1, &format!("kms1\n2 {}", "ab".repeat(32)), [1; 32]);
+        known.save().unwrap();
+        let pins = read(&known.path).unwrap().unwrap();
+        assert_eq!((pins.len(), pins[&1].key), (1, [1; 32]));
+    }
+
+    #[test]
+    fn a_damaged_file_is_refused() {
+        let line = format!("1 {} kms1\n", "ab".repeat(32));
+        assert_eq!(parse(&format!("# head\n\n{line}")).unwrap().len(), 1);
+        assert_eq!(parse(&line.repeat(2)), Err(2));
+        assert_eq!(parse(&line[..40]), Err(1));
+        assert_eq!(parse(&line[2..]), Err(1));
+    }
+}
