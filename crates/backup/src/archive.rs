@@ -13,7 +13,8 @@ use conclave_core::audit::{
     root_over,
 };
 use conclave_crypto::CryptoError;
-use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
+use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::AuditKeys;
 use conclave_proto::v1::{AuditEntry, BackupPiece, RecordProof, RecordProofs};
 use std::iter::once;
 use thiserror::Error;
@@ -96,7 +97,7 @@ impl Archive {
     }
 
     pub(crate) fn read(files: Repository, verifier_key: &str) -> Result<Self, ArchiveError> {
-        check_verifier_key(verifier_key).map_err(BackupError::VerifierKey)?;
+        AuditKeys::parse(verifier_key).map_err(BackupError::VerifierKey)?;
         let found = files.get_small(CHECKPOINT, ARCHIVE_FILE_BYTES_MAX)?;
         let empty = Self {
             files,
@@ -181,6 +182,7 @@ impl Archive {
             size,
             checkpoint: self.checkpoint.clone(),
             verifier_key: self.verifier_key.clone(),
+            succession: String::new(),
         })
     }
 

@@ -387,7 +387,10 @@ impl Change {
         {
             *attempt = AttemptId::default();
         }
-        if let Self::Handover(HandoverStep::Propose { id, .. }) = self {
+        if let Self::Handover(
+            HandoverStep::Propose { id, .. } | HandoverStep::ProposeNewSecrets { id, .. },
+        ) = self
+        {
             *id = SetId::default();
         }
         if let Self::Cloud(step) = self

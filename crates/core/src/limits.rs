@@ -103,6 +103,8 @@ pub const REMOVED_MEMBERS_MAX: usize = 100_000;
 pub const ENCRYPTED_SHARE_BYTES_MAX: usize = 4 * 1024;
 /// Sets of shares that were replaced or abandoned. They are kept for ever.
 pub const OLD_SETS_MAX: usize = 1_000;
+/// No handover is proposed once the succession has this size. With three custodians, each adds about 1 KiB.
+pub const SUCCESSION_BYTES_MAX: usize = 1 << 20;
 /// The cluster counts on a custodian who has proved their share within this time.
 pub const SHARE_PROVED_WITHIN_MS: u64 = 365 * 86_400_000;
 /// How long the certificate of a login is valid.

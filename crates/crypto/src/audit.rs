@@ -13,6 +13,7 @@ use crate::context::sha256;
 use crate::error::{CryptoError, check_size};
 use crate::limits::{NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
 use crate::secret::AuditSigningSeed;
+use crate::succession::AuditKeys;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
@@ -48,6 +49,7 @@ pub fn extended_checkpoint(
     ))
 }
 
+/// Accepts only a single key, and no succession.
 pub fn check_verifier_key(verifier_key: &str) -> Result<(), CryptoError> {
     Verifier::parse(verifier_key, LOG).map(drop)
 }
@@ -101,31 +103,14 @@ fn key_text(seed: &AuditSigningSeed, name: &str, kind: u8) -> Result<String, Cry
     Ok(format!("{name}+{id}+{}", STANDARD.encode(public)))
 }
 
-/// Returns the log's size and root. Ignores other signatures and extension lines.
+/// Returns the log's size and root. `verifier_key` may also be a [succession](crate::succession). Ignores other signatures and
+/// extension lines.
 pub fn verify_checkpoint(verifier_key: &str, note: &str) -> Result<(u64, [u8; 32]), CryptoError> {
-    check_size("checkpoint", note.len(), NOTE_BYTES_MAX)?;
-    let verifier = Verifier::parse(verifier_key, LOG)?;
-    let (text, _) = verifier.verify(note)?;
-    let mut lines = text.split_terminator('\n');
-    let wanted = |wanted| CryptoError::Checkpoint { wanted };
-    if lines.next() != Some(verifier.origin) {
-        return Err(wanted("its first line must be the name of its signer"));
-    }
-    let size = lines.next().and_then(|line| {
-        line.parse::<u64>()
-            .ok()
-            .filter(|size| size.to_string() == line)
-    });
-    let size = size.ok_or(wanted("its second line must be the number of records"))?;
-    let root = lines.next().and_then(|line| STANDARD.decode(line).ok());
-    let root = root.and_then(|root| root.try_into().ok());
-    Ok((
-        size,
-        root.ok_or(wanted("its third line must be 32 bytes in base64"))?,
-    ))
+    let keys = AuditKeys::parse(verifier_key)?;
+    keys.verify(note).map(|it| (it.size, it.root))
 }
 
-struct Verifier<'a> {
+pub(crate) struct Verifier<'a> {
     origin: &'a str,
     kind: u8,
     id: [u8; 4],
@@ -133,6 +118,32 @@ struct Verifier<'a> {
 }
 
 impl<'a> Verifier<'a> {
+    pub(crate) fn of_log(key: &'a str) -> Result<Self, CryptoError> {
+        Self::parse(key, LOG)
+    }
+
+    pub(crate) fn checkpoint(&self, note: &str) -> Result<(u64, [u8; 32]), CryptoError> {
+        check_size("checkpoint", note.len(), NOTE_BYTES_MAX)?;
+        let (text, _) = self.verify(note)?;
+        let mut lines = text.split_terminator('\n');
+        let wanted = |wanted| CryptoError::Checkpoint { wanted };
+        if lines.next() != Some(self.origin) {
+            return Err(wanted("its first line must be the name of its signer"));
+        }
+        let size = lines.next().and_then(|line| {
+            line.parse::<u64>()
+                .ok()
+                .filter(|size| size.to_string() == line)
+        });
+        let size = size.ok_or(wanted("its second line must be the number of records"))?;
+        let root = lines.next().and_then(|line| STANDARD.decode(line).ok());
+        let root = root.and_then(|root| root.try_into().ok());
+        Ok((
+            size,
+            root.ok_or(wanted("its third line must be 32 bytes in base64"))?,
+        ))
+    }
+
     fn parse(text: &'a str, kind: u8) -> Result<Self, CryptoError> {
         // Base64 may contain '+', so only the first two '+' separate the parts.
         let mut parts = text.splitn(3, '+');
@@ -183,7 +194,7 @@ impl<'a> Verifier<'a> {
         Ok((text, signed.ok_or_else(|| self.no_signature())?))
     }
 
-    fn signed(&self, text: &str, signature: &[u8]) -> Option<u64> {
+    pub(crate) fn signed(&self, text: &str, signature: &[u8]) -> Option<u64> {
         let key = UnparsedPublicKey::new(&ED25519, self.public);
         if self.kind == LOG {
             return key.verify(text.as_bytes(), signature).ok().map(|()| 0);
@@ -228,7 +239,7 @@ fn line(name: &str, signature: &[u8]) -> String {
     format!("{SIGNATURE_MARK}{name} {}\n", STANDARD.encode(signature))
 }
 
-fn key_pair(seed: &AuditSigningSeed) -> Ed25519KeyPair {
+pub(crate) fn key_pair(seed: &AuditSigningSeed) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(seed.expose()).expect("a seed has 32 bytes")
 }
 

@@ -71,6 +71,18 @@ pub enum CryptoError {
     Checkpoint { wanted: &'static str },
     #[error("the checkpoint carries no valid signature of '{origin}': do not trust it")]
     CheckpointSignature { origin: String },
+    #[error("this succession is not valid: {why}")]
+    Succession { why: &'static str },
+    #[error(
+        "the cluster has replaced this audit key, and a key alone cannot vouch for the next one: use the record of the ceremony, or \
+         what `conclave audit succession` prints"
+    )]
+    AuditKeyReplaced,
+    #[error(
+        "the key that signed this checkpoint was retired after {records} records, and this is not its log: somebody has stolen the \
+         key, or has restored a backup from before its retirement"
+    )]
+    AuditKeyRetired { records: u64 },
     #[error("these random bytes are not a private key of the curve: draw others")]
     DrawAgain,
     #[error("a key of kind {kind} is made from {expected} random bytes, and {actual} were given")]

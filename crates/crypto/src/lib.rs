@@ -52,6 +52,7 @@ pub mod share;
 pub mod share_file;
 pub mod sign;
 pub mod stream;
+pub mod succession;
 pub mod vault;
 pub mod wrap;
 

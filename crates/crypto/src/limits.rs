@@ -18,6 +18,8 @@ pub const SHARE_FILE_BYTES_MAX: usize = 16 * 1024;
 pub const IDENTITY_FILE_BYTES_MAX: usize = 64 * 1024;
 /// For a signed checkpoint with the signatures of its witnesses.
 pub const NOTE_BYTES_MAX: usize = 64 * 1024;
+/// A cluster adds no handover to a succession of half this size.
+pub const SUCCESSION_BYTES_MAX: usize = 2 << 20;
 /// An origin is the name of an audit log.
 pub const ORIGIN_BYTES_MAX: usize = 255;
 

@@ -79,6 +79,7 @@ fn answer(log: &[AuditRecord], asked: &[u64]) -> v1::RecordProofs {
         size: tree.size(),
         checkpoint: checkpoint(&seed(1), ORIGIN, tree.size(), &tree.root()).unwrap(),
         verifier_key: key(),
+        succession: String::new(),
     }
 }
 

@@ -272,6 +272,9 @@ fn circles(
 fn handover_section(handover: &v1::Handover) -> Markup {
     let what = match handover.kind() {
         HandoverKind::Reshare | HandoverKind::Unspecified => "the shares",
+        HandoverKind::RotateRoot if handover.replace_secrets => {
+            "the root key, the audit signing key and the service key"
+        }
         HandoverKind::RotateRoot => "the root key",
         HandoverKind::RotateKek => "the software KEK",
     };

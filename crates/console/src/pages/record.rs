@@ -55,7 +55,7 @@ impl Call<'_> {
                         p {
                             "This page is only the word of one node. "
                             a href={ "/audit/" (record) "/proof" } download={ (record) ".tlog-proof" } { "Download the proof" }
-                            ", and check it with a verifier key that you got elsewhere:"
+                            ", and check it with a verifier key or a succession that you got elsewhere:"
                         }
                         (frame::command(&format!("conclave audit verify {record}.tlog-proof --verifier-key KEY")))
                     }

@@ -8,6 +8,7 @@ use super::set::Custody;
 use crate::codec::Later;
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{Generation, KekNumber, KeyId, NodeId, Revision, SetId, TimeMs, VersionNumber};
+use crate::level::Level;
 use crate::limits::{CUSTODIANS_MAX, SHARE_PROVED_WITHIN_MS};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
@@ -39,6 +40,9 @@ impl HandoverKind {
     }
 }
 
+/// The kind of a handover that replaces the secrets, in its digest and its audit record.
+pub const REPLACE_SECRETS: &str = "rotate-root --replace-secrets";
+
 /// A handover that has not taken effect yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
@@ -51,6 +55,15 @@ pub struct Handover {
     pub approved_by: BTreeSet<PrincipalName>,
     pub drawn: Option<Drawn>,
     pub proposed: Revision,
+    pub later: Later<HandoverFields>,
+}
+
+/// The fields that came with the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoverFields {
+    pub replaces_secrets: bool,
+    /// The statement and its signatures, as lines of the succession. Empty until a signed handover is drawn.
+    pub signed: String,
     pub later: Later<()>,
 }
 
@@ -73,6 +86,19 @@ pub fn handover_digest<'a>(
 }
 
 impl Handover {
+    /// Whether this rotation of the root key also replaces the audit signing key and the service key.
+    pub fn replaces_secrets(&self) -> bool {
+        self.later.replaces_secrets
+    }
+
+    pub(super) fn kind_text(&self) -> &'static str {
+        if self.replaces_secrets() {
+            REPLACE_SECRETS
+        } else {
+            self.kind.as_str()
+        }
+    }
+
     pub fn digest(&self) -> [u8; 32] {
         let recipients = self
             .custodians
@@ -80,7 +106,7 @@ impl Handover {
             .map(|(name, it)| (name.as_str(), it.as_deref().unwrap_or_default()));
         handover_digest(
             &self.id.0,
-            self.kind.as_str(),
+            self.kind_text(),
             self.threshold.into(),
             recipients,
         )
@@ -161,6 +187,14 @@ pub struct Succession {
 pub struct SuccessionFields {
     /// The certificates with which custodians last proved their shares, each with its intermediate ones, in DER.
     pub certificates: BTreeMap<PrincipalName, Vec<Vec<u8>>>,
+    pub later: Later<Chain>,
+}
+
+/// The field that came with the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chain {
+    /// See [`super::Custodians::audit_succession`]. Empty until a signed handover has replaced the shares.
+    pub text: String,
     pub later: Later<()>,
 }
 
@@ -226,6 +260,18 @@ pub enum HandoverStep {
     Discard {
         set: SetId,
     },
+    /// Proposes a rotation of the root key that [replaces the secrets](Handover::replaces_secrets).
+    ProposeNewSecrets {
+        id: SetId,
+        threshold: u8,
+        custodians: BTreeSet<PrincipalName>,
+    },
+    /// For a cluster that requires signatures. A threshold of the present custodians has signed [`Drawn::statement`].
+    DrawSigned {
+        id: SetId,
+        drawn: Box<Drawn>,
+        signatures: Vec<String>,
+    },
 }
 
 impl HandoverStep {
@@ -240,6 +286,15 @@ impl HandoverStep {
                 Act::ChangeCustody,
                 kind.as_str().to_owned(),
             ),
+            Self::ProposeNewSecrets { .. } => of(
+                Op::ProposeHandover,
+                Act::ChangeCustody,
+                REPLACE_SECRETS.to_owned(),
+            )
+            .since(Level::FOURTH),
+            Self::DrawSigned { id, .. } => {
+                by_node(Op::DrawHandover, format!("handover {id}")).since(Level::FOURTH)
+            }
             Self::Abandon { id } => of(
                 Op::AbandonHandover,
                 Act::ChangeCustody,
@@ -269,6 +324,6 @@ impl HandoverStep {
     }
 
     pub fn is_bounded(&self) -> bool {
-        !matches!(self, Self::Propose { custodians, .. } if custodians.len() > CUSTODIANS_MAX)
+        !matches!(self, Self::Propose { custodians, .. } | Self::ProposeNewSecrets { custodians, .. } if custodians.len() > CUSTODIANS_MAX)
     }
 }

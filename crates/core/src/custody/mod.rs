@@ -2,6 +2,7 @@
 
 mod backup;
 mod ceremony;
+mod chain;
 mod handover;
 mod renewal;
 mod seal;
@@ -11,8 +12,8 @@ mod steps;
 
 pub use backup::{Backup, BackupStep};
 pub use handover::{
-    Drawn, Handover, HandoverKind, HandoverStep, OldSet, Renewal, Succession, SuccessionFields,
-    handover_digest,
+    Chain, Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, REPLACE_SECRETS,
+    Renewal, Succession, SuccessionFields, handover_digest,
 };
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;

@@ -1,6 +1,7 @@
 //! The steps of a handover, up to the entry at which it takes effect.
 
 use super::Custodians;
+use super::chain::signed_lines;
 use super::handover::{Drawn, Handover, HandoverKind, HandoverStep, OldSet, Renewal, Succession};
 use super::renewal::UnderKek;
 use super::set::Custody;
@@ -39,15 +40,19 @@ impl Custodians {
             } => {
                 let new =
                     self.propose(&now, (*id, entry.revision), *kind, *threshold, custodians)?;
-                let names: Vec<_> = new.custodians.keys().map(PrincipalName::as_str).collect();
-                note.detail = format!(
-                    "{}, handover {id}, {} of {}",
-                    kind.as_str(),
-                    new.threshold,
-                    names.join(" ")
-                )
-                .into();
-                self.succession.handover = Some(new);
+                self.begin_handover(new, note);
+            }
+            HandoverStep::ProposeNewSecrets {
+                id,
+                threshold,
+                custodians,
+            } => {
+                let (id, kind) = ((*id, entry.revision), HandoverKind::RotateRoot);
+                let mut new = self.propose(&now, id, kind, *threshold, custodians)?;
+                now.signers()
+                    .ok_or(HandoverRefusal::SecretsNeedSignatures)?;
+                new.later.replaces_secrets = true;
+                self.begin_handover(new, note);
             }
             HandoverStep::Abandon { id } => {
                 self.handover(*id)?;
@@ -59,16 +64,12 @@ impl Custodians {
                 handover.approved_by.insert(name.clone());
                 self.note_proved(shared, entry, name);
             }
-            HandoverStep::Draw { id, drawn } => {
-                let handover = self.handover(*id)?;
-                if handover.drawn.is_some() || handover.approved_by.len() < now.threshold.into() {
-                    return Err(Refusal::Conflict);
-                }
-                if !fits(drawn, handover, &now) {
-                    return Err(Refusal::Malformed(Malformation::Custody));
-                }
-                handover.drawn = Some((**drawn).clone());
-            }
+            HandoverStep::Draw { id, drawn } => self.draw(entry, &now, *id, drawn, &[])?,
+            HandoverStep::DrawSigned {
+                id,
+                drawn,
+                signatures,
+            } => self.draw(entry, &now, *id, drawn, signatures)?,
             HandoverStep::NodeRenewed { kek } => {
                 self.renew_node(shared, members, entry.node, *kek)?;
             }
@@ -83,19 +84,52 @@ impl Custodians {
                     .ok_or_else(|| HandoverRefusal::NoCustodian(custodian.clone()))?;
                 self.succession.lost.insert(custodian.clone());
             }
-            HandoverStep::Discard { set } => {
-                let (name, mut sets) = (actor.principal()?, self.succession.old_sets.iter_mut());
-                let own = sets
-                    .find(|it| it.set == *set)
-                    .and_then(|it| it.discarded.get_mut(name));
-                let own = own.ok_or(HandoverRefusal::NoOldShare(*set))?;
-                if self.succession.backup.is_some_and(|it| it.set == *set) {
-                    return Err(HandoverRefusal::BackupNeedsSet.into());
-                }
-                *own = true;
-            }
+            HandoverStep::Discard { set } => self.discard(actor.principal()?, *set)?,
         }
         self.save_succession(shared);
+        Ok(())
+    }
+
+    fn begin_handover(&mut self, new: Handover, note: &mut Note) {
+        let names: Vec<_> = new.custodians.keys().map(PrincipalName::as_str).collect();
+        let (kind, id, threshold) = (new.kind_text(), new.id, new.threshold);
+        note.detail = format!("{kind}, handover {id}, {threshold} of {}", names.join(" ")).into();
+        self.succession.handover = Some(new);
+    }
+
+    fn draw(
+        &mut self,
+        entry: Entry,
+        now: &Custody,
+        id: SetId,
+        drawn: &Drawn,
+        signatures: &[String],
+    ) -> Result<(), Refusal> {
+        // The signatures of an abandoned handover are still in the log.
+        let is_replayed =
+            now.signers().is_some() && self.succession.old_sets.iter().any(|it| it.set == id);
+        let handover = self.handover(id)?;
+        if handover.drawn.is_some() || handover.approved_by.len() < now.threshold.into() {
+            return Err(Refusal::Conflict);
+        }
+        if is_replayed || !fits(drawn, handover, now) {
+            return Err(Refusal::Malformed(Malformation::Custody));
+        }
+        handover.later.signed = signed_lines(entry, (handover, now), drawn, signatures)?;
+        handover.drawn = Some(drawn.clone());
+        Ok(())
+    }
+
+    fn discard(&mut self, name: &PrincipalName, set: SetId) -> Result<(), HandoverRefusal> {
+        let mut sets = self.succession.old_sets.iter_mut();
+        let own = sets
+            .find(|it| it.set == set)
+            .and_then(|it| it.discarded.get_mut(name));
+        let own = own.ok_or(HandoverRefusal::NoOldShare(set))?;
+        if self.succession.backup.is_some_and(|it| it.set == set) {
+            return Err(HandoverRefusal::BackupNeedsSet);
+        }
+        *own = true;
         Ok(())
     }
 
@@ -135,6 +169,9 @@ impl Custodians {
         }
         if old_sets.len() >= OLD_SETS_MAX && kind != HandoverKind::RotateKek {
             return Err(HandoverRefusal::TooMany.into());
+        }
+        if kind != HandoverKind::RotateKek {
+            self.check_room_in_succession()?;
         }
         let present = now
             .custodians
@@ -271,6 +308,7 @@ impl Custodians {
         let Some(Handover {
             kind,
             proposed,
+            later,
             drawn: Some(Drawn {
                 custody: mut new, ..
             }),
@@ -309,6 +347,9 @@ impl Custodians {
             ..new.share_set()
         };
         self.set_custody(shared, new);
+        if kind != HandoverKind::RotateKek && !later.signed.is_empty() {
+            self.extend_succession(&old, &later.signed, &shared.audit.tree);
+        }
         self.save_succession(shared);
         shared.record_event(entry, Op::CompleteHandover, Note::of(detail));
     }
@@ -359,5 +400,5 @@ fn fits(
         && new.threshold == handover.threshold
         && new.signers().is_some() == now.signers().is_some()
         && Some(new.generation.0) == generation
-        && new.audit_verifier_key == now.audit_verifier_key
+        && (new.audit_verifier_key != now.audit_verifier_key) == handover.replaces_secrets()
 }

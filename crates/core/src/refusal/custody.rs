@@ -1,7 +1,7 @@
 //! Refusals about custodians and their shares.
 
 use crate::ids::SetId;
-use crate::limits::{MISSING_NAMED_MAX, OLD_SETS_MAX};
+use crate::limits::{MISSING_NAMED_MAX, OLD_SETS_MAX, SUCCESSION_BYTES_MAX};
 use crate::names::PrincipalName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -74,4 +74,15 @@ pub enum HandoverRefusal {
         "the newest backup opens only with these shares: keep yours until somebody has run `conclave cluster backup`"
     )]
     BackupNeedsSet,
+    #[error(
+        "verifiers accept a new audit key only with the signatures of custodians, and this cluster does not require them yet: have \
+         the custodians run `conclave custody require-signatures` first"
+    )]
+    SecretsNeedSignatures,
+    #[error("a threshold of the present custodians has not signed the result of this handover")]
+    Unsigned,
+    #[error(
+        "the succession of this cluster has {SUCCESSION_BYTES_MAX} bytes, and has no room for another set of shares"
+    )]
+    SuccessionFull,
 }

@@ -32,6 +32,11 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "RegionRefusal.33 ExportDenied: tuple(2)",
     "Refusal.51 WrappedKeyUsed: tuple(16)",
     "Act.36 Compromise: unit",
+    "HandoverRefusal.10 SecretsNeedSignatures: unit",
+    "HandoverRefusal.11 Unsigned: unit",
+    "HandoverRefusal.12 SuccessionFull: unit",
+    "Handover.7 later: option struct HandoverFields(3)",
+    "SuccessionFields.1 later: option struct Chain(2)",
     // Only nodes give these.
     "NameRefusal.3 WrapsObjects: tuple(2)",
     "RegionRefusal.29 KeepsKeys: unit",

@@ -95,7 +95,7 @@ impl Machine {
     fn check_archive(&self) -> Result<bool, StoreError> {
         let (log, key) = {
             let state = self.state.read();
-            let key = state.custody().map(|it| it.audit_verifier_key.clone());
+            let key = state.custodians().audit_keys();
             (state.audit().clone(), key.unwrap_or_default())
         };
         let segment = self.unchecked_segment()?;

@@ -13,6 +13,7 @@ use conclave_core::custody::{Drawn, Handover, HandoverKind, HandoverStep};
 use conclave_core::refusal::HandoverRefusal;
 use conclave_core::{AttemptId, Change, Custody, Generation, PrincipalName, Refusal};
 use conclave_crypto::RootKey;
+use conclave_crypto::custodian::CustodianKey;
 
 pub(crate) async fn approve(
     context: &NodeContext,
@@ -57,20 +58,13 @@ pub(crate) async fn approve(
     attempt.approves = digest.to_vec();
     let slot = &context.seal.approvals;
     let complete = attempt.count(slot, custody.threshold, &caller.principal, share);
-    let Some(root_key) = complete
-        .map(|it| rebuild(context, &custody, &it))
-        .transpose()?
-    else {
+    let Some(complete) = complete else {
         return Ok(());
     };
-    keep_from_swap(root_key.expose());
-    let drawn = Box::new(draw(context, &custody, &handover, root_key).await?);
+    let step = draw_and_sign(context, &custody, &handover, complete).await?;
     let committed = async {
         match context
-            .write_as_node(
-                Change::Handover(HandoverStep::Draw { id, drawn }),
-                caller.deadline,
-            )
+            .write_as_node(Change::Handover(step), caller.deadline)
             .await
         {
             // After a conflict, another node was faster.
@@ -81,6 +75,31 @@ pub(crate) async fn approve(
         }
     };
     committed.await.map_err(ServiceError::after_commit)
+}
+
+/// The shares of `approvals` also give the keys with which their custodians sign the result.
+async fn draw_and_sign(
+    context: &NodeContext,
+    now: &Custody,
+    handover: &Handover,
+    approvals: Attempt,
+) -> Result<HandoverStep, ServiceError> {
+    let root_key = rebuild(context, now, &approvals)?;
+    keep_from_swap(root_key.expose());
+    let (id, drawn) = (
+        handover.id,
+        Box::new(draw(context, now, handover, root_key).await?),
+    );
+    if now.signers().is_none() {
+        return Ok(HandoverStep::Draw { id, drawn });
+    }
+    let statement = drawn.statement(handover, now);
+    let keys = approvals.shares.values().map(CustodianKey::of);
+    Ok(HandoverStep::DrawSigned {
+        id,
+        drawn,
+        signatures: keys.map(|key| key.sign(&statement)).collect(),
+    })
 }
 
 async fn draw(
@@ -108,6 +127,9 @@ async fn draw(
         )
         .await?;
         (custody.wrapped, custody.later.old_kek) = (wrapped, Some(old_kek));
+    }
+    if handover.replaces_secrets() {
+        material::replace_audit_key(env, cluster, &mut custody, root_key).await?;
     }
     if handover.kind == HandoverKind::RotateKek {
         material::anchor(cluster, root_key, &mut custody)?;

@@ -60,6 +60,7 @@ impl ServiceError {
             Self::Tampered { .. }          => (DataLoss,           Reason::MaterialTampered,      Some(Use::MaterialTampered)),
             Self::Sealed { .. }            => (Unavailable,        Reason::NodeSealed,            None),
             Self::Keyless { .. }           => (Unavailable,        Reason::NodeSealed,            None),
+            Self::AuditKeyRetired          => (Unavailable,        Reason::NodeSealed,            None),
             Self::NotLeading(_)            => (FailedPrecondition, Reason::MemberState,           None),
             Self::KekMissing(_)            => (Unavailable,        Reason::KekMissing,            None),
             Self::NotSealed { .. }         => (FailedPrecondition, Reason::NodeUnsealed,          None),

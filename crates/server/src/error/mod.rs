@@ -138,6 +138,11 @@ pub enum ServiceError {
         "the software KEK is being rotated, and this node does not have KEK {0} at the moment: try again"
     )]
     KekMissing(KekNumber),
+    #[error(
+        "a handover has replaced the audit signing key, and this node signs nothing until custodians give it their new shares with \
+         `conclave custody unseal`"
+    )]
+    AuditKeyRetired,
     #[error("node {node} uses no keys: {fault}")]
     StateDiffers { node: NodeId, fault: String },
     #[error("the root key has not been made yet: run `conclave custody init`")]
@@ -258,6 +263,7 @@ impl ServiceError {
                 | Self::Sealed { .. }
                 | Self::StateDiffers { .. }
                 | Self::Keyless { .. }
+                | Self::AuditKeyRetired
                 | Self::Stopping
                 | Self::LeaseEnded { .. }
                 | Self::Overloaded { .. }

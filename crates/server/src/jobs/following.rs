@@ -8,6 +8,7 @@ use crate::error::ServiceError;
 use crate::limits::{
     KEYS_EXAMINED_FOR_USES, LINK_COMMIT_PATIENCE, LINK_ENTRY_BYTES, LINK_STALLED_AFTER,
 };
+use crate::material::LogToSign;
 use conclave_core::limits::USES_REPORTED_MAX;
 use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Reply, Request, Update};
 use conclave_core::{
@@ -234,9 +235,10 @@ async fn signed(
         let (mut request, count) = state.request(offer.fingerprint()).map_err(Refusal::from)?;
         fill(state, &mut request);
         let home = state.regions().home().cloned().unwrap_or_default();
-        Ok::<_, ServiceError>((request, keys, count, state.audit().clone(), home))
+        Ok::<_, ServiceError>((request, keys, count, LogToSign::of(state), home))
     })?;
-    request.checkpoint = unsealed.checkpoint(log.size(), &log.root());
+    unsealed.check_audit_key(&log)?;
+    request.checkpoint = unsealed.checkpoint(log.tree.size(), &log.tree.root());
     let request = request.encode();
     Ok((
         signed_request(&keys, &home, request.clone(), &request)?,

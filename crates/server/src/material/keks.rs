@@ -33,7 +33,7 @@ pub(crate) async fn create(
     let keys = UnderRoot {
         integrity: IntegrityKey::new(random(env, b"conclave/1/integrity-key").await?),
         software_kek: (FIRST_KEK, random(env, SOFTWARE_KEK_LABEL).await?),
-        audit_seed: AuditSigningSeed::new(random(env, b"conclave/1/audit-key").await?),
+        audit_seed: AuditSigningSeed::new(random(env, AUDIT_KEY_LABEL).await?),
         hsm_kek: random(env, b"conclave/1/hsm-kek").await?,
         cluster,
         generation,
@@ -97,6 +97,30 @@ pub(crate) async fn renew(
     ))
 }
 
+/// Gives a drawn custody a new audit signing key. `root_key` is its own root key.
+pub(crate) async fn replace_audit_key(
+    env: &Env,
+    cluster: ClusterId,
+    custody: &mut Custody,
+    root_key: &RootKey,
+) -> Result<(), ServiceError> {
+    let (kek, wrapped) = (root::secrets_kek(root_key), &mut custody.wrapped);
+    let integrity = kwp::unwrap(&kek, &wrapped.integrity_key.blob).map_err(failed)?;
+    let integrity = IntegrityKey::from_slice(integrity.expose()).map_err(failed)?;
+    let seed = AuditSigningSeed::new(random(env, AUDIT_KEY_LABEL).await?);
+    let material = PrivateMaterial::from_slice(seed.expose()).map_err(failed)?;
+    let blob = kwp::wrap(&kek, &material).map_err(failed)?;
+    let place = binding((cluster, custody.generation, AUDIT), FIRST_KEK);
+    wrapped.audit_signing_key = Wrapped {
+        kek: FIRST_KEK,
+        tag: wrap::bind_tag(&integrity, &place.encode(), &blob).to_vec(),
+        blob,
+    };
+    custody.audit_verifier_key = audit::verifier_key(&seed, &origin(cluster)).expect(GOOD_ORIGIN);
+    Ok(())
+}
+
+const AUDIT_KEY_LABEL: &[u8] = b"conclave/1/audit-key";
 const SOFTWARE_KEK_LABEL: &[u8] = b"conclave/1/software-kek";
 
 /// A root key and the keys that it wraps, in clear.

@@ -4,6 +4,7 @@
 //! the HSM.
 
 mod attempt;
+mod audit_key;
 mod drawn;
 mod generate;
 mod imports;
@@ -31,6 +32,7 @@ use crate::limits::{
     HSM_PLACES, HSM_PLACES_EACH, HSM_PLACES_LONG, LOADED_VERSIONS_MAX, LONG_BATCHES_EACH,
 };
 pub(crate) use attempt::Attempt;
+pub(crate) use audit_key::LogToSign;
 use conclave_core::{
     Algorithm, AuditTree, ClusterId, Custody, Generation, KekNumber, KeyId, KeyName, Protection,
     SetId, VersionNumber, Wrapped,
@@ -43,8 +45,8 @@ use conclave_env::{Env, Hsm, HsmError, HsmKey, HsmKeyKind};
 use drawn::Drawn;
 pub(crate) use generate::is_made_of_primes;
 pub use keks::UnderRoot;
-pub(crate) use keks::{Keks, create, renew};
 use keks::{check_tag, integrity_kind, unwrap_checked};
+pub(crate) use keks::{Keks, create, renew, replace_audit_key};
 use loaded::{Forgotten, Loaded, LoadedVersions};
 pub(crate) use many::{Coded, Signed};
 use pairs::PairKind;

@@ -7,6 +7,7 @@ use crate::callers::{Asker, Caller};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
+use crate::material::LogToSign;
 use conclave_core::limits::FORGOTTEN_RECORDS_MAX;
 use conclave_core::refusal::Malformation;
 use conclave_core::{Act, AuditSequence, Change, Refusal, Target};
@@ -299,24 +300,18 @@ impl AuditService for AuditApi {
         let replica = self
             .reader(&caller, convert::consistency(asked.consistency)?)
             .await?;
-        let (size, root, verifier_key) = replica.with_state(|state| {
-            let key = state
-                .custody()
-                .map(|custody| custody.audit_verifier_key.clone());
-            (
-                state.audit().size(),
-                state.audit().root(),
-                key.unwrap_or_default(),
-            )
-        });
+        let log = replica.with_state(LogToSign::of);
+        let (size, root) = (log.tree.size(), log.tree.root());
         let signer = self.0.signer(&replica, caller.deadline).await;
-        let checkpoint = signer.map(|it| it.checkpoint(size, &root));
+        let signed = signer.and_then(|it| Ok((it.succession(&log)?, it.checkpoint(size, &root))));
+        let (succession, checkpoint) = signed.unwrap_or((log.succession, String::new()));
         Ok(Response::new(wire::AuditRoot {
             size,
             root_hash: root.to_vec(),
             applied_index: replica.status().applied,
-            checkpoint: checkpoint.unwrap_or_default(),
-            verifier_key,
+            checkpoint,
+            verifier_key: log.verifier_key,
+            succession,
         }))
     }
 }

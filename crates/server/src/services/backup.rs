@@ -6,6 +6,7 @@ use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
+use crate::material::LogToSign;
 use conclave_backup::{Manifest, Packer};
 use conclave_core::custody::{Backup, BackupStep};
 use conclave_core::{Act, Change, Refusal, State, Target};
@@ -62,7 +63,7 @@ impl ClusterApi {
             .0
             .replica
             .get()?
-            .with_state(|state| state.custody().map(|it| it.audit_verifier_key.clone()));
+            .with_state(|state| state.custodians().audit_keys());
         let manifest = Manifest::verify(&key.ok_or(ServiceError::NoCustody)?, manifest);
         let manifest = manifest.map_err(|why| ServiceError::invalid("manifest", why))?;
         self.0
@@ -85,7 +86,7 @@ impl Sender {
             // Again, because the state has moved on since the request was recorded.
             state.custodians().check_backup()?;
             Ok::<_, Refusal>((
-                state.audit().clone(),
+                LogToSign::of(state),
                 state.time(),
                 state.custody().ok_or(Refusal::NoCustody)?.set,
             ))
@@ -104,13 +105,13 @@ impl Sender {
             set,
             ..Backup::default()
         });
-        let checkpoint = self
+        let signer = self
             .context
             .signer(&replica, Instant::now() + DEADLINE_DEFAULT)
-            .await?
-            .manifest(&log, &lines);
+            .await?;
         self.send(BackupPiece {
-            checkpoint,
+            succession: signer.succession(&log)?,
+            checkpoint: signer.manifest(&log.tree, &lines),
             ..BackupPiece::default()
         })
         .await

@@ -214,16 +214,24 @@ impl CustodyService for CustodyApi {
             .into());
         }
         let id = SetId(self.0.env.entropy.draw());
-        self.step(
-            &caller,
-            HandoverStep::Propose {
+        let step = match (asked.replace_secrets, kind) {
+            (false, _) => HandoverStep::Propose {
                 id,
                 kind,
                 threshold,
                 custodians,
             },
-        )
-        .await
+            (true, HandoverKind::RotateRoot) => HandoverStep::ProposeNewSecrets {
+                id,
+                threshold,
+                custodians,
+            },
+            (true, HandoverKind::Reshare | HandoverKind::RotateKek) => {
+                let rule = "only a rotation of the root key can replace the secrets";
+                return Err(ServiceError::invalid("replace_secrets", rule).into());
+            }
+        };
+        self.step(&caller, step).await
     }
 
     async fn abandon_handover(

@@ -169,6 +169,7 @@ fn handover(context: &NodeContext, it: &Handover, caller: &PrincipalName) -> wir
         custodians: custodians.collect(),
         approvals: attempt(context, &context.seal.approvals, it.id),
         drawn: it.drawn.is_some(),
+        replace_secrets: it.replaces_secrets(),
         digest: it.digest().to_vec(),
         encrypted_share: dealt(caller)
             .map(|(_, share)| share.clone())

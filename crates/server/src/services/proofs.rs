@@ -7,7 +7,7 @@ use super::key::KeyApi;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{ERASURES_EXAMINED_MAX, PROOFS_MAX};
-use crate::material::Unsealed;
+use crate::material::{LogToSign, Unsealed};
 use conclave_core::audit::history::erasures_of;
 use conclave_core::audit::root_by_path;
 use conclave_core::refusal::RegionRefusal;
@@ -23,12 +23,8 @@ pub(super) fn prove(
     replica: &Replica,
     records: &[AuditSequence],
 ) -> Result<wire::RecordProofs, ServiceError> {
-    let (size, root, verifier_key) = replica.with_state(|state| {
-        let custody = state.custody();
-        let key = custody.map(|custody| custody.audit_verifier_key.clone());
-        let log = state.audit();
-        (log.size(), log.root(), key.unwrap_or_default())
-    });
+    let log = replica.with_state(LogToSign::of);
+    let (size, root, succession) = (log.tree.size(), log.tree.root(), signer.succession(&log)?);
     if let Some(beyond) = records.iter().find(|record| record.0 >= size) {
         let rule =
             format!("the log has {size} records, numbered from 0: there is no record {beyond}");
@@ -52,7 +48,8 @@ pub(super) fn prove(
         records: records.iter().map(proof).collect::<Result<_, _>>()?,
         size,
         checkpoint: signer.checkpoint(size, &root),
-        verifier_key,
+        verifier_key: log.verifier_key,
+        succession,
     })
 }
 

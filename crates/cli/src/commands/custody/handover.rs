@@ -11,7 +11,7 @@ use crate::parse_bytes::{Bytes, digest};
 use crate::session::Session;
 use crate::{files, fleet};
 use clap::{Args, Subcommand};
-use conclave_client::v1::HandoverKind;
+use conclave_client::v1::HandoverKind::{self, Reshare, RotateKek, RotateRoot};
 use conclave_client::{Client, v1};
 use conclave_crypto::{ShareFile, decrypt_with};
 
@@ -24,7 +24,13 @@ pub(crate) enum HandoverCommand {
     Reshare(CustodiansArgs),
     /// Propose a new root key, with new shares and a new software KEK
     #[command(after_help = ROTATE_ROOT_HELP)]
-    RotateRoot(CustodiansArgs),
+    RotateRoot {
+        #[command(flatten)]
+        custodians: CustodiansArgs,
+        /// Also replace the audit signing key and the service key, as after an intrusion
+        #[arg(long)]
+        replace_secrets: bool,
+    },
     /// Propose a new software KEK; the shares stay
     #[command(after_help = "Example:\n  conclave custody rotate-kek")]
     RotateKek,
@@ -73,7 +79,7 @@ pub(crate) enum HandoverCommand {
     },
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct CustodiansArgs {
     /// A custodian after the handover; repeat it for each [default: the present custodians]
     #[arg(long = "custodian", value_name = "NAME", value_delimiter = ',', value_parser = principal)]
@@ -93,12 +99,16 @@ shares unseal. Afterwards nodes refuse the old shares, but enough of \
 them still rebuild the root key. If you do not trust their holders, use rotate-root.";
 
 const ROTATE_ROOT_HELP: &str = "\
-Example:
+Examples:
   conclave custody rotate-root
+  conclave custody rotate-root --replace-secrets
 
 All custodians then join with a new identity, a quorum approves with the old shares, and everybody \
 accepts their new share. The nodes serve all the time. When custodians have given their new shares \
-to every unsealed node, the cluster re-wraps all keys. Unused import jobs end.";
+to every unsealed node, the cluster re-wraps all keys. Unused import jobs end.
+
+--replace-secrets needs a cluster that requires signatures. Afterwards, give everybody who verifies \
+the audit log what `conclave audit succession` prints.";
 
 const APPROVE_HELP: &str = "\
 Example:
@@ -119,13 +129,14 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
     let client = session.custody_client()?;
     let request_id = Vec::new();
     let after = match command {
-        HandoverCommand::Reshare(args) => {
-            propose(&client, HandoverKind::Reshare, Some(args)).await?
+        HandoverCommand::Reshare(args) => propose(&client, Reshare, args, false).await?,
+        HandoverCommand::RotateRoot {
+            custodians,
+            replace_secrets,
+        } => propose(&client, RotateRoot, custodians, replace_secrets).await?,
+        HandoverCommand::RotateKek => {
+            propose(&client, RotateKek, CustodiansArgs::default(), false).await?
         }
-        HandoverCommand::RotateRoot(args) => {
-            propose(&client, HandoverKind::RotateRoot, Some(args)).await?
-        }
-        HandoverCommand::RotateKek => propose(&client, HandoverKind::RotateKek, None).await?,
         HandoverCommand::Approve {
             digest,
             node,
@@ -195,16 +206,15 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
 async fn propose(
     client: &Client,
     kind: HandoverKind,
-    args: Option<CustodiansArgs>,
+    args: CustodiansArgs,
+    replace_secrets: bool,
 ) -> Result<v1::CustodyStatus, CliError> {
-    let (custodians, threshold) = args
-        .map(|it| (it.custodians, it.threshold.unwrap_or(0)))
-        .unwrap_or_default();
     let request = v1::ProposeHandoverRequest {
         request_id: Vec::new(),
         kind: kind.into(),
-        custodians,
-        threshold,
+        custodians: args.custodians,
+        threshold: args.threshold.unwrap_or(0),
+        replace_secrets,
     };
     Ok(client.propose_handover(request).await?)
 }

@@ -98,13 +98,22 @@ fn kind(handover: &v1::Handover) -> String {
         .replace('_', "-")
 }
 
+fn kind_with_flag(handover: &v1::Handover) -> String {
+    if handover.replace_secrets {
+        conclave_core::custody::REPLACE_SECRETS.to_owned()
+    } else {
+        kind(handover)
+    }
+}
+
 /// Computed here, so that a custodian approves exactly what this program has shown.
 pub(super) fn digest(it: &v1::Handover) -> [u8; 32] {
     let recipients = it
         .custodians
         .iter()
         .map(|it| (it.name.as_str(), it.recipient.as_str()));
-    conclave_core::custody::handover_digest(&it.handover_id, &kind(it), it.threshold, recipients)
+    let kind = kind_with_flag(it);
+    conclave_core::custody::handover_digest(&it.handover_id, &kind, it.threshold, recipients)
 }
 
 fn approvers(handover: &v1::Handover) -> &[String] {
@@ -116,7 +125,10 @@ fn approvers(handover: &v1::Handover) -> &[String] {
 
 fn handover_text(it: &v1::Handover, needed: u32) -> String {
     let id = hex::encode(&it.handover_id);
-    let mut lines = vec![format!("handover {id}: {}", kind(it))];
+    let mut lines = vec![format!("handover {id}: {}", kind_with_flag(it))];
+    if it.replace_secrets {
+        lines.push("it also replaces the audit signing key and the service key".to_owned());
+    }
     if it.kind() != v1::HandoverKind::RotateKek {
         lines.push(format!(
             "afterwards, {} of these custodians unseal:",
@@ -182,6 +194,7 @@ pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
         json!({
             "handover_id": hex::encode(&it.handover_id),
             "kind": kind(it),
+            "replace_secrets": it.replace_secrets,
             "digest": hex::encode(digest(it)),
             "threshold": it.threshold,
             "custodians": it.custodians.iter().map(custodian).collect::<Value>(),
