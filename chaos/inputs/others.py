@@ -41,6 +41,7 @@ STATE = {
     **options("conclave audit archive", to=""),
     **options("conclave audit export", cursor="--out {new} --principal nobody"),
     **options("conclave audit prove", archive="1 {verifier}"),
+    **options("conclave audit verify", archive="proof {verifier}"),
     **options("conclave cluster backup", to=""),
     **options("conclaved drill", survivor="{node} {verifier}", archive=RECOVERY),
     **options("conclaved restore", survivor=f"{{node}} {{verifier}} {RESTORE}", archive=f"{RECOVERY} {RESTORE}"),

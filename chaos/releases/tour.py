@@ -76,6 +76,7 @@ def first_line(cli: Cluster, line: str) -> None:
 def audit(cli: Cluster) -> None:
     key = cli("audit root")["verifier_key"]
     cli.wait_for("audit root --all", lambda _: True)
+    cli(f"audit succession --verifier-key {key}")
     for form in ("", "--format ocsf"):
         cli(f"audit export {form}")
     first_line(cli, "audit tail --start 0")

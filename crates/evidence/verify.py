@@ -3,6 +3,7 @@
 
     verify.py PACK VERIFIER_KEY
 
+VERIFIER_KEY may also be the text of a succession that you trust: this script does not check the custodians' signatures in it.
 It checks the signature, each record, and that no record of the period is missing. It does not check the report's sentences.
 """
 
@@ -33,6 +34,21 @@ def signed(checkpoint, verifier_key):
     origin, size, root = text.split("\n")[:3]
     need(origin == name, "the checkpoint is of another log")
     return int(size), b64decode(root)
+
+
+def signed_by_one_of(checkpoint, own_key, trusted):
+    """Like `signed`. A retired key of a succession counts only up to its last record (docs/internals/format/succession.md)."""
+    if not trusted.startswith("conclave-succession/1"):
+        return signed(checkpoint, trusted)
+    lines = [it.split() for it in trusted.splitlines() if it]
+    keys = list(dict.fromkeys(it[1] for it in lines if it[0] == "audit-key"))
+    ends = dict(zip(keys, ((int(it[1]), bytes.fromhex(it[2])) for it in lines if it[0] == "retired"), strict=False))
+    need(own_key in keys, "the succession does not have the pack's key")
+    log = signed(checkpoint, own_key)
+    if own_key in ends and log != ends[own_key]:
+        need(log[0] < ends[own_key][0], "the pack's key was retired before this checkpoint")
+        print("warning: only a retired key has signed this pack")
+    return log
 
 
 def number(leaf, at, tag):
@@ -81,7 +97,8 @@ def verify(path, verifier_key):
         need(pack.getnames() == FILES, f"a pack has exactly these files: {FILES}")
         about, report = (json.load(pack.extractfile(it)) for it in ("pack.json", "report.json"))
         need(about["format"] == 1 and about["scope"] == report["scope"], "the pack has another format, or two periods")
-        expected = signed(pack.extractfile("checkpoint").read().decode(), verifier_key)
+        checkpoint, own_key = (pack.extractfile(it).read().decode() for it in ("checkpoint", "verifier-key"))
+        expected = signed_by_one_of(checkpoint, own_key.strip(), verifier_key)
         size, root, inside, is_over = replay(pack.extractfile("log"), about["scope"])
     need((size, root) == expected, "the records do not match the signed checkpoint")
     need(inside == sum(it["records"] for it in report["populations"]), "the report counts other records than the log has")

@@ -17,6 +17,7 @@ use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::members::Member;
 use conclave_core::{AuditRecord, AuditSequence, KeyName, Restoration, State, VersionNumber};
+use conclave_crypto::CryptoError;
 use conclave_mem::{MemEntropy, MemStorage};
 use conclave_server::restore::{Origin, Restore, RestoreError};
 use prost::Message as _;
@@ -175,20 +176,20 @@ impl Run {
     /// `None` if no node can sign a checkpoint at this moment.
     fn remains(&self, machines: &[Machine; 3], rng: &mut ChaCha8Rng) -> Result<Option<Recovery>> {
         let old = self.watch.ledger.committed().clone();
-        let sign = |it: &Machine| {
-            Some(
-                it.context()?
-                    .seal
-                    .keys()
-                    .ok()?
-                    .checkpoint(old.audit().size(), &old.audit().root()),
-            )
-        };
-        let (Some(checkpoint), Some(custody)) = (self.members().find_map(sign), old.custody())
-        else {
+        let Some(keys) = old.custodians().audit_keys() else {
             return Ok(None);
         };
-        let mut trust = Trust::new(&custody.audit_verifier_key)?;
+        let mut trust = Trust::new(&keys)?;
+        let sign = |it: &Machine| {
+            let keys = it.context()?.seal.keys().ok()?;
+            let checkpoint = keys.checkpoint(old.audit().size(), &old.audit().root());
+            // A node keeps a retired key until it gets the new shares, and refuses to sign with it.
+            let refusal = trust.verify(&checkpoint).err();
+            (!matches!(refusal, Some(CryptoError::AuditKeyRetired { .. }))).then_some(checkpoint)
+        };
+        let Some(checkpoint) = self.members().find_map(sign) else {
+            return Ok(None);
+        };
         trust.add_checkpoint(&checkpoint)?;
         let backups = self.shared.backups.lock();
         let mut indexed = Vec::new();

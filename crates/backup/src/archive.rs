@@ -13,13 +13,14 @@ use conclave_core::audit::{
     root_over,
 };
 use conclave_crypto::CryptoError;
-use conclave_crypto::audit::verify_checkpoint;
-use conclave_crypto::succession::AuditKeys;
+use conclave_crypto::succession::{AuditKeys, SignedRoot};
 use conclave_proto::v1::{AuditEntry, BackupPiece, RecordProof, RecordProofs};
 use std::iter::once;
 use thiserror::Error;
 
 const CHECKPOINT: &str = "checkpoint";
+/// Only in the archive of a cluster that has replaced its audit key.
+const SUCCESSION: &str = "succession";
 
 #[derive(Debug, Error)]
 pub enum ArchiveError {
@@ -46,7 +47,7 @@ pub enum ArchiveError {
 #[derive(Clone)]
 pub struct Archive {
     files: Repository,
-    verifier_key: String,
+    keys: AuditKeys,
     /// Empty for a new archive.
     checkpoint: String,
     size: u64,
@@ -97,28 +98,39 @@ impl Archive {
     }
 
     pub(crate) fn read(files: Repository, verifier_key: &str) -> Result<Self, ArchiveError> {
-        AuditKeys::parse(verifier_key).map_err(BackupError::VerifierKey)?;
-        let found = files.get_small(CHECKPOINT, ARCHIVE_FILE_BYTES_MAX)?;
-        let empty = Self {
+        let mut archive = Self {
+            keys: AuditKeys::parse(verifier_key).map_err(BackupError::VerifierKey)?,
             files,
-            verifier_key: verifier_key.to_owned(),
             checkpoint: String::new(),
             size: 0,
             root: Hash::default(),
         };
-        match found {
-            Some(bytes) => empty.under(&String::from_utf8_lossy(&bytes)),
-            None => Ok(empty),
+        let Some(checkpoint) = archive.text(CHECKPOINT)? else {
+            return Ok(archive);
+        };
+        if archive.keys.verify(&checkpoint).is_err()
+            && let Some(succession) = archive.text(SUCCESSION)?
+        {
+            let place = archive.files.place(SUCCESSION);
+            let followed = archive.keys.follow(&succession);
+            followed.map_err(|why| ArchiveError::Checkpoint { place, why })?;
         }
+        archive.under(&checkpoint)
+    }
+
+    fn text(&self, name: &str) -> Result<Option<String>, BackupError> {
+        let found = self.files.get_small(name, ARCHIVE_FILE_BYTES_MAX)?;
+        Ok(found.map(|it| String::from_utf8_lossy(&it).into_owned()))
+    }
+
+    fn signed(&self, checkpoint: &str, place: String) -> Result<SignedRoot<'_>, ArchiveError> {
+        let signed = self.keys.verify(checkpoint);
+        signed.map_err(|why| ArchiveError::Checkpoint { place, why })
     }
 
     fn under(self, checkpoint: &str) -> Result<Self, ArchiveError> {
-        let (size, root) = verify_checkpoint(&self.verifier_key, checkpoint).map_err(|why| {
-            ArchiveError::Checkpoint {
-                place: self.files.place(CHECKPOINT),
-                why,
-            }
-        })?;
+        let SignedRoot { size, root, .. } =
+            self.signed(checkpoint, self.files.place(CHECKPOINT))?;
         Ok(Self {
             checkpoint: checkpoint.to_owned(),
             size,
@@ -129,6 +141,19 @@ impl Archive {
 
     pub fn checkpoint(&self) -> &str {
         &self.checkpoint
+    }
+
+    /// The keys that the caller gave, and the later ones to which the archive's succession leads.
+    pub fn keys(&self) -> &AuditKeys {
+        &self.keys
+    }
+
+    /// Empty unless the cluster has replaced its audit key.
+    pub fn succession(&self) -> String {
+        if self.keys.first() == self.keys.newest() {
+            return String::new();
+        }
+        self.keys.to_string()
     }
 
     pub fn size(&self) -> u64 {
@@ -177,12 +202,13 @@ impl Archive {
                 path: path.iter().map(|it| it.to_vec()).collect(),
             })
         };
+        let signed = self.signed(&self.checkpoint, self.files.place(CHECKPOINT))?;
         Ok(RecordProofs {
             records: records.iter().map(proof).collect::<Result<_, _>>()?,
             size,
             checkpoint: self.checkpoint.clone(),
-            verifier_key: self.verifier_key.clone(),
-            succession: String::new(),
+            verifier_key: signed.key.to_owned(),
+            succession: self.succession(),
         })
     }
 
@@ -200,6 +226,7 @@ impl Archive {
         });
         let signed = BackupPiece {
             checkpoint,
+            succession: self.succession(),
             ..BackupPiece::default()
         };
         Box::new(
@@ -214,12 +241,8 @@ impl Archive {
 
     /// Whether the archive begins with the log of another signed checkpoint.
     pub fn begins_with(&self, checkpoint: &str, place: &str) -> Result<bool, ArchiveError> {
-        let old = verify_checkpoint(&self.verifier_key, checkpoint).map_err(|why| {
-            ArchiveError::Checkpoint {
-                place: place.to_owned(),
-                why,
-            }
-        })?;
+        let old = self.signed(checkpoint, place.to_owned())?;
+        let old = (old.size, old.root);
         let (record, size) = (old.0.saturating_sub(1), self.size);
         if old.0 > size {
             return Err(ArchiveError::NoRecord { record, size });
@@ -332,8 +355,12 @@ impl Growing {
     /// Stores the checkpoint of `grown` with the lines of its witnesses. Then deletes the partial tiles that have become full.
     pub fn publish(self, grown: &Archive, cosignatures: &str) -> Result<(), ArchiveError> {
         let Archive { files, size, .. } = &self.archive;
-        if Archive::read(files.clone(), &grown.verifier_key)?.size != *size {
+        if Archive::read(files.clone(), &grown.keys.to_string())?.size != *size {
             return Err(ArchiveError::TwoWriters);
+        }
+        let succession = grown.succession();
+        if !succession.is_empty() && grown.text(SUCCESSION)?.as_ref() != Some(&succession) {
+            files.put_small(vec![(SUCCESSION.to_owned(), succession.into())])?;
         }
         let checkpoint = [&grown.checkpoint, cosignatures].concat();
         files.put_small(vec![(CHECKPOINT.to_owned(), checkpoint.into())])?;

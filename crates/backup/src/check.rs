@@ -8,6 +8,7 @@ use crate::{Pieces, Sink};
 use conclave_core::audit::{Archived, Hash, SEGMENT_LEVEL, Subtree};
 use conclave_core::custody::Backup;
 use conclave_core::{AuditTree, LogIndex, RowChange, State, Table};
+use conclave_crypto::succession::AuditKeys;
 use conclave_proto::v1::{BackupPiece, BackupRow};
 use prost::Message as _;
 use std::ops::Range;
@@ -20,6 +21,8 @@ pub struct Verified {
     pub backup: Option<Backup>,
     /// The later records that a single file has beside its manifest. They are not verified yet.
     pub(crate) later: Vec<BackupPiece>,
+    /// What came beside the manifest, for [`Trust::follow`].
+    pub succession: String,
 }
 
 impl Verified {
@@ -34,7 +37,12 @@ impl Verified {
         trust: &Trust,
         sink: Sink<'_>,
     ) -> Result<Self, BackupError> {
-        Check::all(pieces, trust, sink)?.load(index)
+        let is_known = |state: &State| {
+            let own = state.custodians().audit_keys().unwrap_or_default();
+            let (own, known) = (AuditKeys::parse(&own), trust.keys());
+            own.is_ok_and(|it| known.has(it.newest()) || known.leads_to(&it))
+        };
+        Check::all(pieces, trust, sink)?.load(index, is_known)
     }
 }
 
@@ -47,6 +55,7 @@ pub(crate) struct Check<'a> {
     archived: Range<u64>,
     pub(crate) log: AuditTree,
     pub(crate) manifest: String,
+    succession: String,
     later: Vec<BackupPiece>,
 }
 
@@ -60,6 +69,7 @@ impl<'a> Check<'a> {
             archived: 0..0,
             log: AuditTree::default(),
             manifest: String::new(),
+            succession: String::new(),
             later: Vec::new(),
         }
     }
@@ -79,7 +89,7 @@ impl<'a> Check<'a> {
         }
         if piece.table.is_empty() {
             self.later = later_pieces(&piece)?;
-            self.manifest = piece.checkpoint;
+            (self.manifest, self.succession) = (piece.checkpoint, piece.succession);
             return Ok(Vec::new());
         }
         let is_named = |it: &Table| it.name() == piece.table && *it != Table::Tiles;
@@ -166,28 +176,38 @@ impl<'a> Check<'a> {
         if self.manifest.is_empty() {
             return Err(Damaged("it ends before its manifest"));
         }
-        let manifest = Manifest::verify(&self.trust.verifier_key, &self.manifest)?;
+        let mut trust = self.trust.clone();
+        trust.follow(&self.succession);
+        let checked = trust.verify(&self.manifest);
+        let signer = checked.map_err(BackupError::foreign("the backup"))?.key;
+        let manifest = Manifest::verify(signer, &self.manifest)?;
         if manifest.log != (self.log.size(), self.log.root()) {
             return Err(Damaged("its audit log does not match its manifest"));
         }
         if manifest.digest != std::mem::take(&mut self.packer).digest() {
             return Err(Damaged("its rows do not match its manifest"));
         }
+        let is_signer = |state: &State| {
+            state
+                .custody()
+                .is_some_and(|it| it.audit_verifier_key == signer)
+        };
         Ok(Verified {
             backup: Some(manifest.backup),
-            ..self.load(manifest.backup.index)?
+            ..self.load(manifest.backup.index, is_signer)?
         })
     }
 
-    fn load(self, index: LogIndex) -> Result<Verified, BackupError> {
+    fn load(
+        self,
+        index: LogIndex,
+        has_right_key: impl Fn(&State) -> bool,
+    ) -> Result<Verified, BackupError> {
         let state = State::load(self.rows)?;
         if state.level() > self.trust.level {
             return Err(BackupError::TooNew(state.level()));
         }
-        if state
-            .custody()
-            .is_none_or(|it| it.audit_verifier_key != self.trust.verifier_key)
-        {
+        if !has_right_key(&state) {
             return Err(BackupError::foreign("the state")("it names another key"));
         }
         if *state.audit() != self.log {
@@ -198,6 +218,7 @@ impl<'a> Check<'a> {
             index,
             backup: None,
             later: self.later,
+            succession: self.succession,
         })
     }
 }

@@ -6,7 +6,7 @@ use crate::file::Writer;
 use crate::limits::{SEGMENTS_READ_AGAIN, SERIAL_MAX};
 use crate::report::moment;
 use crate::repository::{
-    BACKUP, Repository, backups, beginning_with, numbers_in, segment_suffix, tag,
+    BACKUP, KEY, Repository, backups, beginning_with, numbers_in, segment_suffix, tag,
 };
 use crate::trust::Trust;
 use conclave_core::Table;
@@ -45,6 +45,7 @@ pub struct Sequel {
     repository: Repository,
     name: String,
     manifest: String,
+    succession: String,
     writer: Writer,
 }
 
@@ -56,6 +57,7 @@ impl Sequel {
         self.writer.push(&BackupPiece {
             checkpoint,
             later,
+            succession: self.succession,
             ..BackupPiece::default()
         })?;
         self.repository.put(|_| draft.clone(), self.writer)?;
@@ -208,11 +210,21 @@ impl<'a> Deposit<'a> {
     pub fn finish(self) -> Result<Deposited, BackupError> {
         let (manifest, serial) = (self.check.manifest.clone(), self.serial());
         let verified = self.check.finish()?;
+        let own = verified
+            .state
+            .custody()
+            .map(|it| tag(&it.audit_verifier_key));
+        if let Some(own) = own.filter(|it| self.name.is_none() && *it != self.trust.tag) {
+            let name = format!("{}-{own}{KEY}", self.trust.tag);
+            if !self.present.contains(&name) {
+                self.repository.put(|_| name, self.repository.writer()?)?;
+            }
+        }
         let time = moment(verified.state.time()).replace(['-', ':'], "");
         let name = self.name.unwrap_or_else(|| {
             format!(
                 "{}-{serial:09}-{time}-{}{BACKUP}",
-                tag(&self.trust.verifier_key),
+                self.trust.tag,
                 verified.state.audit().size()
             )
         });
@@ -223,6 +235,7 @@ impl<'a> Deposit<'a> {
                 repository: self.repository,
                 name: name.clone(),
                 manifest: manifest.clone(),
+                succession: verified.succession.clone(),
                 writer,
             }),
             name,

@@ -32,7 +32,7 @@ pub use report::Report;
 pub use repository::Repository;
 pub use source::Source;
 pub use trust::Trust;
-pub use trust::read_checkpoint;
+pub use trust::{read_checkpoint, read_verifier_key};
 
 use conclave_core::RowChange;
 use conclave_proto::v1::BackupPiece;

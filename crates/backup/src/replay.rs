@@ -45,10 +45,12 @@ impl Replay {
             index,
             backup,
             later,
+            succession,
         }: Verified,
-        trust: Trust,
+        mut trust: Trust,
         now: TimeMs,
     ) -> Self {
+        trust.follow(&succession);
         // For a surviving node, any checkpoint will do, because the node is usually ahead of all of them. For a backup, the checkpoint
         // must be newer: the backup's own checkpoint says nothing about later records.
         let has_checkpoint = trust
@@ -164,7 +166,7 @@ impl Replay {
                 }
             }
             if !piece.checkpoint.is_empty() {
-                trust.add_checkpoint(&piece.checkpoint)?;
+                trust.add_signed(&piece.checkpoint, &piece.succession)?;
             }
         }
         let has_grown = log.size() > self.size();
@@ -193,7 +195,8 @@ impl Replay {
 
     fn push(&mut self, piece: BackupPiece) -> Result<(), BackupError> {
         if !piece.checkpoint.is_empty() {
-            self.trust.add_checkpoint(&piece.checkpoint)?;
+            self.trust
+                .add_signed(&piece.checkpoint, &piece.succession)?;
             self.note_signed()?;
             return later_pieces(&piece)?
                 .into_iter()
@@ -287,7 +290,13 @@ impl Replay {
     }
 
     pub fn report(&self) -> Report {
-        self.report.clone().ending_with(
+        let (keys, mut report) = (self.trust.keys(), self.report.clone());
+        let own = self
+            .state
+            .custody()
+            .map(|it| it.audit_verifier_key.as_str());
+        report.has_retired_key = own.is_some_and(|it| it != keys.newest() && keys.has(it));
+        report.ending_with(
             &self.state,
             &self.restoration,
             self.trust.roots.keys().next_back().copied(),

@@ -40,6 +40,8 @@ pub struct Report {
     keys: usize,
     rules: usize,
     shares: Option<Shares>,
+    /// A later handover has replaced the audit key of this state.
+    pub has_retired_key: bool,
 }
 
 /// The only shares that unseal the restored node.
@@ -49,6 +51,9 @@ struct Shares {
     threshold: u8,
     custodians: Vec<String>,
 }
+
+const RETIRED: &str = "this state has an audit key and a service key that were replaced later. Whoever has stolen them can have \
+    made this backup, and verifiers will refuse the restored cluster's checkpoints: prefer a newer backup (manual: Rekey)";
 
 /// With their names in JSON, and their titles.
 const KINDS: [(Replayed, &str, &str); 5] = [
@@ -297,7 +302,12 @@ impl Report {
         let shares = self.shares.as_ref().map(|it| {
             json!({ "set_id": it.set.to_string(), "threshold": it.threshold, "custodians": it.custodians })
         });
-        let warnings = [self.unsigned(), self.gap(), self.discarded()];
+        let warnings = [
+            self.unsigned(),
+            self.gap(),
+            self.discarded(),
+            self.has_retired_key.then(|| RETIRED.to_owned()),
+        ];
         json!({
             "backup": { "time": moment(self.first.1), "records": self.first.0 },
             "end": { "time": moment(self.last.1), "records": self.last.0 },
@@ -312,23 +322,8 @@ impl Report {
             "versions_to_check": self.stranded,
         })
     }
-}
 
-/// `{:#}` shortens no list.
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self { keys, rules, .. }, end) = (self, moment(self.last.1));
-        writeln!(
-            f,
-            "The state is from {}, and has {} audit records.",
-            moment(self.first.1),
-            self.first.0
-        )?;
-        writeln!(
-            f,
-            "Later records: {}. Nothing is known about the time after {end}.",
-            self.last.0 - self.first.0
-        )?;
+    fn write_custody(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(Shares {
             set,
             threshold,
@@ -347,6 +342,29 @@ impl fmt::Display for Report {
                 "WARNING: {discarded}. Find enough shares of this set before you stop any node."
             )?;
         }
+        if self.has_retired_key {
+            writeln!(f, "WARNING: {RETIRED}.")?;
+        }
+        Ok(())
+    }
+}
+
+/// `{:#}` shortens no list.
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self { keys, rules, .. }, end) = (self, moment(self.last.1));
+        writeln!(
+            f,
+            "The state is from {}, and has {} audit records.",
+            moment(self.first.1),
+            self.first.0
+        )?;
+        writeln!(
+            f,
+            "Later records: {}. Nothing is known about the time after {end}.",
+            self.last.0 - self.first.0
+        )?;
+        self.write_custody(f)?;
         let is_whole = f.alternate();
         f.write_str(&self.changes(is_whole))?;
         if let Some(unsigned) = self.unsigned() {

@@ -22,6 +22,8 @@ use std::thread;
 pub(crate) const BACKUP: &str = ".backup";
 pub(crate) const RECORDS: &str = ".records";
 const EARLY: &str = ".early";
+/// An empty file `FIRST-LATER.key` says under which tag the backups of a later key are.
+pub(crate) const KEY: &str = ".key";
 
 #[derive(Clone)]
 pub struct Repository {
@@ -193,11 +195,7 @@ impl Repository {
 
     /// Only backups for the same recipients can share a segment.
     pub(crate) fn segments_prefix(&self, trust: &Trust) -> String {
-        format!(
-            "{}-audit-{}-",
-            tag(&trust.verifier_key),
-            tag(&self.recipients.concat())
-        )
+        format!("{}-audit-{}-", trust.tag, tag(&self.recipients.concat()))
     }
 
     pub(crate) fn segment_prefix(&self, number: u64, trust: &Trust) -> String {
@@ -394,9 +392,19 @@ fn split(name: &str) -> (&Path, &str) {
     (Path::new(above), name)
 }
 
-/// The names of a cluster's files begin with the tag of its verifier key. So clusters can share a repository.
+/// The names of a cluster's files begin with the tag of its first verifier key. So clusters can share a repository.
 pub(crate) fn tag(text: &str) -> String {
     hex::encode(&sha256(text.as_bytes())[..6])
+}
+
+/// Lets somebody who knows only a later key find the cluster's files.
+pub(crate) fn with_tag_in(names: &BTreeSet<String>, trust: &Trust) -> Trust {
+    let (mut trust, suffix) = (trust.clone(), format!("-{}{KEY}", trust.tag));
+    let first = names.iter().find_map(|it| it.strip_suffix(&suffix));
+    if let Some(first) = first.filter(|_| backups(names, &trust).next().is_none()) {
+        first.clone_into(&mut trust.tag);
+    }
+    trust
 }
 
 /// The oldest first.
@@ -404,7 +412,7 @@ pub(crate) fn backups<'a>(
     names: &'a BTreeSet<String>,
     trust: &Trust,
 ) -> impl DoubleEndedIterator<Item = &'a String> {
-    let tag = tag(&trust.verifier_key) + "-";
+    let tag = format!("{}-", trust.tag);
     names
         .iter()
         .filter(move |it| it.starts_with(&tag) && it.ends_with(BACKUP) && numbers_in(it).is_some())

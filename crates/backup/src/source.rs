@@ -3,7 +3,9 @@
 use crate::Pieces;
 use crate::error::BackupError;
 use crate::identity::Identity;
-use crate::repository::{BACKUP, RECORDS, Repository, backups, beginning_with, numbers_in, tag};
+use crate::repository::{
+    BACKUP, RECORDS, Repository, backups, beginning_with, numbers_in, with_tag_in,
+};
 use crate::trust::Trust;
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -37,6 +39,7 @@ impl Source {
         let (repository, name) = if is_repository {
             let repository = Repository::open(location, &[])?;
             let names = repository.list()?;
+            let trust = &with_tag_in(&names, trust);
             let is_older = |name: &&String| {
                 record.is_none() || numbers_in(name).map(|(_, size)| size) <= record
             };
@@ -59,7 +62,7 @@ impl Source {
         } else {
             BTreeSet::new()
         };
-        let tag = tag(&trust.verifier_key);
+        let tag = with_tag_in(&names, trust).tag;
         names.retain(|it| it.starts_with(&tag));
         Ok(Self {
             repository,
@@ -75,6 +78,16 @@ impl Source {
 
     pub fn pieces(&self) -> Pieces {
         self.read(&self.name)
+    }
+
+    /// Follows the successions in the backup and in the later files. Whoever reads a damaged file for its records reports it.
+    pub fn lead(&self, trust: &mut Trust) {
+        for name in once(self.name.as_str()).chain(self.later_files().map(|(name, _)| name)) {
+            for piece in or_error(self.repository.read(name, &self.identity)).map_while(Result::ok)
+            {
+                trust.follow(&piece.succession);
+            }
+        }
     }
 
     /// The later records and the later backups, with the size of the audit log that their names claim. Records that were saved

@@ -12,7 +12,8 @@ use conclave_core::{
     Generation, Later, LogIndex, NodeId, PrincipalName, RequestId, RootWrapped, SetId, State,
     Table, TimeMs, Wrapped, Write, no_signatures,
 };
-use conclave_crypto::{AuditSigningSeed, audit, generate_identity};
+use conclave_crypto::custodian::CustodianKey;
+use conclave_crypto::{AuditSigningSeed, Share, audit, generate_identity};
 use conclave_proto::v1::BackupPiece;
 use std::collections::BTreeMap;
 use std::fs;
@@ -408,4 +409,47 @@ fn stored_records_count_only_with_their_signature() {
     replay.read_stored(&source, &mut |_| Ok(())).unwrap();
     assert_eq!(replay.root(), cluster.state.audit().root());
     assert_eq!(replay.report().skipped.len(), 1);
+}
+
+/// Two custodians have replaced the key of `old` at the end of its log.
+fn retired(old: &Cluster) -> Trust {
+    let custodians = [1, 2].map(|it| CustodianKey::of(&Share::from_bytes(&[it; 113]).unwrap()));
+    let [a, b] = custodians.each_ref().map(|it| hex::encode(it.id()));
+    let holders = |it: &Cluster| {
+        let key = audit::verifier_key(&it.seed(), "test").unwrap();
+        format!("audit-key {key}\nthreshold 2\ncustodian {a}\ncustodian {b}\n")
+    };
+    let next = holders(&Cluster::new(2));
+    let statement = format!("conclave-handover/1\nfrom 0\nto 1\nresult 0\n{next}");
+    let [x, y] = custodians.map(|it| it.sign(&statement).lines().nth(1).unwrap().to_owned());
+    let (first, log) = (holders(old), old.state.audit());
+    let (size, root) = (log.size(), hex::encode(log.root()));
+    Trust::new(&format!(
+        "conclave-succession/1\n{first}{statement}signature {x}\nsignature {y}\nretired {size} {root}\n"
+    ))
+    .unwrap()
+}
+
+#[test]
+fn a_retired_key_signs_no_backup_beyond_its_last_record() {
+    let (dir, early) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let grown = |size, detail| {
+        let mut cluster = early.clone();
+        cluster.grow(size, detail);
+        cluster
+    };
+    let trust = retired(&grown(20, "a"));
+    for (size, detail, is_valid) in [
+        (19, "a", true),
+        (20, "a", true),
+        (20, "b", false),
+        (21, "a", false),
+    ] {
+        let path = dir.path().join(format!("{size}{detail}"));
+        grown(size, detail).save(&path, &[]);
+        let verified = read(&path, None, &trust);
+        assert_eq!(verified.is_ok(), is_valid, "{size}{detail}");
+        let replay = verified.map(|it| Replay::new(it, trust.clone(), TimeMs(0)));
+        assert!(replay.iter().all(|it| it.report().has_retired_key));
+    }
 }

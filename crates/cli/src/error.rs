@@ -280,7 +280,8 @@ impl CliError {
             } => "name a file of `conclave audit prove`, or the directory of an archive",
             Self::Proof { .. } => {
                 "do not trust this proof: ask the person who gave it to you for another one, and \
-                 check that the verifier key belongs to this cluster"
+                 check that the verifier key belongs to this cluster. If the cluster has replaced its audit key, give what `conclave \
+                 audit succession` prints"
             }
             Self::Pack { .. } => {
                 "do not trust this pack or its report: ask for a new pack, and keep this one"

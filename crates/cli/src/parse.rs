@@ -7,7 +7,8 @@ use conclave_core::{
     Algorithm, ImportLife, KeyId, KeyName, KeyringName, PrincipalName, RotationPeriod,
     WaitingPeriod,
 };
-use conclave_crypto::audit::{check_verifier_key, witness_identity};
+use conclave_crypto::audit::witness_identity;
+use conclave_crypto::succession::AuditKeys;
 use std::time::Duration;
 
 /// `KEY=VALUE`, split at the first `=`.
@@ -156,10 +157,10 @@ pub(crate) fn identifier(text: &str) -> Result<Identifier, String> {
 }
 
 pub(crate) fn verifier_key(text: &str) -> Result<String, String> {
-    let key = text.trim();
-    match check_verifier_key(key) {
-        Ok(()) => Ok(key.to_owned()),
-        Err(_) if witness_identity(key).is_some() => {
+    let key = conclave_backup::read_verifier_key(text)?;
+    match AuditKeys::parse(&key) {
+        Ok(_) => Ok(key),
+        Err(_) if witness_identity(key.trim()).is_some() => {
             Err("this is the key of a witness, and not of a cluster".to_owned())
         }
         Err(why) => Err(format!(

@@ -21,6 +21,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_crypto::CryptoError;
 use conclave_crypto::audit::verify_checkpoint;
+pub use conclave_crypto::succession::{AuditKeys, SignedRoot};
 use conclave_proto::store::v1::{AuditRecord, Outcome, PersonalData};
 use conclave_proto::v1;
 use conclave_types::audit::{Hash, root_by_path};
@@ -175,6 +176,9 @@ impl RecordProof {
 
     /// Verifies that the record is in the log of the cluster with this `verifier_key`, and that the personal data is the record's.
     /// Returns the record, and the size of the log.
+    ///
+    /// `verifier_key` may also be a succession. [`AuditKeys::follow`] brings yours up to date, and [`AuditKeys::verify`] says whether
+    /// only a retired key has signed the [checkpoint](Self::checkpoint).
     ///
     /// # Errors
     /// [`ProofError::Checkpoint`], [`ProofError::NotInLog`], [`ProofError::PersonalData`].

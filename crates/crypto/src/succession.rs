@@ -178,6 +178,11 @@ impl AuditKeys {
         !self.body.is_empty()
     }
 
+    /// Whether this is the newest key, and has signed the succession.
+    pub fn is_signed_by(&self, key: &str) -> bool {
+        self.signature.is_some() && self.newest == key
+    }
+
     pub fn has(&self, key: &str) -> bool {
         self.newest == key || self.retired.iter().any(|(it, _)| it == key)
     }

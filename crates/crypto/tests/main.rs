@@ -4,4 +4,5 @@ mod asymmetric;
 mod incidents;
 mod message;
 mod stream;
+mod succession;
 mod vectors;

@@ -90,6 +90,9 @@ impl Custodians {
                 .choose_multiple(&mut self.rng, count.into())
                 .map(|it| (*it).to_owned())
                 .collect();
+            // Not drawn, so that each seed keeps its other choices.
+            request.replace_secrets =
+                kind == HandoverKind::RotateRoot && status.requires_signatures && count != 3;
         }
         self.client("admin", node)
             .propose_handover(request)

@@ -33,6 +33,7 @@ mod restore;
 mod rotation;
 mod rules;
 mod shared_exports;
+mod succession;
 mod tokens;
 mod updates;
 mod wrapped_keys;

@@ -303,8 +303,8 @@ impl AuditService for AuditApi {
         let log = replica.with_state(LogToSign::of);
         let (size, root) = (log.tree.size(), log.tree.root());
         let signer = self.0.signer(&replica, caller.deadline).await;
-        let signed = signer.and_then(|it| Ok((it.succession(&log)?, it.checkpoint(size, &root))));
-        let (succession, checkpoint) = signed.unwrap_or((log.succession, String::new()));
+        let notes = signer.and_then(|it| Ok((it.succession(&log)?, it.checkpoint(size, &root))));
+        let (succession, checkpoint) = notes.unwrap_or((log.succession, String::new()));
         Ok(Response::new(wire::AuditRoot {
             size,
             root_hash: root.to_vec(),

@@ -9,7 +9,6 @@ use crate::session::Session;
 use clap::Args;
 use conclave_backup::{Archive, ArchiveError, Trust};
 use conclave_client::{Client, ClientError, v1};
-use conclave_crypto::audit::verify_checkpoint;
 use futures::{Stream, StreamExt as _, stream};
 use serde_json::json;
 use std::ops::Range;
@@ -34,7 +33,7 @@ pub(crate) struct ArchiveArgs {
     /// Ask this witness to sign each checkpoint; repeat the option for several
     #[arg(long = "witness", value_name = "KEY@URL", value_parser = cosign::witness)]
     witnesses: Vec<Witness>,
-    /// Accept only a log that this verifier key signs [default: the key that the node names]
+    /// Accept only a log that this verifier key or succession leads to [default: what the node names]
     #[arg(long, value_name = "KEY", value_parser = verifier_key)]
     verifier_key: Option<String>,
 }
@@ -44,7 +43,7 @@ struct Archiver<'a> {
     session: &'a Session,
     client: Client,
     witnesses: Witnesses,
-    verifier_key: Option<String>,
+    trust: Option<Trust>,
     /// The size that this command has published last.
     published: u64,
 }
@@ -56,7 +55,7 @@ pub(super) async fn run(args: &ArchiveArgs, session: &Session) -> Result<(), Cli
         session,
         client: session.client()?,
         witnesses: Witnesses::new(&args.witnesses)?,
-        verifier_key: args.verifier_key.clone(),
+        trust: args.verifier_key.as_deref().map(Trust::new).transpose()?,
         published: 0,
     };
     let Some(every) = args.every else {
@@ -75,13 +74,15 @@ impl Archiver<'_> {
     async fn add(&mut self) -> Result<(), CliError> {
         let (client, place, output) = (&self.client, &self.args.to, self.session.output);
         let newest = checkpoint::newest(client).await?;
-        let key = self.verifier_key.get_or_insert(newest.verifier_key);
-        let (size, _) =
-            verify_checkpoint(key, &newest.checkpoint).map_err(|why| ArchiveError::Checkpoint {
-                place: "the cluster's log".to_owned(),
-                why,
-            })?;
-        let (trust, mut growing) = (Trust::new(key)?, Archive::grow(place, key)?);
+        let named = Trust::of_node(&newest.verifier_key, &newest.succession)?;
+        let trust = self.trust.get_or_insert(named);
+        trust.follow(&newest.succession);
+        let size = trust.verify(&newest.checkpoint).map(|it| it.size);
+        let size = size.map_err(|why| ArchiveError::Checkpoint {
+            place: "the cluster's log".to_owned(),
+            why,
+        })?;
+        let mut growing = Archive::grow(place, &trust.keys().to_string())?;
         let before = growing.next();
         if before < self.published {
             return Err(ArchiveError::Damaged(format!(
@@ -93,7 +94,7 @@ impl Archiver<'_> {
         // Finds another history before any of its records is stored.
         if before > size
             || (before > 0
-                && checkpoint::log_at(client, &trust, before).await?.root()
+                && checkpoint::log_at(client, trust, before).await?.root()
                     != growing.published().root())
         {
             return Err(ArchiveError::TwoHistories(before).into());

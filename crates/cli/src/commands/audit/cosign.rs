@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 const RETRY: &str = "check the witness's URL, and ask its owner whether it runs and knows this cluster's verifier key";
+const NEW_KEY: &str =
+    "give the witness's owner what `conclave audit succession` prints, for the option --log";
 const ALARM: &str = "somebody has shown this witness another log of this cluster: keep the archive, and call the security officer. \
                      A restore that lost records looks the same (manual: Audit log)";
 
@@ -127,6 +129,18 @@ async fn ask(
 ) -> Result<String, CliError> {
     let url = &witness.url;
     let mut answer = post(client, url, archive, known).await?;
+    let succession = archive.succession();
+    if answer.0 == 403 && !succession.is_empty() {
+        let (status, text) = send(client, url, "add-succession", succession).await?;
+        if status != 200 {
+            let why = format!(
+                "it does not take the new audit key: {status} {:.300}",
+                text.trim()
+            );
+            return Err(failed(url, why, NEW_KEY));
+        }
+        answer = post(client, url, archive, known).await?;
+    }
     if let (409, size) = &answer
         && let Ok(size) = size.trim().parse::<u64>()
     {
@@ -174,11 +188,17 @@ async fn post(
         proof.collect::<String>(),
         archive.checkpoint()
     );
+    send(client, url, "add-checkpoint", body).await
+}
+
+async fn send(
+    client: &Client,
+    url: &str,
+    path: &str,
+    body: String,
+) -> Result<(u16, String), CliError> {
     let broken = |error| failed(url, causes(error), RETRY);
-    let sent = client
-        .post(format!("{url}/add-checkpoint"))
-        .body(body)
-        .send();
+    let sent = client.post(format!("{url}/{path}")).body(body).send();
     let (mut answer, mut bytes) = (sent.await.map_err(broken)?, Vec::new());
     while let Some(chunk) = answer.chunk().await.map_err(broken)? {
         bytes.extend(chunk);

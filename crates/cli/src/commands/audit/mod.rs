@@ -7,6 +7,7 @@ mod list;
 mod ocsf;
 pub(crate) mod proof;
 pub(super) mod regions;
+pub(super) mod succession;
 mod witness;
 
 use crate::error::CliError;
@@ -51,6 +52,9 @@ Examples:
         #[arg(long)]
         all: bool,
     },
+    /// Print what verifies the whole log: its keys, with the custodians' signatures for each change
+    #[command(after_help = succession::HELP)]
+    Succession(succession::SuccessionArgs),
     /// Write proofs for others that records are in the log
     #[command(after_help = "\
 The file is text, C2SP tlog-proof, with the record's bytes in it. `conclave audit verify` reads it
@@ -64,7 +68,8 @@ Examples:
     /// Verify proofs, certificates of destruction or a whole archive, without a cluster
     #[command(after_help = "\
 The verifier key is the cluster's public key for its log. Get it from somebody whom you trust, and
-not from the person who gave you the proof. `conclave audit root` prints it, and it never changes.
+not from the person who gave you the proof. `conclave audit root` prints it. If the cluster has
+replaced it, give the succession instead: see `conclave audit succession --help`.
 
 Examples:
   conclave audit verify gone.tlog-proof --verifier-key 'conclave.example/…+c74f20a3+ARpc…'
@@ -104,6 +109,7 @@ pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), 
         AuditCommand::Witness(args) => witness::run(args, session).await,
         AuditCommand::Root { all: false } => root(session).await,
         AuditCommand::Root { all: true } => roots(session).await,
+        AuditCommand::Succession(args) => succession::run(args, session).await,
         AuditCommand::Prove(args) => proof::prove(args, session).await,
         AuditCommand::Verify(args) => proof::verify(&args, session),
         AuditCommand::Forget { records } => forget(records, session).await,

@@ -2,6 +2,7 @@
 
 use super::cosign::{QuorumArgs, Witnessed};
 use super::regions::{self, Region, root_in};
+use super::succession;
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{key_name, verifier_key};
@@ -29,7 +30,7 @@ pub(crate) struct ProveArgs {
     /// Ask no node, but read this archive. The proofs then have the signatures of its witnesses, and no personal data
     #[arg(long, value_name = "PLACE", requires = "verifier_key")]
     archive: Option<String>,
-    /// The cluster's verifier key
+    /// The cluster's verifier key, its succession, or the record of its ceremony
     #[arg(long, value_name = "KEY", requires = "archive", value_parser = verifier_key)]
     verifier_key: Option<String>,
     /// The records are of the region that this profile calls. Run this at home: then home's verifier key proves them
@@ -45,9 +46,12 @@ pub(crate) struct VerifyArgs {
     /// What `audit prove` or `key certificate` wrote, or an archive: a directory, or `s3://BUCKET/PREFIX`
     #[arg(value_name = "PLACE")]
     file: PathBuf,
-    /// The cluster's verifier key
-    #[arg(long, value_name = "KEY")]
+    /// The cluster's verifier key, its succession, or the record of its ceremony
+    #[arg(long, value_name = "KEY", value_parser = conclave_backup::read_verifier_key)]
     verifier_key: String,
+    /// Only for proofs: if a retired key has signed one, its log must be the beginning of this archive
+    #[arg(long, value_name = "PLACE")]
+    archive: Option<String>,
     /// Only for an archive: it must also begin with the log of this signed checkpoint
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
@@ -182,25 +186,41 @@ pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliErro
     let refused = |why| refused(&args.file, why);
     let proofs =
         RecordProof::parse(&file.map_err(CliError::input("PROOF_INVALID"))?).map_err(refused)?;
-    let (proved, mut witnessed) = (
-        verify_all(&proofs, &args.verifier_key).map_err(refused)?,
-        BTreeSet::new(),
-    );
+    let open = |place: &String| Archive::open(place, &args.verifier_key);
+    let archive = args.archive.as_ref().map(open).transpose()?;
+    let keys = archive.as_ref().map(|it| it.keys().to_string());
+    let keys = keys.as_ref().unwrap_or(&args.verifier_key);
+    let (proved, mut witnessed) = (verify_all(&proofs, keys).map_err(refused)?, BTreeSet::new());
     let own = || {
         proofs
             .iter()
             .zip(&proved)
             .filter(|(_, it)| it.region.is_none())
     };
+    let mut rests_on_retired_key = false;
     for (proof, _) in own() {
         witnessed.extend(args.quorum.check(proof.checkpoint())?);
+        if succession::needs_later_root(keys, proof.checkpoint()) {
+            rests_on_retired_key |=
+                !succession::is_confirmed(proof.checkpoint(), archive.as_ref())?;
+        }
+    }
+    if rests_on_retired_key {
+        succession::warn(
+            session.output,
+            "add --archive, or ask the cluster for a new proof",
+        );
     }
     let records = own().filter_map(|(_, it)| it.entry.record.clone());
     let records: Vec<_> = records.collect();
     let certified = Certified::by(&records).ok();
     session.output.print(
         || text(&proved, certified.as_ref()) + &witnesses_text(&witnessed),
-        || with_witnesses(json(&proved, certified.as_ref()), &witnessed),
+        || {
+            let mut shown = with_witnesses(json(&proved, certified.as_ref()), &witnessed);
+            shown["rests_on_retired_key"] = json!(rests_on_retired_key);
+            shown
+        },
     )
 }
 
@@ -229,6 +249,13 @@ fn verify_all(proofs: &[RecordProof], key: &str) -> Result<Vec<Proved>, ProofErr
 }
 
 fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
+    if args.archive.is_some() {
+        return Err(CliError::Usage {
+            problem: "--archive is for proofs, and the first argument is an archive itself"
+                .to_owned(),
+            remedy: "leave out --archive",
+        });
+    }
     let key = verifier_key(&args.verifier_key).map_err(|problem| CliError::Usage {
         problem,
         remedy: "get the cluster's verifier key from somebody whom you trust",
@@ -248,6 +275,10 @@ fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(
             });
         }
     }
+    let rests_on_retired_key = succession::needs_later_root(&key, archive.checkpoint());
+    if rests_on_retired_key {
+        succession::warn(session.output, "run `conclave audit archive` again");
+    }
     let (size, root) = (archive.size(), hex::encode(archive.root()));
     session.output.print(
         || {
@@ -258,7 +289,7 @@ fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(
         },
         || {
             with_witnesses(
-                json!({ "verified": true, "size": size, "root": root }),
+                json!({ "verified": true, "size": size, "root": root, "rests_on_retired_key": rests_on_retired_key }),
                 &witnessed,
             )
         },
@@ -282,7 +313,7 @@ pub(crate) fn with_witnesses(mut shown: Value, witnessed: &Witnessed<'_>) -> Val
 
 fn refused(path: &Path, why: ProofError) -> CliError {
     if let ProofError::Checkpoint {
-        why: why @ CryptoError::VerifierKey,
+        why: why @ (CryptoError::VerifierKey | CryptoError::Succession { .. }),
         ..
     } = &why
     {

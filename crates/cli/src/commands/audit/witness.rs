@@ -10,8 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use conclave_core::audit::{Hash, is_consistent};
 use conclave_core::{AuditTree, sha256};
-use conclave_crypto::AuditSigningSeed;
 use conclave_crypto::audit::{cosign, verify_checkpoint, witness_key};
+use conclave_crypto::succession::AuditKeys;
+use conclave_crypto::{AuditSigningSeed, CryptoError};
 use conclave_env::os::{OsClock, OsEntropy};
 use conclave_env::{Clock as _, Entropy as _};
 use conclave_input::{Input, Kind};
@@ -46,7 +47,7 @@ pub(crate) struct WitnessArgs {
     /// Where the witness listens
     #[arg(long, value_name = "HOST:PORT")]
     listen: String,
-    /// The verifier key of a cluster; repeat the option for several
+    /// The verifier key of a cluster, or its succession; repeat the option for several
     #[arg(long = "log", value_name = "KEY", required = true, value_parser = crate::parse::verifier_key)]
     logs: Vec<String>,
 }
@@ -100,7 +101,10 @@ pub(super) async fn run(args: WitnessArgs, session: &Session) -> Result<(), CliE
 impl Witness {
     fn open(
         WitnessArgs {
-            name, dir, logs, ..
+            name,
+            dir,
+            mut logs,
+            ..
         }: WitnessArgs,
         output: Output,
     ) -> Result<Self, CliError> {
@@ -116,6 +120,13 @@ impl Witness {
                 &path,
                 AuditSigningSeed::from_fn(|it| OsEntropy::new().fill(it)).expose(),
             )?;
+        }
+        for log in &mut logs {
+            // If they differ, the owner's succession counts.
+            let stored = read(&succession_file(&dir, log))?.unwrap_or_default();
+            if let Ok(later) = followed(log, &stored) {
+                *log = later;
+            }
         }
         let seed = AuditSigningSeed::from_slice(Input::read(&path, STATE)?.raw());
         let expected = "the private key of a witness";
@@ -137,6 +148,7 @@ impl Witness {
             ("POST", "/add-checkpoint", None) => {
                 Ok(HttpAnswer::line(400, "send a request of C2SP tlog-witness"))
             }
+            ("POST", "/add-succession", _) => self.follow(&String::from_utf8_lossy(request.body())),
             ("GET", path, _) => self.show(path),
             _ => Ok(HttpAnswer::line(
                 404,
@@ -164,6 +176,26 @@ impl Witness {
         ))
     }
 
+    /// Anybody may send a succession, because custodians have signed it.
+    fn follow(&mut self, offered: &str) -> Result<HttpAnswer, CliError> {
+        let Some(log) = self
+            .logs
+            .iter_mut()
+            .find(|it| origin(it) == origin(offered))
+        else {
+            return Ok(HttpAnswer::line(404, "this witness does not know the log"));
+        };
+        match followed(log, offered) {
+            Err(why) => return Ok(HttpAnswer::line(403, why)),
+            Ok(later) if later == *log => {}
+            Ok(later) => {
+                files::replace(&succession_file(&self.dir, log), later.as_bytes())?;
+                *log = later;
+            }
+        }
+        Ok(HttpAnswer::line(200, "this witness has the succession"))
+    }
+
     fn add(&mut self, (old, proof, checkpoint): Asked<'_>) -> Result<HttpAnswer, CliError> {
         let Some(key) = self
             .logs
@@ -172,7 +204,7 @@ impl Witness {
         else {
             return Ok(HttpAnswer::line(404, "this witness does not know the log"));
         };
-        let Ok(new) = verify_checkpoint(key, checkpoint) else {
+        let Some(new) = by_newest_key(key, checkpoint) else {
             return Ok(HttpAnswer::line(
                 403,
                 "the log has not signed this checkpoint",
@@ -206,7 +238,7 @@ impl Witness {
             .split_inclusive('\n')
             .map(|it| format!("{text}\n\n{it}"));
         let checkpoint = notes
-            .find(|it| verify_checkpoint(key, it).is_ok())
+            .find(|it| by_newest_key(key, it).is_some())
             .expect("one line has verified");
         if !is_consistent(last, new, &proof) {
             let is_proved = last.0 == new.0;
@@ -260,8 +292,25 @@ impl Witness {
     }
 }
 
-fn origin(verifier_key: &str) -> &str {
-    verifier_key.split('+').next().unwrap_or_default()
+/// The thief of a retired key could sign another history below its last record, and lead the witness astray.
+fn by_newest_key(keys: &str, checkpoint: &str) -> Option<(u64, Hash)> {
+    verify_checkpoint(AuditKeys::parse(keys).ok()?.newest(), checkpoint).ok()
+}
+
+fn followed(known: &str, offered: &str) -> Result<String, CryptoError> {
+    let mut keys = AuditKeys::parse(known)?;
+    keys.follow(offered)?;
+    Ok(keys.to_string())
+}
+
+fn succession_file(dir: &Path, keys: &str) -> PathBuf {
+    dir.join(file_name(keys)).with_extension("succession")
+}
+
+/// The name of a verifier key, or of the first key of a succession.
+fn origin(keys: &str) -> &str {
+    let before = keys.split('+').next().unwrap_or_default();
+    before.rsplit(' ').next().unwrap_or_default()
 }
 
 fn file_name(verifier_key: &str) -> String {

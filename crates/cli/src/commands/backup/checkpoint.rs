@@ -62,7 +62,9 @@ pub(crate) async fn log_at(
 ) -> Result<AuditTree, CliError> {
     let record = size - 1;
     let proofs = prove(client, record).await?;
-    let log = proven_log(record, &proofs, signed(trust, &proofs.checkpoint)?);
+    let mut trust = trust.clone();
+    trust.follow(&proofs.succession);
+    let log = proven_log(record, &proofs, signed(&trust, &proofs.checkpoint)?);
     let what = "the proof of an audit record is wrong";
     Ok(log.ok_or(ClientError::BadAnswer { what })?)
 }

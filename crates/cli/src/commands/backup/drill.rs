@@ -22,6 +22,7 @@ that this backup needs.";
 pub(crate) async fn run(args: &SourceArgs, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let (root, trust) = ask_for_root(&client).await?;
+    let keys = trust.keys().to_string();
     let Opened {
         place,
         mut shown,
@@ -31,9 +32,7 @@ pub(crate) async fn run(args: &SourceArgs, session: &Session) -> Result<(), CliE
     if let Some(set) = set {
         check_shares(&client, set, session).await?;
     }
-    let seconds = restore(&place, args, &root.verifier_key)
-        .await?
-        .as_secs_f64();
+    let seconds = restore(&place, args, &keys).await?.as_secs_f64();
 
     let (stored, unsaved) = (replay.report(), root.size.saturating_sub(replay.size()));
     replay.forget_changes();
@@ -101,7 +100,13 @@ async fn restore(
         .map(|it| it.with_file_name("conclaved"))
         .filter(|it| it.exists());
     let mut command = Command::new(beside.unwrap_or_else(|| "conclaved".into()));
-    command.args(["drill", "--file", place, "--verifier-key", verifier_key]);
+    // A succession can be too long for an argument.
+    let keys = tempfile::NamedTempFile::new()
+        .and_then(|it| std::fs::write(&it, verifier_key).map(|()| it))
+        .map_err(BackupError::at("a temporary file"))?;
+    command
+        .args(["drill", "--file", place, "--verifier-key"])
+        .arg(keys.path());
     if let Some(identity) = &args.identity {
         command.arg("--identity").arg(identity);
     }

@@ -29,8 +29,8 @@ Example:
     Verify {
         #[command(flatten)]
         source: SourceArgs,
-        /// The cluster's verifier key
-        #[arg(long, value_name = "KEY")]
+        /// The cluster's verifier key, its succession, or the record of its ceremony
+        #[arg(long, value_name = "KEY", value_parser = conclave_backup::read_verifier_key)]
         verifier_key: String,
     },
 }
@@ -82,6 +82,7 @@ impl SourceArgs {
             )));
         }
         shown["later_records"] = json!(replay.size() - size);
+        shown["has_retired_key"] = json!(report.has_retired_key);
         Ok(Opened {
             place,
             shown,
@@ -97,6 +98,11 @@ pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), CliE
         verifier_key,
     } = command;
     let Opened { shown, .. } = source.open(Trust::new(verifier_key)?)?;
+    if shown["has_retired_key"] == true {
+        session.output.warning(
+            "this backup is signed by a retired audit key. Whoever has stolen that key can make such a backup: prefer a newer one",
+        );
+    }
     session.output.print(|| text(&shown), || shown.clone())
 }
 
@@ -143,7 +149,7 @@ fn text(shown: &Value) -> String {
 }
 
 /// The root of the audit log, and the verifier key that comes with it. TLS vouches for the node.
-async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
+pub(super) async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
     let root = client.audit_root(v1::AuditRootRequest::default()).await?;
     if root.verifier_key.is_empty() {
         return Err(CliError::NothingDone {
@@ -151,7 +157,7 @@ async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliErro
             remedy: "run `conclave custody init` first",
         });
     }
-    let trust = Trust::new(&root.verifier_key)?;
+    let trust = Trust::of_node(&root.verifier_key, &root.succession)?;
     Ok((root, trust))
 }
 

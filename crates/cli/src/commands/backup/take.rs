@@ -72,8 +72,8 @@ pub(crate) struct TakeArgs {
     /// Replace this file with the newest signed checkpoint each time; keep it apart from the backups
     #[arg(long, value_name = "FILE")]
     checkpoint_out: Option<PathBuf>,
-    /// Accept only backups that this verifier key signs [default: the key that the node names]
-    #[arg(long, value_name = "KEY")]
+    /// Accept only backups that this verifier key or succession leads to [default: what the node names]
+    #[arg(long, value_name = "KEY", value_parser = conclave_backup::read_verifier_key)]
     verifier_key: Option<String>,
 }
 
@@ -81,7 +81,8 @@ struct Keeper {
     args: TakeArgs,
     output: Output,
     client: Client,
-    trust: Trust,
+    /// Follows the succession, so a retired key never counts again.
+    trust: parking_lot::Mutex<Trust>,
     last: Mutex<Option<Last>>,
 }
 
@@ -124,7 +125,7 @@ pub(crate) async fn run(args: &TakeArgs, session: &Session) -> Result<(), CliErr
         args: args.clone(),
         output: session.output,
         client,
-        trust,
+        trust: trust.into(),
         last: Mutex::default(),
     });
     let Some(every) = args.every else {
@@ -181,6 +182,22 @@ impl Keeper {
         }
     }
 
+    fn trust(&self) -> Trust {
+        self.trust.lock().clone()
+    }
+
+    /// The size of the log, and the piece with its newest checkpoint.
+    async fn newest(&self) -> Result<(u64, v1::BackupPiece), CliError> {
+        let proofs = checkpoint::newest(&self.client).await?;
+        self.trust.lock().follow(&proofs.succession);
+        let piece = v1::BackupPiece {
+            checkpoint: proofs.checkpoint,
+            succession: proofs.succession,
+            ..Default::default()
+        };
+        Ok((proofs.size, piece))
+    }
+
     fn repository(&self) -> Result<Option<Repository>, BackupError> {
         self.args
             .to
@@ -201,29 +218,27 @@ impl Keeper {
     /// Keeps the newest checkpoint, and saves the records up to it.
     async fn follow(&self) -> Result<(), CliError> {
         let mut last = self.last.lock().await;
-        let v1::RecordProofs {
-            size, checkpoint, ..
-        } = checkpoint::newest(&self.client).await?;
+        let (size, signed) = self.newest().await?;
         // This comes first, so that a restore knows if the records never reached the repository.
-        let kept = self.keep_checkpoint(&checkpoint).await;
+        let kept = self.keep_checkpoint(&signed.checkpoint).await;
         if last.is_none() && kept.is_ok() {
             *last = self.resume(size).await?;
         }
-        kept.and(self.save_records(last.as_mut(), size, checkpoint).await)
+        kept.and(self.save_records(last.as_mut(), size, signed).await)
     }
 
     /// After a start, the records go on where the repository ends, because the cluster may refuse a new backup for days.
     async fn resume(&self, log_size: u64) -> Result<Option<Last>, CliError> {
         let end = self
             .repository()?
-            .map(|it| it.end(&self.trust, log_size))
+            .map(|it| it.end(&self.trust(), log_size))
             .transpose()?;
         let Some((name, size)) = end.flatten() else {
             return Ok(None);
         };
         Ok(Some(Last {
             name,
-            log: checkpoint::log_at(&self.client, &self.trust, size).await?,
+            log: checkpoint::log_at(&self.client, &self.trust(), size).await?,
             taken: None,
             lacks_material: false,
             is_replaceable: false,
@@ -232,7 +247,7 @@ impl Keeper {
 
     async fn keep_checkpoint(&self, new: &str) -> Result<(), CliError> {
         match &self.args.checkpoint_out {
-            Some(path) => checkpoint::keep(path, &self.client, &self.trust, new).await,
+            Some(path) => checkpoint::keep(path, &self.client, &self.trust(), new).await,
             None => Ok(()),
         }
     }
@@ -248,6 +263,7 @@ impl Keeper {
             verified,
             sequel,
         } = Box::pin(self.deposit()).await?;
+        self.trust.lock().follow(&verified.succession);
         let (log, mut shown) = (verified.state.audit().clone(), describe(&place, &verified));
         shown["bytes_written"] = bytes.into();
         self.tell(self.output.print(|| text(&shown), || shown.clone()));
@@ -305,7 +321,7 @@ impl Keeper {
             repository.delete_early(&replaced.name)?;
         }
         if let Some(count) = self.args.keep {
-            repository.keep(count.get(), newest, &self.trust)?;
+            repository.keep(count.get(), newest, &self.trust())?;
         }
         Ok(())
     }
@@ -319,10 +335,8 @@ impl Keeper {
         let Some(sequel) = sequel else {
             return self.follow().await;
         };
-        let v1::RecordProofs {
-            size, checkpoint, ..
-        } = checkpoint::newest(&self.client).await?;
-        self.keep_checkpoint(&checkpoint).await?;
+        let (size, signed) = self.newest().await?;
+        self.keep_checkpoint(&signed.checkpoint).await?;
         if size.saturating_sub(next) > RECORDS_PER_PAGE.into() {
             return Err(BackupError::at("a busy cluster")(
                 "use --to, because one file has no room for so many",
@@ -335,22 +349,34 @@ impl Keeper {
             next += entries.len() as u64;
             later.extend(pieces_of_entries(entries));
         }
-        later.push(v1::BackupPiece {
-            checkpoint,
-            ..Default::default()
-        });
+        later.push(signed);
         Ok(sequel.finish(&later)?)
     }
 
+    /// The files of a repository are named after the cluster's first key. The holder of a later key learns it from the succession.
+    async fn find_first_key(&self) -> Result<(), CliError> {
+        let is_one_key = self.args.verifier_key.is_some() && !self.trust().keys().is_succession();
+        if self.args.to.is_none() || !is_one_key {
+            return Ok(());
+        }
+        // The caller may lack the permission `audit`.
+        let named = ask_for_root(&self.client).await;
+        if named.is_ok_and(|(_, it)| it.keys().first() != it.keys().newest()) {
+            self.newest().await?;
+        }
+        Ok(())
+    }
+
     async fn deposit(&self) -> Result<Deposited, CliError> {
-        let (mut held_max, mut attempts) = (u64::MAX, 0);
+        self.find_first_key().await?;
+        let (trust, mut held_max, mut attempts) = (self.trust(), u64::MAX, 0);
         loop {
             let mut deposit = match &self.repository()? {
-                Some(repository) => Deposit::in_repository(repository, &self.trust)?,
+                Some(repository) => Deposit::in_repository(repository, &trust)?,
                 None => Deposit::as_file(
                     self.args.out.as_deref().unwrap_or_default(),
                     &self.args.recipients,
-                    &self.trust,
+                    &trust,
                 )?,
             };
             let request = v1::TakeBackupRequest {
@@ -381,14 +407,14 @@ impl Keeper {
         &self,
         last: Option<&mut Last>,
         size: u64,
-        checkpoint: String,
+        signed: v1::BackupPiece,
     ) -> Result<(), CliError> {
         let (Some(repository), Some(last)) = (self.repository()?, last) else {
             return Ok(());
         };
         let (mut trust, mut log, mut writer) =
-            (self.trust.clone(), last.log.clone(), repository.writer()?);
-        trust.add_checkpoint(&checkpoint)?;
+            (self.trust(), last.log.clone(), repository.writer()?);
+        trust.add_checkpoint(&signed.checkpoint)?;
         while log.size() < size {
             let entries = page(&self.client, log.size()..size).await?;
             for entry in &entries {
@@ -425,10 +451,7 @@ impl Keeper {
             return Err(BackupError::Contradicts(size).into());
         }
         if log != last.log {
-            writer.push(&v1::BackupPiece {
-                checkpoint,
-                ..Default::default()
-            })?;
+            writer.push(&signed)?;
             repository.put_records(&last.name, size, writer)?;
             last.log = log;
         }

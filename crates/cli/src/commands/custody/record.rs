@@ -133,5 +133,10 @@ pub(super) fn record(
         "\nEach custodian signs that the fingerprint is theirs, and that nobody else has their share.".to_owned(),
         "Keep this page: a restore and an audit need the verifier key.\n".to_owned(),
     ]
+    .into_iter()
+    .chain((!root.succession.is_empty()).then(|| {
+        format!("These lines lead to every later verifier key. Give this file to --verifier-key.\n\n{}", root.succession)
+    }))
+    .collect::<Vec<_>>()
     .join("\n")
 }

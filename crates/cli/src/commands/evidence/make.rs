@@ -4,7 +4,7 @@ use super::log::Writer;
 use super::pack::{self, Head};
 use super::{read_checkpoint, summary_json, summary_text};
 use crate::commands::audit::archive::read_ahead;
-use crate::commands::backup::checkpoint;
+use crate::commands::backup::{ask_for_root, checkpoint};
 use crate::destination;
 use crate::draft::{Content, Draft};
 use crate::error::CliError;
@@ -12,10 +12,11 @@ use crate::limits::WRITE_BYTES;
 use crate::output::Output;
 use crate::session::Session;
 use clap::Args;
+use conclave_backup::Trust;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::AuditRecord;
 use conclave_core::audit::Hash;
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::SignedRoot;
 use conclave_evidence::{FRAMEWORK_BYTES_MAX, Framework, Report, SAMPLE_MAX, Scope};
 use conclave_input::{Input, Kind};
 use futures::StreamExt as _;
@@ -75,10 +76,12 @@ pub(super) async fn run(args: &MakeArgs, session: &Session) -> Result<(), CliErr
         )
     })?;
     let client = session.client()?;
-    let (verifier_key, checkpoint) = signed(&client, args.checkpoint.as_deref()).await?;
+    let (trust, checkpoint) = signed(&client, args.checkpoint.as_deref()).await?;
     let remedy = "give a checkpoint of this cluster, such as the file `checkpoint` of its archive";
-    let (size, root) = verify_checkpoint(&verifier_key, &checkpoint)
-        .map_err(|it| usage(it.to_string(), remedy))?;
+    let signed = trust.verify(&checkpoint);
+    let SignedRoot {
+        size, root, key, ..
+    } = signed.map_err(|it| usage(it.to_string(), remedy))?;
     let scope = Scope {
         from_ms: args.from,
         until_ms: args.to,
@@ -88,7 +91,7 @@ pub(super) async fn run(args: &MakeArgs, session: &Session) -> Result<(), CliErr
     let head = Head {
         scope,
         framework: text,
-        verifier_key,
+        verifier_key: key.to_owned(),
         checkpoint,
     };
 
@@ -184,18 +187,13 @@ fn framework_text(name: &str) -> Result<String, CliError> {
     })
 }
 
-/// The verifier key, and the checkpoint. With a given checkpoint, no node need be unsealed.
-async fn signed(client: &Client, given: Option<&Path>) -> Result<(String, String), CliError> {
+/// The cluster's keys, and the checkpoint. With a given checkpoint, no node need be unsealed.
+async fn signed(client: &Client, given: Option<&Path>) -> Result<(Trust, String), CliError> {
     let Some(path) = given else {
         let newest = checkpoint::newest(client).await?;
-        return Ok((newest.verifier_key, newest.checkpoint));
+        let trust = Trust::of_node(&newest.verifier_key, &newest.succession)?;
+        return Ok((trust, newest.checkpoint));
     };
     let checkpoint = read_checkpoint(path)?;
-    Ok((
-        client
-            .audit_root(v1::AuditRootRequest::default())
-            .await?
-            .verifier_key,
-        checkpoint,
-    ))
+    Ok((ask_for_root(client).await?.1, checkpoint))
 }

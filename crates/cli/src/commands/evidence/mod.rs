@@ -7,6 +7,7 @@ mod regions;
 
 use super::audit::cosign::QuorumArgs;
 use super::audit::proof::{with_witnesses, witnesses_text};
+use super::audit::succession;
 use crate::error::CliError;
 use crate::parse::verifier_key;
 use crate::session::Session;
@@ -64,7 +65,7 @@ Examples:
 struct VerifyArgs {
     /// What `conclave evidence` wrote
     pack: PathBuf,
-    /// The cluster's verifier key [default: the key in the pack, which proves less]
+    /// The cluster's verifier key or succession [default: the key in the pack, which proves less]
     #[arg(long, value_name = "KEY", value_parser = verifier_key)]
     verifier_key: Option<String>,
     /// A signed checkpoint that you got during the period. The pack must continue its log
@@ -122,6 +123,11 @@ fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
         regions.verify(path, &head)?;
     }
     let witnessed = args.quorum.check(&head.checkpoint)?;
+    let is_retired = |keys: &String| succession::needs_later_root(keys, &head.checkpoint);
+    let rests_on_retired_key = args.verifier_key.as_ref().is_some_and(is_retired);
+    if rests_on_retired_key {
+        succession::warn(session.output, "ask for a new pack of the same period");
+    }
     let text = || {
         let (pack, key) = (args.pack.display(), &head.verifier_key);
         format!(
@@ -137,6 +143,7 @@ fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
         shown["regions"] = regions.json(summary_json);
         shown["verifier_key"] = json!(head.verifier_key);
         shown["verifier_key_is_yours"] = json!(args.verifier_key.is_some());
+        shown["rests_on_retired_key"] = json!(rests_on_retired_key);
         shown["framework_is_built_in"] = json!(report.framework_is_built_in);
         shown
     };

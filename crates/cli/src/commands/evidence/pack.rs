@@ -4,7 +4,8 @@ use super::log::{Item, Reader, wrong};
 use crate::error::CliError;
 use crate::limits::WRITE_BYTES;
 use conclave_core::{AuditRecord, AuditTree};
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::audit::{check_verifier_key, verify_checkpoint};
+use conclave_crypto::succession::AuditKeys;
 use conclave_evidence::{FRAMEWORK_BYTES_MAX, Framework, Report, Scope, Side, Tally};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -15,6 +16,9 @@ use tar::{Archive, Builder, Entries, Entry, EntryType, Header};
 const FORMAT: u32 = 1;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(super) const LOG: &str = "log";
+
+/// The size and the root of a log.
+type Root = (u64, conclave_core::audit::Hash);
 
 /// The small files, which come before the log.
 pub(super) struct Head {
@@ -45,6 +49,29 @@ struct About {
 impl Head {
     pub(super) fn report(&self, tally: Tally, framework: &Framework) -> Report {
         Report::new(tally, framework, (&self.verifier_key, &self.checkpoint))
+    }
+
+    /// The logs of the pack's checkpoint and of an earlier one. `trusted` is a verifier key or a succession.
+    fn signed(
+        &self,
+        trusted: Option<&str>,
+        earlier: Option<&str>,
+    ) -> Result<(Root, Option<Root>), String> {
+        let (own, trusted) = (&self.verifier_key, trusted.unwrap_or(&self.verifier_key));
+        if !AuditKeys::parse(trusted).is_ok_and(|it| it.has(own)) && trusted != own {
+            return Err(format!(
+                "its verifier key differs from yours: {own}. If the cluster has replaced its key, use its newest succession"
+            ));
+        }
+        let signed =
+            |name, keys, it| verify_checkpoint(keys, it).map_err(|why| format!("{name}: {why}"));
+        check_verifier_key(own).map_err(|why| format!("its checkpoint: {why}"))?;
+        signed("its checkpoint", own.as_str(), self.checkpoint.as_str())?;
+        let earlier = earlier.map(|it| signed("your checkpoint", trusted, it));
+        Ok((
+            signed("its checkpoint", trusted, &self.checkpoint)?,
+            earlier.transpose()?,
+        ))
     }
 
     pub(super) fn write(&self, pack: &mut Builder<impl Write>) -> io::Result<()> {
@@ -138,21 +165,7 @@ pub(super) fn read(
     // Raw, so that no extended header can give a file another name than `tar` will.
     let mut files = pack.entries().map_err(failed)?.raw(true);
     let (head, made_by) = Head::read(&mut files).map_err(failed)?;
-    if verifier_key.is_some_and(|it| it != head.verifier_key) {
-        return Err(invalid(format!(
-            "its verifier key differs from yours: {}",
-            head.verifier_key
-        )));
-    }
-    let signed = |name, it| {
-        verify_checkpoint(&head.verifier_key, it).map_err(|why| invalid(format!("{name}: {why}")))
-    };
-    let (signed, mut earlier) = (
-        signed("its checkpoint", &head.checkpoint)?,
-        earlier
-            .map(|it| signed("your checkpoint", it))
-            .transpose()?,
-    );
+    let (signed, mut earlier) = head.signed(verifier_key, earlier).map_err(invalid)?;
     let framework = Framework::parse(&head.framework).map_err(|it| invalid(it.to_string()))?;
 
     let mut log = Reader::new(

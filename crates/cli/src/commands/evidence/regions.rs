@@ -70,10 +70,12 @@ impl Regions {
             problem: format!("{}: {problem}", conclave_input::shown(path)),
             remedy,
         };
+        self.join_logs_of(&head.verifier_key);
         let known = self.logs.get_mut(&head.verifier_key).ok_or_else(|| {
             misfit(
                 "the first pack has no root of this log in its period",
-                "name home's pack first, and the packs of its regions with --region",
+                "name home's pack first, and the packs of its regions with --region. If the region has replaced its audit key, let the \
+                 period end after it was linked again",
             )
         })?;
         let period = |it: &Head| it.scope.from_ms..it.scope.until_ms;
@@ -113,6 +115,25 @@ impl Regions {
         })?;
         known.verified = Some((report, agreed));
         Ok(())
+    }
+
+    /// A region that replaces its audit key keeps its log and the name of its key. So its pack must agree with the roots under all keys.
+    fn join_logs_of(&mut self, key: &str) {
+        let Some(mut joined) = self.logs.remove(key) else {
+            return;
+        };
+        self.logs.retain(|other, log| {
+            let is_same =
+                other.split('+').next() == key.split('+').next() && log.verified.is_none();
+            if is_same {
+                joined.records = joined.records.max(log.records);
+                joined.roots.append(&mut log.roots);
+                // Otherwise a region that was linked again under another name would look silent.
+                self.names.remove(&log.region);
+            }
+            !is_same
+        });
+        self.logs.insert(key.to_owned(), joined);
     }
 
     /// Each line begins with a line break.

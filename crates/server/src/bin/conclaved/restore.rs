@@ -3,7 +3,7 @@
 use crate::network::NoNetwork;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use conclave_backup::{Archive, Identity, Report, Source, Trust};
+use conclave_backup::{Archive, Identity, Report, Source, Trust, read_verifier_key};
 use conclave_core::members::{Member, is_address};
 use conclave_env::os::{OsClock, OsEntropy};
 use conclave_env::{Clock as _, Env};
@@ -37,8 +37,8 @@ pub(crate) struct OriginArgs {
     /// Leave out the survivor's last log entries if it does not know that they were committed. Use this if they contradict a checkpoint.
     #[arg(long, conflicts_with = "file")]
     only_committed: bool,
-    /// The cluster's verifier key, as `conclave audit root` printed it. Do not take it from where the backup is.
-    #[arg(long, value_name = "KEY")]
+    /// The cluster's verifier key, its succession, or the record of its ceremony. Do not take it from where the backup is.
+    #[arg(long, value_name = "KEY", value_parser = read_verifier_key)]
     verifier_key: String,
     /// The age identity that opens an encrypted backup.
     #[arg(long, value_name = "FILE")]
@@ -97,9 +97,6 @@ impl OriginArgs {
             Trust::new(&self.verifier_key)?,
             Identity::read(self.identity.as_deref())?,
         );
-        self.checkpoint
-            .iter()
-            .try_for_each(|it| trust.read_checkpoint(it))?;
         let find = |place| Source::find(place, identity.clone(), &trust);
         let (mut records, mut sources) = (Vec::new(), Vec::new());
         let origin = if let Some(dir) = &self.survivor {
@@ -127,15 +124,29 @@ impl OriginArgs {
             records.push(source.pieces());
             sources.push(source);
         }
-        let archive = self.archive.as_ref();
+        let open = |place: &String| Archive::open(place, &self.verifier_key);
+        let archive = self.archive.as_ref().map(open).transpose()?;
+        trust.follow(
+            &archive
+                .as_ref()
+                .map(Archive::succession)
+                .unwrap_or_default(),
+        );
+        for path in &self.checkpoint {
+            // A later key than the operator knows may have signed it.
+            if trust.keys().is_succession() && trust.clone().read_checkpoint(path).is_err() {
+                for source in &sources {
+                    source.lead(&mut trust);
+                }
+            }
+            trust.read_checkpoint(path)?;
+        }
         Ok(Restore {
             origin,
             records,
             trust,
             sources,
-            archive: archive
-                .map(|it| Archive::open(it, self.verifier_key.trim()))
-                .transpose()?,
+            archive,
             now: OsClock.now(),
             cluster: None,
             first,

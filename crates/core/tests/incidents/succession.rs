@@ -1,0 +1,160 @@
+//! In a cluster that requires signatures, a node's identity is not enough to draw a handover.
+
+use crate::incidents::cluster::{CUSTODIANS, Cluster, PROOF, custody, who, wrapped};
+use crate::incidents::handover::{ID, KEK, NEW, confirm_share};
+use conclave_core::custody::{Drawn, HandoverKind, HandoverStep, Signers};
+use conclave_core::refusal::{HandoverRefusal, Malformation};
+use conclave_core::{Change, Custodian, Generation, Level, Refusal, sha256};
+
+fn signers(names: [&str; 2]) -> Signers {
+    Signers {
+        keys: names.map(|it| sha256(it.as_bytes())).into(),
+        ..Signers::default()
+    }
+}
+
+fn proposal() -> Change {
+    Change::Handover(HandoverStep::ProposeNewSecrets {
+        id: ID,
+        threshold: 0,
+        custodians: NEW.map(who).into(),
+    })
+}
+
+fn requiring_signatures() -> Cluster {
+    let (mut cluster, mut first) = (Cluster::with_joined(), custody());
+    first.later.later.signers = Some(signers(CUSTODIANS));
+    cluster.must("root", Change::InitCustody(Box::new(first)));
+    cluster.confirm(custody().set);
+    cluster
+}
+
+fn approve(cluster: &mut Cluster, proposal: Change, suffix: &str) -> Drawn {
+    cluster.must("root", proposal);
+    let recipient = |name| format!("age1{suffix}{name}");
+    for name in NEW {
+        let recipient = recipient(name);
+        cluster.must(name, Change::JoinCustody { recipient });
+    }
+    for name in CUSTODIANS {
+        cluster.must(name, Change::Handover(HandoverStep::Approve { id: ID }));
+    }
+    let mut custody = custody();
+    (custody.set, custody.generation) = (ID, Generation(2));
+    (custody.wrapped.software_kek.kek, custody.later.old_kek) = (KEK, Some(wrapped()));
+    custody.custodians = NEW
+        .map(|name| Custodian::new(who(name), recipient(name), &PROOF))
+        .into();
+    custody.later.later.signers = Some(signers(["new1", "new2"]));
+    "audit+2".clone_into(&mut custody.audit_verifier_key);
+    let shares = vec![vec![1]; 2];
+    Drawn { custody, shares }
+}
+
+/// `by` has signed `signed`, and the node proposes `drawn`.
+fn draw(cluster: &mut Cluster, drawn: &Drawn, signed: &Drawn, by: &[&str]) -> Result<(), Refusal> {
+    let custodians = cluster.state.custodians();
+    let handover = custodians.succession().handover.as_ref().expect("proposed");
+    let statement = signed.statement(handover, custodians.custody().expect("a ceremony"));
+    let step = HandoverStep::DrawSigned {
+        id: ID,
+        drawn: Box::new(drawn.clone()),
+        signatures: by.iter().map(|it| format!("{it}{statement}")).collect(),
+    };
+    cluster.by_node(1, Change::Handover(step)).map(drop)
+}
+
+#[test]
+fn only_the_present_custodians_sign_the_exact_result() {
+    let mut cluster = requiring_signatures();
+    let (drawn, unsigned) = (
+        approve(&mut cluster, proposal(), "new"),
+        Err(HandoverRefusal::Unsigned.into()),
+    );
+    let bare = HandoverStep::Draw {
+        id: ID,
+        drawn: Box::new(drawn.clone()),
+    };
+    assert_eq!(
+        cluster.by_node(1, Change::Handover(bare)).map(drop),
+        unsigned
+    );
+    let too_few: [&[&str]; 5] = [
+        &[],
+        &["dora"],
+        &["dora", "dora"],
+        &["new1", "new2"],
+        &["dora", "emil", "junk"],
+    ];
+    for by in too_few {
+        assert_eq!(draw(&mut cluster, &drawn, &drawn, by), unsigned, "{by:?}");
+    }
+    let changes: [fn(&mut Drawn); 5] = [
+        |it| it.shares[0].push(2),
+        |it| it.custody.check_value[0] ^= 1,
+        |it| it.custody.wrapped.hsm_kek.blob[0] ^= 1,
+        |it| it.custody.audit_verifier_key.push('0'),
+        |it| it.custody.later.later.signers = Some(signers(["new1", "thief"])),
+    ];
+    for change in changes {
+        let mut forged = drawn.clone();
+        change(&mut forged);
+        assert_eq!(draw(&mut cluster, &forged, &drawn, &CUSTODIANS), unsigned);
+    }
+    assert_eq!(draw(&mut cluster, &drawn, &drawn, &CUSTODIANS), Ok(()));
+
+    let beginning = cluster.state.custodians().audit_keys().unwrap();
+    for name in NEW {
+        assert!(!cluster.state.custodians().has_signed_handovers());
+        cluster.must(name, confirm_share());
+    }
+    let last = cluster.state.audit().size() - 1;
+    let succession = cluster.reloaded().custodians().audit_keys().unwrap();
+    assert!(succession.starts_with(&beginning), "{succession}");
+    assert!(
+        succession.contains(&format!("\nretired {last} ")),
+        "{succession}"
+    );
+}
+
+#[test]
+fn the_id_of_an_abandoned_handover_is_never_drawn_again() {
+    let mut cluster = requiring_signatures();
+    let drawn = approve(&mut cluster, proposal(), "new");
+    assert_eq!(draw(&mut cluster, &drawn, &drawn, &CUSTODIANS), Ok(()));
+    cluster.must("root", Change::Handover(HandoverStep::Abandon { id: ID }));
+    let drawn = approve(&mut cluster, proposal(), "other");
+    assert_eq!(
+        draw(&mut cluster, &drawn, &drawn, &CUSTODIANS),
+        Err(Refusal::Malformed(Malformation::Custody))
+    );
+}
+
+#[test]
+fn the_audit_key_changes_only_if_the_custodians_have_approved_this() {
+    let mut cluster = requiring_signatures();
+    let plain = Change::Handover(HandoverStep::Propose {
+        id: ID,
+        kind: HandoverKind::RotateRoot,
+        threshold: 0,
+        custodians: NEW.map(who).into(),
+    });
+    let drawn = approve(&mut cluster, plain, "new");
+    assert_eq!(
+        draw(&mut cluster, &drawn, &drawn, &CUSTODIANS),
+        Err(Refusal::Malformed(Malformation::Custody))
+    );
+    let plain = cluster.state.custodians().succession().handover.clone();
+    let (plain, mut replacing) = (plain.clone().unwrap(), plain.unwrap());
+    replacing.later.replaces_secrets = true;
+    assert_ne!(plain.digest(), replacing.digest());
+}
+
+#[test]
+fn new_secrets_need_level_4_and_signatures() {
+    assert_eq!(proposal().since(), Level::FOURTH);
+    assert_eq!(
+        Cluster::with_custody().write("root", proposal()),
+        Err(HandoverRefusal::SecretsNeedSignatures.into())
+    );
+}
