@@ -161,6 +161,7 @@ fn lines(change: &Change) -> Vec<String> {
         | Change::CorrectTime
         | Change::RaiseLevel { .. }
         | Change::Reloaded { .. }
+        | Change::RequireSignatures(_)
         | Change::Approval(ApprovalStep::Approve(..) | ApprovalStep::Withdraw(_))
         | Change::Login(_)
         | Change::Console(_) => vec![change.operation().to_owned()],
