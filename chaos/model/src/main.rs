@@ -4,11 +4,13 @@
 #![expect(clippy::print_stdout, reason = "a program's report")]
 
 mod lease;
+mod signatures;
 mod worlds;
 
 use conclave_checker::specs::custody::Custody;
 use conclave_checker::specs::gated_use::GatedUse;
 use conclave_checker::specs::restore::Restore;
+use conclave_checker::specs::signatures::Signatures;
 use lease::{LeaseModel, P1};
 use stateright::{Checker as _, HasDiscoveries, Model};
 use std::fmt::Debug;
@@ -20,6 +22,7 @@ fn main() -> ExitCode {
     let results = [
         check_world::<GatedUse>(),
         check_world::<Custody>(),
+        check_world::<Signatures>(),
         check_world::<Restore>(),
         check(P1, &lease::Rule::ALL, |without| LeaseModel { without }),
     ];

@@ -4,6 +4,7 @@
 pub mod custody;
 pub mod gated_use;
 pub mod restore;
+pub mod signatures;
 
 use std::fmt::Debug;
 use std::hash::Hash;
