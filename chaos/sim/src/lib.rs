@@ -33,6 +33,7 @@ mod prober;
 pub mod process;
 mod quorums;
 mod regions;
+mod reloads;
 pub mod report;
 mod run;
 mod scratch;

@@ -346,7 +346,7 @@ impl Machine {
                     }
                 }
                 Order::Stop => break,
-                Order::Reload => node.context().record_reload(None, &["web"]).await,
+                Order::Reload => super::reloads::reload(node.context()).await,
                 // The audit log says what was done.
                 Order::Import(key, what) => {
                     tokio::task::spawn_local(import(Arc::clone(node.context()), key, what));

@@ -109,6 +109,8 @@ pub(crate) const SYMLINKS_MAX: usize = 40;
 /// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
 pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
 
+/// A node takes requests of 256 KiB. The rest is for its own certificate.
+pub(crate) const DELIVERY_BYTES_MAX: usize = 224 << 10;
 /// How long the authority waits for a silent region: a little more than the default lease.
 pub(crate) const REGIONS_WAIT: Duration = Duration::from_secs(70);
 

@@ -3,6 +3,8 @@
 mod keys;
 pub(crate) mod regions;
 
+mod observed;
+
 use crate::output::{join_lines, one_line};
 use conclave_client::store::v1::{CreatedKey, PersonalData};
 use conclave_client::{store, v1};
@@ -189,11 +191,11 @@ fn entry_text(entry: &v1::AuditEntry, lack: &str) -> String {
     if !record.data_key_id.is_empty() {
         parts.push(format!("data key {}", hex::encode(&record.data_key_id)));
     }
-    parts.push(
-        format!("{} {}", outcome(record.outcome), record.reason)
-            .trim_end()
-            .to_owned(),
-    );
+    // The outcome of a summary says nothing about the logins.
+    if record.operation != "LoginsFailed" {
+        let ending = format!("{} {}", outcome(record.outcome), record.reason);
+        parts.push(ending.trim_end().to_owned());
+    }
     if record.count > 1 {
         parts.push(format!("x {}", record.count));
     }
@@ -225,6 +227,7 @@ fn entry_text(entry: &v1::AuditEntry, lack: &str) -> String {
     if !record.detail.is_empty() {
         parts.push(record.detail.clone());
     }
+    parts.extend(observed::text(record));
     one_line(&parts.join("  "))
 }
 
@@ -302,7 +305,7 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
     };
     let personal = personal_data(entry);
     let personal = personal.as_ref();
-    json!({
+    let mut shown = json!({
         "time": time_ms(record.time_ms),
         "time_ms": record.time_ms,
         "node_id": record.node_id,
@@ -343,7 +346,11 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
         "proposal_id": record.proposal_id,
         "statement": record.statement,
         "ssh_signature": record.signature.as_ref().map(|it| &it.ssh),
-    })
+    });
+    if let Some((name, value)) = observed::member(record) {
+        shown[name] = value;
+    }
+    shown
 }
 
 /// The beginning of a hash, to compare by eye.

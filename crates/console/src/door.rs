@@ -26,7 +26,7 @@ pub struct Site {
 #[tonic::async_trait]
 pub trait Entrance: Send + Sync + 'static {
     /// Returns the principal of a one-time code.
-    async fn check_code(&self, code: &str) -> Result<String, Status>;
+    async fn check_code(&self, visit: &Visit, code: &str) -> Result<String, Status>;
 
     /// Uses the code up. `key` is a `SubjectPublicKeyInfo`.
     async fn add_passkey(

@@ -68,7 +68,7 @@ impl Door {
     /// First checks the code alone, so that a typing error leaves no useless passkey on the device.
     async fn use_code(&self, visit: &Visit, fields: &Fields) -> Result<Answer, PageError> {
         let code = fields.get("code");
-        let principal = self.entrance.check_code(code).await?;
+        let principal = self.entrance.check_code(visit, code).await?;
         let main = if fields.get("step") == "passkey" {
             self.entrance
                 .add_passkey(visit, code, fields.bytes("id")?, fields.bytes("key")?)

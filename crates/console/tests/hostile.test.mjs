@@ -114,7 +114,9 @@ test("a passkey signs in only its owner, once, on this node's own page", async (
     const answer = await ask(`${urls[0]}/session`, { form });
     assert.deepEqual([answer.status, answer.cookie], [401, undefined], why);
   }
-  assert.equal((await cluster.json("admin", "audit root")).size, size, "strangers write no record");
+  // Nodes write these two by themselves, once a minute.
+  const since = (await cluster.admin(`audit list --start ${size}`)).split("\n");
+  assert.deepEqual(since.filter((it) => it && !/ (LoginsFailed|CertificateSeen) /.test(it)), [], "strangers write no record");
   const twice = await Promise.all([1, 2, 3].map(() => status(`${urls[0]}/session`, { form: own })));
   assert.deepEqual(twice.sort(), [303, 401, 401]);
 });

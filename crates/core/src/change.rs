@@ -21,6 +21,7 @@ use crate::lifecycle::Transition;
 use crate::material::{Material, Wrapped};
 use crate::members::MemberChange;
 use crate::names::KeyName;
+use crate::observations::Report;
 use crate::period::{RotationPeriod, WaitingPeriod};
 use crate::regions::RegionStep;
 use crate::rules::{Act, Rule, Scope};
@@ -182,11 +183,7 @@ pub enum Change {
     },
     Region(Box<RegionStep>),
     UpdateKey(Box<KeyUpdate>),
-    /// A node has read its configuration again.
-    Reloaded {
-        /// The names of the settings that have changed, without their values.
-        changed: String,
-    },
+    Observed(Box<Report>),
     RequireSignatures(Box<RequireSignatures>),
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
@@ -278,8 +275,7 @@ impl Change {
             Self::Console(step) => step.describe(),
             Self::Cloud(step) => step.describe(),
             Self::Region(step) => step.describe(),
-            Self::Reloaded { changed } => of(Op::ReloadConfiguration, May::Seal, cluster).by(By::PermittedOrNode).since(Level::FOURTH)
-                .detail(format!("changed: {}", if changed.is_empty() { "no setting" } else { changed })),
+            Self::Observed(report) => report.describe(),
             Self::CorrectTime => of(Op::CorrectTime, May::CorrectTime, cluster),
             Self::RaiseLevel { to } =>
                 of(Op::RaiseLevel, May::RaiseLevel, cluster).by(By::PermittedOrNode).detail(NewLevel { level: to.number() }),

@@ -213,6 +213,16 @@ pub const CHECKPOINT_BYTES_MAX: usize = 1_024;
 pub const USES_REPORTED_MAX: usize = 512;
 /// Home's audit log takes a region's root at most this often, and whenever a lease ends.
 pub const REGION_ROOTS_APART_MS: u64 = 10_000;
+
+/// Records about certificates that the state remembers, so that each is written once. Then it forgets the oldest.
+pub const RECORDED_CERTIFICATES_MAX: usize = 100_000;
+/// Authorities, revocation lists and entries of `web.certificates` that the audit log names for one node.
+pub const TRUSTED_MAX: usize = 128;
+/// For each name in a node's report.
+pub const OBSERVED_TEXT_BYTES_MAX: usize = 256;
+pub const RELOADED_SETTINGS_MAX: usize = 32;
+/// Sources that a summary of failed logins names.
+pub const FAILURE_SOURCES_MAX: usize = 5;
 /// A region hands keys back in requests of about this size, and a larger key in pieces of [`HAND_BACK_PIECE_BYTES`] and its labels.
 pub const HAND_BACK_BYTES: usize = 80 << 10;
 pub const HAND_BACK_PIECE_BYTES: usize = 32 << 10;

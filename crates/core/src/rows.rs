@@ -27,7 +27,8 @@ macro_rules! tables {
 }
 
 tables! {
-    /// One row each for the level, the members and the archive, and one with everything that has no table of its own.
+    /// One row each for the level, the members and the archive, and one with everything that has no table of its own. Also what
+    /// nodes have observed.
     Meta = "meta",
     /// Keys without their versions, by id.
     Keys = "keys",

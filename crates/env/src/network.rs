@@ -18,6 +18,9 @@ pub const LOGIN_AUTHORITY: &str = "Conclave logins";
 /// Returns the Ed25519 key of this authority, if the node knows it by now.
 pub type LoginAuthority = Arc<dyn Fn() -> Option<[u8; 32]> + Send + Sync>;
 
+/// Hears the port and the address of each connection whose client certificate was refused. It must not block.
+pub type RefusedCertificates = Arc<dyn Fn(Port, &str) + Send + Sync>;
+
 /// The node or principal that a certificate names. Its one URI subject alternative name is `conclave://CLUSTER/node/ID` or
 /// `conclave://CLUSTER/principal/NAME`; any other certificate is refused.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -265,6 +268,8 @@ pub trait Network: Send + Sync + 'static {
 
     /// Lets listeners for clients accept the certificates of logins. Listeners for peers never do, and outgoing connections neither.
     fn trust_logins(&self, _authority: LoginAuthority) {}
+
+    fn report_refused_certificates(&self, _to: RefusedCertificates) {}
 
     /// The authorities and revocation lists that hold now, for the regions of this cluster.
     fn trust(&self) -> Trust {

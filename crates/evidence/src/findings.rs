@@ -91,6 +91,14 @@ fn figures(all: &[(&str, u64)]) -> String {
         .join(" ")
 }
 
+/// Leaves out each 0, which would be wrong below level 4: such a log lacks these records.
+fn further(all: &[(&str, u64)]) -> String {
+    let found = all.iter().filter(|(_, count)| *count > 0);
+    found
+        .flat_map(|it| [" ".to_owned(), figures(&[*it])])
+        .collect()
+}
+
 fn new_keys(tally: &Tally) -> Finding {
     let kinds = tally
         .algorithms
@@ -281,7 +289,7 @@ fn named_users(tally: &Tally) -> Finding {
         format!(
             "{uses} by {people}. Requests that were refused or failed: {}.",
             number(tally.refusals)
-        ),
+        ) + &further(&[("Failed logins", tally.failed_logins)]),
         &tally.nameless,
     )
 }
@@ -289,7 +297,19 @@ fn named_users(tally: &Tally) -> Finding {
 fn rule_changes(tally: &Tally) -> Finding {
     fact(
         figures(&[("Changes of the rules", tally.done(Op::ChangeRules))])
-            + " Each record names the principal and the rules.",
+            + " Each record names the principal and the rules."
+            + &further(&[
+                (
+                    "Certificates that the authority reported",
+                    tally.done(Op::CertificateIssued),
+                ),
+                (
+                    "Certificates that nodes saw before any report",
+                    tally.done(Op::CertificateSeen),
+                ),
+                ("Revoked certificates", tally.done(Op::CertificateRevoked)),
+                ("Changes of a node's trust", tally.done(Op::TrustChanged)),
+            ]),
     )
 }
 

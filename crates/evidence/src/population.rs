@@ -86,8 +86,11 @@ impl Population {
             | RequireSignatures => Self::Custody,
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
+            | CertificateIssued | CertificateSeen | CertificateRevoked | TrustChanged
             | RemoveCloudTarget | PushKey | RetireCopy | AddRegion | RemoveRegion | UnshareKeyring | FollowHome | LeaveHome
             | ReceiveRules | ReloadConfiguration => Self::Access,
+
+            LoginsFailed => Self::Refusals,
 
             Approve | WithdrawProposal | PermitExport => Self::Approvals,
 

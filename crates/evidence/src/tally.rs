@@ -8,7 +8,7 @@ use crate::regions::Regions;
 use crate::scope::{Scope, Side};
 use crate::words;
 use conclave_record::Reason;
-use conclave_record::details::{Restore, TimeCorrection};
+use conclave_record::details::{FailedLogins, Restore, TimeCorrection};
 use conclave_record::{AuditOperation as Op, UnreadableRecord};
 use conclave_record::{AuditOutcome as Outcome, AuditRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,7 @@ pub struct Tally {
     pub(crate) users: BTreeSet<String>,
     pub(crate) nameless: Exceptions,
     pub(crate) refusals: u64,
+    pub(crate) failed_logins: u64,
     pub(crate) recipients: BTreeSet<String>,
     pub(crate) bad_exports: Exceptions,
     pub(crate) compromised: Exceptions,
@@ -208,6 +209,10 @@ impl Tally {
                 self.destroyed.push(record.clone());
             }
             Op::ConfirmShare => drop(self.confirmers.insert(who.clone())),
+            Op::LoginsFailed => {
+                let total = record.read::<FailedLogins>()?.total();
+                self.failed_logins = self.failed_logins.saturating_add(total);
+            }
             Op::ConfirmBackup => self.backups_ms.push(record.time_ms),
             Op::MarkKeyCompromised => self.compromised.add(number, || {
                 format!("{who} marked {} as compromised", words::key(record))

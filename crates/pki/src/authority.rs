@@ -18,7 +18,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The name with which the authority calls nodes. Its key proves who it is, so the name gives nothing.
-const CALLER: &str = "certificate-authority";
+pub const CALLER: &str = "certificate-authority";
 
 pub struct Authority {
     pub ledger: Ledger,

@@ -180,7 +180,18 @@ impl Certificate {
             .is_none_or(|it| it.value.crl_sign())
     }
 
-    pub(crate) fn serial(&self) -> String {
+    /// The issuer's distinguished name. It can have any characters.
+    pub fn issuer_text(&self) -> String {
+        self.parsed().issuer().to_string()
+    }
+
+    /// Like [`Self::issuer_text`].
+    pub fn subject_text(&self) -> String {
+        self.parsed().subject().to_string()
+    }
+
+    /// In hexadecimal.
+    pub fn serial(&self) -> String {
         hex::encode(self.parsed().raw_serial())
     }
 

@@ -13,15 +13,17 @@ mod ledger;
 pub mod limits;
 mod node_request;
 mod params;
+mod revocation_list;
 mod template;
 #[cfg(test)]
 mod tests;
 
-pub use authority::{Admission, Authority, Delivery, KeySource};
+pub use authority::{Admission, Authority, CALLER, Delivery, KeySource};
 pub use certificate::{Certificate, bundle, fingerprint, fingerprint_of_digest, pem};
 pub use error::PkiError;
 pub use invitation::{Backup, Invitation, Invitee, Node, NodeHsm, NodeTerms, Terms};
 pub use key::{Signer, Token};
 pub use ledger::{Issued, Ledger, Plan, Stage};
 pub use node_request::certificate_request;
+pub use revocation_list::RevocationList;
 pub use template::{ATTRIBUTES, request_template};

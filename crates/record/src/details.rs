@@ -2,6 +2,9 @@
 //! record's text is made from its details.
 
 mod level2;
+mod observed;
+
+pub use observed::{FailureCount, TrustItem};
 
 use crate::details::level2::FromText;
 use crate::duration::DurationMs;
@@ -174,6 +177,31 @@ details! {
         "1" region: String = (string),
         "2" fingerprint: String = (string),
         "3" lease_ms: u64 = (uint64),
+    }
+    "70" CertificateFacts {
+        "1" kind: String = (string),
+        "2" name: String = (string),
+        "3" serial: String = (string),
+        "4" issuer: String = (string),
+        "5" key_sha256: Vec<u8> = (bytes),
+        "6" sha256: Vec<u8> = (bytes),
+        "7" begins_ms: u64 = (uint64),
+        "8" ends_ms: u64 = (uint64),
+    }
+    "71" ReloadedSettings {
+        "1" changed: Vec<String> = (string, repeated),
+        "2" at_ms: u64 = (uint64),
+    }
+    "72" TrustChange {
+        "1" added: Vec<TrustItem> = (message, repeated),
+        "2" removed: Vec<TrustItem> = (message, repeated),
+        "3" at_ms: u64 = (uint64),
+        "4" at_start: bool = (bool),
+    }
+    "73" FailedLogins {
+        "1" counts: Vec<FailureCount> = (message, repeated),
+        "2" from_ms: u64 = (uint64),
+        "3" until_ms: u64 = (uint64),
     }
 }
 

@@ -26,6 +26,9 @@ names! {
         ChangeRules, QuotaNearlyUsed, UnusualRate, Approve, WithdrawProposal, PermitExport, RefreshIssuer, Login, RenewLogin,
         InvitePasskey, AddPasskey, RenewPasskey, RevokePasskeys, SignIn, SignOut,
 
+        // What nodes observe.
+        CertificateIssued, CertificateSeen, CertificateRevoked, TrustChanged, LoginsFailed,
+
         // Custody.
         InitCustody, JoinCustody, ConfirmShare, SubmitShare, Unseal, ResumeUnsealed, CancelUnseal, Seal,
         ProposeHandover, ApproveHandover, DrawHandover, CompleteHandover, AbandonHandover, RenewNode, RewrapVersions, DropOldKek,

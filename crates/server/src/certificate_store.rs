@@ -37,6 +37,7 @@ struct Delivered {
     /// By their keys.
     waiting: BTreeMap<[u8; 32], Vec<u8>>,
     closed: BTreeMap<String, Vec<u8>>,
+    unrecorded: Vec<Vec<u8>>,
 }
 
 impl CertificateStore {
@@ -169,6 +170,16 @@ impl CertificateStore {
         }
     }
 
+    pub(crate) fn network(&self) -> &TlsNetwork {
+        &self.network
+    }
+
+    /// What the authority has last reported for the audit log. Blocks until an installation is complete.
+    pub(crate) fn unrecorded(&self) -> Vec<Vec<u8>> {
+        let _installing = self.managed.lock();
+        self.delivered.lock().unrecorded.clone()
+    }
+
     pub(crate) fn is_managed(&self) -> bool {
         self.managed.lock().is_some()
     }
@@ -267,6 +278,7 @@ impl From<wire::InstallCertificatesRequest> for Delivered {
         let waiting = Certificate::parse_all(&new.waiting).into_iter();
         Self {
             endorsements: new.endorsements,
+            unrecorded: new.unrecorded,
             waiting: waiting.map(|it| (it.key_id(), it.der().to_vec())).collect(),
             closed: new
                 .closed_invitations

@@ -1,6 +1,7 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
 mod notice;
+mod observing;
 mod regions;
 mod writes;
 
@@ -13,6 +14,7 @@ use crate::error::ServiceError;
 use crate::host::Host;
 use crate::limits::DEADLINE_DEFAULT;
 use crate::material::{Seal, Unsealed};
+use crate::observer::Observer;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
 use crate::telemetry::Telemetry;
@@ -60,6 +62,7 @@ pub struct NodeContext {
     pub(crate) tls_checks: watch::Sender<TlsChecks>,
     pub(crate) reads: Reads,
     pub(crate) links: Links,
+    pub(crate) observer: Observer,
     /// Counts each call from its headers to the last byte of its answer, even while nothing happens on it.
     pub(crate) open_calls: Pool,
     /// Places for calls that the node works on.

@@ -18,6 +18,7 @@ pub mod limits;
 mod login;
 mod material;
 mod node;
+mod observer;
 mod pipeline;
 mod replica;
 pub mod restore;

@@ -391,6 +391,20 @@ pub(crate) const DISK_RESERVE_PARTS: u64 = 10;
 
 /// How long a reload waits for the quorum that takes its audit record.
 pub(crate) const RELOAD_RECORD_MAX: Duration = Duration::from_secs(2);
+/// The same for a visit of the authority, and for a node that stops.
+pub(crate) const SHORT_RECORD_MAX: Duration = Duration::from_millis(500);
+/// Reloads that wait for a quorum to take their records. The same number of changes of trust can wait.
+pub(crate) const REPORTS_WAITING_MAX: usize = 64;
+/// A summary of failed logins covers at least this time. New certificates of callers are recorded this often.
+pub const SUMMARY_PERIOD: Duration = Duration::from_secs(60);
+/// The sources of failed logins that a node counts at the same time.
+pub(crate) const FAILURE_SOURCES_COUNTED: usize = 64;
+/// Certificates of callers that wait until the node compares them with the audit log.
+pub(crate) const SIGHTS_WAITING_MAX: usize = 4_096;
+/// Records of new certificates of callers in one [`SUMMARY_PERIOD`].
+pub(crate) const SIGHTS_RECORDED_MAX: usize = 256;
+/// The serial numbers in a node's revocation lists that get records of their own.
+pub(crate) const REVOCATIONS_RECORDED_MAX: usize = 10_000;
 
 /// What a delivery of the authority has left for revocation lists, beside the certificates that wait. Only warnings use it.
 pub(crate) const DELIVERED_LISTS_BYTES_MAX: usize = 128 * 1024;

@@ -10,6 +10,7 @@ use crate::limits::{
     SESSION_USES_EACH, SHUTDOWN_MAX, STRANGERS_EACH, STRANGERS_MAX,
 };
 use crate::material::Seal;
+use crate::observer::Observer;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
 use crate::serve::{self, ListenError, Listeners, Ports};
@@ -106,6 +107,7 @@ impl Node {
         let weak = Arc::downgrade(&context);
         let authority = move || weak.upgrade()?.login_authority();
         context.env.network.trust_logins(Arc::new(authority));
+        context.count_refused_certificates();
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             // The committer is not joined: it ends with the last handle to the pipeline, which may outlive this node.
@@ -181,6 +183,7 @@ impl NodeContext {
             stopping,
             reads: Reads::new(slot.clone()),
             links: Links::default(),
+            observer: Observer::default(),
             replica: slot,
             // Two places for each connection. One principal alone gets half of them, so each client has room for its
             // session.

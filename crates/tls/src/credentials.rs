@@ -12,7 +12,7 @@ use crate::site::Site;
 use crate::tls_error::TlsError;
 use conclave_env::RemoteIdentity;
 use conclave_env::network::LoginAuthority;
-use conclave_env::network::Port;
+use conclave_env::network::{Port, RefusedCertificates};
 use conclave_types::ClusterId;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
@@ -27,6 +27,7 @@ pub(crate) struct Credentials {
     /// The cluster of certificates that name none. Without it, a node refuses them.
     pub(crate) default_cluster: OnceLock<ClusterId>,
     pub(crate) logins: Mutex<Option<LoginAuthority>>,
+    pub(crate) refused: OnceLock<RefusedCertificates>,
     /// For a node of a region.
     pub(crate) home: Mutex<Option<Arc<Home>>>,
     /// For a client that calls a region of its own cluster.
@@ -50,6 +51,7 @@ impl Credentials {
             turn: Semaphore::new(1),
             default_cluster: OnceLock::new(),
             logins: Mutex::default(),
+            refused: OnceLock::new(),
             home: Mutex::default(),
             region: OnceLock::new(),
             addresses: Mutex::default(),

@@ -142,7 +142,14 @@ impl Listener {
         let home = self.credentials.home.lock().clone();
         let home = home.filter(|_| self.audience != Audience::Peers);
         let shaken = self.shake_hands(tcp, address, (&tls, home.clone())).await;
-        let mut stream = shaken.map_err(|error| self.explain(&error))?;
+        let mut stream = shaken.map_err(|error| {
+            // A client without any certificate, such as a health check, has not tried to log in.
+            let why = error.get_ref().and_then(|it| it.downcast_ref());
+            if matches!(why, Some(rustls::Error::InvalidCertificate(_))) {
+                self.report_certificate(address);
+            }
+            self.explain(&error)
+        })?;
         let is_classical = !is_post_quantum(stream.get_ref().1);
         let note = |caller: &dyn Display| {
             if is_classical {
@@ -164,6 +171,7 @@ impl Listener {
         let peer = match peer.and_then(|peer| self.check_audience(peer)) {
             Ok(peer) => peer,
             Err(reason) => {
+                self.report_certificate(address);
                 // Tells the other end at once that the connection is over. The result does not matter.
                 drop(stream.shutdown().await);
                 return Err(reason);
@@ -182,6 +190,12 @@ impl Listener {
             self.hold(stream, (holder, address), refused),
             remote,
         ))
+    }
+
+    fn report_certificate(&self, address: SocketAddr) {
+        if let Some(report) = self.credentials.refused.get() {
+            report(self.audience.port(), &address.to_string());
+        }
     }
 
     fn requires_post_quantum(&self) -> bool {
@@ -207,6 +221,7 @@ impl Listener {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let bytes: usize = chain.iter().map(|it| it.len()).sum();
         if chain.len() > STRANGER_CHAIN_MAX || bytes > STRANGER_CHAIN_BYTES_MAX {
+            self.report_certificate(address);
             return Err(format!(
                 "{} certificates of {bytes} bytes are too many",
                 chain.len()

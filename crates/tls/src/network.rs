@@ -18,11 +18,12 @@ use crate::tls_error::TlsError;
 use async_trait::async_trait;
 use conclave_env::network::{
     Audience, ClassicalConnections, Credential, Expect, Incoming, Io, LoginAuthority, Network,
-    Port, RemoteIdentity,
+    Port, RefusedCertificates, RemoteIdentity,
 };
 use conclave_types::Trust;
 use conclave_types::{Authentication, ClusterId};
 use futures::StreamExt;
+use futures::stream::{BoxStream, unfold};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -30,7 +31,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
@@ -172,6 +173,15 @@ impl TlsNetwork {
         self.credentials.current().files.clone()
     }
 
+    /// Yields whenever the files were loaded again.
+    pub fn changes(&self) -> BoxStream<'static, ()> {
+        let next = |mut it: watch::Receiver<Arc<Tls>>| async move {
+            it.changed().await.ok()?;
+            Some(((), it))
+        };
+        unfold(self.credentials.subscribe(), next).boxed()
+    }
+
     /// Our own certificate, in DER.
     pub fn certificate(&self) -> Vec<u8> {
         self.credentials.current().own.chain[0].to_vec()
@@ -275,6 +285,10 @@ impl Network for TlsNetwork {
 
     fn trust_logins(&self, authority: LoginAuthority) {
         *self.credentials.logins.lock() = Some(authority);
+    }
+
+    fn report_refused_certificates(&self, to: RefusedCertificates) {
+        self.credentials.refused.get_or_init(|| to);
     }
 
     fn trust(&self) -> Trust {

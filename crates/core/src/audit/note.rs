@@ -1,6 +1,6 @@
 //! [`Note`]: what a subject says of a change in the audit log.
 
-use crate::context::Labels;
+use crate::context::{Labels, Pairs};
 use crate::ids::KeyId;
 use crate::level::Level;
 use conclave_record::details::Detail;
@@ -32,6 +32,8 @@ pub(crate) struct Note {
     pub(crate) statement: String,
     pub(crate) signature: Option<Signature>,
     pub(crate) due_ms: u64,
+    /// Goes into the personal data, in the place of an encryption context.
+    pub(crate) personal: Pairs,
     /// Another key whose history also gets the record.
     pub(crate) also: Option<KeyId>,
 }

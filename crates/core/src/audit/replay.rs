@@ -51,6 +51,7 @@ impl Handling {
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader
             | MemberPromoted | MemberDemoted | MemberRemoved
             | ReportCloud | CompleteCloudOrder | CloudDrift
+            | CertificateIssued | CertificateSeen | CertificateRevoked | TrustChanged | LoginsFailed
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
             | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | ApproveHome | UpdateKey
             | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | RestoreCluster | ReinstateKey

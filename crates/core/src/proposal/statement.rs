@@ -160,7 +160,7 @@ fn lines(change: &Change) -> Vec<String> {
         | Change::Archived(_)
         | Change::CorrectTime
         | Change::RaiseLevel { .. }
-        | Change::Reloaded { .. }
+        | Change::Observed(_)
         | Change::RequireSignatures(_)
         | Change::Approval(ApprovalStep::Approve(..) | ApprovalStep::Withdraw(_))
         | Change::Login(_)

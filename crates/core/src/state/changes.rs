@@ -87,7 +87,7 @@ impl State {
             }
             Change::Region(step) => self.step_region(entry, actor, step, note)?.into(),
             Change::Members(change) => self.members.change(&mut self.shared.rows, entry.revision, change, note)?.into(),
-            Change::Reloaded { .. } => Written::Done,
+            Change::Observed(report) => self.observations.record(&mut self.shared, &self.members, entry.node, report, note)?.into(),
             Change::CorrectTime => self.correct_time(entry, note)?.into(),
             Change::RaiseLevel { to } => self.shared.raise_level(*to)?.into(),
             Change::Erased { through } => self.shared.erasures.note_erased(&mut self.shared.rows, entry.node, *through)?.into(),

@@ -43,6 +43,7 @@ use crate::level::Level;
 use crate::limits::{RULES_PER_KEYRING_MAX, TIME_CORRECTED_MIN_MS};
 use crate::members::{Members, Membership};
 use crate::names::PrincipalName;
+use crate::observations::Observations;
 use crate::outcome::Outcome;
 use crate::proposal::Proposals;
 use crate::refusal::Refusal;
@@ -73,6 +74,7 @@ pub struct State {
     proposals: Proposals,
     requests: RequestMemory,
     batches: Batches,
+    observations: Observations,
 }
 
 impl State {

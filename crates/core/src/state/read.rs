@@ -11,6 +11,7 @@ use crate::keys::{Key, Keys};
 use crate::level::Level;
 use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
+use crate::observations::Observations;
 use crate::refusal::Refusal;
 use crate::refusal::SharedThing;
 use crate::regions::Regions;
@@ -46,6 +47,10 @@ impl State {
     /// Empty until the first entry of the log is applied.
     pub fn members(&self) -> &Members {
         &self.members
+    }
+
+    pub fn observations(&self) -> &Observations {
+        &self.observations
     }
 
     pub fn clouds(&self) -> &Clouds {

@@ -11,6 +11,7 @@ use crate::ids::{ClusterId, Revision, TimeMs};
 use crate::keys::{KeyRows, KeysLoader};
 use crate::level::Level;
 use crate::members::Members;
+use crate::observations::Observations;
 use crate::regions::{REGION_ROW, RegionsLoader};
 use crate::rows::{CorruptRow, RowSink, RowsDigest, StoredRow, Table, TakeRow};
 use crate::rules::EVERY;
@@ -69,6 +70,7 @@ impl State {
         if self.members != Members::default() {
             sink.add(Table::Meta, Members::ROW, &self.members);
         }
+        self.observations.each_row(sink);
         sink.add(Table::Meta, Self::ROW, &self.meta());
         keys.each_row(Table::Keys, sink);
         keys.each_row(Table::Versions, sink);
@@ -140,6 +142,7 @@ impl Loader {
                     state.shared.level = Level::from_row(row.value)
                         .ok_or_else(|| row.corrupt("it is not a level"))?;
                 }
+                name if Observations::is_row(name) => state.observations.load_row(row)?,
                 _ => {}
             },
             Table::Aliases if row.key.starts_with(REGION_ROW) => self.regions.load_row(row)?,

@@ -241,7 +241,7 @@ impl State {
                 rows,
                 entry,
                 &write.source,
-                [&EncryptionContext::default(); 2],
+                [&note.personal, &EncryptionContext::default()],
             ),
             ..AuditRecord::default()
         };
@@ -290,7 +290,7 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Cloud(step) if !step.is_bounded())
         || matches!(&write.change, Change::Region(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded())
-        || matches!(&write.change, Change::Reloaded { changed } if changed.len() > TEXT_BYTES_MAX);
+        || matches!(&write.change, Change::Observed(report) if !report.is_bounded());
     !too_long
         && write.later.resolved.len() <= RESOLVED_IDS_MAX
         && write.source.len() <= TEXT_BYTES_MAX

@@ -135,7 +135,7 @@ impl Model {
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
-            | Change::Reloaded { .. }
+            | Change::Observed(_)
             | Change::RequireSignatures(_)
             | Change::RewrapDataKeys { .. }
             | Change::DeleteDataKey { .. }

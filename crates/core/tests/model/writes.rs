@@ -127,7 +127,7 @@ impl Model {
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
-            | Change::Reloaded { .. }
+            | Change::Observed(_)
             | Change::RequireSignatures(_)
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
@@ -243,7 +243,7 @@ impl Model {
             | Change::RotateOffSchedule { .. }
             | Change::ReleaseName { .. }
             | Change::UpdateKey { .. }
-            | Change::Reloaded { .. }
+            | Change::Observed(_)
             | Change::RequireSignatures(_)
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
@@ -394,7 +394,7 @@ fn asked(change: &Change) -> String {
         | Change::RotateOffSchedule { .. }
         | Change::ReleaseName { .. }
         | Change::UpdateKey { .. }
-        | Change::Reloaded { .. }
+        | Change::Observed(_)
         | Change::RequireSignatures(_)
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }

@@ -106,7 +106,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     expected_revision source time after nanos with_details only_leaves origin loan vault_context life intent \
     take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
     require_signatures signed_at_ms attestation_roots without_approvals only_different copies others ends_round problem request authorities \
-    revocation_lists certificate endorsements waiting closed_invitations reusable keep_schedule vault_hash \
+    revocation_lists certificate endorsements waiting unrecorded closed_invitations reusable keep_schedule vault_hash \
     any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting without_versions \
     wait_for_regions expected_key_id states set_labels remove_labels release_name";
 

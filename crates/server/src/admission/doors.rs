@@ -14,11 +14,12 @@ use crate::limits::{
 use crate::login::{holder_of_token, read_secret, read_token};
 use crate::time::system_time;
 use bytes::Bytes;
+use conclave_core::observations::LoginKind;
 use conclave_core::rules::Scope;
 use conclave_core::{Authentication, CredentialId, Ended, PrincipalName};
 use conclave_crypto::credential::long_access_key;
 use conclave_door_kit::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
-use conclave_env::Remote;
+use conclave_env::{Remote, RemoteIdentity};
 use conclave_proto::Presented;
 use http::request::Parts;
 use http::{Request, Response};
@@ -94,14 +95,40 @@ impl Door {
 impl Passage<'_> {
     async fn run(&self, head: Parts, body: &mut Arriving) -> Result<Response<Body>, ServiceError> {
         let now = system_time(self.context.env.clock.now());
-        let bytes_max = self.door.body_bytes_max(&head);
-        let (admitted, body, _for_body) = match self.door.proof(&head, now) {
+        let proof = match self.door.proof(&head, now) {
+            Ok(proof) => proof,
             Err(answer) => return Ok(send(*answer, [None, None])),
-            Ok(Proof::Needless) => {
+        };
+        let has_chain =
+            matches!(&self.remote.identity, RemoteIdentity::Stranger(it) if !it.is_empty());
+        let kind = match &proof {
+            Proof::Token(_) => Some(LoginKind::VaultToken),
+            Proof::Signed(_) => Some(LoginKind::AwsSignature),
+            Proof::Certificate => has_chain.then_some(LoginKind::WebCertificate),
+            // Each browser comes back with a session that has ended. Logins are counted where they are verified.
+            Proof::Session(_) | Proof::Stranger | Proof::Needless => None,
+        };
+        let answer = self.follow(proof, head, body, now).await;
+        if let (Some(kind), Err(error)) = (kind, &answer) {
+            self.context.note_login(kind, &self.remote.address, error);
+        }
+        answer
+    }
+
+    async fn follow(
+        &self,
+        proof: Proof,
+        head: Parts,
+        body: &mut Arriving,
+        now: SystemTime,
+    ) -> Result<Response<Body>, ServiceError> {
+        let bytes_max = self.door.body_bytes_max(&head);
+        let (admitted, body, _for_body) = match proof {
+            Proof::Needless => {
                 let visit = self.visit(head, Wiped::default(), None, now);
                 return Ok(send(self.door.answer(visit).await, [None, None]));
             }
-            Ok(Proof::Token(token)) => {
+            Proof::Token(token) => {
                 self.context.unsealed()?;
                 let party = match read_token(&token) {
                     Some((name, id)) => {
@@ -115,11 +142,11 @@ impl Passage<'_> {
                 };
                 self.admit_known(party, body, bytes_max).await?
             }
-            Ok(Proof::Certificate) => {
+            Proof::Certificate => {
                 let party = self.context.party_by_certificate(&self.remote).await?;
                 self.admit_known(party, body, bytes_max).await?
             }
-            Ok(Proof::Session(cookie)) => {
+            Proof::Session(cookie) => {
                 let (name, secret) = read_secret(&cookie).ok_or(Ended::Session)?;
                 let party = Party::new(
                     name,
@@ -128,7 +155,7 @@ impl Passage<'_> {
                 );
                 self.admit_known(party, body, bytes_max).await?
             }
-            Ok(Proof::Stranger) => {
+            Proof::Stranger => {
                 let body = self.read_unproved(body, bytes_max).await?;
                 // Each keeps its turn for a moment, also if it succeeds: a person signs in rarely.
                 let _turn = Kept(Some(
@@ -139,7 +166,7 @@ impl Passage<'_> {
                 let visit = self.visit(head, body, None, now);
                 return Ok(send(self.door.answer(visit).await, [None, None]));
             }
-            Ok(Proof::Signed(signature)) => self.admit_signed(signature, body, bytes_max).await?,
+            Proof::Signed(signature) => self.admit_signed(signature, body, bytes_max).await?,
         };
         let principal = admitted.party.principal();
         give_way(&self.context.reading, principal, body.len()).await;

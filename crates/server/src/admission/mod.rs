@@ -24,10 +24,13 @@ pub(crate) use answers::unread;
 pub(crate) use arriving::Arriving;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 pub(crate) use certified::{Certified, CertifiedLayer};
-use conclave_core::PrincipalName;
+use conclave_core::observations::LoginKind;
+use conclave_core::{Authentication, PrincipalName};
+use conclave_env::Remote;
 use conclave_proto::v1::UseRequest;
 pub(crate) use doors::Door;
 use futures::stream::try_unfold;
+use http::header::AUTHORIZATION;
 use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -82,7 +85,15 @@ where
             .party_at(request.extensions().get(), request.headers())
         {
             Ok(party) => party,
-            Err(error) => return Box::pin(ready(Ok(Status::from(error).into_http()))),
+            Err(error) => {
+                if let Some(remote) = request.extensions().get::<Remote>()
+                    && request.headers().contains_key(AUTHORIZATION)
+                {
+                    self.context
+                        .note_login(LoginKind::ApiKey, &remote.address, &error);
+                }
+                return Box::pin(ready(Ok(Status::from(error).into_http())));
+            }
         };
         if self.context.has_ended(&party).is_none() {
             return self.pass(&party, request);
@@ -90,6 +101,14 @@ where
         let mut this = self.clone();
         Box::pin(async move {
             if let Err(error) = this.context.recognise_late(&party).await {
+                let kind = match party.authentication() {
+                    Authentication::Credential(_) => LoginKind::ApiKey,
+                    Authentication::Login(_) | Authentication::Console(_) => LoginKind::Token,
+                    Authentication::Certificate(_) | Authentication::HomeCertificate(_) => {
+                        LoginKind::ApiCertificate
+                    }
+                };
+                this.context.note_login(kind, party.source(), &error);
                 return Ok(Status::from(error).into_http());
             }
             this.inner.ready().await?;

@@ -36,6 +36,7 @@ struct Watched {
 /// Closes each connection soon after a proof on it has ended. This also frees the places of calls whose answers nobody reads.
 pub(crate) fn watched(context: Arc<NodeContext>, incoming: Incoming) -> Incoming {
     let watch = move |io: conclave_env::Io| {
+        context.observer.note_connection(io.remote());
         if let Ok(host) = context.host() {
             host.certificates().note_connection(io.remote());
         }

@@ -6,7 +6,7 @@ use super::NodeContext;
 use crate::callers::{Asker, Caller, Tenant};
 use crate::commit::{commit, to_its_end};
 use crate::error::ServiceError;
-use crate::limits::{DECISIONS_MAX, RELOAD_RECORD_MAX};
+use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
 use conclave_core::{
@@ -176,27 +176,6 @@ impl NodeContext {
         self.propose_write(write, deadline).boxed().await
     }
 
-    /// Records that this node has read its configuration again. A reload may be what brings the quorum back, so it does not depend on this.
-    pub async fn record_reload(&self, caller: Option<&Caller>, changed: &[&str]) {
-        if !self.level().is_ok_and(|it| it >= Level::FOURTH) {
-            return;
-        }
-        let changed = changed.join(", ");
-        let (change, end) = (
-            Change::Reloaded { changed },
-            Instant::now() + RELOAD_RECORD_MAX,
-        );
-        let recorded = match caller {
-            Some(it) => self
-                .propose_write(it.write(change), end.min(it.deadline))
-                .boxed(),
-            None => self.write_as_node(change, end).boxed(),
-        };
-        if let Err(error) = recorded.await {
-            tracing::warn!(%error, "reloaded without a record in the audit log");
-        }
-    }
-
     /// Below level 4, `apply` cannot check the caller's ids. So the node checks them on a current state.
     async fn propose_for(&self, caller: &Caller, change: Change) -> Result<Written, ServiceError> {
         let (mut write, resolved) = (caller.write(change), caller.resolved.lock().clone());
@@ -210,7 +189,7 @@ impl NodeContext {
         self.propose_write(write, caller.deadline).await
     }
 
-    async fn propose_write(
+    pub(super) async fn propose_write(
         &self,
         write: Write,
         deadline: Instant,

@@ -11,6 +11,7 @@ mod hsm;
 mod leases;
 mod leave;
 mod level;
+mod observations;
 mod renewal;
 mod rewrap;
 pub(crate) mod rotation;
@@ -55,6 +56,8 @@ pub(crate) fn spawn(
     tasks.spawn(erase_destroyed(context.clone(), stopping.clone()));
     tasks.spawn(archive::follow_archive(context.clone(), stopping.clone()));
     tasks.spawn(level::raise_level(context.clone(), stopping.clone()));
+    tasks.spawn(observations::watch_trust(context.clone(), stopping.clone()));
+    tasks.spawn(observations::report(context.clone(), stopping.clone()));
     tasks.spawn(leave::leave(context.clone(), stopping.clone()));
     tasks.spawn(renewal::renew(context.clone(), stopping.clone()));
     tasks.spawn(hsm::watch_hsm(context.clone(), stopping.clone()));

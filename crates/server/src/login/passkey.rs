@@ -5,6 +5,7 @@ use crate::context::NodeContext;
 use crate::error::{LoginProblem, ServiceError};
 use crate::limits::LOGIN_DEADLINE;
 use conclave_core::access::{ConsoleStep, PublicPasskey};
+use conclave_core::observations::LoginKind;
 use conclave_core::{
     Actor, Authentication, Change, Later, PrincipalName, Refusal, Signature, State, TimeMs, sha256,
 };
@@ -50,6 +51,10 @@ impl Passkeys {
             domain,
             secret,
         }
+    }
+
+    pub(crate) fn note_failure(&self, source: &str, error: &ServiceError) {
+        self.context.note_login(LoginKind::Passkey, source, error);
     }
 
     /// Returns the principal of a code that still works, and the hash of its secret.

@@ -8,6 +8,7 @@ use crate::limits::{LOGIN_DEADLINE, TOKEN_BURST, TOKEN_INTERVAL};
 use crate::time::system_time;
 use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
 use conclave_core::limits::TOKEN_TTL_MAX_MS;
+use conclave_core::observations::LoginKind;
 use conclave_core::rules::Scope;
 use conclave_core::{
     Actor, Authentication, Change, Ended, Level, PrincipalName, Standing, State, sha256,
@@ -243,7 +244,12 @@ impl Tokens for TokenApi {
             is_renewable: terms.is_renewable,
         };
         let id = id_of(&secret);
-        let principal = self.admit(visit, evidence, role, (id, terms)).await?;
+        let admitted = self.admit(visit, evidence, role, (id, terms)).await;
+        if let (Err(error), Some(remote)) = (&admitted, visit.head.extensions.get::<Remote>()) {
+            self.context
+                .note_login(LoginKind::VaultLogin, &remote.address, error);
+        }
+        let principal = admitted?;
         let holder = self.holder(&principal, id).await?;
         Ok((
             Zeroizing::new([PREFIX, &secret, ".", principal.as_str()].concat()),

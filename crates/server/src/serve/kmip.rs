@@ -8,6 +8,7 @@ use crate::limits::{
 };
 use crate::services::{CryptoApi, KeyApi};
 use crate::stopping::stopped;
+use conclave_core::observations::LoginKind;
 use conclave_door_kit::{Crypto, Keys};
 use conclave_door_kmip as door;
 use conclave_env::{Incoming, Io, Remote};
@@ -91,6 +92,7 @@ impl Connection {
         let _shares = match self.admit(head, bytes).await {
             Ok(shares) => shares,
             Err(error) => {
+                context.note_login(LoginKind::KmipCertificate, &self.remote.address, &error);
                 let goes_on = door::is_request(head) && bytes <= crate::limits::REQUEST_BYTES_MAX;
                 if goes_on {
                     // A connection that closes with unread bytes can lose its answer.

@@ -27,7 +27,7 @@ use conclave_env::{Incoming, Io};
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
 use conclave_raft::limits::{MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES};
 use dispatcher::Dispatcher;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use std::convert::identity;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -119,6 +119,8 @@ async fn each_connection<F: Future<Output = ()> + Send + 'static>(
 /// Serves the other nodes until it is aborted, because their streams never end.
 pub(crate) async fn peers(context: Arc<NodeContext>, incoming: Incoming) {
     let mut port = server(&context).initial_stream_window_size(PEER_WINDOW_BYTES);
+    let node = context.clone();
+    let incoming = incoming.inspect_ok(move |it| node.observer.note_connection(it.remote()));
     let service = PeerServiceServer::new(PeerGate(context))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);

@@ -1,6 +1,7 @@
 //! `CertificateService`, of a running node and of one that waits for its first certificate.
 
 use super::ClusterApi;
+use crate::callers::Terms;
 use crate::certificate_store::CertificateStore;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -88,6 +89,8 @@ impl CertificateService for CertificateApi {
             .unwrap_or_default();
         if let Some(replica) = context.replica.any() {
             replica.with_state(|state| {
+                let recorded = state.observations().reported();
+                shown.recorded_certificates = recorded.flat_map(|it| it.0).collect();
                 shown.leased_regions = context.leased_regions(state).into_keys().collect();
                 let contact = super::link::contact(context, state);
                 let lagging = state
@@ -115,9 +118,11 @@ impl CertificateService for CertificateApi {
         request: Request<wire::InstallCertificatesRequest>,
     ) -> Result<Response<wire::InstallCertificatesResponse>, Status> {
         let store = self.store_for_authority(&request)?;
+        let patience = Terms::of(request.metadata(), &[]).time() / 4;
         block_in_place(|| store.install(request.into_inner()))?;
-        if let Self::Waiting { is_done, .. } = self {
-            is_done.send_replace(true);
+        match self {
+            Self::Waiting { is_done, .. } => _ = is_done.send_replace(true),
+            Self::Running(context) => context.record_visit(patience).await,
         }
         Ok(Response::new(wire::InstallCertificatesResponse {}))
     }

@@ -11,6 +11,7 @@ use crate::login::{Applicant, Keys, Login, Proof};
 use crate::time::timestamp;
 use conclave_core::access::LoginStep;
 use conclave_core::limits::{LOGIN_LIFE_MS, RULE_BYTES_MAX};
+use conclave_core::observations::LoginKind;
 use conclave_core::rules::Identity;
 use conclave_core::{Act, Change, PrincipalName, Rule, State, Target, TimeMs};
 use conclave_env::{Remote, RemoteIdentity};
@@ -27,7 +28,7 @@ use zeroize::Zeroizing;
 
 pub(crate) struct LoginApi {
     context: Arc<NodeContext>,
-    /// When the node's log last named a refused login. The audit log has none: strangers could fill it.
+    /// When the node's log last named a refused login. The audit log has only their sums: strangers could fill it.
     logged: Mutex<Option<Instant>>,
 }
 
@@ -38,6 +39,7 @@ impl LoginApi {
     }
 
     fn note(&self, address: &str, error: &ServiceError) {
+        self.context.note_login(LoginKind::Token, address, error);
         let mut logged = self.logged.lock();
         let is_refusal = matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied);
         if is_refusal && logged.is_none_or(|it| it.elapsed() >= REFUSED_LOGIN_LOG_INTERVAL) {

@@ -128,8 +128,10 @@ fn shown(
 
 #[tonic::async_trait]
 impl Entrance for Passkeys {
-    async fn check_code(&self, code: &str) -> Result<String, Status> {
-        Ok(self.invited(code).await?.0.to_string())
+    async fn check_code(&self, visit: &Visit, code: &str) -> Result<String, Status> {
+        let invited = self.invited(code).await;
+        let (name, _) = invited.inspect_err(|it| self.note_failure(source(visit), it))?;
+        Ok(name.to_string())
     }
 
     async fn add_passkey(
@@ -159,7 +161,8 @@ impl Entrance for Passkeys {
             TimeMs(asked.challenge_ms),
             signature,
         )
-        .await?)
+        .await
+        .inspect_err(|it| self.note_failure(source(visit), it))?)
     }
 }
 

@@ -4,10 +4,10 @@
 use crate::world::{World, eventually};
 use conclave_env::Io;
 use conclave_proto::v1 as wire;
-use conclave_server::limits::STRANGERS_EACH;
+use conclave_server::limits::{STRANGERS_EACH, SUMMARY_PERIOD};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const BODY: &str = r#"{"plaintext":"eA=="}"#;
 
@@ -67,6 +67,29 @@ async fn a_use_through_a_door_is_recorded_under_its_credential_until_it_is_revok
     };
     world.access("admin").change_rules(remove).await.unwrap();
     assert_eq!(encrypt(&world, &drawn.credential).await.0, 403);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_logins_have_one_record_in_each_period_and_an_idle_node_has_none() {
+    let world = World::unsealed().await;
+    let before = world.log().await.len();
+    for failures in [200, 0, 3] {
+        for _ in 0..failures {
+            assert_eq!(encrypt(&world, "guess").await.0, 403);
+        }
+        sleep(SUMMARY_PERIOD + Duration::from_secs(2)).await;
+    }
+    let details = world
+        .log()
+        .await
+        .into_iter()
+        .skip(before)
+        .map(|it| it.detail);
+    let counts = details.map(|it| it.rsplit(": ").next().unwrap().to_owned());
+    assert_eq!(
+        counts.collect::<Vec<_>>(),
+        ["200 vault-token", "3 vault-token"]
+    );
 }
 
 /// No body follows these headers. So the node answers only if it does not wait for one.

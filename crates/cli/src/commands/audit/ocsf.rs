@@ -2,6 +2,7 @@
 
 use crate::show;
 use conclave_client::store::v1::Outcome;
+use conclave_client::store::v1::audit_record::Details;
 use conclave_client::v1::AuditEntry;
 use conclave_core::audit::leaf_hash;
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ const CLASS: u32 = 6003;
 
 /// Operations that begin with one of these words have this activity.
 const ACTIVITIES: [(u32, &str, &[&str]); 4] = [
-    (1, "Create", &["Create", "Import"]),
+    (1, "Create", &["CertificateIssued", "Create", "Import"]),
     (2, "Read", &["Export", "TakeBackup"]),
     (
         3,
@@ -30,10 +31,15 @@ const ACTIVITIES: [(u32, &str, &[&str]); 4] = [
             "Schedule",
             "Set",
             "Suspend",
+            "TrustChanged",
             "Update",
         ],
     ),
-    (4, "Delete", &["Delete", "Destroy", "Erase", "Forget"]),
+    (
+        4,
+        "Delete",
+        &["CertificateRevoked", "Delete", "Destroy", "Erase", "Forget"],
+    ),
 ];
 const OTHER: u32 = 99;
 
@@ -44,8 +50,11 @@ pub(super) fn event(entry: &AuditEntry) -> Value {
         .iter()
         .find(|(.., words)| words.iter().any(|it| operation.starts_with(it)));
     let (activity, activity_name) = known.map_or((OTHER, operation), |(id, name, _)| (*id, name));
-    let is_alert = matches!(operation, "QuotaNearlyUsed" | "UnusualRate");
-    let is_done = record.outcome() == Outcome::Allowed;
+    let is_alert = matches!(
+        operation,
+        "QuotaNearlyUsed" | "UnusualRate" | "LoginsFailed"
+    );
+    let is_done = record.outcome() == Outcome::Allowed && operation != "LoginsFailed";
     let (status, status_name) = if is_done {
         (1, "Success")
     } else {
@@ -93,6 +102,11 @@ pub(super) fn event(entry: &AuditEntry) -> Value {
         "resources": keys.map(|it| json!({ "type": "key", "name": it })).collect::<Value>(),
         "unmapped": show::audit_record_json(entry),
     });
+    if let Some(Details::FailedLogins(it)) = &record.details {
+        let counts = it.counts.iter().map(|it| it.count);
+        event["count"] = json!(counts.fold(0, u64::saturating_add));
+        (event["start_time"], event["end_time"]) = (json!(it.from_ms), json!(it.until_ms));
+    }
     for (field, text) in [("status_code", &record.reason), ("message", &record.detail)] {
         if !text.is_empty() {
             event[field] = json!(text);

@@ -23,7 +23,8 @@ Examples:
   conclave authority issue --node 9 --name kms9.example.net --request node.csr --out cert.pem
 
 For programs and appliances that cannot run `conclave enrol`, and for an authority without a network. Of a request, only the key
-counts. They also need ca.pem of the authority's directory.";
+counts. They also need ca.pem of the authority's directory. The next `conclave authority admit` reports the certificate
+to the audit log.";
 
 const RENEW_HELP: &str = "\
 Examples:

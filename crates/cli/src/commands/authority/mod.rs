@@ -8,6 +8,7 @@ mod list;
 mod open;
 mod replace;
 mod revoke;
+mod unrecorded;
 mod visit;
 
 pub(super) use admit::Admitter;

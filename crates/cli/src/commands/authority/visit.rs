@@ -208,7 +208,7 @@ impl Visit {
         authority.save()?;
         let (delivery, ledger) = (authority.delivery()?, &authority.ledger);
         let closed = delivery.closed_invitations.into_iter();
-        let common = v1::InstallCertificatesRequest {
+        let mut common = v1::InstallCertificatesRequest {
             authorities: delivery.authorities,
             revocation_lists: delivery.revocation_lists,
             certificate: Vec::new(),
@@ -217,7 +217,9 @@ impl Visit {
             closed_invitations: closed
                 .map(|(id, request_digest)| v1::ClosedInvitation { id, request_digest })
                 .collect(),
+            unrecorded: Vec::new(),
         };
+        super::unrecorded::add(&mut common, ledger, self.answered().map(|(_, it)| &it.has));
         let due = self
             .answered()
             .filter(|(id, it)| is_due(*id) || it.has.certificate.is_empty());
