@@ -9,7 +9,7 @@ use conclave_client::v1;
 use conclave_core::regions::{Offer, Request};
 use conclave_core::{AuditTree, ClusterId, Later, Level};
 use conclave_crypto::link::RegionKeys;
-use conclave_crypto::{AuditSigningSeed, IntegrityKey, audit};
+use conclave_crypto::{AuditSigningSeed, ServiceSecret, audit};
 use conclave_harness::Cluster;
 use conclave_proto::peer::v1::RenewRequest;
 use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
@@ -24,7 +24,7 @@ const RATE: u64 = 100;
 
 fn keys(secret: u8) -> Result<RegionKeys> {
     Ok(RegionKeys::new(
-        &IntegrityKey::from_fn(|it| it.fill(secret)),
+        &ServiceSecret::from_fn(|it| it.fill(secret)),
         b"",
     )?)
 }

@@ -115,6 +115,13 @@ pub(crate) fn waiting_period(text: &str) -> Result<prost_types::Duration, String
         .ok_or_else(|| "write 1 to 90 days, as in 36h or 30d".to_owned())
 }
 
+/// `0`, `12h`, `7d`: how long the credentials of a replaced service key go on working.
+pub(crate) fn overlap(text: &str) -> Result<prost_types::Duration, String> {
+    let text = if text == "0" { "0h" } else { text };
+    length(text, |ms| ms <= conclave_core::limits::OVERLAP_MAX_MS)
+        .ok_or_else(|| "write 0, or at most 90 days, as in 12h or 7d".to_owned())
+}
+
 /// `30m`, `24h`, `3d`: how long an import job lives.
 pub(crate) fn lifetime(text: &str) -> Result<prost_types::Duration, String> {
     let fits = |ms| ImportLife::from_ms(ms).is_ok();

@@ -81,6 +81,7 @@ impl Command {
                 levels.fold(Level::SECOND, Level::max)
             }
             Body::Link(LinkEvent::HandBack { .. }) => Level::FOURTH,
+            Body::Link(event) if event.has_credential_keys() => Level::FOURTH,
             Body::CustodianCertificate { .. } | Body::Link(_) => Level::THIRD,
             Body::Form { .. } | Body::FormAt { .. } | Body::Tick | Body::Compare => Level::FIRST,
         }

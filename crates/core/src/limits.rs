@@ -105,6 +105,9 @@ pub const ENCRYPTED_SHARE_BYTES_MAX: usize = 4 * 1024;
 pub const OLD_SETS_MAX: usize = 1_000;
 /// No handover is proposed once the succession has this size. With three custodians, each adds about 1 KiB.
 pub const SUCCESSION_BYTES_MAX: usize = 1 << 20;
+/// How long the credentials of a replaced service key may go on working.
+pub const OVERLAP_MAX_MS: u64 = 90 * 86_400_000;
+pub const OVERLAP_DEFAULT_MS: u64 = 7 * 86_400_000;
 /// The cluster counts on a custodian who has proved their share within this time.
 pub const SHARE_PROVED_WITHIN_MS: u64 = 365 * 86_400_000;
 /// How long the certificate of a login is valid.

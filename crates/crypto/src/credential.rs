@@ -1,16 +1,16 @@
 //! What a node derives from the cluster's service key: the secrets of credentials, and the key that signs the certificates of
 //! logins (docs/adr/0032).
 //!
-//! A credential is `cvc1.NAME.SECRET.PRINCIPAL`. NAME is random, and the rules have only its hash. So the service key alone makes
+//! A credential is `cvc1.NAME.SECRET.PRINCIPAL`. NAME cannot be guessed, and the rules have only its hash. So the service key alone makes
 //! no credential that works, and the replicated state alone makes none either.
 //!
 //! For protocols that sign their requests, the access key is `cvc1.NAME.PRINCIPAL`, and the secret access key is `SECRET`. AWS allows an
 //! external key store only a *short access key*: NAME in base32. A node then finds the principal in the rule of the credential.
 
-use crate::encoding::fields;
+use crate::credential_keys::CredentialKeys;
 use crate::limits::PROVED_CREDENTIALS_MAX;
 use crate::root::derive;
-use crate::secret::{IntegrityKey, PrivateMaterial, Secret};
+use crate::secret::{PrivateMaterial, Secret, ServiceSecret};
 use crate::sign::{SigningKey, SigningKind};
 use conclave_types::{CredentialId, PrincipalName, sha256};
 use data_encoding::BASE32_NOPAD;
@@ -22,59 +22,82 @@ use zeroize::Zeroizing;
 
 const PREFIX: &str = "cvc1";
 const SERVICE_KEY_LABEL: &[u8] = b"conclave/1/service-key";
-const SECRET_LABEL: &[u8] = b"conclave/1/credential";
 const AUTHORITY_LABEL: &[u8] = b"conclave/1/login-authority";
 
+/// Makes and verifies credentials. In a region, it may be the part of home's key that only verifies some.
 pub struct ServiceKey {
-    key: Secret<32>,
+    keys: CredentialKeys,
     /// The secrets of credentials that were proved, so that further requests derive nothing. Strangers cannot add any.
     proved: RwLock<BTreeMap<CredentialId, (PrincipalName, Secret<32>)>>,
 }
 
+/// The Ed25519 key that signs the certificates of logins.
+pub fn login_authority(secret: &ServiceSecret) -> SigningKey {
+    let seed: Secret<32> = derive(&[], service_key(secret).expose(), AUTHORITY_LABEL);
+    let seed = PrivateMaterial::from_slice(seed.expose()).expect("32 bytes are few enough");
+    SigningKey::new(SigningKind::Ed25519, &seed).expect("any 32 bytes are a seed")
+}
+
 impl ServiceKey {
-    pub fn new(integrity: &IntegrityKey) -> Self {
-        Self::from_secret(derive(
-            SERVICE_KEY_LABEL,
-            integrity.expose(),
-            SERVICE_KEY_LABEL,
-        ))
+    /// One key for all credentials. A region can only get all of it.
+    pub fn whole(secret: &ServiceSecret) -> Self {
+        Self::of(CredentialKeys::Whole(service_key(secret)))
     }
 
-    /// A region gets the key of its home.
-    pub fn from_secret(key: Secret<32>) -> Self {
-        Self {
-            key,
-            proved: RwLock::default(),
-        }
+    /// One key for the credentials of each keyring.
+    pub fn by_keyring(secret: &ServiceSecret) -> Self {
+        Self::of(CredentialKeys::ByKeyring(service_key(secret)))
     }
 
-    pub fn expose(&self) -> &[u8; 32] {
-        self.key.expose()
+    /// What a region needs to verify the credentials for these keyrings, and those on `*`.
+    pub fn parts<'a>(&self, keyrings: impl Iterator<Item = &'a str>) -> Vec<PrivateMaterial> {
+        self.keys.parts(keyrings)
     }
 
-    /// An Ed25519 key.
-    pub fn login_authority(&self) -> SigningKey {
-        let seed: Secret<32> = derive(&[], self.expose(), AUTHORITY_LABEL);
-        let seed = PrivateMaterial::from_slice(seed.expose()).expect("32 bytes are few enough");
-        SigningKey::new(SigningKind::Ed25519, &seed).expect("any 32 bytes are a seed")
+    /// `None` unless [`Self::parts`] has made them.
+    pub fn from_parts(parts: &[PrivateMaterial]) -> Option<Self> {
+        CredentialKeys::from_parts(parts).map(Self::of)
     }
 
-    /// Returns the id for the rules, and the credential. `name` must be fresh random bytes.
+    fn of(keys: CredentialKeys) -> Self {
+        let proved = RwLock::default();
+        Self { keys, proved }
+    }
+
+    /// The keys, to lock them in memory.
+    pub fn expose(&self) -> impl Iterator<Item = &[u8; 32]> {
+        self.keys.keys().into_iter().map(Secret::expose)
+    }
+
+    /// Returns the id for the rules, and the credential. `keyring` may be `*`, and `random` must be fresh.
     pub fn credential(
+        &self,
+        (principal, keyring): (&PrincipalName, &str),
+        random: &Secret<16>,
+    ) -> Option<(CredentialId, Zeroizing<String>)> {
+        self.credential_named(principal, &self.keys.name(keyring, random))
+    }
+
+    /// The credential with this name. `None` if this is a region's part of a key, which cannot compute the secret.
+    pub fn credential_named(
         &self,
         principal: &PrincipalName,
         name: &Secret<16>,
-    ) -> (CredentialId, Zeroizing<String>) {
-        let secret = self.secret(principal, name);
+    ) -> Option<(CredentialId, Zeroizing<String>)> {
+        let secret = self.keys.secret(principal, name)?;
         let parts = [name.expose().as_slice(), secret.expose()];
         let [name_text, secret_text] = parts.map(|it| Zeroizing::new(hex::encode(it)));
         let text = [PREFIX, &name_text, &secret_text, principal.as_str()].join(".");
-        (id_of(name), Zeroizing::new(text))
+        Some((id_of(name), Zeroizing::new(text)))
     }
 
     /// `None` unless this cluster has made the credential. It may be revoked.
     pub fn verify(&self, credential: &str) -> Option<(PrincipalName, CredentialId)> {
         let (name, secret, principal) = parse(credential)?;
+        if let Some(half) = self.keys.second_half(&principal, &name) {
+            let shown: &[u8; 16] = secret.expose().last_chunk()?;
+            return bool::from(half.expose().ct_eq(shown)).then(|| (principal, id_of(&name)));
+        }
         self.prove(principal, &name, |it| it.expose().ct_eq(secret.expose()))
     }
 
@@ -115,7 +138,7 @@ impl ServiceKey {
         {
             return bool::from(fits(secret)).then_some((principal, id));
         }
-        let secret = self.secret(&principal, name);
+        let secret = self.keys.secret(&principal, name)?;
         if !bool::from(fits(&secret)) {
             return None;
         }
@@ -126,11 +149,6 @@ impl ServiceKey {
             proved.insert(id, (principal.clone(), secret));
         }
         Some((principal, id))
-    }
-
-    fn secret(&self, principal: &PrincipalName, name: &Secret<16>) -> Secret<32> {
-        let info = fields(&[SECRET_LABEL, principal.as_str().as_bytes(), name.expose()]);
-        derive(&[], self.expose(), &Zeroizing::new(info))
     }
 }
 
@@ -165,6 +183,10 @@ pub fn long_access_key(
     let name = parse_short_access_key(short)?;
     let principal = holder(id_of(&name))?;
     Some([PREFIX, &hex::encode(name.expose()), principal.as_str()].join("."))
+}
+
+fn service_key(secret: &ServiceSecret) -> Secret<32> {
+    derive(SERVICE_KEY_LABEL, secret.expose(), SERVICE_KEY_LABEL)
 }
 
 fn parse_short_access_key(text: &str) -> Option<Secret<16>> {
@@ -202,110 +224,4 @@ fn read<const N: usize>(text: &str) -> Option<Secret<N>> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn key(fill: u8) -> ServiceKey {
-        ServiceKey::new(&IntegrityKey::from_fn(|out| out.fill(fill)))
-    }
-
-    fn credential() -> (CredentialId, Zeroizing<String>) {
-        let name = Secret::from_fn(|out| out.fill(9));
-        key(7).credential(&PrincipalName::new("pay.api").unwrap(), &name)
-    }
-
-    /// Clients keep credentials, so this may never change. Made with Python's `cryptography`.
-    #[test]
-    fn golden_credential_and_authority() {
-        let (id, text) = credential();
-        assert_eq!(id.to_string(), "06232b08dabb5a4fdb466598179349c8");
-        assert_eq!(
-            *text,
-            "cvc1.09090909090909090909090909090909.7868880fba2e8cfa178a6856a42708558ae5a35e9a29a8baed83a08d17d45bc3.pay.api"
-        );
-        let authority = hex::encode(key(7).login_authority().public_key().raw());
-        assert_eq!(
-            authority,
-            "8bbc0c755a8f30c39998101f68a8e10d5166b81761a3e006c44b6efaeceea7b5"
-        );
-    }
-
-    /// The signature was made with Python's `hmac`.
-    #[test]
-    fn only_the_secret_of_this_access_key_signs() {
-        let (id, text) = credential();
-        let (access_key, _) = access_keys(&text).unwrap();
-        assert_eq!(access_key, "cvc1.09090909090909090909090909090909.pay.api");
-        assert_eq!(credential_id(&access_key), Some(id));
-        let signature = "97d29d7cc227b8790c0bba8af34e89c0ef6ea28b8ec093b813a261dd029961c6";
-        let signature = hex::decode(signature).unwrap();
-        let messages = ["20270115", "request"].map(str::to_owned);
-        let keys = BTreeMap::from([7, 8].map(|it| (it, key(it))));
-        let verify = |cluster, access_key: &str, messages: &[String], claimed: &[u8]| {
-            let proved = keys[&cluster].verify_signature(access_key, ("AWS4", messages), claimed);
-            proved.map(|(_, id)| id)
-        };
-        assert_eq!(verify(7, &access_key, &messages, &signature), Some(id));
-        assert_eq!(verify(8, &access_key, &messages, &signature), None);
-        let admin = access_key.replace("pay.api", "admin");
-        assert_eq!(verify(7, &admin, &messages, &signature), None);
-        assert_eq!(verify(7, &access_key, &messages[..1], &signature), None);
-        assert_eq!(verify(7, &access_key, &[], &signature), None);
-        assert_eq!(verify(7, &access_key, &messages, &signature[..31]), None);
-    }
-
-    /// The short access key was made with Python's `base64`.
-    #[test]
-    fn a_short_access_key_names_the_same_credential() {
-        let (id, text) = credential();
-        let ((short, secret), long) = (
-            short_access_keys(&text).unwrap(),
-            access_keys(&text).unwrap(),
-        );
-        assert_eq!(
-            (short.as_str(), &secret),
-            ("BEEQSCIJBEEQSCIJBEEQSCIJBE", &long.1)
-        );
-        let holder = |it| PrincipalName::new("pay.api").ok().filter(|_| it == id);
-        assert_eq!(long_access_key(&short, holder), Some(long.0));
-        for other in [
-            "AEEQSCIJBEEQSCIJBEEQSCIJBE",
-            "BEEQSCIJBEEQSCIJBEEQSCIJBF",
-            "BEEQSCIJ",
-            "",
-        ] {
-            assert_eq!(long_access_key(other, holder), None);
-        }
-    }
-
-    #[test]
-    fn no_other_text_and_no_other_cluster_verifies() {
-        let (id, text) = credential();
-        let (fresh, knowing) = (key(7), key(7));
-        for _ in 0..2 {
-            assert_eq!(knowing.verify(&text).map(|(_, it)| it), Some(id));
-        }
-        assert!(key(8).verify(&text).is_none());
-        for (place, key) in (0..text.len()).flat_map(|it| [(it, &fresh), (it, &knowing)]) {
-            assert!(key.verify(&text[..place]).is_none());
-            let other = if &text[place..=place] == "0" {
-                "1"
-            } else {
-                "0"
-            };
-            let changed = [&text[..place], other, &text[place + 1..]].concat();
-            assert!(key.verify(&changed).is_none(), "{place}");
-        }
-        assert!(fresh.proved.read().unwrap().is_empty());
-    }
-
-    #[test]
-    fn few_secrets_are_kept() {
-        let (key, principal) = (key(7), PrincipalName::new("pay.api").unwrap());
-        for number in 0..PROVED_CREDENTIALS_MAX + 9 {
-            let name = Secret::from_slice(&(number as u128).to_be_bytes()).unwrap();
-            assert!(key.verify(&key.credential(&principal, &name).1).is_some());
-        }
-        assert_eq!(key.proved.read().unwrap().len(), PROVED_CREDENTIALS_MAX);
-    }
-}
+mod tests;

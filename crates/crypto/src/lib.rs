@@ -30,6 +30,7 @@ pub mod attestation;
 pub mod audit;
 pub mod context;
 pub mod credential;
+mod credential_keys;
 pub mod custodian;
 mod encoding;
 mod error;
@@ -66,7 +67,7 @@ pub use message::{Header, OVERHEAD_BYTES, Suite};
 pub use public_key::{PublicKey, PublicKind};
 pub use secret::{
     AuditSigningSeed, DataKey, IntegrityKey, KeyMaterial, MessagePrk, PrivateMaterial, RootKey,
-    Secret, SecretBytes, SoftwareKek, Symmetric,
+    Secret, SecretBytes, ServiceSecret, SoftwareKek, Symmetric,
 };
 pub use share::{Share, ShareSet};
 pub use share_file::ShareFile;

@@ -6,7 +6,7 @@ use crate::error::CryptoError;
 use crate::kem::{DecapsulationKey, EncapsulationKey, KemSet, SEED_BYTES};
 use crate::public_key::{PublicKey, PublicKind};
 use crate::root::derive;
-use crate::secret::{IntegrityKey, PrivateMaterial, Secret, SoftwareKek};
+use crate::secret::{PrivateMaterial, Secret, ServiceSecret, SoftwareKek};
 use crate::sign::{Input, Scheme, SigningKey, SigningKind, VerifyingKey};
 
 const SIGNING_LABEL: &[u8] = b"conclave/1/link-signing";
@@ -24,9 +24,9 @@ pub struct RegionKeys {
 
 impl RegionKeys {
     /// Another `salt` gives the keys of another link.
-    pub fn new(integrity: &IntegrityKey, salt: &[u8]) -> Result<Self, CryptoError> {
-        let signing: Secret<32> = derive(salt, integrity.expose(), SIGNING_LABEL);
-        let receiving: Secret<SEED_BYTES> = derive(salt, integrity.expose(), RECEIVING_LABEL);
+    pub fn new(secret: &ServiceSecret, salt: &[u8]) -> Result<Self, CryptoError> {
+        let signing: Secret<32> = derive(salt, secret.expose(), SIGNING_LABEL);
+        let receiving: Secret<SEED_BYTES> = derive(salt, secret.expose(), RECEIVING_LABEL);
         Ok(Self {
             signing: SigningKey::new(
                 SigningKind::Ed25519,
@@ -83,9 +83,9 @@ pub fn digest(place: &[u8], material: &PrivateMaterial) -> [u8; 32] {
     *derive::<32>(place, material.expose(), DIGEST_LABEL).expose()
 }
 
-/// Wraps home's service key in the region's state. Like the integrity key, it outlasts all rotations.
-pub fn storing_key(integrity: &IntegrityKey) -> SoftwareKek {
-    SoftwareKek::new(derive(&[], integrity.expose(), STORING_LABEL))
+/// Wraps the keys of home's credentials in a region's state, and the service secret before this one.
+pub fn storing_key(secret: &ServiceSecret) -> SoftwareKek {
+    SoftwareKek::new(derive(&[], secret.expose(), STORING_LABEL))
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn only_the_same_secret_and_salt_give_the_same_link() {
         let keys = |secret, salt: &[u8]| {
-            RegionKeys::new(&IntegrityKey::from_fn(|it| it.fill(secret)), salt).unwrap()
+            RegionKeys::new(&ServiceSecret::from_fn(|it| it.fill(secret)), salt).unwrap()
         };
         let ours = keys(1, b"a");
         let (encapsulated, sent) = encapsulate(&ours.receiving_key()).unwrap();

@@ -167,6 +167,10 @@ secret!(
     IntegrityKey
 );
 secret!(
+    /// Gives the service key, and the keys of links. A cluster without one uses its integrity key in its place.
+    ServiceSecret
+);
+secret!(
     /// The Ed25519 seed that signs the audit log's checkpoints.
     AuditSigningSeed
 );
@@ -213,6 +217,7 @@ mod tests {
         KeyMaterial,
         SoftwareKek,
         IntegrityKey,
+        ServiceSecret,
         AuditSigningSeed,
         MessagePrk,
         DataKey,

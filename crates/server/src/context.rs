@@ -1,5 +1,6 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
+mod credentials;
 mod notice;
 mod observing;
 mod regions;
@@ -216,9 +217,7 @@ impl NodeContext {
                 let given = header.and_then(|it| it.split_once(' '));
                 let given = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
                 let (_, given) = given.ok_or(ServiceError::NoCredential)?;
-                let verified = self.prove(|key| key.verify(given))?;
-                let (name, id) = verified.ok_or(ServiceError::NoCredential)?;
-                (name, Authentication::Credential(id))
+                return self.prove_bearer(given, &remote.address);
             }
             (RemoteIdentity::Node(_) | RemoteIdentity::Principal(_), _) => return Err(nobody()),
         };

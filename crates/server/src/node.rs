@@ -213,13 +213,17 @@ impl NodeContext {
         }
     }
 
-    /// An unsealed node derives the key itself. A sealed one reads it in the state.
+    /// An unsealed node derives the key itself. A sealed one reads it in the state, and so does one whose service secret was replaced.
     fn login_authority(&self) -> Option<[u8; 32]> {
-        let own = self.unsealed().ok().map(|it| it.login_authority());
-        own.or_else(|| {
-            self.replica
-                .any()?
-                .with_state(|state| state.logins().authority())
+        let unsealed = self.unsealed().ok();
+        let Some(replica) = self.replica.any() else {
+            return unsealed.map(|it| it.login_authority());
+        };
+        replica.with_state(|state| {
+            let own = unsealed.filter(|it| self.check_service_key(state, it).is_ok());
+            own.map(|it| it.login_authority())
+                .or_else(|| Some(state.custody()?.service()?.login_authority))
+                .or_else(|| state.logins().authority())
         })
     }
 

@@ -64,6 +64,9 @@ impl Model {
 
     /// Clients change one rule at a time.
     pub(super) fn change_rule(&mut self, record: &AuditRecord) -> Result<(), Reason> {
+        if record.authentication == "node" {
+            return self.end_credentials(record);
+        }
         self.may(record, "access", &record.keyring)?;
         let line = record.detail.split('`').nth(1).ok_or("UNREADABLE")?;
         if record.detail.starts_with("add") {

@@ -4,6 +4,7 @@ use super::{Model, Reason};
 use crate::named::keyring_of;
 use conclave_core::AuditRecord;
 use prost_types::Timestamp;
+use std::collections::BTreeMap;
 
 /// The only issuer of simulated runs.
 pub const ISSUER: &str = "https://issuer.example";
@@ -173,6 +174,30 @@ impl Model {
         self.has(&format!("issuer {ISSUER}"))
             .then_some(())
             .ok_or("ISSUER_NOT_FOUND")
+    }
+
+    /// After the service key was replaced, all logins end. A node may end or shorten credentials, and change no other rule.
+    pub(super) fn end_credentials(&mut self, record: &AuditRecord) -> Result<(), Reason> {
+        self.logins.clear();
+        let parts = |line: &str| {
+            let (start, until) = line.strip_prefix("credential ")?.split_once(" until ")?;
+            Some((start.to_owned(), until.to_owned()))
+        };
+        let removed = record.removed_rules.iter().map(|it| parts(it));
+        let removed: BTreeMap<_, _> = removed.collect::<Option<_>>().ok_or("PERMISSION_DENIED")?;
+        for line in &record.removed_rules {
+            self.rules.0.take(line).ok_or("RULE_NOT_FOUND")?;
+        }
+        for line in &record.added_rules {
+            let is_shorter = |(start, until): (String, String)| {
+                removed.get(&start).is_some_and(|old| until < *old)
+            };
+            if !parts(line).is_some_and(is_shorter) {
+                return Err("PERMISSION_DENIED");
+            }
+            self.rules.0.insert(line.clone());
+        }
+        Ok(())
     }
 
     /// After a rule was removed.

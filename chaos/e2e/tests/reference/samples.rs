@@ -378,6 +378,9 @@ fn after_refusal(it: &Refusal) -> Option<Refusal> {
         It::Login(LoginRefusal::NotRenewable) => LoginRefusal::Generations.into(),
         It::Login(LoginRefusal::Generations) => LoginRefusal::NoProposal.into(),
         It::Login(LoginRefusal::NoProposal) => {
+            LoginRefusal::OldCredential(rule(CREDENTIAL).into()).into()
+        }
+        It::Login(LoginRefusal::OldCredential(_)) => {
             NameRefusal::NotDestroyed(name, KeyState::Active).into()
         }
         It::Name(NameRefusal::NotDestroyed(..)) => {

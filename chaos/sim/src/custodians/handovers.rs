@@ -93,6 +93,9 @@ impl Custodians {
             // Not drawn, so that each seed keeps its other choices.
             request.replace_secrets =
                 kind == HandoverKind::RotateRoot && status.requires_signatures && count != 3;
+            let seconds = if count == 2 { 0 } else { 20 };
+            let overlap = prost_types::Duration { seconds, nanos: 0 };
+            request.overlap = request.replace_secrets.then_some(overlap);
         }
         self.client("admin", node)
             .propose_handover(request)

@@ -234,6 +234,7 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "certificate_ends_at": show::time(status.certificate_ends_at.as_ref()),
                 "certificate_warnings": status.certificate_warnings,
                 "configuration_warnings": status.configuration_warnings,
+                "credential_warnings": status.credential_warnings,
                 "region_warnings": status.region_warnings,
                 "clock_fault": status.clock_fault,
                 "state_fault": status.state_fault,

@@ -77,7 +77,9 @@ impl Verdict {
             verdict.add(Urgency::Soon, status.custody_warning.clone());
         }
         let recovery = newest.and_then(|(_, it)| it.recovery.as_ref());
-        let limits = newest.iter().flat_map(|(_, it)| &it.limit_warnings);
+        let limits = newest
+            .iter()
+            .flat_map(|(_, it)| it.credential_warnings.iter().chain(&it.limit_warnings));
         for warning in recovery.iter().flat_map(|it| &it.warnings).chain(limits) {
             verdict.add(Urgency::Soon, warning.clone());
         }

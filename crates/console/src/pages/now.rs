@@ -40,6 +40,7 @@ impl Call<'_> {
             .into_iter()
             .chain(&clock)
             .chain(&node.certificate_warnings)
+            .chain(&node.credential_warnings)
             .chain(&node.region_warnings)
             .chain(&node.limit_warnings)
             .filter(|it| !it.is_empty());

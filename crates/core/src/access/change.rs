@@ -162,6 +162,7 @@ impl Access {
             if let Scope::Key(name) = &rule.scope {
                 check_name(name)?;
             }
+            custodians.check_overlap(rule)?;
             let neighbours = self.neighbours(rule);
             if let Some((url, _)) = rule.binding().filter(|(url, _)| !self.has_issuer(url)) {
                 return Err(LoginRefusal::NoIssuer(url.to_owned()).into());

@@ -9,7 +9,7 @@ use crate::codec::Later;
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{Generation, KekNumber, KeyId, NodeId, Revision, SetId, TimeMs, VersionNumber};
 use crate::level::Level;
-use crate::limits::{CUSTODIANS_MAX, SHARE_PROVED_WITHIN_MS};
+use crate::limits::{CUSTODIANS_MAX, OVERLAP_MAX_MS, SHARE_PROVED_WITHIN_MS};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
 use crate::refusal::Missing;
@@ -41,7 +41,12 @@ impl HandoverKind {
 }
 
 /// The kind of a handover that replaces the secrets, in its digest and its audit record.
-pub const REPLACE_SECRETS: &str = "rotate-root --replace-secrets";
+pub fn replace_secrets_kind(overlap_ms: u64) -> String {
+    format!(
+        "rotate-root --replace-secrets --overlap {}s",
+        overlap_ms / 1_000
+    )
+}
 
 /// A handover that has not taken effect yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +67,8 @@ pub struct Handover {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandoverFields {
     pub replaces_secrets: bool,
+    /// How long the credentials of the old service key last after the handover.
+    pub overlap_ms: u64,
     /// The statement and its signatures, as lines of the succession. Empty until a signed handover is drawn.
     pub signed: String,
     pub later: Later<()>,
@@ -91,11 +98,15 @@ impl Handover {
         self.later.replaces_secrets
     }
 
-    pub(super) fn kind_text(&self) -> &'static str {
+    pub fn overlap_ms(&self) -> u64 {
+        self.later.overlap_ms
+    }
+
+    pub(super) fn kind_text(&self) -> String {
         if self.replaces_secrets() {
-            REPLACE_SECRETS
+            replace_secrets_kind(self.overlap_ms())
         } else {
-            self.kind.as_str()
+            self.kind.as_str().to_owned()
         }
     }
 
@@ -106,7 +117,7 @@ impl Handover {
             .map(|(name, it)| (name.as_str(), it.as_deref().unwrap_or_default()));
         handover_digest(
             &self.id.0,
-            self.kind_text(),
+            &self.kind_text(),
             self.threshold.into(),
             recipients,
         )
@@ -263,6 +274,7 @@ pub enum HandoverStep {
     /// Proposes a rotation of the root key that [replaces the secrets](Handover::replaces_secrets).
     ProposeNewSecrets {
         id: SetId,
+        overlap_ms: u64,
         threshold: u8,
         custodians: BTreeSet<PrincipalName>,
     },
@@ -286,10 +298,10 @@ impl HandoverStep {
                 Act::ChangeCustody,
                 kind.as_str().to_owned(),
             ),
-            Self::ProposeNewSecrets { .. } => of(
+            Self::ProposeNewSecrets { overlap_ms, .. } => of(
                 Op::ProposeHandover,
                 Act::ChangeCustody,
-                REPLACE_SECRETS.to_owned(),
+                replace_secrets_kind(*overlap_ms),
             )
             .since(Level::FOURTH),
             Self::DrawSigned { id, .. } => {
@@ -325,5 +337,6 @@ impl HandoverStep {
 
     pub fn is_bounded(&self) -> bool {
         !matches!(self, Self::Propose { custodians, .. } | Self::ProposeNewSecrets { custodians, .. } if custodians.len() > CUSTODIANS_MAX)
+            && !matches!(self, Self::ProposeNewSecrets { overlap_ms, .. } if *overlap_ms > OVERLAP_MAX_MS)
     }
 }

@@ -6,17 +6,19 @@ mod chain;
 mod handover;
 mod renewal;
 mod seal;
+mod service;
 mod set;
 mod signers;
 mod steps;
 
 pub use backup::{Backup, BackupStep};
 pub use handover::{
-    Chain, Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, REPLACE_SECRETS,
-    Renewal, Succession, SuccessionFields, handover_digest,
+    Chain, Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, Renewal,
+    Succession, SuccessionFields, handover_digest, replace_secrets_kind,
 };
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;
+pub use service::{OldCredentials, WrappedService};
 pub use set::{Custodian, Custody, CustodyFields, HandedOver, RootWrapped};
 pub use signers::{
     CustodianSignature, RequireSignatures, Signatures, Signers, custodian_statement,
@@ -28,6 +30,7 @@ use crate::names::PrincipalName;
 use crate::rows::{CorruptRow, RowSink, StoredRow, Table};
 use crate::shared::Shared;
 use ceremony::joined_row;
+use service::OLD_CREDENTIALS_ROW;
 use std::collections::BTreeMap;
 
 /// The public part of the custody. No share and no key is here in clear.
@@ -35,6 +38,7 @@ use std::collections::BTreeMap;
 pub struct Custodians {
     custody: Option<Custody>,
     succession: Succession,
+    old_credentials: OldCredentials,
     /// The age recipients of principals who can be custodians.
     joined: BTreeMap<PrincipalName, String>,
 }
@@ -86,6 +90,7 @@ impl Custodians {
     pub(crate) fn load_row(&mut self, row: StoredRow<'_>) -> Result<(), CorruptRow> {
         match row.key {
             CUSTODY_ROW => self.custody = Some(row.value()?),
+            OLD_CREDENTIALS_ROW => self.old_credentials = row.value()?,
             SUCCESSION_ROW => self.succession = row.value()?,
             _ => {
                 let name = row.name(|key| {
@@ -114,6 +119,9 @@ impl Custodians {
         }
         if let Some(custody) = &self.custody {
             sink.add(Table::Custody, CUSTODY_ROW, custody);
+        }
+        if self.old_credentials != OldCredentials::default() {
+            sink.add(Table::Custody, OLD_CREDENTIALS_ROW, &self.old_credentials);
         }
         if self.succession != Succession::default() {
             sink.add(Table::Custody, SUCCESSION_ROW, &self.succession);

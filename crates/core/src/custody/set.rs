@@ -1,5 +1,6 @@
 //! The public part of the root key's custody: who holds the shares, and the wrapped keys that depend on the root key.
 
+use super::service::WrappedService;
 use super::signers::Signers;
 use crate::codec::Later;
 use crate::ids::{Generation, SetId};
@@ -88,6 +89,7 @@ pub struct HandedOver {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustodyFields {
     pub signers: Option<Signers>,
+    pub service: Option<WrappedService>,
     pub later: Later<()>,
 }
 
@@ -131,6 +133,7 @@ impl Custody {
                 .iter()
                 .all(|c| (1..=RECIPIENT_BYTES_MAX).contains(&c.recipient.len()))
             && self.signers().is_none_or(|it| it.is_well_formed(count))
+            && self.service().is_none_or(WrappedService::is_bounded)
             && self.audit_verifier_key.len() <= TEXT_BYTES_MAX
             && [
                 &keys.hsm_kek,

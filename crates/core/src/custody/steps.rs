@@ -4,6 +4,7 @@ use super::Custodians;
 use super::chain::signed_lines;
 use super::handover::{Drawn, Handover, HandoverKind, HandoverStep, OldSet, Renewal, Succession};
 use super::renewal::UnderKek;
+use super::service::service_fits;
 use super::set::Custody;
 use crate::audit::Note;
 use crate::codec::Later;
@@ -44,6 +45,7 @@ impl Custodians {
             }
             HandoverStep::ProposeNewSecrets {
                 id,
+                overlap_ms,
                 threshold,
                 custodians,
             } => {
@@ -51,7 +53,7 @@ impl Custodians {
                 let mut new = self.propose(&now, id, kind, *threshold, custodians)?;
                 now.signers()
                     .ok_or(HandoverRefusal::SecretsNeedSignatures)?;
-                new.later.replaces_secrets = true;
+                (new.later.replaces_secrets, new.later.overlap_ms) = (true, *overlap_ms);
                 self.begin_handover(new, note);
             }
             HandoverStep::Abandon { id } => {
@@ -400,5 +402,6 @@ fn fits(
         && new.threshold == handover.threshold
         && new.signers().is_some() == now.signers().is_some()
         && Some(new.generation.0) == generation
+        && service_fits(new, handover, now)
         && (new.audit_verifier_key != now.audit_verifier_key) == handover.replaces_secrets()
 }

@@ -75,6 +75,10 @@ pub enum LoginRefusal {
         "this change needs approvals, and a token cannot ask for them: use an API key or a certificate"
     )]
     NoProposal,
+    #[error(
+        "the credential in `{0}` is of the old service key, and cannot outlast the overlap: create a new credential"
+    )]
+    OldCredential(Box<Rule>),
 }
 
 impl LoginRefusal {
@@ -82,7 +86,9 @@ impl LoginRefusal {
         match self {
             Self::NoIssuer(_) => Reason::IssuerNotFound,
             Self::Twice(_) => Reason::CredentialExists,
-            Self::NotRenewable | Self::Generations | Self::NoProposal => Reason::LimitReached,
+            Self::NotRenewable | Self::Generations | Self::NoProposal | Self::OldCredential(_) => {
+                Reason::LimitReached
+            }
             Self::NoCertificate => Reason::CertificateNeeded,
             Self::NoPasskey(_) => Reason::PasskeyNotFound,
         }

@@ -1,6 +1,7 @@
 //! What a region knows of its home. Home's keys are in [`crate::Keys`], and home's rules in [`crate::Access`].
 
-use super::messages::{Contact, Position, Request};
+use super::credential_keys::CredentialKeys;
+use super::messages::{Contact, Position, Request, RequestFields};
 use super::votes::Votes;
 use crate::codec::Later;
 use crate::custody::Signatures;
@@ -9,6 +10,7 @@ use crate::names::KeyringName;
 use conclave_types::Trust;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Home {
@@ -20,8 +22,11 @@ pub struct Home {
     /// It can be large, and seldom changes. So it has its own row.
     #[serde(skip)]
     pub contact: Contact,
-    /// Home's service key, under a key of this cluster.
+    /// Home's whole service key, under a key of this cluster.
     pub service_key: Option<Vec<u8>>,
+    /// Take the place of `service_key`. They have their own row, too.
+    #[serde(skip)]
+    pub credential_keys: Option<Arc<CredentialKeys>>,
     pub quota_percent: u8,
     pub keyrings: BTreeMap<KeyringName, Position>,
     pub refused: BTreeSet<KeyringName>,
@@ -96,7 +101,12 @@ impl Home {
 
     /// The parts of a request that say how far the copy is.
     pub(crate) fn request(&self) -> Request {
+        let credential_keys = self.credential_keys.as_ref().map(|it| it.id);
         Request {
+            later: Later(RequestFields {
+                credential_keys: credential_keys.unwrap_or_default(),
+                ..RequestFields::default()
+            }),
             listed: self.listed,
             above: self.above,
             contact: self.contact.digest(),

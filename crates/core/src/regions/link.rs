@@ -27,7 +27,7 @@ pub struct Link {
     pub(super) listed: Revision,
     /// Counts the issuers and bindings that home has removed.
     pub(super) unbound: u64,
-    /// Whether the region gets the service key.
+    /// Whether the region gets the keys that verify credentials.
     pub has_credentials: bool,
     /// `None` until the region's first request.
     pub heard_at: Option<TimeMs>,
@@ -176,6 +176,12 @@ impl Link {
     /// Whether the region has said that it has these authorities and revocation lists.
     pub fn has_contact(&self, contact: &Contact) -> bool {
         self.reported.contact == contact.digest()
+    }
+
+    /// The keyrings that are shared now, and the last change of this list.
+    pub fn open_keyrings(&self) -> (Revision, Vec<KeyringName>) {
+        let open = self.shares.iter().filter(|(_, it)| it.is_open());
+        (self.listed, open.map(|(name, _)| name.clone()).collect())
     }
 
     /// Ends the open shares of the chosen keyrings, and forgets their refused ones.

@@ -1,5 +1,6 @@
 //! What a region and its home say to each other (docs/internals/format/link.md). The region always asks.
 
+use super::credential_keys::{CredentialKeys, CredentialKeysId};
 use super::feed::Cursor;
 use super::lease::Grant;
 use crate::codec::{self, DecodeError, Later};
@@ -97,6 +98,14 @@ pub struct Request {
     pub checkpoint: String,
     /// When versions were last used.
     pub used: Vec<(KeyId, VersionNumber, TimeMs)>,
+    pub later: Later<RequestFields>,
+}
+
+/// The fields that a request has since the fourth level.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestFields {
+    /// Of the last [`Update::CredentialKeys`].
+    pub credential_keys: CredentialKeysId,
     pub later: Later<()>,
 }
 
@@ -150,6 +159,8 @@ pub enum Update {
     /// `None` if the data key is deleted.
     DataKey(DataKeyId, Option<Box<DataKey>>),
     Position(KeyringName, Position),
+    /// Takes the place of [`Self::ServiceKey`].
+    CredentialKeys(Box<CredentialKeys>),
 }
 
 /// Where home's callers find home, and who signs their certificates.

@@ -1,6 +1,7 @@
 //! Regions: other clusters that use keyrings of this one under a lease, or the home that this cluster follows (docs/adr/0061). A cluster
 //! has links or follows a home, never both. Without either, nothing here runs.
 
+mod credential_keys;
 mod decision;
 mod feed;
 mod hand_back;
@@ -18,6 +19,7 @@ mod tracking;
 mod votes;
 
 pub use conclave_types::Trust;
+pub use credential_keys::{CredentialKeys, CredentialKeysId};
 pub(crate) use decision::authorities;
 pub use decision::{Decision, authority_digests};
 pub use feed::{Cursor, Item};
@@ -28,7 +30,7 @@ pub use link::{Link, LinkState, Share, ShareState};
 pub(crate) use links::unbound;
 pub use messages::{
     Contact, Grants, HandBack, Offer, OfferFields, Position, PossessionProof, Reply, Request,
-    Update, is_trust_bounded,
+    RequestFields, Update, is_trust_bounded,
 };
 pub(crate) use rows::{REGION_ROW, RegionsLoader};
 pub use step::{LinkEvent, RegionStep};

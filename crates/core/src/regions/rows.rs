@@ -1,6 +1,7 @@
 //! Changes the regions together with their rows. The rows are in [`Table::Aliases`], because nodes of level 2 know no other table.
 
 use super::Regions;
+use super::credential_keys::CredentialKeys;
 use super::feed::{Feed, Item};
 use super::home::Home;
 use super::link::Link;
@@ -15,6 +16,7 @@ use crate::rules::Rule;
 use crate::shared::Shared;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Begins the name of each row. It comes before all other names of the table.
 pub(crate) const REGION_ROW: &[u8] = b"+";
@@ -28,6 +30,7 @@ enum Row {
     Contact,
     HomeRule(Rule),
     Reserved,
+    CredentialKeys,
 }
 
 impl Row {
@@ -127,6 +130,10 @@ impl Regions {
         if contact != self.home.as_ref().map(|it| &it.contact) {
             Row::Contact.put(rows, contact);
         }
+        let keys = home.as_ref().and_then(|it| it.credential_keys.as_ref());
+        if keys != self.home().and_then(|it| it.credential_keys.as_ref()) {
+            Row::CredentialKeys.put(rows, keys.map(Arc::as_ref));
+        }
         Row::Home.put(rows, home.as_ref());
         self.home = home;
     }
@@ -150,6 +157,9 @@ impl Regions {
         if let Some(home) = &self.home {
             add(Row::Home, encode(home));
             add(Row::Contact, encode(&home.contact));
+            if let Some(keys) = home.credential_keys.as_deref() {
+                add(Row::CredentialKeys, encode(keys));
+            }
         }
         if let Some(reserved) = &self.reserved {
             add(Row::Reserved, encode(reserved));
@@ -168,6 +178,7 @@ impl Regions {
 pub(crate) struct RegionsLoader {
     regions: Regions,
     contact: Option<Contact>,
+    credential_keys: Option<CredentialKeys>,
     rules: Vec<Rule>,
 }
 
@@ -188,6 +199,7 @@ impl RegionsLoader {
                 .put(item, row.only_field()?),
             Row::Home => *home = Some(row.only_field()?),
             Row::Contact => self.contact = Some(row.only_field()?),
+            Row::CredentialKeys => self.credential_keys = Some(row.only_field()?),
             Row::HomeRule(rule) => self.rules.push(rule),
             Row::Reserved => *reserved = Some(row.only_field()?),
         }
@@ -212,7 +224,7 @@ impl RegionsLoader {
             return Err(CorruptRow::new(Table::Aliases, REGION_ROW, detail));
         }
         if let (Some(home), Some(contact)) = (&mut regions.home, self.contact) {
-            home.contact = contact;
+            (home.contact, home.credential_keys) = (contact, self.credential_keys.map(Arc::new));
         }
         Ok((self.regions, self.rules))
     }

@@ -67,11 +67,12 @@ impl State {
                 keys: theirs.get(it).cloned(),
             }));
         }
-        // A keyring that home has taken away must not outlast the rules that guarded it.
+        // A keyring that home has taken away must not outlast the rules that guarded it. And an old key must be
+        // restricted before the rule of a new credential comes.
         let (first, last): (Vec<_>, _) = reply
             .updates
             .into_iter()
-            .partition(|it| matches!(it, Update::Shares { .. }));
+            .partition(|it| matches!(it, Update::Shares { .. } | Update::CredentialKeys(_)));
         first.into_iter().chain(updates).chain(last).collect()
     }
 
@@ -221,7 +222,10 @@ impl State {
                 return misfit("its authorities and revocation lists are too large");
             }
             Update::ServiceKey(key) if key.len() <= TEXT_BYTES_MAX => {
-                home.service_key = Some(key.clone());
+                (home.service_key, home.credential_keys) = (Some(key.clone()), None);
+            }
+            Update::CredentialKeys(keys) if keys.is_bounded() => {
+                (home.service_key, home.credential_keys) = (None, Some((**keys).clone().into()));
             }
             Update::Shares {
                 revision,
@@ -273,6 +277,7 @@ impl State {
                 Some(_) | None => return misfit("a keyring that is not shared"),
             },
             Update::ServiceKey(_)
+            | Update::CredentialKeys(_)
             | Update::Shares { .. }
             | Update::Rules { .. }
             | Update::KeySet { .. }
@@ -323,6 +328,7 @@ impl State {
         }
         home.refused.clear();
         home.service_key.take_if(|_| shares.is_empty());
+        home.credential_keys.take_if(|_| shares.is_empty());
         for (keyring, share) in shares {
             if home.keyrings.contains_key(keyring) {
                 continue;

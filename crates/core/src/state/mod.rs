@@ -21,6 +21,7 @@ mod regions;
 mod released;
 mod restore;
 mod rows;
+mod service;
 mod sharing;
 #[cfg(test)]
 mod tests;
@@ -131,6 +132,7 @@ impl State {
         };
         self.tell_regions(entry, first_row, &outcome);
         self.custodians.complete_handover(&mut self.shared, entry);
+        self.retire_service_key(entry);
         self.save_meta();
         outcome
     }

@@ -148,7 +148,7 @@ impl State {
         }
     }
 
-    fn track(&mut self, entry: Entry, first_row: usize) {
+    pub(super) fn track(&mut self, entry: Entry, first_row: usize) {
         let subjects = (&self.access, &self.logins, &self.keys);
         self.regions
             .track(&mut self.shared, (entry.revision, first_row), subjects);

@@ -35,8 +35,10 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "HandoverRefusal.10 SecretsNeedSignatures: unit",
     "HandoverRefusal.11 Unsigned: unit",
     "HandoverRefusal.12 SuccessionFull: unit",
-    "Handover.7 later: option struct HandoverFields(3)",
+    "Handover.7 later: option struct HandoverFields(4)",
     "SuccessionFields.1 later: option struct Chain(2)",
+    // Only after a handover of level 4.
+    "LoginRefusal.7 OldCredential: struct Rule(6)",
     // Only nodes give these.
     "NameRefusal.3 WrapsObjects: tuple(2)",
     "RegionRefusal.29 KeepsKeys: unit",

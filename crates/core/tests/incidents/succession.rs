@@ -16,6 +16,7 @@ fn signers(names: [&str; 2]) -> Signers {
 fn proposal() -> Change {
     Change::Handover(HandoverStep::ProposeNewSecrets {
         id: ID,
+        overlap_ms: 0,
         threshold: 0,
         custodians: NEW.map(who).into(),
     })
@@ -46,6 +47,12 @@ fn approve(cluster: &mut Cluster, proposal: Change, suffix: &str) -> Drawn {
         .map(|name| Custodian::new(who(name), recipient(name), &PROOF))
         .into();
     custody.later.later.signers = Some(signers(["new1", "new2"]));
+    let pending = cluster.state.custodians().succession().handover.as_ref();
+    let service = conclave_core::custody::WrappedService {
+        number: 1,
+        ..Default::default()
+    };
+    custody.later.later.service = pending.filter(|it| it.replaces_secrets()).map(|_| service);
     "audit+2".clone_into(&mut custody.audit_verifier_key);
     let shares = vec![vec![1]; 2];
     Drawn { custody, shares }
@@ -108,7 +115,8 @@ fn only_the_present_custodians_sign_the_exact_result() {
         assert!(!cluster.state.custodians().has_signed_handovers());
         cluster.must(name, confirm_share());
     }
-    let last = cluster.state.audit().size() - 1;
+    // The records of the handover, and of the end of all logins, follow the last one of the old key.
+    let last = cluster.state.audit().size() - 2;
     let succession = cluster.reloaded().custodians().audit_keys().unwrap();
     assert!(succession.starts_with(&beginning), "{succession}");
     assert!(

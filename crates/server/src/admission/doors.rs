@@ -134,11 +134,7 @@ impl Passage<'_> {
                     Some((name, id)) => {
                         Party::new(name, Authentication::Login(id), self.remote.address.clone())
                     }
-                    None => self.party(
-                        self.context
-                            .prove(|key| key.verify(&token))?
-                            .ok_or(ServiceError::NoCredential)?,
-                    ),
+                    None => self.context.prove_bearer(&token, &self.remote.address)?,
                 };
                 self.admit_known(party, body, bytes_max).await?
             }
@@ -217,11 +213,14 @@ impl Passage<'_> {
             signature.access_key = long;
         }
         let chain = (signature.key_prefix, signature.messages.as_slice());
+        let (access_key, claimed) = (&signature.access_key, &signature.claimed);
         let proved = self
             .context
-            .prove(|key| key.verify_signature(&signature.access_key, chain, &signature.claimed))?;
+            .prove((access_key, &self.remote.address), |key| {
+                key.verify_signature(access_key, chain, claimed)
+            })?;
         let wrong = "the signature is wrong, or the access key is unknown or revoked: check the secret access key, and look for the credential with `conclave access list`";
-        let party = self.party(proved.ok_or(ServiceError::NoProof(wrong))?);
+        let party = proved.ok_or(ServiceError::NoProof(wrong))?;
         let admitted = self.admit(party).await?;
         let bytes = body.capacity() * DOOR_MEMORY_FACTOR;
         let memory = self.context.memory(admitted.party.principal(), bytes)?;
@@ -254,11 +253,6 @@ impl Passage<'_> {
             .map_err(|_| ServiceError::Overloaded { what })??;
         let whole = body.read(last).await?;
         whole.ok_or(ServiceError::BodyTooLong { bytes_max })
-    }
-
-    fn party(&self, (principal, id): (PrincipalName, CredentialId)) -> Party {
-        let source = self.remote.address.clone();
-        Party::new(principal, Authentication::Credential(id), source)
     }
 
     async fn admit(&self, party: Party) -> Result<Admitted, ServiceError> {

@@ -5,8 +5,8 @@ use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX};
 use conclave_core::keys::ResolvedIds;
 use conclave_core::{
-    Act, Actor, Authentication, Call, Change, Later, PrincipalName, RequestId, Standing, State,
-    Target, Write,
+    Act, Actor, Authentication, Call, Change, CredentialId, Ended, Later, PrincipalName, RequestId,
+    Standing, State, Target, Write,
 };
 use conclave_env::{Clock, Entropy, Env};
 use parking_lot::Mutex;
@@ -45,6 +45,8 @@ pub(crate) struct Party {
     principal: PrincipalName,
     authentication: Authentication,
     source: String,
+    /// For a credential: the number of the service secret that has proved it.
+    proved_by: u32,
 }
 
 impl Party {
@@ -58,6 +60,18 @@ impl Party {
             principal,
             authentication,
             source,
+            proved_by: 0,
+        }
+    }
+
+    pub(crate) fn with_credential(
+        (principal, id): (PrincipalName, CredentialId),
+        proved_by: u32,
+        source: String,
+    ) -> Self {
+        Self {
+            proved_by,
+            ..Self::new(principal, Authentication::Credential(id), source)
         }
     }
 
@@ -74,6 +88,13 @@ impl Party {
     }
 
     pub(crate) fn standing<'a>(&self, state: &'a State, clock: &dyn Clock) -> Standing<'a> {
+        // A node that lagged behind a replacement has tried the old key, also on a new credential.
+        if let Authentication::Credential(id) = self.authentication
+            && state.custodians().service_number_for(id) != self.proved_by
+            && !state.access().is_credential_of_home(id)
+        {
+            return Standing::Ended(Ended::Credential);
+        }
         state.standing(
             &self.principal,
             &self.authentication,

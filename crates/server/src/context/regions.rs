@@ -8,10 +8,9 @@ use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Lease, Offer, OfferFields, Share, Timer};
 use conclave_core::{
-    Act, CredentialId, KeyringName, Later, Level, PrincipalName, Refusal, RegionName, Revision,
-    Scope, State, Target, TimeMs, UptimeMs, UseRecord, Written,
+    Act, KeyringName, Later, Level, Refusal, RegionName, Revision, Scope, State, Target, TimeMs,
+    UptimeMs, UseRecord, Written,
 };
-use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::link::RegionKeys;
 use conclave_raft::Replica;
 use parking_lot::{Mutex, RwLock};
@@ -122,6 +121,7 @@ impl NodeContext {
             .regions()
             .home()
             .ok_or(Refusal::from(RegionRefusal::NoHome))?;
+        self.check_service_key(state, unsealed)?;
         let keys = unsealed.region_keys(home, self.config.incarnation)?;
         let keeps = home
             .keyrings
@@ -144,25 +144,6 @@ impl NodeContext {
             }),
         };
         Ok((offer, keys))
-    }
-
-    /// Verifies a credential of this cluster or of its home. Neither side's service key can prove a credential of the other side.
-    pub(crate) fn prove(
-        &self,
-        verify: impl Fn(&ServiceKey) -> Option<(PrincipalName, CredentialId)>,
-    ) -> Result<Option<(PrincipalName, CredentialId)>, ServiceError> {
-        let counts = |id, is_of_home| {
-            let look = |state: &State| {
-                let access = state.access();
-                // The node wipes the key of a home that it has left only a moment later.
-                let has_left = is_of_home && state.regions().home().is_none();
-                !has_left
-                    && (access.of_home().is_none()
-                        || access.is_credential_of_home(id) == is_of_home)
-            };
-            self.replica.any().is_some_and(|it| it.with_state(look))
-        };
-        Ok(self.unsealed()?.prove(verify, counts))
     }
 
     /// At home: waits until no region can miss a change of the scope that this node has applied. So it may be acknowledged (P1).

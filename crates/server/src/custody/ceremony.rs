@@ -12,7 +12,7 @@ use conclave_core::{
     Act, Change, ClusterId, Custodian, Custody, Generation, Later, Level, PrincipalName, Refusal,
     SetId,
 };
-use conclave_crypto::{RootKey, Share, ShareFile, ShareSet, encrypt_to, root, share};
+use conclave_crypto::{RootKey, Share, ShareFile, ShareSet, encrypt_to, share};
 use conclave_env::Env;
 use std::collections::BTreeSet;
 
@@ -71,6 +71,10 @@ async fn draw(
     let (env, cluster) = (&context.env, context.config.cluster);
     let (root_key, mut custody) = new_custody(env, cluster, threshold).await?;
     custody.later.later.signers = signers;
+    if context.level()? >= Level::FOURTH {
+        let service = material::first_service(env, (cluster, custody.generation), &root_key);
+        custody.later.later.service = Some(service.await?);
+    }
     let drawn = deal(cluster, &root_key, custodians, custody)?;
     let keks = Keks::import(env, cluster, &drawn.custody, &root_key).await?;
     Ok((drawn, keks))
@@ -129,7 +133,7 @@ pub(super) fn deal(
     custody.custodians = custodians
         .map(|((name, recipient), proof)| Custodian::new(name, recipient, proof))
         .collect();
-    custody.check_value = root::check_value(root_key, cluster, set.set_id, set.generation);
+    custody.check_value = material::check_value(root_key, cluster, &custody);
     Ok(Drawn { custody, shares })
 }
 

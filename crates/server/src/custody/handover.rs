@@ -128,6 +128,12 @@ async fn draw(
         .await?;
         (custody.wrapped, custody.later.old_kek) = (wrapped, Some(old_kek));
     }
+    if handover.kind == HandoverKind::RotateRoot {
+        let overlap_ms = handover.replaces_secrets().then(|| handover.overlap_ms());
+        let new = (custody.generation, root_key);
+        let service = material::next_service(env, cluster, (now, &old_root), new, overlap_ms);
+        custody.later.later.service = service.await?;
+    }
     if handover.replaces_secrets() {
         material::replace_audit_key(env, cluster, &mut custody, root_key).await?;
     }

@@ -6,13 +6,13 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::{ServiceError, ShareProblem};
 use crate::limits::{HSM_CHECK_INTERVAL, HSM_REFUSALS_MAX};
-use crate::material::{Attempt, Closings, Keks, Unsealed, keep_from_swap};
+use crate::material::{Attempt, Closings, Keks, Unsealed, check_value, keep_from_swap};
 use conclave_core::rules::Why;
 use conclave_core::{
     Act, AttemptId, Change, Custody, CustodyEvent, Forbidden, PrincipalName, Refusal, SetId,
     Standing, Target,
 };
-use conclave_crypto::{RootKey, ShareSet, root, share};
+use conclave_crypto::{RootKey, ShareSet, mac, share};
 use conclave_env::HsmError;
 use conclave_raft::Replica;
 use std::time::Duration;
@@ -236,14 +236,9 @@ pub(super) fn rebuild(
     let shares: Vec<_> = attempt.shares.values().collect();
     let broken = |detail: String| ServiceError::Share(ShareProblem::NotRebuilt { detail });
     let root_key = share::combine(&shares, &set).map_err(|e| broken(e.to_string()))?;
-    root::verify_check_value(
-        &root_key,
-        context.config.cluster,
-        set.set_id,
-        set.generation,
-        &custody.check_value,
-    )
-    .map_err(|_| broken("the check value is different".to_owned()))?;
+    let right = check_value(&root_key, context.config.cluster, custody);
+    mac::compare(&right, &custody.check_value)
+        .map_err(|_| broken("the check value is different".to_owned()))?;
     Ok(root_key)
 }
 

@@ -158,7 +158,10 @@ fn refusal_code(refusal: &Refusal) -> Code {
         Refusal::LimitReached { .. }
         | Refusal::Members(MemberRefusal::TooMany)
         | Refusal::Login(
-            LoginRefusal::NotRenewable | LoginRefusal::Generations | LoginRefusal::NoProposal,
+            LoginRefusal::NotRenewable
+            | LoginRefusal::Generations
+            | LoginRefusal::NoProposal
+            | LoginRefusal::OldCredential(_),
         )
         | Refusal::KeyringFull { .. } => Code::ResourceExhausted,
         Refusal::Malformed(_)

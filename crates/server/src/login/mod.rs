@@ -66,6 +66,8 @@ impl NodeContext {
                         keys,
                     },
                     unsealed: &Unsealed| {
+            let replica = self.replica.get()?;
+            replica.with_state(|state| self.check_service_key(state, unsealed))?;
             Ok(LoginStep::LogIn {
                 binding,
                 audience,

@@ -132,16 +132,7 @@ impl TokenApi {
                 terms.age_max_ms = terms.age_max_ms.min(TOKEN_TTL_MAX_MS);
                 context.party_by_certificate(remote).await?
             }
-            (Evidence::Credential(secret), _) => {
-                let (principal, id) = context
-                    .prove(|key| key.verify(secret))?
-                    .ok_or(ServiceError::NoCredential)?;
-                Party::new(
-                    principal,
-                    Authentication::Credential(id),
-                    remote.address.clone(),
-                )
-            }
+            (Evidence::Credential(secret), _) => context.prove_bearer(secret, &remote.address)?,
             (Evidence::Caller, _) => party_of(visit)?,
         };
         context.recognise(&party).await?;

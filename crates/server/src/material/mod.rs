@@ -7,6 +7,7 @@ mod attempt;
 mod audit_key;
 mod drawn;
 mod generate;
+mod home_credentials;
 mod imports;
 mod inside;
 mod inside_imports;
@@ -44,6 +45,7 @@ use conclave_env::os::lock_for_life;
 use conclave_env::{Env, Hsm, HsmError, HsmKey, HsmKeyKind};
 use drawn::Drawn;
 pub(crate) use generate::is_made_of_primes;
+pub(crate) use home_credentials::Lacking;
 pub use keks::UnderRoot;
 pub(crate) use keks::{Keks, create, renew, replace_audit_key};
 use keks::{check_tag, integrity_kind, unwrap_checked};
@@ -55,6 +57,7 @@ pub use place::{VersionPlace, locked_in};
 pub(crate) use ready::Ready;
 pub(crate) use receiving::Receiving;
 pub(crate) use seal::{Closings, Seal};
+pub(crate) use service::{check_value, first_service, next_service};
 pub(crate) use signers::{anchor, check_anchor};
 use signing::signing_kind;
 use software_keks::SoftwareKeks;
@@ -77,6 +80,7 @@ pub struct Unsealed {
     service: service::Service,
     linked: sharing::Linked,
     verified: signers::Verified,
+    home_keys: home_credentials::HomeKeys,
     versions: Arc<LoadedVersions>,
     drawn: Drawn,
     at_hsm: Turns,
@@ -151,7 +155,8 @@ impl Unsealed {
             generation,
             software: RwLock::default(),
             audit_seed,
-            service: service::Service::new(&integrity),
+            service: service::Service::open((&*hsm, keks), cluster, custody, &integrity).await?,
+            home_keys: home_credentials::HomeKeys::default(),
             linked: sharing::Linked::default(),
             verified: signers::Verified::default(),
             integrity,

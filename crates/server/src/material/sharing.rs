@@ -1,22 +1,21 @@
 //! Secrets on their way between home and a region. They are in clear only here, between two wraps (docs/internals/format/link.md).
 
 use super::signing::failed;
-use super::{Unsealed, keep_from_swap, locked_in};
+use super::{Lacking, Unsealed, locked_in};
 use crate::error::ServiceError;
 use conclave_core::keys::KeyCopy;
 use conclave_core::limits::POSSESSION_PROOFS_MAX;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, PossessionProof, Reply, Update};
 use conclave_core::{
-    ClusterId, CredentialId, Fingerprint, Key, KeyId, KeyInfo, Keys, PrincipalName, Protection,
-    Refusal, Revision, VersionNumber, Wrapped,
+    ClusterId, Fingerprint, Key, KeyInfo, Keys, Protection, Refusal, Revision, VersionNumber,
+    Wrapped,
 };
-use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::link::{self, RegionKeys};
 use conclave_crypto::wrap::{unwrap_private, wrap_private};
-use conclave_crypto::{Binding, PrivateMaterial, Secret, SoftwareKek, mac};
+use conclave_crypto::{Binding, SoftwareKek, mac};
 use conclave_env::Entropy;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// What an unsealed node of a region has for its link.
@@ -24,8 +23,6 @@ use std::sync::Arc;
 pub(super) struct Linked {
     /// By [`Home::since`].
     keys: Mutex<Option<(Revision, Arc<RegionKeys>)>>,
-    /// Home's service key, and the wrap that it came from.
-    service: RwLock<Option<(Vec<u8>, ServiceKey)>>,
 }
 
 impl Unsealed {
@@ -44,13 +41,13 @@ impl Unsealed {
             &home.since.0.to_be_bytes(),
         ]
         .concat();
-        let keys = Arc::new(RegionKeys::new(&self.integrity, &salt).map_err(failed)?);
+        let keys = Arc::new(RegionKeys::new(&self.service.current.secret, &salt).map_err(failed)?);
         Ok(known.insert((home.since, keys)).1.clone())
     }
 
     /// At home: the keys for which a region wraps what it hands back. The salt is shorter than that of any region.
     pub(crate) fn hand_back_keys(&self, link: Fingerprint) -> Result<RegionKeys, ServiceError> {
-        RegionKeys::new(&self.integrity, &link.0).map_err(failed)
+        RegionKeys::new(&self.service.current.secret, &link.0).map_err(failed)
     }
 
     /// In a region: replaces the material of each version by its digest.
@@ -121,17 +118,15 @@ impl Unsealed {
         entropy: &dyn Entropy,
         reply: &mut Reply,
         receiving_key: &[u8],
-        with_service_key: bool,
+        lacking: Option<Lacking>,
     ) -> Result<(), ServiceError> {
-        if !with_service_key && !reply.updates.iter().any(|it| matches!(it, Update::Key(_))) {
+        if lacking.is_none() && !reply.updates.iter().any(|it| matches!(it, Update::Key(_))) {
             return Ok(());
         }
         let key = self.wrap_items(entropy, reply, receiving_key)?;
-        if with_service_key {
-            let secret = PrivateMaterial::from_slice(self.service.key.expose()).map_err(failed)?;
-            let wrapped =
-                wrap_private(&key, entropy.draw(), &of_service_key(self.cluster), &secret);
-            reply.updates.insert(0, Update::ServiceKey(wrapped));
+        if let Some(lacking) = lacking {
+            let keys = self.wrap_credential_keys((entropy, &key), lacking);
+            reply.updates.insert(0, keys);
         }
         Ok(())
     }
@@ -165,7 +160,12 @@ impl Unsealed {
         reply: &mut Reply,
         (keys, home): (&RegionKeys, ClusterId),
     ) -> Result<(), ServiceError> {
-        let has_secret = |it: &Update| matches!(it, Update::Key(_) | Update::ServiceKey(_));
+        let has_secret = |it: &Update| {
+            matches!(
+                it,
+                Update::Key(_) | Update::ServiceKey(_) | Update::CredentialKeys(_)
+            )
+        };
         if !reply.updates.iter().any(has_secret) {
             return Ok(());
         }
@@ -175,16 +175,8 @@ impl Unsealed {
             .decapsulate(&reply.encapsulated)
             .map_err(|_| misfit("the reply"))?;
         for update in &mut reply.updates {
-            if let Update::ServiceKey(wrapped) = update {
-                let secret = unwrap_private(&key, &of_service_key(home), wrapped)
-                    .map_err(|_| misfit("the service key"))?;
-                *wrapped = wrap_private(
-                    &self.storing_key(),
-                    entropy.draw(),
-                    &of_service_key(home),
-                    &secret,
-                );
-            }
+            self.store_credential_keys((entropy, &key), home, update)
+                .map_err(|_| misfit("the service key"))?;
         }
         self.each_version(reply, |ours, name, wrapped| {
             let open = |binding: Binding<'static>| {
@@ -199,40 +191,6 @@ impl Unsealed {
             *wrapped = self.wrap(entropy, &binding, material.expose())?;
             Ok(())
         })
-    }
-
-    /// Loads the key that verifies home's credentials, or wipes it.
-    pub(crate) fn follow_service_key(&self, home: Option<&Home>) {
-        let wrapped = home.and_then(|it| it.service_key.as_ref());
-        if self.linked.service.read().as_ref().map(|(it, _)| it) == wrapped {
-            return;
-        }
-        let load = |(home, wrapped): (&Home, &Vec<u8>)| {
-            let secret =
-                unwrap_private(&self.storing_key(), &of_service_key(home.cluster), wrapped).ok()?;
-            let key = ServiceKey::from_secret(Secret::from_slice(secret.expose()).ok()?);
-            keep_from_swap(key.expose());
-            Some((wrapped.clone(), key))
-        };
-        *self.linked.service.write() = home.zip(wrapped).and_then(load);
-    }
-
-    /// Tries this cluster's service key, and then home's. `counts` says whether a credential counts if it is home's, or this cluster's.
-    pub(crate) fn prove(
-        &self,
-        verify: impl Fn(&ServiceKey) -> Option<(PrincipalName, CredentialId)>,
-        counts: impl Fn(CredentialId, bool) -> bool,
-    ) -> Option<(PrincipalName, CredentialId)> {
-        let own = verify(&self.service.key);
-        let Some((_, of_home)) = &*self.linked.service.read() else {
-            return own;
-        };
-        let own = own.filter(|(_, id)| counts(*id, false));
-        own.or_else(|| verify(of_home).filter(|(_, id)| counts(*id, true)))
-    }
-
-    fn storing_key(&self) -> SoftwareKek {
-        link::storing_key(&self.integrity)
     }
 
     fn each_version(
@@ -251,16 +209,5 @@ impl Unsealed {
             }
         }
         Ok(())
-    }
-}
-
-fn of_service_key(cluster: ClusterId) -> Binding<'static> {
-    Binding {
-        cluster,
-        key: KeyId::default(),
-        version: VersionNumber(0),
-        algorithm: "",
-        protection: "",
-        purpose: "service-key",
     }
 }

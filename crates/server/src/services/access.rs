@@ -354,6 +354,7 @@ fn list(
         page.push(wire::ListedRule {
             text: rule.to_string(),
             used_today: who.map_or(0, |it| state.used_today(rule, it, call.time)),
+            old_credential: state.custodians().old_credentials().end_of(rule).is_some(),
         });
     }
     let last = page

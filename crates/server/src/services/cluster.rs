@@ -150,6 +150,7 @@ impl NodeContext {
                 .unwrap_or_default(),
             lacks_signatures: has_custody && !replica.with_state(State::requires_signatures),
             recovery: replica.with_state(|state| self.recovery(state)),
+            credential_warnings: replica.with_state(|state| self.credential_warnings(state)),
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),
             level_fault: replica.level_fault().unwrap_or_default(),

@@ -6,6 +6,7 @@ use crate::time::timestamp;
 use conclave_core::algorithm::Mechanism;
 use conclave_core::algorithm::SigningKind;
 use conclave_core::keys::SpecFields;
+use conclave_core::limits::{OVERLAP_DEFAULT_MS, OVERLAP_MAX_MS};
 use conclave_core::members::Seat;
 use conclave_core::{
     Algorithm, DataKey, DataKeyId, Destruction, EncryptionContext, KeyInfo, KeyName, KeySpec,
@@ -272,6 +273,21 @@ fn state(state: KeyState) -> wire::KeyState {
         KeyState::DestroyScheduled => wire::KeyState::DestroyScheduled,
         KeyState::Destroyed => wire::KeyState::Destroyed,
     }
+}
+
+pub(super) fn overlap_ms(
+    overlap: Option<prost_types::Duration>,
+    replaces_secrets: bool,
+) -> Result<u64, ServiceError> {
+    let Some(overlap) = overlap else {
+        return Ok(OVERLAP_DEFAULT_MS);
+    };
+    let seconds = u64::try_from(overlap.seconds).ok();
+    let overlap_ms = seconds.and_then(|it| it.checked_mul(1_000));
+    let rule = "must be whole seconds from 0 to 90 days, and needs replace_secrets";
+    overlap_ms
+        .filter(|it| *it <= OVERLAP_MAX_MS && overlap.nanos == 0 && replaces_secrets)
+        .ok_or_else(|| ServiceError::invalid("overlap", rule))
 }
 
 pub(super) fn waiting_period(

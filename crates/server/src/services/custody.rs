@@ -214,6 +214,7 @@ impl CustodyService for CustodyApi {
             .into());
         }
         let id = SetId(self.0.env.entropy.draw());
+        let overlap_ms = super::convert::overlap_ms(asked.overlap, asked.replace_secrets)?;
         let step = match (asked.replace_secrets, kind) {
             (false, _) => HandoverStep::Propose {
                 id,
@@ -223,6 +224,7 @@ impl CustodyService for CustodyApi {
             },
             (true, HandoverKind::RotateRoot) => HandoverStep::ProposeNewSecrets {
                 id,
+                overlap_ms,
                 threshold,
                 custodians,
             },

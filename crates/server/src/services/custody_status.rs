@@ -62,7 +62,11 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
         awaited_nodes: state.unrenewed().iter().map(|id| id.0).collect(),
         rewrapped_versions: it.rewrapped_versions,
     });
+    let old_credentials = context.old_credentials(state);
     wire::CustodyStatus {
+        service_key_replacements: custody.service_number(),
+        old_credentials: old_credentials.map_or(0, |(count, _)| count),
+        old_credentials_end_at: old_credentials.map(|(_, end)| timestamp(end)),
         encrypted_share: shares
             .and_then(|it| it.get(caller))
             .cloned()
@@ -170,6 +174,7 @@ fn handover(context: &NodeContext, it: &Handover, caller: &PrincipalName) -> wir
         approvals: attempt(context, &context.seal.approvals, it.id),
         drawn: it.drawn.is_some(),
         replace_secrets: it.replaces_secrets(),
+        overlap_ms: it.overlap_ms(),
         digest: it.digest().to_vec(),
         encrypted_share: dealt(caller)
             .map(|(_, share)| share.clone())

@@ -37,6 +37,7 @@ impl LinkApi {
         let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         let unsealed = context.signer(&replica, deadline).await?;
         context.catch_up(&replica, deadline).await?;
+        replica.with_state(|state| context.check_service_key(state, &unsealed))?;
         let keys = unsealed.hand_back_keys(asked.link)?;
         if asked.encapsulated.is_empty() {
             let mut reply = replica.with_state(|state| {

@@ -146,16 +146,19 @@ impl LinkApi {
                 .await?;
         }
         // A region without a keyring has no use for credentials.
-        let with_service_key = request.wants_changes
-            && !request.has_service_key
+        let needs_keys = request.wants_changes
             && !reply.grants.is_empty()
             && !request.keyrings.is_empty()
             && link.has_credentials;
+        // After the reply, so that the keys are not older than its rules.
+        let lacking = |state: &State| unsealed.lacking_keys(state, request);
+        let replica = self.context.replica.get()?;
+        let lacking = needs_keys.then(|| replica.with_state(lacking)).flatten();
         unsealed.wrap_reply(
             &*self.context.env.entropy,
             &mut reply,
             &link.offer.receiving_key,
-            with_service_key,
+            lacking,
         )?;
         Ok(reply)
     }

@@ -13,7 +13,7 @@ use conclave_core::access::LoginStep;
 use conclave_core::limits::{LOGIN_LIFE_MS, RULE_BYTES_MAX};
 use conclave_core::observations::LoginKind;
 use conclave_core::rules::Identity;
-use conclave_core::{Act, Change, PrincipalName, Rule, State, Target, TimeMs};
+use conclave_core::{Act, Change, PrincipalName, Rule, Scope, State, Target, TimeMs};
 use conclave_env::{Remote, RemoteIdentity};
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, login_service_server::LoginService};
@@ -155,7 +155,7 @@ impl AccessApi {
         asked: &wire::DrawCredentialRequest,
     ) -> Result<wire::DrawCredentialResponse, ServiceError> {
         let principal = convert::principal(&asked.principal)?;
-        let scope = asked
+        let scope: Scope = asked
             .scope
             .parse()
             .map_err(|why| ServiceError::invalid("scope", why))?;
@@ -173,8 +173,10 @@ impl AccessApi {
         let replica = self.0.read(caller, Linearizable).await?;
         replica.with_state(|state| caller.may(state, Act::ManageAccess, Target::CLUSTER))?;
         let unsealed = self.0.signer(&replica, caller.deadline).await?;
+        replica.with_state(|state| self.0.check_service_key(state, &unsealed))?;
         let _turn = unsealed.turn_at_hsm(&caller.asker(), 1).await?;
-        let (id, mut credential) = unsealed.draw_credential(&self.0.env, &principal).await?;
+        let holder = (&principal, scope.keyring());
+        let (id, mut credential) = unsealed.draw_credential(&self.0.env, holder).await?;
         let rule = Rule::of_identity(Some(principal), Identity::Credential { id, scope, until })
             .to_string();
         rule.parse::<Rule>().map_err(|_| bad_end())?;

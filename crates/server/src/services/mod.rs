@@ -9,6 +9,7 @@ mod cloud;
 mod cluster;
 mod comparing;
 mod convert;
+mod credential_status;
 mod crypto;
 mod custody;
 mod custody_status;

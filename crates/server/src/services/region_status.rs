@@ -203,7 +203,7 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
         offer: offer
             .map(|it| format!("{OFFER_PREFIX}{}", STANDARD.encode(it.encode())))
             .unwrap_or_default(),
-        problem: context.links.problem.lock().clone().unwrap_or_default(),
+        problem: context.link_problem(state).unwrap_or_default(),
         keyrings,
         answered_at: context.links.answers.lock().1.map(timestamp),
         taken_over: home.has_taken_over,

@@ -72,6 +72,7 @@ impl RegionApi {
                 for (shown, link) in all.regions.iter_mut().zip(state.regions().links().values()) {
                     if let (false, Ok(unsealed)) =
                         (shown.kept_keyrings.is_empty(), self.0.unsealed())
+                        && self.0.check_service_key(state, &unsealed).is_ok()
                     {
                         let keys = unsealed.hand_back_keys(link.id)?;
                         shown.hand_back_fingerprint =

@@ -37,6 +37,7 @@ mod regions;
 mod requests;
 mod residency;
 mod sealing;
+mod service_key;
 mod sessions;
 mod shared_secrets;
 mod storage;

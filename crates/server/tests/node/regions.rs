@@ -1,5 +1,6 @@
 //! A home and its regions. Leases end only when a test advances a clock. The simulator has the races.
 
+mod credentials;
 mod hand_back;
 mod leases;
 mod levels;

@@ -49,6 +49,16 @@ pub(crate) async fn encrypt(world: &World, token: &str) -> (u16, String) {
     answer(send(world, &(head + BODY)).await).await
 }
 
+/// Logs in at the door for Vault.
+pub(crate) async fn token(world: &World, credential: &str) -> String {
+    let body = format!(r#"{{"role_id":"app","secret_id":"{credential}"}}"#);
+    let head = head("", &format!("content-length: {}", body.len()));
+    let head = head.replace("demo/encrypt/first", "auth/approle/login");
+    let (_, answer) = answer(send(world, &(head + &body)).await).await;
+    let token = answer.split('"').find(|it| it.starts_with("cvt1."));
+    token.unwrap().to_owned()
+}
+
 #[tokio::test]
 async fn a_use_through_a_door_is_recorded_under_its_credential_until_it_is_revoked() {
     let world = World::unsealed().await;

@@ -1,6 +1,6 @@
 //! `conclave access issuer`, `credential` and `revoke`.
 
-use super::{bad_rule, fetch, make};
+use super::{bad_rule, fetch, make, send};
 use crate::error::CliError;
 use crate::https::{Https, text};
 use crate::parse::{moment, principal};
@@ -8,6 +8,7 @@ use crate::session::Session;
 use crate::{files, show, table};
 use clap::Subcommand;
 use conclave_client::{Client, v1};
+use conclave_core::limits::RULES_PER_CHANGE_MAX;
 use conclave_core::rules::{Identity, SPIFFE};
 use conclave_core::{Rule, RulesChange};
 use conclave_crypto::credential::{access_keys, credential_id, short_access_keys};
@@ -75,11 +76,15 @@ Example:
     },
     /// Revoke a credential: remove its rule
     #[command(
-        after_help = "Example:\n  conclave access credential revoke 8f14e45fceea167a5a36dedd4bea2543"
+        after_help = "Examples:\n  conclave access credential revoke 8f14e45fceea167a5a36dedd4bea2543\n  conclave access credential revoke --old"
     )]
     Revoke {
         /// The id in its rule and in audit records; or a file with the secret or the access key id, - for standard input
-        credential: String,
+        #[arg(required_unless_present = "old")]
+        credential: Option<String>,
+        /// Revoke all credentials of the old service key, and so end their overlap now
+        #[arg(long, conflicts_with = "credential")]
+        old: bool,
     },
 }
 
@@ -255,7 +260,13 @@ pub(super) async fn credential(
                 out.display()
             ));
         }
-        CredentialCommand::Revoke { credential } => {
+        CredentialCommand::Revoke {
+            credential: None, ..
+        } => return revoke_old(client, session).await,
+        CredentialCommand::Revoke {
+            credential: Some(credential),
+            ..
+        } => {
             let wanted = id_of(&credential)?;
             let is_it = |it: &Rule| matches!(it.identity(), Some(Identity::Credential { id, .. }) if id.to_string() == wanted);
             let rules = fetch(client, "*", "").await?.rules;
@@ -274,6 +285,30 @@ pub(super) async fn credential(
         }
     }
     make(&change, client, session).await
+}
+
+async fn revoke_old(client: &Client, session: &Session) -> Result<(), CliError> {
+    let found = fetch(client, "*", "").await?;
+    if found.revision == 0 {
+        let problem = "you may not see all credentials: this needs `access` on *";
+        return Err(CliError::Refused(problem.to_owned()));
+    }
+    let old = found.rules.iter().filter(|it| it.old_credential);
+    let old: Vec<Rule> = old.filter_map(|it| it.text.parse().ok()).collect();
+    for rules in old.chunks(RULES_PER_CHANGE_MAX) {
+        let change = RulesChange {
+            remove: rules.iter().cloned().collect(),
+            ..RulesChange::default()
+        };
+        send(&change, client).await?;
+    }
+    super::wait_for_regions("*", client).await?;
+    let removed: Vec<_> = old.iter().map(Rule::to_string).collect();
+    let lines = removed.iter().map(|it| format!("- {it}\n"));
+    session.output.print(
+        || lines.collect::<String>() + "no credential of the old service key is left",
+        || json!({ "removed": removed }),
+    )
 }
 
 fn aws_file(credential: &str) -> Result<Zeroizing<String>, CliError> {

@@ -306,6 +306,7 @@ fn print(
     session: &Session,
 ) -> Result<(), CliError> {
     let lines = rules.iter().map(|it| match it.used_today {
+        0 if it.old_credential => format!("{}\n  # of the old service key", it.text),
         0 => it.text.clone(),
         used => format!("{}\n  # {used} used today", it.text),
     });
@@ -320,7 +321,7 @@ fn print(
     };
     let rules: Vec<_> = rules
         .iter()
-        .map(|it| json!({ "text": it.text, "used_today": it.used_today }))
+        .map(|it| json!({ "text": it.text, "used_today": it.used_today, "old_credential": it.old_credential }))
         .collect();
     session.output.print(text, || {
         me.map_or_else(

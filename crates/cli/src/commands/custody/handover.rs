@@ -30,6 +30,9 @@ pub(crate) enum HandoverCommand {
         /// Also replace the audit signing key and the service key, as after an intrusion
         #[arg(long)]
         replace_secrets: bool,
+        /// How long the old API keys go on working: up to 90d, and 0 after an intrusion [default: 7d]
+        #[arg(long, value_name = "DURATION", value_parser = crate::parse::overlap, requires = "replace_secrets")]
+        overlap: Option<prost_types::Duration>,
     },
     /// Propose a new software KEK; the shares stay
     #[command(after_help = "Example:\n  conclave custody rotate-kek")]
@@ -101,7 +104,7 @@ them still rebuild the root key. If you do not trust their holders, use rotate-r
 const ROTATE_ROOT_HELP: &str = "\
 Examples:
   conclave custody rotate-root
-  conclave custody rotate-root --replace-secrets
+  conclave custody rotate-root --replace-secrets --overlap 3d
 
 All custodians then join with a new identity, a quorum approves with the old shares, and everybody \
 accepts their new share. The nodes serve all the time. When custodians have given their new shares \
@@ -129,13 +132,14 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
     let client = session.custody_client()?;
     let request_id = Vec::new();
     let after = match command {
-        HandoverCommand::Reshare(args) => propose(&client, Reshare, args, false).await?,
+        HandoverCommand::Reshare(args) => propose(&client, Reshare, args, (false, None)).await?,
         HandoverCommand::RotateRoot {
             custodians,
             replace_secrets,
-        } => propose(&client, RotateRoot, custodians, replace_secrets).await?,
+            overlap,
+        } => propose(&client, RotateRoot, custodians, (replace_secrets, overlap)).await?,
         HandoverCommand::RotateKek => {
-            propose(&client, RotateKek, CustodiansArgs::default(), false).await?
+            propose(&client, RotateKek, CustodiansArgs::default(), (false, None)).await?
         }
         HandoverCommand::Approve {
             digest,
@@ -207,7 +211,7 @@ async fn propose(
     client: &Client,
     kind: HandoverKind,
     args: CustodiansArgs,
-    replace_secrets: bool,
+    (replace_secrets, overlap): (bool, Option<prost_types::Duration>),
 ) -> Result<v1::CustodyStatus, CliError> {
     let request = v1::ProposeHandoverRequest {
         request_id: Vec::new(),
@@ -215,6 +219,7 @@ async fn propose(
         custodians: args.custodians,
         threshold: args.threshold.unwrap_or(0),
         replace_secrets,
+        overlap,
     };
     Ok(client.propose_handover(request).await?)
 }

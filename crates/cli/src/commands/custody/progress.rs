@@ -60,6 +60,14 @@ pub(super) fn texts(status: &v1::CustodyStatus) -> Vec<String> {
             .iter()
             .map(|it| old_set_text(it, &status.backup_set_id)),
     );
+    texts.extend(status.old_credentials_end_at.map(|end| {
+        format!(
+            "{} credentials of the old service key work until {} at the latest\n  \
+             `conclave access list` marks them. To end them now: conclave access credential revoke --old",
+            status.old_credentials,
+            show::time(Some(&end))
+        )
+    }));
     texts.extend(
         status
             .backup_at
@@ -100,7 +108,7 @@ fn kind(handover: &v1::Handover) -> String {
 
 fn kind_with_flag(handover: &v1::Handover) -> String {
     if handover.replace_secrets {
-        conclave_core::custody::REPLACE_SECRETS.to_owned()
+        conclave_core::custody::replace_secrets_kind(handover.overlap_ms)
     } else {
         kind(handover)
     }
@@ -128,6 +136,10 @@ fn handover_text(it: &v1::Handover, needed: u32) -> String {
     let mut lines = vec![format!("handover {id}: {}", kind_with_flag(it))];
     if it.replace_secrets {
         lines.push("it also replaces the audit signing key and the service key".to_owned());
+        let hours = it.overlap_ms.div_ceil(3_600_000);
+        lines.push(format!(
+            "all logins end with it, and old credentials after {hours} hours"
+        ));
     }
     if it.kind() != v1::HandoverKind::RotateKek {
         lines.push(format!(
@@ -188,6 +200,9 @@ pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
     shown["backup_set_id"] = json!(hex::encode(&status.backup_set_id));
     shown["kek"] = json!(status.kek);
     shown["needs_new_shares"] = json!(status.needs_new_shares);
+    shown["service_key_replacements"] = json!(status.service_key_replacements);
+    shown["old_credentials"] = json!(status.old_credentials);
+    shown["old_credentials_end_at"] = json!(status.old_credentials_end_at.map(|at| at.to_string()));
     shown["warning"] = json!(status.warning);
     let handover = status.handover.as_ref().map(|it| {
         let custodian = |it: &v1::Custodian| json!({ "name": it.name, "recipient": it.recipient, "confirmed": it.confirmed });
@@ -195,6 +210,7 @@ pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
             "handover_id": hex::encode(&it.handover_id),
             "kind": kind(it),
             "replace_secrets": it.replace_secrets,
+            "overlap_ms": it.overlap_ms,
             "digest": hex::encode(digest(it)),
             "threshold": it.threshold,
             "custodians": it.custodians.iter().map(custodian).collect::<Value>(),

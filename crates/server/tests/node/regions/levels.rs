@@ -8,7 +8,7 @@ use conclave_proto::v1::cluster_service_client::ClusterServiceClient;
 use tonic::Status;
 
 /// Both have run 0.2.0, and home has been upgraded.
-async fn upgraded_home_and_old_region() -> (World, World) {
+pub(super) async fn upgraded_home_and_old_region() -> (World, World) {
     let mut home = World::unsealed_at(Level::THIRD).await;
     let region = home.neighbour(1).await;
     home.link("eu", &region).await;
@@ -18,13 +18,13 @@ async fn upgraded_home_and_old_region() -> (World, World) {
     (home, region)
 }
 
-async fn upgrade(world: &mut World) {
+pub(super) async fn upgrade(world: &mut World) {
     world.level = Level::FOURTH;
     world.stop().await;
     world.run_unsealed().await;
 }
 
-async fn raise(world: &World) -> Result<(), Status> {
+pub(super) async fn raise(world: &World) -> Result<(), Status> {
     let request = wire::RaiseLevelRequest {
         level: Level::FOURTH.number(),
         ..Default::default()
