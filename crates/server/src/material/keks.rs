@@ -106,7 +106,8 @@ pub(crate) async fn replace_audit_key(
 ) -> Result<(), ServiceError> {
     let (kek, wrapped) = (root::secrets_kek(root_key), &mut custody.wrapped);
     let integrity = kwp::unwrap(&kek, &wrapped.integrity_key.blob).map_err(failed)?;
-    let integrity = IntegrityKey::from_slice(integrity.expose()).map_err(failed)?;
+    let integrity = IntegrityKey::from_slice(integrity.expose())
+        .map_err(|_| tampered(INTEGRITY, &wrapped.integrity_key))?;
     let seed = AuditSigningSeed::new(random(env, AUDIT_KEY_LABEL).await?);
     let material = PrivateMaterial::from_slice(seed.expose()).map_err(failed)?;
     let blob = kwp::wrap(&kek, &material).map_err(failed)?;
