@@ -1,11 +1,12 @@
 """The clusters in which one procedure runs, and what its people do and see between the rows."""
 
+import hashlib
 import shutil
 import tempfile
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from harness import Failed, Process, dev_cluster, free_port, listens, split, until
+from harness import Failed, Process, dev_cluster, free_port, listens, run, split, until
 from harness.ports import temporary_ports
 from programs import restore
 from scenes import PLAINTEXT
@@ -131,6 +132,8 @@ class Estate(ExitStack):
         for it in *self.home.folder.glob("*.share"), *self.home.folder.glob("*.token"):
             it.unlink()
         self.home.run("conclaved format --config node1.toml")
+        key = run("openssl pkey -in node1.key -pubout -outform der", folder=self.home.folder).stdout
+        self.values["node_key"] = hashlib.sha256(key).hexdigest()[:24]
         self.running["home"] = self.enter_context(ExitStack())
         node = self.running["home"].enter_context(Process("conclaved --config node1.toml", self.home.folder / "node1.log"))
         node.until(lambda: listens(self.home.addresses["api"]), "it listens")

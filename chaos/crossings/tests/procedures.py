@@ -298,7 +298,7 @@ CUSTODY = [
             hand_out_shares,
             *vote("custody confirm", lambda it: custodian(it, "alice")["confirmed"], is_confirmed),
             Estate.add_key,
-            *vote("custody require-signatures --yes", lambda it: not requires_signatures(it), requires_signatures),
+            *vote("custody require-signatures --yes --trust-node {node_key}", lambda it: not requires_signatures(it), requires_signatures),
             Estate.restart,
         ],
         (Estate.start_without_ceremony,),
