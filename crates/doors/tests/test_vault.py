@@ -110,7 +110,9 @@ class Keys(VaultCase):
     def test_a_wrapped_key_goes_to_one_key(self) -> None:
         public = load_pem_public_key(self.client.read(f"{self.keyring}/wrapping_key")["data"]["public_key"].encode())
         material, oaep = os.urandom(32), padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
-        first, second = [b64(public.encrypt(it, oaep) + keywrap.aes_key_wrap_with_padding(it, material)) for it in map(os.urandom, [32, 32])]
+        first, second = [
+            b64(public.encrypt(it, oaep) + keywrap.aes_key_wrap_with_padding(it, material)) for it in map(os.urandom, [32, 32])
+        ]
 
         def bring(path: str, ciphertext: str) -> None:
             self.client.write_data(f"{self.keyring}/keys/{path}", data={"ciphertext": ciphertext})
