@@ -37,8 +37,12 @@ class Runbook:
                 self.type(person, line)
 
     def type(self, person, line):
+        if "custody unseal" in line:
+            code, screen = person.types(line, ("[y/N]", "y"))
+            assert code == 0 and self.new.fingerprint in screen, screen
+            return
         command, _, file = line.partition(" > ")
-        output = person.data(command, b"y\n")
+        output = person.data(command)
         if file:
             (person.home / file).write_bytes(output)
 
@@ -89,6 +93,10 @@ class Intrusion(Case):
             self.assertEqual(ops.data(f"conclave decrypt --endpoint {node.api}", ciphertext), b"canary")
         self.assertNotEqual(ops("audit root")["verifier_key"], first_key)
         ops("audit prove 3 --out new.proof")
+        for proof, is_old in ("old.proof", True), ("new.proof", False):
+            self.assertEqual(ops(f"audit verify {proof} --verifier-key succession.txt")["rests_on_retired_key"], is_old)
+        for who in world.custodians:
+            self.assertEqual(sorted(who.known_nodes()), ["kms1", "kms2", "kms4"])
 
         until(lambda: runbook.custody()["renewal"] is None)
         runbook.step(6)

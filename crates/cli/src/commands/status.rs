@@ -208,7 +208,7 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
     let nodes = answers.iter().map(|(node, answer)| match answer {
         Ok(status) => {
             let lag = committed.saturating_sub(status.applied_index);
-            json!({
+            let mut shown = json!({
                 "name": node.name,
                 "address": node.address,
                 "reachable": true,
@@ -234,7 +234,6 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "certificate_ends_at": show::time(status.certificate_ends_at.as_ref()),
                 "certificate_warnings": status.certificate_warnings,
                 "configuration_warnings": status.configuration_warnings,
-                "credential_warnings": status.credential_warnings,
                 "region_warnings": status.region_warnings,
                 "clock_fault": status.clock_fault,
                 "state_fault": status.state_fault,
@@ -251,7 +250,10 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
                 "refused_connections_total": status.refused_connections_total,
                 "classical_connections_total": status.classical_connections_total,
                 "classical_callers": status.classical_callers,
-            })
+            });
+            // One more member above would exceed the recursion limit of `json!`.
+            shown["credential_warnings"] = json!(status.credential_warnings);
+            shown
         }
         Err(error) => json!({
             "name": node.name,

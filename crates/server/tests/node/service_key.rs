@@ -6,7 +6,11 @@ use crate::web_doors::{credential, encrypt};
 use crate::world::{World, assert_says, eventually};
 use conclave_core::{PrincipalName, State};
 use conclave_crypto::credential::ServiceKey;
-use conclave_crypto::{Secret, ServiceSecret, ShareFile, decrypt_with, kwp, root, share};
+use conclave_crypto::succession::AuditKeys;
+use conclave_crypto::{
+    AuditSigningSeed, CryptoError, Secret, ServiceSecret, ShareFile, audit, decrypt_with, kwp,
+    root, share,
+};
 use conclave_proto::v1 as wire;
 use std::time::Duration;
 use tonic::Status;
@@ -14,15 +18,18 @@ use tonic::Status;
 /// Has the service key that a node had in its memory.
 pub(crate) struct Intruder(ServiceKey);
 
+/// A secret that the root key wraps.
+fn stolen(world: &World, blob: &[u8]) -> Secret<32> {
+    let shares = [&world.shares[0].share, &world.shares[1].share];
+    let root_key = share::combine(&shares, &world.shares[0].set).unwrap();
+    let secret = kwp::unwrap(&root::secrets_kek(&root_key), blob).unwrap();
+    Secret::from_slice(secret.expose()).unwrap()
+}
+
 impl Intruder {
     pub(crate) fn on(world: &World) -> Self {
-        let shares = [&world.shares[0].share, &world.shares[1].share];
-        let root_key = share::combine(&shares, &world.shares[0].set).unwrap();
         let custody = world.with_state(|state| state.custody().cloned()).unwrap();
-        let open = |blob: &[u8]| {
-            let secret = kwp::unwrap(&root::secrets_kek(&root_key), blob).unwrap();
-            ServiceSecret::from_slice(secret.expose()).unwrap()
-        };
+        let open = |blob: &[u8]| ServiceSecret::new(stolen(world, blob));
         Self(custody.service().map_or_else(
             || ServiceKey::whole(&open(&custody.wrapped.integrity_key.blob)),
             |it| ServiceKey::by_keyring(&open(&it.secret)),
@@ -230,4 +237,24 @@ async fn an_overlap_is_at_most_90_days_and_only_for_new_secrets() {
         let refused = world.custody("admin").propose_handover(request).await;
         assert_says(refused, "INVALID_REQUEST", "overlap");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stolen_audit_key_signs_no_later_root() {
+    let mut world = World::unsealed().await;
+    let custody = world.with_state(|state| state.custody().cloned()).unwrap();
+    let seed = AuditSigningSeed::new(stolen(&world, &custody.wrapped.audit_signing_key.blob));
+    world.replace_secrets(Some(0)).await;
+    world.take_new_shares().await;
+    let (mut auditor, request) = (world.audit("admin"), wire::AuditRootRequest::default());
+    let now = auditor.root(request).await.unwrap().into_inner();
+    let keys = AuditKeys::parse(&now.succession).unwrap();
+    assert!(keys.verify(&now.checkpoint).is_ok());
+    let origin = format!("conclave/audit/{}", world.cluster_id());
+    let forged = audit::checkpoint(&seed, &origin, now.size, &[7; 32]).unwrap();
+    assert!(audit::verify_checkpoint(&custody.audit_verifier_key, &forged).is_ok());
+    assert!(matches!(
+        keys.verify(&forged),
+        Err(CryptoError::AuditKeyRetired { .. })
+    ));
 }
