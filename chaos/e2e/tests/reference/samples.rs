@@ -140,7 +140,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             node: NODE,
             why: "the node is a tiebreaker",
         },
-        It::Keyless { .. } => It::NotLeading(NODE),
+        It::Keyless { .. } => It::AuditKeyRetired,
+        It::AuditKeyRetired => It::NotLeading(NODE),
         It::NotLeading(_) => It::KekMissing(conclave_core::KekNumber(2)),
         It::KekMissing(_) => It::NoCustody,
         It::NoCustody => It::NoQuorum { why },
@@ -416,7 +417,10 @@ fn after_handover_refusal(it: &HandoverRefusal) -> Option<HandoverRefusal> {
         It::NoCustodian(_) => It::NoOldShare(id),
         It::NoOldShare(_) => It::NoBackupNow,
         It::NoBackupNow => It::BackupNeedsSet,
-        It::BackupNeedsSet => It::TooMany,
+        It::BackupNeedsSet => It::SecretsNeedSignatures,
+        It::SecretsNeedSignatures => It::Unsigned,
+        It::Unsigned => It::SuccessionFull,
+        It::SuccessionFull => It::TooMany,
         It::TooMany => return None,
     })
 }
