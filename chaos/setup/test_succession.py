@@ -1,4 +1,4 @@
-"""Custodians replace the audit key as docs/operate/rekey.md says. Verifiers follow from the ceremony's record, and old proofs stay valid."""
+"""Custodians replace the audit key as docs/operate/rekey.md says. Verifiers follow, and old proofs stay valid."""
 
 import json
 import re
@@ -73,7 +73,10 @@ class Succession(Case):
                 ops.run(f"{sys.executable} {VERIFY_PY} {pack} '{(ops.home / 'succession.txt').read_text()}'")
 
         with self.subTest("backups"):
-            until(lambda: list(ops.home.glob("repository/*.key")) and len(list(ops.home.glob("repository/*.backup"))) > 1, lambda: schedule.said)
+            until(
+                lambda: list(ops.home.glob("repository/*.key")) and len(list(ops.home.glob("repository/*.backup"))) > 1,
+                lambda: schedule.said,
+            )
             until(lambda: newest.split("+")[1] in signers(ops.home / "checkpoint"), lambda: schedule.said)
             schedule.stop()
             for trusted in (CEREMONY, SUCCESSION, f"--verifier-key {newest}"):
