@@ -53,7 +53,8 @@ class Audit(Case):
         app = world.issued("app")
         ops("authority admit")
         until(lambda: names(ops, "CertificateSeen"), "the record of the hidden certificate")
-        self.assertEqual([(it["name"], it["sha256"]) for it in certificates(ops, "CertificateSeen")], [("ops", digest(ops.home / "hidden.pem"))])
+        (seen,) = certificates(ops, "CertificateSeen")
+        self.assertEqual((seen["name"], seen["sha256"]), ("ops", digest(ops.home / "hidden.pem")))
 
         ops("authority revoke app")
         ops("authority renew kms1")
@@ -122,7 +123,7 @@ class Audit(Case):
         self.assertTrue(listens(web))
         curl, foreign = f"{CURL} --cacert {ops.authority}/ca.pem", f"--cert {other} --key other.key"
         grpc = f"--http2 --header content-type:application/grpc --data '' https://{web}/conclave.v1.CryptoService/Encrypt"
-        aws = "--aws-sigv4 aws:amz:eu-central-1:kms --header X-Amz-Target:TrentService.ListKeys --header Content-Type:application/x-amz-json-1.1"
+        aws = "--aws-sigv4 aws:amz:eu-central-1:kms -H X-Amz-Target:TrentService.ListKeys -H Content-Type:application/x-amz-json-1.1"
         attempts = {
             "peer-certificate": f"{foreign} https://{node.peer}",
             "api-certificate": f"{foreign} https://{node.api}",
@@ -133,8 +134,10 @@ class Audit(Case):
             "vault-token": f"--header x-vault-token:guess https://{web}/v1/demo/keys/first",
             "vault-login": f"""--data '{{"jwt":"guess"}}' https://{web}/v1/auth/jwt/login""",
         }
+        # The door refuses a foreign access key, and the node one that looks like ours.
+        again = [it.replace("AKIA", "cvc1.") for it in attempts.values()]
         # The last two show no proof, like a health check.
-        for it in [*attempts.values(), *attempts.values(), f"https://{node.api}", grpc]:
+        for it in [*attempts.values(), *again, f"https://{node.api}", grpc]:
             ops.attempt(f"{curl} {it}")
         # A node that stops does not wait for the end of the period.
         node.process.stop()

@@ -21,6 +21,7 @@ use conclave_crypto::credential::long_access_key;
 use conclave_door_kit::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
 use conclave_env::{Remote, RemoteIdentity};
 use conclave_proto::Presented;
+use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::Full;
@@ -97,7 +98,15 @@ impl Passage<'_> {
         let now = system_time(self.context.env.clock.now());
         let proof = match self.door.proof(&head, now) {
             Ok(proof) => proof,
-            Err(answer) => return Ok(send(*answer, [None, None])),
+            Err(answer) => {
+                // The door itself refuses a foreign access key, a wrong date and a malformed signature.
+                let header = head.headers.get(AUTHORIZATION);
+                if header.is_some_and(|it| it.as_bytes().starts_with(b"AWS4-")) {
+                    let (kind, error) = (LoginKind::AwsSignature, ServiceError::NoCredential);
+                    self.context.note_login(kind, &self.remote.address, &error);
+                }
+                return Ok(send(*answer, [None, None]));
+            }
         };
         let has_chain =
             matches!(&self.remote.identity, RemoteIdentity::Stranger(it) if !it.is_empty());
