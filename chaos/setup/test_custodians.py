@@ -58,6 +58,26 @@ class KnownNodes(Case):
         self.assertIn(f"node 1 (kms1, at {self.node.api}) is new to you, with the key {self.node.fingerprint}", screen)
         self.assertEqual((code, self.shares_given(), self.pins.read_text()), (0, ["alice"], self.pinned))
 
+    def test_the_connection_for_the_share_must_prove_the_key_that_was_shown(self):
+        files = {it: it.read_bytes() for it in (self.node.tls / "key.pem", self.node.tls / "cert.pem")}
+
+        def swap_the_key_and_agree():
+            self.node.kill()
+            for it in files:
+                it.unlink()
+            self.cluster.ops(f"authority issue --node 1 --key-out {self.node.tls}/key.pem --out {self.node.tls}/cert.pem")
+            self.node.restart()
+            return "y"
+
+        self.pins.write_text("")
+        code, screen = self.alice.types(UNSEAL, (QUESTION, swap_the_key_and_agree))
+        self.assertIn("another key than the pinned one", screen)
+        self.assertEqual((code, self.shares_given(), self.pins.read_text()), (1, [], self.pinned))
+        self.node.kill()
+        for it, data in files.items():
+            it.write_bytes(data)
+        self.node.restart()
+
     def test_a_damaged_or_empty_file_sends_nothing(self):
         for text, said in ((self.pinned[:-20], "line 3"), ("", "is new to you")):
             self.pins.write_text(text)

@@ -13,6 +13,7 @@ import ssl
 import subprocess
 import tempfile
 import unittest
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -70,7 +71,7 @@ class Machine:
         self.world.stack.callback(process.kill)
         return process
 
-    def types(self, line: str, *answers: tuple[str, str]) -> tuple[int, str]:
+    def types(self, line: str, *answers: tuple[str, str | Callable[[], str]]) -> tuple[int, str]:
         """Runs a command at a terminal, and answers each question. Returns the exit code and the screen."""
         ours, theirs = pty.openpty()
         variables = {name: it for name, it in environment(self.variables).items() if name != "CONCLAVE_PASSPHRASE_FILE"}
@@ -84,7 +85,8 @@ class Machine:
                     raise Failed(f"{self.name}: `{line}` waits after: {screen}")
                 screen += terminal.read(4096).decode(errors="replace")
                 if left and left[0][0] in screen[start:]:
-                    terminal.write(f"{left.pop(0)[1]}\n".encode())
+                    answer = left.pop(0)[1]
+                    terminal.write(f"{answer() if callable(answer) else answer}\n".encode())
                     start = len(screen)
         if left:
             raise Failed(f"{self.name}: `{line}` did not ask '{left[0][0]}': {screen}")
