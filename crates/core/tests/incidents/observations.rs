@@ -67,7 +67,8 @@ fn a_certificate_has_one_record_of_each_kind_and_cannot_hide_behind_a_serial_num
             Err(Refusal::Conflict)
         );
     }
-    assert_eq!(it.clone().reloaded(), it.state);
+    let mut copy = it.clone();
+    assert_eq!(copy.reloaded(), copy.state);
     let operations: Vec<_> = it
         .leaves()
         .into_iter()
@@ -117,7 +118,8 @@ fn a_record_has_the_difference_to_the_trust_of_the_same_node() {
         Err(Refusal::Conflict),
         "it comes too late"
     );
-    assert_eq!(it.clone().reloaded(), it.state);
+    let mut copy = it.clone();
+    assert_eq!(copy.reloaded(), copy.state);
     let last: TrustChange = it.leaves().pop().unwrap().read().unwrap();
     let names =
         [last.added, last.removed].map(|all| all.into_iter().map(|it| it.name).collect::<Vec<_>>());
