@@ -318,13 +318,21 @@ has_shares() {
     ((count >= threshold))
 }
 
+# Prints the fingerprint of each node's key, as its operator would read it to the custodians.
+node_keys() {
+    local cert
+    for cert in "$pki_dir"/node[0-9]*.pem; do
+        openssl x509 -in "$cert" -noout -pubkey | openssl pkey -pubin -outform der | openssl dgst -sha256 -r | cut -c 1-24
+    done
+}
+
 unseal() {
     local name
     for name in "${custodians[@]}"; do
         [[ -s $run_dir/custodians/$name/share.age ]] || continue
         say "custodian $name submits a share to every sealed node"
         # One that an interrupted run had submitted already does not count twice: the next one does.
-        as "$name" conclave custody unseal --share "$run_dir/custodians/$name/share.age" \
+        as "$name" conclave custody unseal --trust-node "$(node_keys | paste -s -d , -)" --share "$run_dir/custodians/$name/share.age" \
             --identity "$run_dir/custodians/$name/identity.txt" | sed 's/^/  /' ||
             say "the share of $name was refused somewhere: the next custodian goes on"
         if all_unsealed; then
