@@ -161,18 +161,7 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
             trust,
         } => {
             let after = accept(session, &client, (&identity, &out), &trust).await?;
-            session.output.note(&format!(
-                "your new share is in {}: keep a copy in another place",
-                out.display()
-            ));
-            if let Some(own) = SharePaths::of_profile(session).filter(|own| own.share != out) {
-                session.output.note(&format!(
-                    "your profile is unchanged. When the old set is to be discarded, move the new files to {} and {}. Until then, \
-                     name them with --share and --identity",
-                    own.share.display(),
-                    own.identity.display()
-                ));
-            }
+            say_where(session, &out);
             after
         }
         HandoverCommand::Abandon => {
@@ -205,6 +194,21 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
     session
         .output
         .print(|| nodes::custody_text(&after), || status_json(&after))
+}
+
+fn say_where(session: &Session, out: &Path) {
+    session.output.note(&format!(
+        "your new share is in {}: keep a copy in another place",
+        out.display()
+    ));
+    if let Some(own) = SharePaths::of_profile(session).filter(|own| own.share != out) {
+        session.output.note(&format!(
+            "your profile is unchanged. When the old set is to be discarded, move the new files to {} and {}. Until then, \
+             name them with --share and --identity",
+            own.share.display(),
+            own.identity.display()
+        ));
+    }
 }
 
 async fn propose(
