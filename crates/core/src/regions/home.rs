@@ -99,6 +99,10 @@ impl Home {
         !self.contact.api.is_empty()
     }
 
+    pub(crate) fn take_credential_keys(&mut self, keys: &CredentialKeys) {
+        (self.service_key, self.credential_keys) = (None, Some(Arc::new(keys.clone())));
+    }
+
     /// The parts of a request that say how far the copy is.
     pub(crate) fn request(&self) -> Request {
         let credential_keys = self.credential_keys.as_ref().map(|it| it.id);

@@ -224,9 +224,7 @@ impl State {
             Update::ServiceKey(key) if key.len() <= TEXT_BYTES_MAX => {
                 (home.service_key, home.credential_keys) = (Some(key.clone()), None);
             }
-            Update::CredentialKeys(keys) if keys.is_bounded() => {
-                (home.service_key, home.credential_keys) = (None, Some((**keys).clone().into()));
-            }
+            Update::CredentialKeys(keys) if keys.is_bounded() => home.take_credential_keys(keys),
             Update::Shares {
                 revision,
                 keyrings,

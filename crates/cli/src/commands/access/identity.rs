@@ -260,13 +260,10 @@ pub(super) async fn credential(
                 out.display()
             ));
         }
-        CredentialCommand::Revoke {
-            credential: None, ..
-        } => return revoke_old(client, session).await,
-        CredentialCommand::Revoke {
-            credential: Some(credential),
-            ..
-        } => {
+        CredentialCommand::Revoke { credential, .. } => {
+            let Some(credential) = credential else {
+                return revoke_old(client, session).await;
+            };
             let wanted = id_of(&credential)?;
             let is_it = |it: &Rule| matches!(it.identity(), Some(Identity::Credential { id, .. }) if id.to_string() == wanted);
             let rules = fetch(client, "*", "").await?.rules;

@@ -146,14 +146,8 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
             node,
             share,
         } => {
-            approve(
-                session,
-                &client,
-                &digest.0,
-                node,
-                share.open(session).await?,
-            )
-            .await?
+            let share = share.open(session).await?;
+            approve(session, &client, &digest.0, node, share).await?
         }
         HandoverCommand::Accept {
             identity,
