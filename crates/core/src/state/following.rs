@@ -117,7 +117,7 @@ impl State {
         let mut home = self.followed()?.clone();
         (home.later.vouched_authorities, home.later.trusted) =
             (authority_digests(trust), entry.revision);
-        (home.above, home.service_key) = (Revision(0), None);
+        (home.above, home.service_key, home.credential_keys) = (Revision(0), None, None);
         self.logins.end_logins_of_home(&mut self.shared);
         self.put_home(home);
         Ok(())
