@@ -175,12 +175,8 @@ impl Unsealed {
             life: Semaphore::new(0),
             hsm,
         };
-        unsealed
-            .follow(
-                custody,
-                custody.old_kek().unwrap_or(&wrapped.software_kek).kek,
-            )
-            .await?;
+        let oldest = custody.old_kek().unwrap_or(&wrapped.software_kek);
+        unsealed.follow(custody, oldest.kek).await?;
         unsealed.check_signers(custody).await?;
         Ok(unsealed)
     }

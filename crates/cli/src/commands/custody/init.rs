@@ -195,6 +195,7 @@ mod tests {
             custodians: names(custodians),
             threshold,
             out: PathBuf::new(),
+            require_signatures: false,
         };
         assert!(check(&args(&["a", "b"], 2)).is_ok());
         assert_eq!(

@@ -6,9 +6,10 @@ use crate::session::Session;
 use conclave_client::{Client, v1};
 use conclave_core::custody::custodian_statement;
 use conclave_core::regions::Decision;
-use conclave_core::{ClusterId, Level, Revision, TimeMs};
+use conclave_core::{ClusterId, Level, Revision};
 use conclave_crypto::custodian::CustodianKey;
-use std::time::{SystemTime, UNIX_EPOCH};
+use conclave_env::Clock as _;
+use conclave_env::os::OsClock;
 
 pub(super) struct Ballot {
     /// The nodes that may get the vote.
@@ -35,15 +36,9 @@ pub(super) async fn ballot(
     let custody = client.custody_status(v1::CustodyStatusRequest {}).await?;
     if custody.requires_signatures {
         let share = &sender.share;
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        vote.signed_at_ms = now.as_millis().try_into().unwrap_or(u64::MAX);
-        let statement = custodian_statement(
-            (share.cluster, share.set.set_id),
-            TimeMs(vote.signed_at_ms),
-            decision,
-        );
+        let now = OsClock.now();
+        let statement = custodian_statement((share.cluster, share.set.set_id), now, decision);
+        vote.signed_at_ms = now.0;
         vote.signature = CustodianKey::of(&share.share).sign(&statement);
         // Without a decision, the node refuses the vote, and says what is wrong with it.
         if !decision.is_empty() {
