@@ -150,6 +150,20 @@ class Adversaries(unittest.TestCase):
             self.assertRegex(said, "error: .*signature")
         self.assert_not_linked("forged")
 
+    def test_the_administrator_joins_a_rekey_in_the_names_of_custodians(self):
+        self.ops("custody reshare")
+        self.addCleanup(self.ops, "custody abandon")
+        for who in self.world.custodians:
+            who("custody keygen --out next.txt")
+            who("custody join --identity next.txt")
+        impostor = self.world.issued("alice")
+        impostor("custody keygen --out impostor.txt")
+        impostor("custody join --identity impostor.txt")
+        approve = f"conclave custody approve {self.ops('custody status')['nodes'][0]['handover']['digest']}"
+        self.assertIn("poses as you", self.alice.refused(approve))
+        self.assertEqual(self.quorum[1].types(approve, ("this recipient is theirs", "n"))[0], 1)
+        self.assertEqual(self.ops("custody status")["nodes"][0]["handover"]["approved_by"], [])
+
     def test_one_custodian_even_with_the_administrator(self):
         fingerprint, node = self.offer_region("lonely"), self.world.nodes[1]
         self.addCleanup(self.ops, "region remove lonely")

@@ -165,14 +165,19 @@ async fn approve(
         .ok()
         .and_then(|it| Fingerprint::from_slice(&it));
     let prefix = Link::decision_prefix(&region, typed.unwrap_or_default());
-    let mut lines = regions.into_iter().map(|it| it.decision);
-    let decision = lines.find(|it| it.starts_with(&prefix) && !it.contains(char::is_control));
+    let is_it = |it: &v1::Region| {
+        it.decision.starts_with(&prefix) && !it.decision.contains(char::is_control)
+    };
+    let link = regions.into_iter().find(is_it).unwrap_or_default();
+    if link.state() == v1::RegionState::Linked {
+        return show_link(session, &link);
+    }
     let Ballot {
         client,
         set_id,
         proof,
         vote,
-    } = ballot(session, share, &decision.unwrap_or_default()).await?;
+    } = ballot(session, share, &link.decision).await?;
     let request = v1::ApproveRegionRequest {
         region,
         fingerprint,

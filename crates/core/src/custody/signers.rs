@@ -145,6 +145,8 @@ impl Custodians {
         self.check_root_key(custody.first_set())?;
         match &self.succession.handover {
             Some(other) => Err(HandoverRefusal::UnderWay(other.id).into()),
+            // A node that still has an earlier root key could not check the anchor.
+            None if self.succession.renewal.is_some() => Err(HandoverRefusal::Renewing.into()),
             None => Ok(custody),
         }
     }

@@ -70,6 +70,17 @@ pub struct Decisions {
     pub(crate) to_follow: [u8; 32],
 }
 
+impl Decisions {
+    /// The votes for another home or authority stay. Otherwise a false home could undo them with each change that it sends.
+    pub(crate) fn end_those_on_the_copy(&mut self) {
+        *self = Self {
+            follow: std::mem::take(&mut self.follow),
+            to_follow: self.to_follow,
+            ..Self::default()
+        };
+    }
+}
+
 impl Home {
     pub(crate) fn new(cluster: ClusterId, since: Revision) -> Self {
         Self {

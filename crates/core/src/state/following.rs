@@ -180,7 +180,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let home = self.followed().ok().filter(|it| it.count == count);
         let mut home = home.ok_or(Refusal::Conflict)?.clone();
-        home.later.decisions = Decisions::default();
+        home.later.decisions.end_those_on_the_copy();
         let (mut done, mut skips) = (Ok(()), false);
         for update in updates {
             if skips {

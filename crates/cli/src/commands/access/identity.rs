@@ -290,6 +290,14 @@ async fn revoke_old(client: &Client, session: &Session) -> Result<(), CliError> 
         let problem = "you may not see all credentials: this needs `access` on *";
         return Err(CliError::Refused(problem.to_owned()));
     }
+    let custody = client.custody_status(v1::CustodyStatusRequest {}).await?;
+    if custody.handover.is_some_and(|it| it.replace_secrets) {
+        return Err(CliError::NothingDone {
+            problem: "the service key is not replaced yet, so its credentials still work"
+                .to_owned(),
+            remedy: "finish the handover that `conclave custody status` shows, and repeat this command",
+        });
+    }
     let old = found.rules.iter().filter(|it| it.old_credential);
     let old: Vec<Rule> = old.filter_map(|it| it.text.parse().ok()).collect();
     for rules in old.chunks(RULES_PER_CHANGE_MAX) {
@@ -303,7 +311,7 @@ async fn revoke_old(client: &Client, session: &Session) -> Result<(), CliError> 
     let removed: Vec<_> = old.iter().map(Rule::to_string).collect();
     let lines = removed.iter().map(|it| format!("- {it}\n"));
     session.output.print(
-        || lines.collect::<String>() + "no credential of the old service key is left",
+        || lines.collect::<String>() + "only credentials of the present service key work",
         || json!({ "removed": removed }),
     )
 }

@@ -292,6 +292,10 @@ async fn approve(
     if handover.drawn {
         return Ok(status);
     }
+    // A hostile node could deny that the cluster requires signatures.
+    if status.requires_signatures || sender.known.pins.is_some() {
+        super::recipients::check(session, sender.share.custodian.as_str(), &handover).await?;
+    }
     let recipient = sender.recipient(&node).await?;
     let request = v1::SubmitShareRequest {
         handover_digest: digest.to_vec(),

@@ -44,6 +44,7 @@ pub(crate) async fn run(args: JoinArgs, session: &Session) -> Result<(), CliErro
         ..v1::JoinRequest::default()
     };
     session.custody_client()?.custody_join(request).await?;
+    super::recipients::remember_own(session, &recipient)?;
     let text = || {
         format!(
             "You can be a custodian now, with the recipient {}.\n\

@@ -13,6 +13,7 @@ mod known_nodes;
 mod nodes;
 mod plugin;
 mod progress;
+mod recipients;
 mod record;
 pub(super) mod sender;
 pub(super) mod share;

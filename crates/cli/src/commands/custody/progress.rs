@@ -189,7 +189,7 @@ fn renewal_text(it: &v1::Renewal, kek: u32) -> String {
     let nodes: Vec<_> = it.awaited_nodes.iter().map(u64::to_string).collect();
     format!(
         "moving to KEK {kek}: waiting for the nodes with the ids {}\n  \
-         only after rotate-root, custodians run with their new shares: conclave custody unseal\n  \
+         only after rotate-root, custodians run with their new shares: conclave custody unseal --share FILE --identity FILE\n  \
          a node that is down must come back, or be replaced",
         nodes.join(", ")
     )

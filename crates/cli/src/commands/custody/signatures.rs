@@ -5,7 +5,7 @@ use super::sender::SendArgs;
 use super::share::Mismatch;
 use crate::error::CliError;
 use crate::session::Session;
-use crate::{fleet, output, terminal};
+use crate::{fleet, output};
 use clap::Args;
 use conclave_client::v1;
 use conclave_core::custody::require_signatures_digest;
@@ -74,7 +74,7 @@ pub(super) async fn run(args: &RequireArgs, session: &Session) -> Result<(), Cli
                 "You approve these links again:\n  {}\n",
                 links.join("\n  ")
             )));
-            terminal::confirm(
+            super::recipients::agree(
                 "Do the regions themselves show these fingerprints?",
                 args.yes,
             )

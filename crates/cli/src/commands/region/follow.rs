@@ -79,6 +79,9 @@ pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliE
         session.output.note(&counted(home.follow_approvals_missing));
         return Ok(());
     }
+    if !home.api_addresses.is_empty() {
+        session.output.note("The region uses these addresses and this authority now. If home still has its link, you are done. Otherwise:");
+    }
     session.output.note(&format!(
         "Give this offer to `conclave region add` at home. Tell home's custodians the fingerprint yourself: {}",
         home.fingerprint

@@ -235,7 +235,9 @@ async fn only_the_custodians_of_a_region_give_it_another_authority() {
             .follow_approvals_missing,
         1
     );
-    region.serves(KEY).await;
+    // No change of home undoes the vote.
+    home.create("demo/later", wire::Protection::Software).await;
+    region.serves("demo/later").await;
     assert_eq!(
         region
             .approve_home(1, &decision, request)
