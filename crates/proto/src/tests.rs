@@ -35,14 +35,17 @@ const SECRET: [&str; 15] = [
 ];
 /// Ids, public keys and wrapped keys may be shown.
 const OPEN: [&str; 3] = ["id", "public", "wrapped"];
-const NOT_SECRET: [&str; 11] = [
+const NOT_SECRET: [&str; 13] = [
     // The digest of a node's state, which holds no secrets in clear.
     "conclave.peer.v1.DigestReply.digest",
     // A public key.
     "conclave.peer.v1.HandBackReply.receiving_key",
+    // A signature over public certificates.
+    "conclave.peer.v1.RenewRequest.authorities_signature",
     // It is bound to its request, which only asks.
     "conclave.peer.v1.RenewRequest.signature",
     // Digests of public things.
+    "conclave.store.v1.CertificateFacts.key_sha256",
     "conclave.v1.ClosedInvitation.request_digest",
     "conclave.v1.CloudTarget.wrapping_key_sha256",
     // Encrypted to its custodian.
@@ -129,6 +132,8 @@ fn secrets_are_neither_shown_nor_left_after_wiping() {
     checked.extend(check::<v1::UseReply>(&message("conclave.v1.UseReply")));
     let share = message("conclave.v1.SubmitShareRequest");
     checked.extend(check::<v1::SubmitShareRequest>(&share));
+    let vote = message("conclave.v1.ApproveRegionRequest");
+    checked.extend(check::<v1::ApproveRegionRequest>(&vote));
     let login = message("conclave.v1.LoginRequest");
     checked.extend(check::<v1::LoginRequest>(&login));
     let keys = message("conclave.v1.RefreshIssuerRequest");

@@ -37,12 +37,20 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "HandoverRefusal.12 SuccessionFull: unit",
     "Handover.7 later: option struct HandoverFields(4)",
     "SuccessionFields.1 later: option struct Chain(2)",
+    "RegionRefusal.35 WrongSignature: unit",
+    "RegionRefusal.36 OldSignature: unit",
+    // Only in a cluster that requires signatures, which needs level 4.
+    "RegionRefusal.34 NeedsSignature: unit",
+    "RegionRefusal.37 NeedsCustodians: unit",
     // Only after a handover of level 4.
     "LoginRefusal.7 OldCredential: struct Rule(6)",
     // Only nodes give these.
     "NameRefusal.3 WrapsObjects: tuple(2)",
     "RegionRefusal.29 KeepsKeys: unit",
     "RegionRefusal.32 MayBeLastCopy: unit",
+    "RegionRefusal.38 NeedsShare: unit",
+    "RegionRefusal.39 Unsigned: unit",
+    "RegionRefusal.40 ForeignAuthority: unit",
 ];
 
 /// Relative to the package, where tests run.

@@ -108,7 +108,7 @@ const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency
     require_signatures signed_at_ms attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting unrecorded closed_invitations reusable keep_schedule vault_hash \
     any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting without_versions \
-    wait_for_regions expected_key_id states set_labels remove_labels release_name overlap";
+    wait_for_regions expected_key_id states set_labels remove_labels release_name replace_secrets overlap";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [
