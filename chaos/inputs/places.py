@@ -280,7 +280,7 @@ PLACES = [
         lambda world: world.issuer_keys,
         needs(lambda world: world.issuer_keys, runs(f"conclave access issuer refresh {ISSUER} --from {{}}", without("refreshed_at"))),
     ),
-    Place("conclave access credential revoke <CREDENTIAL>", "token", credential, undone("conclave access credential revoke {}")),
+    Place("conclave access credential revoke [CREDENTIAL]", "token", credential, undone("conclave access credential revoke {}")),
     Place(
         "conclave access revoke <CERTIFICATE>",
         "certificate",
