@@ -10,7 +10,8 @@ use conclave_core::audit::{
 };
 use conclave_core::{AuditRecord, AuditTree, sha256};
 use conclave_crypto::AuditSigningSeed;
-use conclave_crypto::audit::{self, verify_checkpoint};
+use conclave_crypto::audit;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_proto::v1;
 use ring::signature::Ed25519KeyPair;
 use std::convert::Infallible;

@@ -6,9 +6,9 @@ use crate::file::Writer;
 use crate::limits::{SEGMENTS_READ_AGAIN, SERIAL_MAX};
 use crate::report::moment;
 use crate::repository::{
-    BACKUP, KEY, Repository, backups, beginning_with, numbers_in, segment_suffix, tag,
+    BACKUP, KEY, Repository, backups, beginning_with, numbers_in, segment_suffix,
 };
-use crate::trust::Trust;
+use crate::trust::{Trust, tag};
 use conclave_core::Table;
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
 use conclave_proto::v1::BackupPiece;

@@ -4,7 +4,7 @@ use crate::error::BackupError;
 use conclave_core::audit::Hash;
 use conclave_core::custody::Backup;
 use conclave_core::{Later, LogIndex, RowsDigest, SetId, Table, TimeMs};
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_env::store::Row;
 use conclave_proto::v1::{BackupPiece, BackupRow};
 

@@ -7,8 +7,7 @@ use crate::file::{self, Writer};
 use crate::identity::Identity;
 use crate::limits::{Patience, S3_HASTY, S3_PATIENT};
 use crate::s3::Bucket;
-use crate::trust::Trust;
-use conclave_core::sha256;
+use crate::trust::{Trust, tag};
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
@@ -390,11 +389,6 @@ impl Repository {
 fn split(name: &str) -> (&Path, &str) {
     let (above, name) = name.rsplit_once('/').unwrap_or(("", name));
     (Path::new(above), name)
-}
-
-/// The names of a cluster's files begin with the tag of its first verifier key. So clusters can share a repository.
-pub(crate) fn tag(text: &str) -> String {
-    hex::encode(&sha256(text.as_bytes())[..6])
 }
 
 /// Lets somebody who knows only a later key find the cluster's files.

@@ -1,10 +1,10 @@
 //! [`Trust`]: the keys and the checkpoints against which a backup is verified.
 
 use crate::error::BackupError;
-use crate::repository::tag;
 use conclave_core::AuditTree;
 use conclave_core::Level;
 use conclave_core::audit::Hash;
+use conclave_core::sha256;
 use conclave_crypto::CryptoError;
 use conclave_crypto::succession::{AuditKeys, SignedRoot};
 use conclave_input::{Input, InputError, Kind};
@@ -126,6 +126,11 @@ impl Trust {
             found => Ok(found.is_some()),
         }
     }
+}
+
+/// The names of a cluster's files begin with the tag of its first verifier key. So clusters can share a repository.
+pub(crate) fn tag(text: &str) -> String {
+    hex::encode(&sha256(text.as_bytes())[..6])
 }
 
 /// Reads the value of `--verifier-key`: a key, a succession, or the name of a file with one of them or with the record of a ceremony.

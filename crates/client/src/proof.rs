@@ -20,7 +20,7 @@ use crate::limits::PROOF_HASHES_MAX;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_crypto::CryptoError;
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 pub use conclave_crypto::succession::{AuditKeys, SignedRoot};
 use conclave_proto::store::v1::{AuditRecord, Outcome, PersonalData};
 use conclave_proto::v1;

@@ -13,7 +13,6 @@ use crate::context::sha256;
 use crate::error::{CryptoError, check_size};
 use crate::limits::{NOTE_BYTES_MAX, ORIGIN_BYTES_MAX};
 use crate::secret::AuditSigningSeed;
-use crate::succession::AuditKeys;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
@@ -101,13 +100,6 @@ fn key_text(seed: &AuditSigningSeed, name: &str, kind: u8) -> Result<String, Cry
     let public = public_key(&key_pair(seed), kind);
     let id = hex::encode(key_id(name, &public));
     Ok(format!("{name}+{id}+{}", STANDARD.encode(public)))
-}
-
-/// Returns the log's size and root. `verifier_key` may also be a [succession](crate::succession). Ignores other signatures and
-/// extension lines.
-pub fn verify_checkpoint(verifier_key: &str, note: &str) -> Result<(u64, [u8; 32]), CryptoError> {
-    let keys = AuditKeys::parse(verifier_key)?;
-    keys.verify(note).map(|it| (it.size, it.root))
 }
 
 pub(crate) struct Verifier<'a> {
@@ -265,6 +257,7 @@ fn check_origin(origin: &str) -> Result<(), CryptoError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::succession::verify_checkpoint;
     use proptest::prelude::*;
 
     const ORIGIN: &str = "conclave.example/0102";

@@ -45,6 +45,12 @@ pub fn sign(seed: &AuditSigningSeed, body: &str) -> String {
     format!("{body}signed {}\n", STANDARD.encode(signature))
 }
 
+/// Returns the log's size and root. `verifier_key` may also be a succession. Ignores other signatures and extension lines.
+pub fn verify_checkpoint(verifier_key: &str, note: &str) -> Result<(u64, [u8; 32]), CryptoError> {
+    let keys = AuditKeys::parse(verifier_key)?;
+    keys.verify(note).map(|it| (it.size, it.root))
+}
+
 impl AuditKeys {
     /// Reads a verifier key, a succession, or the record of a ceremony. Verifies all signatures in a succession, but nothing can verify
     /// its beginning: so `text` must come from somebody whom you trust. Give other texts to [`AuditKeys::follow`].

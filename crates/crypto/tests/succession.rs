@@ -1,9 +1,9 @@
 //! Only custodians lead a verifier to a new audit key, and the old key then ends.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use conclave_crypto::audit::{checkpoint, verifier_key, verify_checkpoint};
+use conclave_crypto::audit::{checkpoint, verifier_key};
 use conclave_crypto::custodian::CustodianKey;
-use conclave_crypto::succession::{AuditKeys, sign};
+use conclave_crypto::succession::{AuditKeys, sign, verify_checkpoint};
 use conclave_crypto::{AuditSigningSeed, CryptoError, Share};
 
 fn seed(number: u8) -> AuditSigningSeed {

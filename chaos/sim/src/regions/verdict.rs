@@ -9,7 +9,7 @@ use conclave_core::audit::details::RegionRoot;
 use conclave_core::{
     AuditOperation, AuditOutcome, AuditRecord, AuditSequence, AuditTree, KeyName, State,
 };
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 use prost::Message as _;
 use std::collections::BTreeSet;
 

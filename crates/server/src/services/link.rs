@@ -12,7 +12,8 @@ use conclave_core::members::Seat;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{self, Contact, Link, LinkEvent, Reply, Update, authority_digests};
 use conclave_core::{Body, Command, Custody, Fingerprint, Outcome, Refusal, State};
-use conclave_crypto::{audit, link};
+use conclave_crypto::link;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_proto::peer::v1::link_service_server::LinkService;
 use conclave_proto::peer::v1::{HandBackReply, RenewReply, RenewRequest};
 use conclave_raft::Replica;
@@ -77,8 +78,7 @@ impl LinkApi {
         let context = &self.context;
         let replica = context.replica.get()?;
         let (request, served) = verified(context, &replica, signed)?;
-        let checkpoint =
-            audit::verify_checkpoint(&served.link.offer.audit_key, &request.checkpoint);
+        let checkpoint = verify_checkpoint(&served.link.offer.audit_key, &request.checkpoint);
         let (records, _) = checkpoint.map_err(|why| ServiceError::invalid("checkpoint", why))?;
         // A region that asks too often must not fill the log. A refusal would cost a busy region its connection.
         self.rate.wait(request.link, Duration::MAX).await;

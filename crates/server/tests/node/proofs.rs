@@ -3,7 +3,7 @@
 use crate::keys::{DAY_MS, Step};
 use crate::world::{World, assert_reason, assert_refused};
 use conclave_core::audit::root_by_path;
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_proto::store::v1::AuditRecord;
 use conclave_proto::v1 as wire;
 use prost::Message as _;

@@ -6,7 +6,7 @@ use crate::web_doors::{credential, encrypt};
 use crate::world::{World, assert_says, eventually};
 use conclave_core::{PrincipalName, State};
 use conclave_crypto::credential::ServiceKey;
-use conclave_crypto::succession::AuditKeys;
+use conclave_crypto::succession::{AuditKeys, verify_checkpoint};
 use conclave_crypto::{
     AuditSigningSeed, CryptoError, Secret, ServiceSecret, ShareFile, audit, decrypt_with, kwp,
     root, share,
@@ -252,7 +252,7 @@ async fn the_stolen_audit_key_signs_no_later_root() {
     assert!(keys.verify(&now.checkpoint).is_ok());
     let origin = format!("conclave/audit/{}", world.cluster_id());
     let forged = audit::checkpoint(&seed, &origin, now.size, &[7; 32]).unwrap();
-    assert!(audit::verify_checkpoint(&custody.audit_verifier_key, &forged).is_ok());
+    assert!(verify_checkpoint(&custody.audit_verifier_key, &forged).is_ok());
     assert!(matches!(
         keys.verify(&forged),
         Err(CryptoError::AuditKeyRetired { .. })

@@ -15,7 +15,7 @@ use conclave_client::{ClientError, v1};
 use conclave_core::AuditRecord;
 use conclave_core::audit::details::RegionRoot;
 use conclave_crypto::CryptoError;
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_input::{Input, Kind};
 use prost::Message as _;
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use conclave_client::{Client, ClientError, v1};
 use conclave_core::audit::details::RegionRoot;
 use conclave_core::audit::{AuditTree, Hash, root_by_path};
 use conclave_core::{AuditOperation, AuditRecord};
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_proto::{Reason, store};
 use prost::Message as _;
 

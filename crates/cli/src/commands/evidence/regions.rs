@@ -6,7 +6,7 @@ use crate::error::CliError;
 use conclave_core::audit::Hash;
 use conclave_core::audit::details::Sharing;
 use conclave_core::{AuditOperation, AuditOutcome, AuditRecord};
-use conclave_crypto::audit::verify_checkpoint;
+use conclave_crypto::succession::verify_checkpoint;
 use conclave_evidence::{Report, Side};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
