@@ -15,9 +15,12 @@ use crate::proposal::{Proposal, indented};
 use crate::regions::RegionStep;
 
 impl State {
+    /// A proposal from an earlier level states no facts, and stays open. But not if it exports to a name, which is no wrapping key.
     pub(super) fn facts_hold(&self, proposal: &Proposal) -> bool {
-        let facts = indented(&self.facts(&proposal.write.change));
-        proposal.statement.ends_with(&facts)
+        let (statement, change) = (&proposal.statement, &proposal.write.change);
+        let states_none = !statement.lines().any(|it| it.starts_with("  where "));
+        (states_none && wrapping_key_of(change).is_none())
+            || statement.ends_with(&indented(&self.facts(change)))
     }
 
     pub(super) fn facts(&self, change: &Change) -> Vec<String> {
@@ -36,9 +39,7 @@ impl State {
             About::DataKey(id) => vec![self.fact_of_data_key(id)],
             About::Scope(_) => Vec::new(),
         };
-        if let Change::Approval(ApprovalStep::Export(export)) = change
-            && let ExportedTo::Key(name, ..) = &export.to
-        {
+        if let Some(name) = wrapping_key_of(change) {
             facts.push(self.fact_of_key(name));
         } else if let Change::Import { target, .. } = change {
             facts.extend(self.fact_of_import(target));
@@ -143,6 +144,15 @@ impl State {
             Err(_) => format!("where target {name} does not exist yet"),
         })
     }
+}
+
+fn wrapping_key_of(change: &Change) -> Option<&KeyName> {
+    if let Change::Approval(ApprovalStep::Export(export)) = change
+        && let ExportedTo::Key(name, ..) = &export.to
+    {
+        return Some(name);
+    }
+    None
 }
 
 /// Ids of nodes are never given twice, but people know nodes by their names and addresses.

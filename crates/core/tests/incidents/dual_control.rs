@@ -87,6 +87,18 @@ fn earlier_levels_refuse_the_new_rules() {
 }
 
 #[test]
+fn a_waiting_proposal_outlasts_the_raise_of_the_level() {
+    let mut cluster = Cluster::at(Level::THIRD);
+    cluster.must("root", create("b/old", 7, None));
+    let mut cluster = cluster.guarding("state");
+    let id = cluster.propose(transition("b/old", Transition::Deactivate));
+    assert!(cluster.sign(id, "ciso", "ciso").is_ok());
+    cluster.must("root", Change::RaiseLevel { to: Level::FOURTH });
+    assert!(cluster.sign(id, "dpo", "dpo").is_ok());
+    assert_eq!(cluster.key_state("b/old"), KeyState::Deactivated);
+}
+
+#[test]
 fn a_compromise_waits_and_a_suspension_does_not() {
     let data_key =
         || Change::DataKey(data_key_lives::change(ONE, Some(LifeStep::MarkCompromised)).into());
