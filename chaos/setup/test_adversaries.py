@@ -35,7 +35,7 @@ class Adversaries(unittest.TestCase):
         world.admit_nodes().hold_ceremony()
         cls.ops("access add 'allow ops admin,user on cards'")
         (world.folder / "material").write_bytes(MATERIAL)
-        cls.ops(f"key import {KEY} --material {world.folder}/material")
+        cls.ops(f"key import {KEY} --material {world.folder}/material --timeout 60s")
         cls.ciphertext = cls.ops.data(f"conclave encrypt {KEY}", b"hello")
         cls.id = cls.ops("custody status")["nodes"][0]["cluster_id"]
         cls.other = cls.enterClassContext(dev_cluster(log="off"))

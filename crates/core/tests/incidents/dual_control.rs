@@ -88,7 +88,7 @@ fn earlier_levels_refuse_the_new_rules() {
 
 #[test]
 fn a_waiting_proposal_outlasts_the_raise_of_the_level() {
-    let mut cluster = Cluster::at(Level::THIRD);
+    let mut cluster = Cluster::at(Level::THIRD).joined().initialised();
     cluster.must("root", create("b/old", 7, None));
     let mut cluster = cluster.guarding("state");
     let id = cluster.propose(transition("b/old", Transition::Deactivate));
