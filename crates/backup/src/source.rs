@@ -80,7 +80,7 @@ impl Source {
         self.read(&self.name)
     }
 
-    /// Follows the successions in the backup and in the later files. Whoever reads a damaged file for its records reports it.
+    /// Follows the successions in the backup and in the later files. Skips a damaged file: reading its records reports it.
     pub fn lead(&self, trust: &mut Trust) {
         for name in once(self.name.as_str()).chain(self.later_files().map(|(name, _)| name)) {
             for piece in or_error(self.repository.read(name, &self.identity)).map_while(Result::ok)

@@ -1,4 +1,4 @@
-//! The wrapped keys that reusable import jobs have taken. Whoever sees a wrapped key could otherwise import it again: as an exportable
+//! The wrapped keys that reusable import jobs have taken. Anyone with a wrapped key could otherwise import it again: as an exportable
 //! key, under other rules, or after its destruction (docs/adr/0068).
 
 use super::Keys;

@@ -45,7 +45,7 @@ pub struct Holder {
 pub struct EventId(pub [u8; 16]);
 
 impl EventId {
-    /// By the whole certificate, because whoever signs can use a serial number twice.
+    /// By the whole certificate, because a CA can reuse a serial number.
     pub fn issued(certificate_sha256: &[u8; 32]) -> Self {
         Self::new(EventKind::Issued, certificate_sha256)
     }

@@ -1,4 +1,4 @@
-//! Checks who gets the new shares, before a custodian approves a handover. Whoever has the authority can join in any name.
+//! Checks who gets the new shares, before a custodian approves a handover. The CA can issue a certificate in any name.
 
 use super::identity::shown;
 use crate::error::CliError;
