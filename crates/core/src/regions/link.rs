@@ -153,6 +153,11 @@ impl Link {
         }
     }
 
+    /// 0 for a link from before level 4.
+    pub(crate) fn added_at(&self) -> Revision {
+        self.later.proposed
+    }
+
     /// The line that custodians sign for this link. Its fingerprint is computed from the keys, because a forged row could have any id.
     pub fn decision(&self, name: &RegionName) -> String {
         let with = if self.has_credentials {

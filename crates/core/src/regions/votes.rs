@@ -1,7 +1,7 @@
 //! Counts the custodians' votes on a decision. A certificate with a custodian's name is not enough: each vote needs the share.
 
 use crate::audit::Note;
-use crate::custody::{CustodianSignature, Custody, Signatures, custodian_statement};
+use crate::custody::{CustodianSignature, Custodians, Custody, Signatures, custodian_statement};
 use crate::entry::Entry;
 use crate::ids::{ClusterId, SetId, TimeMs};
 use crate::limits::PROPOSAL_LIFE_MS;
@@ -35,6 +35,25 @@ pub(crate) struct Ballot<'a> {
     pub(crate) proof: &'a Proof,
     /// Gets the statement and the signature, so that an auditor can verify them.
     pub(crate) note: &'a mut Note,
+}
+
+impl<'a> Ballot<'a> {
+    pub(crate) fn new(
+        entry: Entry,
+        cluster: Option<ClusterId>,
+        custodians: &'a Custodians,
+        (voter, proof): (&'a PrincipalName, &'a Proof),
+        note: &'a mut Note,
+    ) -> Self {
+        Self {
+            entry,
+            cluster: cluster.unwrap_or_default(),
+            custody: custodians.custody(),
+            voter,
+            proof,
+            note,
+        }
+    }
 }
 
 /// A vote counts for a day, and only while its set of shares is the present one.

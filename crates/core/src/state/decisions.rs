@@ -22,25 +22,17 @@ impl State {
         &mut self,
         entry: Entry,
         link: (&RegionName, Fingerprint),
-        (voter, proof): (&PrincipalName, &Proof),
+        vote: (&PrincipalName, &Proof),
         note: &mut Note,
     ) -> Result<(), Refusal> {
         // The new custodians inherit the links that exist when their shares are made.
         let handover = self.custodians.succession().handover.as_ref();
         let replaces_shares =
             handover.filter(|it| it.kind != HandoverKind::RotateKek && !it.approved_by.is_empty());
-        if let (Some(handover), Proof::Signed(..)) = (replaces_shares, proof) {
+        if let (Some(handover), Proof::Signed(..)) = (replaces_shares, vote.1) {
             return Err(HandoverRefusal::UnderWay(handover.id).into());
         }
-        let (cluster, custody) = (self.cluster.unwrap_or_default(), self.custodians.custody());
-        let mut ballot = Ballot {
-            entry,
-            cluster,
-            custody,
-            voter,
-            proof,
-            note,
-        };
+        let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
         self.regions.approve(&mut self.shared, link, &mut ballot)
     }
 
@@ -48,19 +40,11 @@ impl State {
         &mut self,
         entry: Entry,
         decision: &Decision,
-        (voter, proof): (&PrincipalName, &Proof),
+        vote: (&PrincipalName, &Proof),
         note: &mut Note,
     ) -> Result<(), Refusal> {
         let mut home = self.followed()?.clone();
-        let (cluster, custody) = (self.cluster.unwrap_or_default(), self.custodians.custody());
-        let mut ballot = Ballot {
-            entry,
-            cluster,
-            custody,
-            voter,
-            proof,
-            note,
-        };
+        let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
         if !count(&mut home, decision, &mut ballot)? {
             self.put_home(home);
             return Ok(());

@@ -20,6 +20,7 @@ mod regions;
 #[cfg(test)]
 mod released;
 mod restore;
+mod rollback;
 mod rows;
 mod service;
 mod sharing;

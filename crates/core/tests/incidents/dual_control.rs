@@ -8,11 +8,13 @@ use crate::incidents::data_key_lives::{self, ONE};
 use crate::incidents::regions::{Pair, sharing, step};
 use crate::incidents::rules::add;
 use crate::incidents::wrapped_keys::{import, new_key, reusable_job, version};
+use conclave_core::access::{ApprovalStep, Export, ExportedTo};
 use conclave_core::members::{Goal, Member, MemberChange, Membership};
 use conclave_core::regions::{RegionStep, Trust};
 use conclave_core::{
-    Change, ClusterId, ExpectedAlias, KeySpec, KeyState, Level, LifeStep, LogIndex, NodeId,
-    ProposalId, Refusal, RegionName, TimeMs, Transition, Wrapped, sha256,
+    Change, ClusterId, EncryptionContext, ExpectedAlias, KeySpec, KeyState, Level, LifeStep,
+    LogIndex, NodeId, ProposalId, Refusal, RegionName, TimeMs, Transition, VersionNumber, Wrapped,
+    sha256,
 };
 
 const WAITS: &str = "APPROVAL_NEEDED";
@@ -96,6 +98,26 @@ fn a_waiting_proposal_outlasts_the_raise_of_the_level() {
     cluster.must("root", Change::RaiseLevel { to: Level::FOURTH });
     assert!(cluster.sign(id, "dpo", "dpo").is_ok());
     assert_eq!(cluster.key_state("b/old"), KeyState::Deactivated);
+}
+
+#[test]
+fn a_waiting_export_to_a_name_ends_with_the_raise_of_the_level() {
+    let mut cluster = Cluster::at(Level::THIRD);
+    cluster.must("root", create("b/old", 7, None));
+    cluster.must("root", create("b/wrapping", 8, None));
+    let mut cluster = cluster.guarding("export");
+    let export = Export {
+        key: key("b/old"),
+        version: VersionNumber(1),
+        to: ExportedTo::Key(
+            key("b/wrapping"),
+            VersionNumber(1),
+            EncryptionContext::default(),
+        ),
+    };
+    let id = cluster.propose(Change::Approval(ApprovalStep::Export(export.into())));
+    cluster.must("root", Change::RaiseLevel { to: Level::FOURTH });
+    assert!(cluster.is_void(id));
 }
 
 #[test]

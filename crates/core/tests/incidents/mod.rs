@@ -31,6 +31,7 @@ pub(crate) mod recording;
 mod regions;
 mod released;
 mod restore;
+mod rollback;
 mod rotation;
 mod rules;
 mod shared_exports;

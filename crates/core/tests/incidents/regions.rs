@@ -14,7 +14,7 @@ use conclave_core::{
     RegionName, Revision, Transition, UptimeMs,
 };
 
-fn offer() -> Offer {
+pub(crate) fn offer() -> Offer {
     Offer {
         region: ClusterId([2; 16]),
         home: ClusterId([1; 16]),
@@ -23,7 +23,7 @@ fn offer() -> Offer {
     }
 }
 
-fn eu() -> RegionName {
+pub(crate) fn eu() -> RegionName {
     RegionName::new("eu").expect("a name")
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn step(step: RegionStep) -> Change {
     Change::Region(step.into())
 }
 
-fn adding(offer: Offer) -> Change {
+pub(crate) fn adding(offer: Offer) -> Change {
     step(RegionStep::Add {
         name: eu(),
         offer,

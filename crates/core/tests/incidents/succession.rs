@@ -22,7 +22,7 @@ fn proposal() -> Change {
     })
 }
 
-fn requiring_signatures() -> Cluster {
+pub(crate) fn requiring_signatures() -> Cluster {
     let (mut cluster, mut first) = (Cluster::with_joined(), custody());
     first.later.later.signers = Some(signers(CUSTODIANS));
     cluster.must("root", Change::InitCustody(Box::new(first)));
@@ -69,6 +69,14 @@ fn draw(cluster: &mut Cluster, drawn: &Drawn, signed: &Drawn, by: &[&str]) -> Re
         signatures: by.iter().map(|it| format!("{it}{statement}")).collect(),
     };
     cluster.by_node(1, Change::Handover(step)).map(drop)
+}
+
+pub(crate) fn replace_secrets(cluster: &mut Cluster) {
+    let drawn = approve(cluster, proposal(), "new");
+    assert_eq!(draw(cluster, &drawn, &drawn, &CUSTODIANS), Ok(()));
+    for name in NEW {
+        cluster.must(name, confirm_share());
+    }
 }
 
 #[test]

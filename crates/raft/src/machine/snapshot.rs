@@ -337,6 +337,15 @@ impl Machine {
         if !are_ours || *members != meta.last_membership {
             return Err(corrupt(&format!("checkpoint {name} names other members")));
         }
+        let undone = {
+            let ours = self.state.read();
+            ours.undone_by(&loaded.state, Revision(self.applied.borrow().0))
+        };
+        if let Some(why) = undone {
+            return Err(corrupt(&format!(
+                "checkpoint {name} undoes what this node has applied: {why}"
+            )));
+        }
         let (ours, theirs) = (self.state.read().audit().clone(), loaded.state.audit());
         if ours.is_extended_by(theirs, |subtree| root_of(self, &*rows, subtree))? {
             self.check_replaced(&*rows, &loaded.state)?;

@@ -1,5 +1,7 @@
 //! Tests how a follower receives snapshots. The test plays the leader.
 
+mod rollback;
+
 use super::*;
 use crate::machine::{Piece, StateMachine};
 use crate::slot::StoreSlot;
@@ -45,7 +47,6 @@ fn log_id(index: u64) -> LogId {
 /// Only entry 0 leaves a record in the audit log. The record has the time `begin`.
 fn entries_since(begin: TimeMs, from: u64, to: u64) -> Vec<Entry> {
     let entry = |index| {
-        let (node, time) = (NodeId(1), TimeMs(begin.0 + index));
         let admins = vec![PrincipalName::new("admin").unwrap()];
         let body = match index {
             0 => Body::Form {
@@ -54,20 +55,22 @@ fn entries_since(begin: TimeMs, from: u64, to: u64) -> Vec<Entry> {
             },
             _ => Body::Tick,
         };
-        let bytes = Command {
-            node,
-            time,
-            seed: [0; 32],
-            body,
-        }
-        .encode();
-        let payload = Payload::Normal(Proposal(Opaque::from(bytes)));
-        Entry {
-            log_id: log_id(index),
-            payload,
-        }
+        entry(index, TimeMs(begin.0 + index), body)
     };
     (from..=to).map(entry).collect()
+}
+
+fn entry(index: u64, time: TimeMs, body: Body) -> Entry {
+    let command = Command {
+        node: NodeId(1),
+        time,
+        seed: [0; 32],
+        body,
+    };
+    Entry {
+        log_id: log_id(index),
+        payload: Payload::Normal(Proposal(Opaque::from(command.encode()))),
+    }
 }
 
 fn entries(from: u64, to: u64) -> Vec<Entry> {
@@ -111,10 +114,14 @@ async fn follower_on(storage: Arc<dyn Storage>) -> (Replica, PeerApi) {
 }
 
 async fn append(api: &PeerApi, from: u64, to: u64, committed: Option<u64>) {
+    append_entries(api, entries(from, to), committed).await;
+}
+
+async fn append_entries(api: &PeerApi, entries: Vec<Entry>, committed: Option<u64>) {
     let request = AppendEntriesRequest {
         vote: Vote::new_committed(1, 3),
-        prev_log_id: from.checked_sub(1).map(log_id),
-        entries: entries(from, to),
+        prev_log_id: entries[0].log_id.index.checked_sub(1).map(log_id),
+        entries,
         leader_commit: committed.map(log_id),
     };
     let answer = api.0.raft.append_entries(request).await.unwrap();
