@@ -200,6 +200,29 @@ class Adversaries(unittest.TestCase):
         region("cluster backup --out region.backup")
         self.assert_no_material(region.folder)
 
+    def test_the_identity_of_a_node(self):
+        """Its holder runs a node of their own in the place of kms3, with a copy of the state."""
+        node, thief = self.world.nodes[2], Node(self.world, "thief")
+        node.kill()
+        self.addCleanup(self.unseal)
+        self.addCleanup(self.restart, node)
+        self.addCleanup(thief.kill)
+        shutil.copytree(node.home / "data", thief.home / "data")
+        thief.make_token("conclave")
+        self.ops(f"authority issue --node 3 --key-out {thief.home}/key.pem --out {thief.home}/cert.pem")
+        shutil.copy(thief.home / "cert.pem", thief.tls / "cert.pem")
+        config = node.config.read_text().replace(str(node.home), str(thief.home))
+        thief.config.write_text(re.sub(r'"hsm:\w+"', '"key.pem"', config))
+        thief.start().says("the node runs")
+        self.ops("key create cards/later")
+        until(lambda: self.ops.attempt(f"conclave key get cards/later --endpoint {node.api}").returncode == 0, "the thief to follow")
+        for who in self.quorum:
+            self.assertIn("THE KEY HAS CHANGED", who.refused(UNSEAL))
+        self.assertEqual(self.custody(node), ("sealed", []))
+        as_node = self.world.settings(self.ops.authority / "ca.pem", thief.home / "cert.pem", thief.home / "key.pem")
+        self.assertNotEqual(thief.attempt("conclave decrypt", self.ciphertext, **as_node).returncode, 0)
+        self.assert_no_material(thief.home)
+
     def test_a_disk(self):
         node = self.world.nodes[1]
         node.kill()

@@ -53,6 +53,8 @@ pub const TOKEN_BURST: u32 = 300;
 /// For a wrapped key in an import: 512 bytes from RSA, and with KWP a little more than the key.
 pub const IMPORTED_BYTES_MAX: usize = 8 * 1024;
 pub const IMPORT_LIFE_DEFAULT: Duration = Duration::from_secs(86_400);
+/// How much later than its job an id ends. The job's life begins only when its key is made and committed.
+pub const IMPORT_END_MARGIN_MS: u64 = 10 * 60_000;
 /// Audit records that one call can prove.
 pub const PROOFS_MAX: usize = 100;
 /// A page takes no more entries once it has this many bytes. So it can be one entry longer.

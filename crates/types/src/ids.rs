@@ -159,6 +159,18 @@ impl TimeMs {
     }
 }
 
+impl ImportJobId {
+    /// The id is bound into the job's wrapped private key. So nobody can change `end` and still use this key.
+    pub fn new(random: [u8; 8], end: TimeMs) -> Self {
+        Self((u128::from(u64::from_be_bytes(random)) << 64 | u128::from(end.0)).to_be_bytes())
+    }
+
+    /// From then on, no node opens the job's private key. An id of 0.2.0 is all random: only one in ten million has ended.
+    pub fn end(self) -> TimeMs {
+        TimeMs(self.0.last_chunk().map_or(0, |it| u64::from_be_bytes(*it)))
+    }
+}
+
 impl KeyId {
     /// A UUID of version 4 (RFC 9562, section 5.4), because tools for AWS check this.
     pub fn of_random(mut bytes: [u8; 16]) -> Self {

@@ -55,6 +55,7 @@ impl KeyApi {
                 "the key and the job need protection SOFTWARE",
             ));
         }
+        self.check_not_ended(id)?;
         let private = job.wrapped.as_ref().ok_or(Refusal::ImportJobUsed(id))?;
         let stored = version
             .wrapped

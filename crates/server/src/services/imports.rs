@@ -5,7 +5,9 @@ use super::key::KeyApi;
 use super::updates::ExpectedVersion;
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
-use crate::limits::{IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX};
+use crate::limits::{
+    IMPORT_END_MARGIN_MS, IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX,
+};
 use crate::material::VersionPlace;
 use crate::time::timestamp;
 use conclave_core::keys::JobFields;
@@ -93,7 +95,8 @@ impl KeyApi {
         let (keyring, method) = (keyring(&asked.keyring)?, method(asked.method)?);
         let protection = convert::protection(asked.protection)?;
         let lives = lifetime(asked.lifetime)?;
-        let id = ImportJobId(context.env.entropy.draw());
+        let end = self.clock_time()?.0 + lives.as_ms() + IMPORT_END_MARGIN_MS;
+        let id = ImportJobId::new(context.env.entropy.draw(), TimeMs(end));
         let unsealed = context.unsealed()?;
         let [best, ..] = ImportMethod::ALL;
         let method = unsealed.import_method(method, protection);
@@ -134,6 +137,21 @@ impl KeyApi {
             let job = state.keys().import_job(id);
             wire_job(state, id, job.ok_or(Refusal::ImportJobNotFound(id))?)
         })
+    }
+
+    /// By most clocks. Unlike recorded time, no single node can set it.
+    fn clock_time(&self) -> Result<TimeMs, ServiceError> {
+        let time = self.0.replica.get()?.time();
+        Ok(time.unwrap_or_else(|| self.0.env.clock.now()))
+    }
+
+    /// The state does not prove that a job lives: a node's identity is enough to create it again from an old log entry.
+    pub(super) fn check_not_ended(&self, id: ImportJobId) -> Result<(), ServiceError> {
+        let at = id.end();
+        if at <= self.clock_time()? {
+            return Err(Refusal::ImportJobExpired { id, at }.into());
+        }
+        Ok(())
     }
 
     pub(super) async fn import_job(
@@ -371,6 +389,7 @@ impl KeyApi {
         let Some((job, private)) = job.and_then(|job| Some((job.clone(), job.wrapped?))) else {
             return Ok(Wrapped::nothing().into());
         };
+        self.check_not_ended(id)?;
         // The first part of any other wrapped key would pass as such material, and that part is its AES key.
         if job.later.is_reusable && !has_aes_key {
             return Err(ServiceError::invalid(

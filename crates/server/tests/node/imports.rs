@@ -388,6 +388,25 @@ async fn with_an_imported_key_goes_that_of_its_job() {
     assert_eq!(world.storage.find(&piece), None);
 }
 
+/// A node's identity is enough to put an old row back. A changed disk of a single node has the same effect.
+#[tokio::test]
+async fn a_job_that_has_ended_does_not_come_back() {
+    let mut world = World::unsealed().await;
+    let job = job(&world, 3_600).await.unwrap();
+    let (row, value) = world.storage.rows("state", "imports").remove(0);
+    let wrapped = wrap(&job, &[7; 32]);
+    world.clock.advance_ms(DAY_MS);
+    world.stop().await;
+    let mut forged: conclave_core::ImportJob = postcard::from_bytes(&value[1..]).unwrap();
+    forged.expires_at.0 += 7 * DAY_MS;
+    let forged = postcard::to_extend(&forged, value[..1].to_vec()).unwrap();
+    world.change_state(|batch| batch.put("imports", row, forged));
+    world.run_unsealed().await;
+    let target = new_key(KEY, wire::Algorithm::HmacSha256);
+    let refused = import(&world, &job, wrapped, target).await;
+    assert_reason(refused, "IMPORT_JOB_EXPIRED");
+}
+
 #[tokio::test]
 async fn a_reusable_job_takes_a_wrapped_key_for_one_key_only() {
     let world = World::unsealed().await;
