@@ -52,7 +52,7 @@ struct Shares {
     custodians: Vec<String>,
 }
 
-const RETIRED: &str = "this state has an audit key and a service key that were replaced later. Whoever has stolen them can have \
+const RETIRED: &str = "this state has an audit key and a service key that were replaced later. A thief of these keys may have \
     made this backup, and verifiers will refuse the restored cluster's checkpoints: prefer a newer backup (manual: Rekey)";
 
 /// With their names in JSON, and their titles.

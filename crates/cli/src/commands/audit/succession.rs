@@ -101,6 +101,6 @@ pub(super) fn is_confirmed(checkpoint: &str, archive: Option<&Archive>) -> Resul
 
 pub(crate) fn warn(output: Output, remedy: &str) {
     output.warning(&format!(
-        "only a retired audit key has signed this log, and whoever has stolen that key can sign a false one of this size: {remedy}"
+        "only a retired audit key has signed this log, and a thief of that key can sign a false one of this size: {remedy}"
     ));
 }

@@ -100,7 +100,7 @@ pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), CliE
     let Opened { shown, .. } = source.open(Trust::new(verifier_key)?)?;
     if shown["has_retired_key"] == true {
         session.output.warning(
-            "this backup is signed by a retired audit key. Whoever has stolen that key can make such a backup: prefer a newer one",
+            "this backup is signed by a retired audit key. A thief of that key can make such a backup: prefer a newer one",
         );
     }
     session.output.print(|| text(&shown), || shown.clone())

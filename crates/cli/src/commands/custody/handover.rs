@@ -277,12 +277,7 @@ async fn approve(
         problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
         remedy: "agree with the other custodians on another --node",
     })?;
-    if let Some(mismatch) = Mismatch::between(&sender.share, &status) {
-        return Err(CliError::NothingDone {
-            problem: mismatch.problem().to_owned(),
-            remedy: mismatch.remedy(),
-        });
-    }
+    Mismatch::check(&sender.share, &status)?;
     if progress::digest(&handover) != digest {
         return Err(CliError::NothingDone {
             problem: "the handover under way has another digest".to_owned(),

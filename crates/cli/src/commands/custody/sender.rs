@@ -229,7 +229,7 @@ impl<'a> Sender<'a> {
         output::say(&output::join_lines([
             "",
             &self.introduce(node, Some(key)),
-            "Whoever runs this node gets the root key. Have the fingerprint read to you from the node's own log.",
+            "The operator of this node gets the root key. Have the fingerprint read to you from the node's own log.",
         ]));
         let answer = terminal::ask("Do you know this node, with this key? [y/N]").await?;
         Ok(terminal::is_yes(&answer))

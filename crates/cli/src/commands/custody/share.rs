@@ -142,6 +142,15 @@ impl Mismatch {
         }
     }
 
+    pub(super) fn check(share: &ShareFile, node: &v1::CustodyStatus) -> Result<(), CliError> {
+        Self::between(share, node).map_or(Ok(()), |it| {
+            Err(CliError::NothingDone {
+                problem: it.problem().to_owned(),
+                remedy: it.remedy(),
+            })
+        })
+    }
+
     /// The reason that a node would give.
     pub(super) fn reason(self) -> &'static str {
         match self {

@@ -51,12 +51,7 @@ pub(super) async fn run(args: &RequireArgs, session: &Session) -> Result<(), Cli
         problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
         remedy: "agree with the other custodians on another --node",
     })?;
-    if let Some(mismatch) = Mismatch::between(&sender.share, &status) {
-        return Err(CliError::NothingDone {
-            problem: mismatch.problem().to_owned(),
-            remedy: mismatch.remedy(),
-        });
-    }
+    Mismatch::check(&sender.share, &status)?;
     if status.requires_signatures {
         let members = sender.members().await?;
         sender.meet(members, |_| true).await?;
