@@ -9,7 +9,7 @@ import re
 import shutil
 import unittest
 
-from harness import dev_cluster, documents, prerequisite, until
+from harness import dev_cluster, documents, listens, prerequisite, until
 from world import Node, World
 
 MATERIAL = os.urandom(32)
@@ -18,7 +18,7 @@ FORMS = [MATERIAL, MATERIAL.hex().encode(), MATERIAL.hex().upper().encode(), *(b
 KEY, UNSEAL = "cards/pan", "conclave custody unseal"
 
 
-class Adversaries(unittest.TestCase):
+class Readme(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         world = cls.world = cls.enterClassContext(World())
@@ -38,7 +38,6 @@ class Adversaries(unittest.TestCase):
         cls.ops(f"key import {KEY} --material {world.folder}/material --timeout 60s")
         cls.ciphertext = cls.ops.data(f"conclave encrypt {KEY}", b"hello")
         cls.id = cls.ops("custody status")["nodes"][0]["cluster_id"]
-        cls.other = cls.enterClassContext(dev_cluster(log="off"))
 
     def tearDown(self):
         self.assertEqual(self.ops.data("conclave decrypt", self.ciphertext), b"hello")
@@ -53,13 +52,13 @@ class Adversaries(unittest.TestCase):
                 continue  # A running node has replaced it.
             self.assertFalse(any(it in data for it in FORMS), file)
 
-    def assert_gets_no_share(self, node, said, options=""):
+    def assert_gets_no_share(self, node, said, options="", address=None):
         """A quorum unseals as always: in a script, and at a terminal, where they do not know the key."""
         for who in self.quorum:
             self.assertRegex(who.refused(f"{UNSEAL} {options}"), f"{node.name}: not sent: .*{said}.*{node.fingerprint}")
             self.assertEqual(who.types(f"{UNSEAL} {options}", ("Do you know this node", "n"))[0], 1)
         self.assertEqual(self.custody(node, options), ("sealed", []))
-        self.assertIn(b"sealed", self.ops.attempt(f"conclave decrypt --endpoint {node.api}", self.ciphertext).stderr)
+        self.assertIn(b"sealed", self.ops.attempt(f"conclave decrypt --endpoint {address or node.api}", self.ciphertext).stderr)
         self.assert_no_material(node.home, self.ops.home)
 
     def custody(self, node, options=""):
@@ -73,6 +72,13 @@ class Adversaries(unittest.TestCase):
     def unseal(self):
         for who in self.quorum:
             who.run(UNSEAL)
+
+
+class Adversaries(Readme):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.other = cls.enterClassContext(dev_cluster(log="off"))
 
     def offer_region(self, name):
         """The other cluster asks to be a region. Returns the fingerprint that custodians would approve."""
@@ -200,29 +206,6 @@ class Adversaries(unittest.TestCase):
         region("cluster backup --out region.backup")
         self.assert_no_material(region.folder)
 
-    def test_the_identity_of_a_node(self):
-        """Its holder runs a node of their own in the place of kms3, with a copy of the state."""
-        node, thief = self.world.nodes[2], Node(self.world, "thief")
-        node.kill()
-        self.addCleanup(self.unseal)
-        self.addCleanup(self.restart, node)
-        self.addCleanup(thief.kill)
-        shutil.copytree(node.home / "data", thief.home / "data")
-        thief.make_token("conclave")
-        self.ops(f"authority issue --node 3 --key-out {thief.home}/key.pem --out {thief.home}/cert.pem")
-        shutil.copy(thief.home / "cert.pem", thief.tls / "cert.pem")
-        config = node.config.read_text().replace(str(node.home), str(thief.home))
-        thief.config.write_text(re.sub(r'"hsm:\w+"', '"key.pem"', config))
-        thief.start().says("the node runs")
-        self.ops("key create cards/later")
-        until(lambda: self.ops.attempt(f"conclave key get cards/later --endpoint {node.api}").returncode == 0, "the thief to follow")
-        for who in self.quorum:
-            self.assertIn("THE KEY HAS CHANGED", who.refused(UNSEAL))
-        self.assertEqual(self.custody(node), ("sealed", []))
-        as_node = self.world.settings(self.ops.authority / "ca.pem", thief.home / "cert.pem", thief.home / "key.pem")
-        self.assertNotEqual(thief.attempt("conclave decrypt", self.ciphertext, **as_node).returncode, 0)
-        self.assert_no_material(thief.home)
-
     def test_a_disk(self):
         node = self.world.nodes[1]
         node.kill()
@@ -239,3 +222,22 @@ class Adversaries(unittest.TestCase):
         copy = self.restore("from-backup", f"--file {self.ops.home}/taken.backup")
         self.assert_gets_no_share(copy, "is new to you", f"--endpoint {copy.api}")
         self.assertEqual(self.alice.known_nodes(), ["kms1", "kms2", "kms3"])
+
+
+class StolenMachine(Readme):
+    def test_the_identity_of_a_node(self):
+        """A copy of the machine has SoftHSM's token, and so the pinned key. With it, the thief can move the node, as ops does here."""
+        node, thief = self.world.nodes[2], Node(self.world, "thief")
+        thief.api, thief.peer = thief.new_address(), thief.new_address()
+        self.ops(f"cluster move kms3={thief.place.partition('=')[2]}")
+        until(lambda: not listens(node.api), "the old port to close")
+        node.kill()
+        shutil.copytree(node.home, thief.home, dirs_exist_ok=True)
+        for file in thief.config, thief.home / "softhsm2.conf":
+            file.write_text(file.read_text().replace(str(node.home), str(thief.home)))
+        thief.variables["SOFTHSM2_CONF"] = str(thief.home / "softhsm2.conf")
+        thief.start()
+        self.assertEqual(thief.fingerprint, node.fingerprint)
+        until(lambda: self.custody(node)[0] == "sealed", "the thief to answer")
+        self.assert_gets_no_share(node, "THE ADDRESS HAS CHANGED", address=thief.api)
+        self.assert_no_material(thief.home)

@@ -41,11 +41,8 @@ impl HandoverKind {
 }
 
 /// The kind of a handover that replaces the secrets, in its digest and its audit record.
-pub fn replace_secrets_kind(overlap_ms: u64) -> String {
-    format!(
-        "rotate-root --replace-secrets --overlap {}s",
-        overlap_ms / 1_000
-    )
+pub fn replace_secrets_kind(kind: &str, overlap_ms: u64) -> String {
+    format!("{kind} --replace-secrets --overlap {}s", overlap_ms / 1_000)
 }
 
 /// A handover that has not taken effect yet.
@@ -104,7 +101,7 @@ impl Handover {
 
     pub(super) fn kind_text(&self) -> String {
         if self.replaces_secrets() {
-            replace_secrets_kind(self.overlap_ms())
+            replace_secrets_kind(self.kind.as_str(), self.overlap_ms())
         } else {
             self.kind.as_str().to_owned()
         }
@@ -301,7 +298,7 @@ impl HandoverStep {
             Self::ProposeNewSecrets { overlap_ms, .. } => of(
                 Op::ProposeHandover,
                 Act::ChangeCustody,
-                replace_secrets_kind(*overlap_ms),
+                replace_secrets_kind(HandoverKind::RotateRoot.as_str(), *overlap_ms),
             )
             .since(Level::FOURTH),
             Self::DrawSigned { id, .. } => {

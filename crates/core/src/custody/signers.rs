@@ -87,11 +87,15 @@ impl Custody {
         self.later.later.signers.as_ref()
     }
 
-    /// Covers everything that decides whether a decision is signed.
+    /// Covers everything that decides whether a decision is signed. It also covers the secrets under the root key. Their own tags are
+    /// under the integrity key, which an intruder keeps, so one secret could take the place of another.
     pub fn signers_digest(&self, cluster: ClusterId) -> Option<[u8; 32]> {
         let signers = self.signers()?;
         let set = (cluster, self.set, self.generation, self.threshold);
-        let all = (set, &signers.keys, &signers.inherited);
+        let it = &self.wrapped;
+        let secrets = [&it.software_kek, &it.integrity_key, &it.audit_signing_key];
+        let secrets = secrets.map(|it| (it.kek, &it.blob));
+        let all = (set, &signers.keys, &signers.inherited, secrets);
         Some(sha256(&codec::encode(&all)))
     }
 

@@ -9,16 +9,14 @@ use crate::regions::{Link, LinkState};
 impl State {
     /// Says what `later` undoes, if it cannot have followed from this state. `applied` is the last entry of this state.
     pub fn undone_by(&self, later: &Self, applied: Revision) -> Option<String> {
-        let ours = self.custody().filter(|it| it.signers().is_some())?;
-        // Until then, the ceremony can be held again.
-        if ours.unconfirmed().is_some() {
-            return None;
-        }
-        let Some(theirs) = later.custody().filter(|it| it.signers().is_some()) else {
+        // Until all have confirmed, the ceremony can be held again.
+        let is_signed = |it: &&Custody| it.signers().is_some() && it.unconfirmed().is_none();
+        let ours = self.custody().filter(is_signed)?;
+        let Some(theirs) = later.custody().filter(is_signed) else {
             return Some("it does not require the custodians' signatures".to_owned());
         };
         if is_older(theirs, ours) {
-            return Some("it has a root key or a service key that was replaced".to_owned());
+            return Some("it has a root key, a KEK or a service key that was replaced".to_owned());
         }
         for (name, link) in later.regions.links() {
             let added = link.added_at();
@@ -28,14 +26,19 @@ impl State {
                 return Some(format!("it links region {name}, which was removed"));
             }
         }
-        let since = |state: &Self| state.regions.home().map(|it| it.since);
-        (since(later).is_some_and(|it| it <= applied) && since(later) != since(self))
+        let home = later.regions.home().filter(|it| it.since <= applied)?;
+        let known = self.regions.home().filter(|it| it.since == home.since);
+        known
+            .is_none_or(|it| it.has_taken_over && !home.has_taken_over)
             .then(|| "it follows a home that this cluster has left".to_owned())
     }
 }
 
 fn is_older(one: &Custody, other: &Custody) -> bool {
-    one.generation < other.generation || one.service_number() < other.service_number()
+    let kek = |it: &Custody| (it.wrapped.software_kek.kek, it.old_kek().is_none());
+    one.generation < other.generation
+        || one.service_number() < other.service_number()
+        || kek(one) < kek(other)
 }
 
 fn has_ended(link: &Link) -> bool {

@@ -102,7 +102,7 @@ fn a_waiting_proposal_outlasts_the_raise_of_the_level() {
 
 #[test]
 fn a_waiting_export_to_a_name_ends_with_the_raise_of_the_level() {
-    let mut cluster = Cluster::at(Level::THIRD);
+    let mut cluster = Cluster::at(Level::THIRD).joined().initialised();
     cluster.must("root", create("b/old", 7, None));
     cluster.must("root", create("b/wrapping", 8, None));
     let mut cluster = cluster.guarding("export");

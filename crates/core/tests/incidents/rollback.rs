@@ -2,7 +2,7 @@
 
 use crate::incidents::cluster::Cluster;
 use crate::incidents::regions::{adding, eu, offer, step};
-use crate::incidents::succession::{replace_secrets, requiring_signatures};
+use crate::incidents::succession::{replace_secrets, requiring_signatures, unconfirmed};
 use conclave_core::regions::{RegionStep, Trust};
 use conclave_core::{ClusterId, Revision, State};
 
@@ -65,7 +65,7 @@ fn replaced_secrets_stay_replaced() {
 fn signatures_stay_required() {
     let (with, without) = (requiring_signatures().state, Cluster::with_custody().state);
     assert_eq!(without.undone_by(&with, Revision(0)), None);
-    for older in [without, State::new()] {
+    for older in [without, unconfirmed().state, State::new()] {
         assert!(with.undone_by(&older, Revision(0)).is_some());
     }
 }

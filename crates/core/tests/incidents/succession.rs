@@ -22,10 +22,15 @@ fn proposal() -> Change {
     })
 }
 
-pub(crate) fn requiring_signatures() -> Cluster {
+pub(crate) fn unconfirmed() -> Cluster {
     let (mut cluster, mut first) = (Cluster::with_joined(), custody());
     first.later.later.signers = Some(signers(CUSTODIANS));
     cluster.must("root", Change::InitCustody(Box::new(first)));
+    cluster
+}
+
+pub(crate) fn requiring_signatures() -> Cluster {
+    let mut cluster = unconfirmed();
     cluster.confirm(custody().set);
     cluster
 }

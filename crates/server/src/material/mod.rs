@@ -177,7 +177,6 @@ impl Unsealed {
         };
         let oldest = custody.old_kek().unwrap_or(&wrapped.software_kek);
         unsealed.follow(custody, oldest.kek).await?;
-        unsealed.check_signers(custody).await?;
         Ok(unsealed)
     }
 

@@ -123,7 +123,7 @@ impl Unsealed {
 
 fn forged(custody: &Custody) -> ServiceError {
     ServiceError::Tampered {
-        key: "the list of the custodians' keys".to_owned(),
+        key: "the list of the custodians' keys and of the cluster's secrets".to_owned(),
         version: custody.generation.0,
     }
 }

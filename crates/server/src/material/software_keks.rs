@@ -1,7 +1,7 @@
 //! The software KEK wraps all stored key material. For protection HSM, it wraps what the HSM has wrapped: an HSM cannot re-wrap
 //! its keys, but a node can replace this outer layer. While the KEK is rotated, a node has two (docs/adr/0027).
 
-use super::keks::unwrap_checked;
+use super::keks::{tampered, unwrap_checked};
 use super::place::locked_in;
 use super::{SOFTWARE_KEK, Unsealed, bind_public, keep_from_swap, signing};
 use crate::error::ServiceError;
@@ -19,13 +19,14 @@ pub(super) struct SoftwareKeks {
 
 impl Unsealed {
     /// Unwraps the software KEKs of `custody` that this node lacks, and wipes older ones. `custody` must have this node's root key.
-    pub(crate) async fn follow(
-        &self,
-        custody: &Custody,
-        wrapping: KekNumber,
-    ) -> Result<(), ServiceError> {
+    pub async fn follow(&self, custody: &Custody, wrapping: KekNumber) -> Result<(), ServiceError> {
+        self.check_signers(custody).await?;
         let newest = &custody.wrapped.software_kek;
         let oldest = custody.old_kek().unwrap_or(newest);
+        // The anchor does not cover the old KEK, so it must never count as the newer one.
+        if custody.old_kek().is_some_and(|old| old.kek >= newest.kek) {
+            return Err(tampered(SOFTWARE_KEK, oldest));
+        }
         for part in [oldest, newest] {
             if !self.software.read().by_number.contains_key(&part.kek) {
                 let place = (self.cluster, self.generation, SOFTWARE_KEK);

@@ -4,12 +4,12 @@ use crate::ceremony::CUSTODIANS;
 use crate::keys::DAY_MS;
 use crate::web_doors::{credential, encrypt};
 use crate::world::{World, assert_says, eventually};
-use conclave_core::{PrincipalName, State};
+use conclave_core::{KekNumber, PrincipalName, State, Wrapped};
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::succession::{AuditKeys, verify_checkpoint};
 use conclave_crypto::{
-    AuditSigningSeed, CryptoError, Secret, ServiceSecret, ShareFile, audit, decrypt_with, kwp,
-    root, share,
+    AuditSigningSeed, CryptoError, IntegrityKey, KekBinding, Secret, ServiceSecret, ShareFile,
+    audit, decrypt_with, kwp, root, share, wrap,
 };
 use conclave_proto::v1 as wire;
 use std::time::Duration;
@@ -139,6 +139,49 @@ impl World {
             ..Default::default()
         };
         self.access("admin").change_rules(request).await.map(drop)
+    }
+}
+
+/// The intruder has the integrity key, and the state has a wrap of it. A node must not move all keys under it.
+#[tokio::test(start_paused = true)]
+async fn the_integrity_key_does_not_pass_for_a_new_kek() {
+    let mut world = World::unsealed().await;
+    world.replace_secrets(None).await;
+    world.take_new_shares().await;
+    let real = world.with_state(|state| state.custody().cloned()).unwrap();
+    let (blob, mut forged) = (&real.wrapped.integrity_key.blob, real.clone());
+    let kek = KekNumber(real.wrapped.software_kek.kek.0 + 1);
+    let place = KekBinding {
+        cluster: world.cluster_id(),
+        kind: "software KEK",
+        number: kek,
+        generation: real.generation,
+    };
+    let tag = wrap::bind_tag(
+        &IntegrityKey::new(stolen(&world, blob)),
+        &place.encode(),
+        blob,
+    );
+    let known = Wrapped {
+        kek,
+        blob: blob.clone(),
+        tag: tag.into(),
+    };
+    let mut as_old = real.clone();
+    as_old.later.old_kek = Some(known.clone());
+    forged.later.old_kek = Some(std::mem::replace(&mut forged.wrapped.software_kek, known));
+    let keys = world
+        .node
+        .as_ref()
+        .unwrap()
+        .context()
+        .seal
+        .keys()
+        .ok()
+        .unwrap();
+    for custody in [forged, as_old] {
+        let refused = keys.follow(&custody, kek).await.unwrap_err();
+        assert_eq!(refused.reason(), "MATERIAL_TAMPERED");
     }
 }
 

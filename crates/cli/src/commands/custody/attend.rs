@@ -247,7 +247,7 @@ impl<'a> Custodian<'a> {
         // Any node can claim that the ceremony begins again. That must not make it known.
         if sender.known.pins.is_none() {
             for (node, key) in keys {
-                sender.known.pin(node.id, &node.name, key);
+                sender.known.pin(&node, key);
             }
             sender.known.save()?;
         }

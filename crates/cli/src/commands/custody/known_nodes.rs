@@ -2,6 +2,7 @@
 
 use super::share::SharePaths;
 use crate::error::CliError;
+use crate::fleet::Node;
 use crate::session::Session;
 use crate::{files, output};
 use conclave_crypto::ShareFile;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const HEAD: &str = "\
-# Your share goes only to these nodes. Each line has an id, the SHA-256 of the node's public key, and a name.
+# Your share goes only to these nodes. Each line has an id, the SHA-256 of the node's public key, a name, and an address.
 # Delete a line to forget a node. Keep the file with your share: without the file, nothing is pinned.
 ";
 
@@ -22,6 +23,8 @@ pub(super) struct Pin {
     pub(super) key: NodeKey,
     /// Only for the reader of the file.
     pub(super) name: String,
+    /// Where the custodian has met the node. Empty for a line without one.
+    pub(super) address: String,
 }
 
 pub(super) struct KnownNodes {
@@ -55,18 +58,31 @@ impl KnownNodes {
         Some(self.pins.as_ref()?.get(&id)?.key)
     }
 
+    /// The pinned address, if the node has another one now.
+    pub(super) fn moved_from(&self, node: &Node) -> Option<&str> {
+        let pinned = self.pins.as_ref()?.get(&node.id)?.address.as_str();
+        (!pinned.is_empty() && pinned != one_word(&node.address)).then_some(pinned)
+    }
+
     /// Replaces an earlier key of this node.
-    pub(super) fn pin(&mut self, id: u64, name: &str, key: NodeKey) {
-        let name = output::one_line(name);
+    pub(super) fn pin(&mut self, node: &Node, key: NodeKey) {
+        let (name, address) = (output::one_line(&node.name), one_word(&node.address));
         let pins = self.pins.get_or_insert_default();
-        pins.insert(id, Pin { key, name });
+        pins.insert(node.id, Pin { key, name, address });
     }
 
     pub(super) fn save(&self) -> Result<(), CliError> {
-        let line = |(id, it): (&u64, &Pin)| format!("{id} {} {}\n", hex::encode(it.key), it.name);
+        let line = |(id, it): (&u64, &Pin)| {
+            let line = format!("{id} {} {} {}", hex::encode(it.key), it.name, it.address);
+            format!("{}\n", line.trim_end())
+        };
         let lines: Vec<_> = self.pins.iter().flatten().map(line).collect();
         files::replace(&self.path, (HEAD.to_owned() + &lines.concat()).as_bytes())
     }
+}
+
+fn one_word(address: &str) -> String {
+    output::one_line(address).split_whitespace().collect()
 }
 
 /// The same for all shares of one custodian in one cluster, so that the pins outlive a rekey.
@@ -99,8 +115,13 @@ fn parse(text: &str) -> Result<BTreeMap<u64, Pin>, usize> {
         let mut words = line.split_whitespace();
         let id = words.next()?.parse().ok()?;
         let key = hex::decode(words.next()?).ok()?.try_into().ok()?;
-        let name = words.collect::<Vec<_>>().join(" ");
-        Some((id, Pin { key, name }))
+        let mut words: Vec<_> = words.collect();
+        let address = words
+            .pop_if(|it| it.contains(':'))
+            .unwrap_or_default()
+            .to_owned();
+        let name = words.join(" ");
+        Some((id, Pin { key, name, address }))
     };
     let mut pins = BTreeMap::new();
     for (line, number) in text.lines().map(str::trim).zip(1_usize..) {
@@ -130,7 +151,15 @@ mod tests {
         let path = dir.path().join("pins");
         assert_eq!(read(&path).unwrap(), None);
         let mut known = KnownNodes { path, pins: None };
-        known.pin(1, &format!("kms1\n2 {}", "ab".repeat(32)), [1; 32]);
+        let member = conclave_client::v1::Member {
+            node_id: 1,
+            joined: true,
+            voter: true,
+            name: format!("kms1\n2 {}", "ab".repeat(32)),
+            api_address: format!("kms1:1\n3 {}", "ab".repeat(32)),
+            ..Default::default()
+        };
+        known.pin(&crate::fleet::running(&[member])[0], [1; 32]);
         known.save().unwrap();
         let pins = read(&known.path).unwrap().unwrap();
         assert_eq!((pins.len(), pins[&1].key), (1, [1; 32]));

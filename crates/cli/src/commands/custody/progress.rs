@@ -108,7 +108,7 @@ fn kind(handover: &v1::Handover) -> String {
 
 fn kind_with_flag(handover: &v1::Handover) -> String {
     if handover.replace_secrets {
-        conclave_core::custody::replace_secrets_kind(handover.overlap_ms)
+        conclave_core::custody::replace_secrets_kind(&kind(handover), handover.overlap_ms)
     } else {
         kind(handover)
     }
@@ -223,4 +223,25 @@ pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
     shown["renewal"] = status.renewal.as_ref().map(renewal).into();
     let old = |it: &v1::OldSet| json!({ "set_id": hex::encode(&it.set_id), "discarded_by": it.discarded_by, "kept_by": it.kept_by, "abandoned": it.abandoned });
     shown["old_sets"] = status.old_sets.iter().map(old).collect();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A rotation of the KEK has no recipients that a custodian would check.
+    #[test]
+    fn a_handover_that_replaces_the_secrets_cannot_pose_as_another_kind() {
+        let of = |kind: v1::HandoverKind| {
+            digest(&v1::Handover {
+                kind: kind.into(),
+                replace_secrets: true,
+                ..Default::default()
+            })
+        };
+        assert_ne!(
+            of(v1::HandoverKind::RotateRoot),
+            of(v1::HandoverKind::RotateKek)
+        );
+    }
 }

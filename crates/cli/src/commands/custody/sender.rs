@@ -161,13 +161,14 @@ impl<'a> Sender<'a> {
         self.known.pins.get_or_insert_default();
         let mut is_changed = is_first;
         for (node, it) in seen {
-            let is_new = self.known.key_of(node.id) != Some(it.key);
+            let is_new =
+                self.known.key_of(node.id) != Some(it.key) || self.moved_from(node).is_some();
             let may_ask = self.can_ask && (is_first || needs_share(&it.status));
             if is_new
                 && (self.trusted.contains(&shown(&it.key))
                     || (may_ask && self.ask(node, &it.key).await?))
             {
-                self.known.pin(node.id, &node.name, it.key);
+                self.known.pin(node, it.key);
                 is_changed = true;
             }
         }
@@ -182,13 +183,19 @@ impl<'a> Sender<'a> {
         let seen = self.seen.get(&node.id);
         let client = match self.known.key_of(node.id) {
             _ if self.known.pins.is_none() => node.client(&self.client)?,
-            Some(key) if seen.is_none_or(|it| *it == key) => {
+            Some(key) if seen.is_none_or(|it| *it == key) && self.moved_from(node).is_none() => {
                 self.client.member_with_key(node.id, &node.address, key)?
             }
             Some(_) | None => return Err(CliError::UnknownNode(self.introduce(node, seen))),
         };
         let share = &self.share;
         Ok(Recipient { client, share })
+    }
+
+    /// The thief of a node's key can move that node to another machine. So a new address counts only if the custodian has named it.
+    fn moved_from(&self, node: &Node) -> Option<&str> {
+        let is_own = || self.client.endpoints().any(|it| it == node.address);
+        self.known.moved_from(node).filter(|_| !is_own())
     }
 
     /// A node may have been removed after an intrusion. Strangers alone make the custodian forget nothing. Returns whether a pin is gone.
@@ -238,6 +245,12 @@ impl<'a> Sender<'a> {
     fn introduce(&self, node: &Node, key: Option<&NodeKey>) -> String {
         let who = format!("node {} ({}, at {})", node.id, node.name, node.address);
         match (self.known.key_of(node.id), key) {
+            (Some(old), new) if new.is_none_or(|it| *it == old) => format!(
+                "THE ADDRESS HAS CHANGED: {who} has the key {}, which you know at {}. If its operator has not moved it, somebody has \
+                 stolen this key",
+                shown(&old),
+                self.moved_from(node).unwrap_or_default()
+            ),
             (Some(old), Some(new)) => format!(
                 "THE KEY HAS CHANGED: {who} shows the key {}, but you know it with {}. A renewed certificate keeps its key, so somebody \
                  may pose as this node",

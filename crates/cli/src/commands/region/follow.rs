@@ -83,7 +83,7 @@ pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliE
         session.output.note("The region uses these addresses and this authority now. If home still has its link, you are done. Otherwise:");
     }
     session.output.note(&format!(
-        "Give this offer to `conclave region add` at home. Tell home's custodians the fingerprint yourself: {}",
+        "Give this offer to `conclave region add` at home. This region's custodians read the fingerprint in their own `conclave region status`, and tell it to home's custodians: {}",
         home.fingerprint
     ));
     session
