@@ -22,10 +22,13 @@ mod listener;
 mod lock_out;
 mod logins;
 mod network;
+#[cfg(not(feature = "fips"))]
+mod p384;
 mod places;
 mod provider;
 mod proxy;
 mod refusals;
+mod sessions;
 mod site;
 mod tls;
 mod tls_error;

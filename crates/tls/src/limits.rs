@@ -49,3 +49,7 @@ pub const HTTP_ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// For each port: how many callers without a post-quantum key exchange a node names.
 pub const CLASSICAL_CALLERS_MAX: usize = 16;
+/// Sessions that the web port can resume. The oldest goes first.
+pub(crate) const SESSIONS_MAX: usize = 4_096;
+/// Room for a session with a host name of a hundred bytes, but not for one with a certificate.
+pub(crate) const SESSION_BYTES_MAX: usize = 200;

@@ -22,6 +22,12 @@ fn default_provider() -> CryptoProvider {
         rustls::crypto::ring::default_provider(),
         &crate::hybrid::Hybrid,
     );
+    #[cfg(not(feature = "fips"))]
+    for group in &mut provider.kx_groups {
+        if group.name() == NamedGroup::secp384r1 {
+            *group = &crate::p384::P384;
+        }
+    }
     provider.kx_groups.retain(|it| it.name() != HYBRID);
     provider.kx_groups.insert(0, hybrid);
     provider

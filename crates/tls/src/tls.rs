@@ -13,6 +13,7 @@ use crate::files::read_chain;
 use crate::files::validity;
 use crate::home::Home;
 use crate::provider::{ALPN, provider};
+use crate::sessions::AnonymousSessions;
 use conclave_env::network::LoginAuthority;
 use conclave_env::os::OsClock;
 use conclave_env::{Audience, Clock, Credential, CredentialKind, RemoteIdentity};
@@ -55,6 +56,8 @@ pub(crate) struct Tls {
     pub(crate) files: TlsFiles,
     /// Taken before the files were read.
     stamps: Vec<Stamp>,
+    /// They end with the certificate under which they began.
+    sessions: Arc<AnonymousSessions>,
 }
 
 /// Our own certificate and key.
@@ -93,6 +96,7 @@ impl Tls {
         let servers = trust.servers.clone();
         let tls = Self {
             client: Arc::new(client_config(provider, servers, own.key.clone())),
+            sessions: Arc::new(AnonymousSessions::new()),
             own,
             trust,
             files,
@@ -124,6 +128,8 @@ impl Tls {
         let mut config = server_config(provider, versions, callers, self.own.key.clone());
         if audience == Audience::Strangers {
             config.alpn_protocols.push(b"http/1.1".to_vec());
+            config.session_storage = self.sessions.clone();
+            config.send_tls13_tickets = 1;
         }
         Arc::new(config)
     }

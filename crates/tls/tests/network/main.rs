@@ -260,6 +260,28 @@ async fn every_connection_proves_itself_anew() {
 }
 
 #[tokio::test]
+async fn the_web_port_resumes_only_sessions_without_a_certificate() {
+    let ca = Authority::new();
+    let (node, address) = (ca.network("node/1"), free_address());
+    let mut incoming = node.listen(&address, Audience::Strangers).await.unwrap();
+    let alice = ca.issue(&[&uri("principal/alice")]);
+    for (own, second) in [
+        (None, HandshakeKind::Resumed),
+        (Some(&alice), HandshakeKind::Full),
+    ] {
+        let client = stranger(&ca, own);
+        for kind in [HandshakeKind::Full, second] {
+            let mut near = shake_hands(&address, client.clone()).await.unwrap();
+            let mut far = incoming.next().await.unwrap().unwrap();
+            far.write_all(b"x").await.unwrap();
+            far.flush().await.unwrap();
+            near.read_u8().await.unwrap();
+            assert_eq!(near.get_ref().1.handshake_kind(), Some(kind));
+        }
+    }
+}
+
+#[tokio::test]
 async fn silent_connections_do_not_keep_others_out() {
     let ca = Authority::new();
     let node = ca.network("node/1");
