@@ -44,6 +44,13 @@ pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(2);
 /// How long the news of a commit waits for entries that can carry it.
 pub const COMMIT_NEWS_HELD_MAX: Duration = Duration::from_millis(2);
 
+/// How long entries for a spare follower wait for more. If another follower stalls, one commit takes this much longer.
+pub const ENTRIES_HELD_MAX: Duration = Duration::from_millis(10);
+/// Entries with this many bytes wait no longer.
+pub const HELD_BYTES_MAX: usize = 64 << 10;
+/// A follower is not spare for this long after it has proposed a command or asked for a read index.
+pub const CALLERS_REMEMBERED: Duration = Duration::from_secs(1);
+
 pub const SNAPSHOT_CHUNK_BYTES: usize = 64 << 10;
 /// Snapshots that a node keeps, besides the one that it sends.
 pub const SNAPSHOTS_KEPT: usize = 2;

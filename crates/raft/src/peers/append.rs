@@ -8,10 +8,10 @@ use super::out::{Peer, Rpc, garbled, late, unreachable};
 use super::wire::Appended;
 use crate::codec::{decode_payload, encode_payload};
 use crate::limits::{
-    APPEND_PATIENCE, APPENDS_IN_FLIGHT_MAX, COMMIT_NEWS_HELD_MAX, LINK_BYTES_PER_MS_MIN,
-    STREAM_IDLE_MAX,
+    APPEND_PATIENCE, APPENDS_IN_FLIGHT_MAX, COMMIT_NEWS_HELD_MAX, ENTRIES_HELD_MAX, HELD_BYTES_MAX,
+    LINK_BYTES_PER_MS_MIN, STREAM_IDLE_MAX,
 };
-use crate::types::{LogId, Types, Vote};
+use crate::types::{LogId, Payload, Types, Vote};
 use conclave_proto::peer::v1::{Frame, Kind};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
@@ -44,12 +44,21 @@ where
         outgoing: None,
         under_way: VecDeque::new(),
         held: None,
+        entries_came_at: None,
         has_failed: false,
     };
     let answers = stream::unfold(appends, |mut appends| async move {
         appends.next().await.map(|answer| (answer, appends))
     });
     answers.boxed()
+}
+
+fn bytes_of(request: &AppendEntriesRequest<Types>) -> usize {
+    let bytes = request.entries.iter().map(|it| match &it.payload {
+        Payload::Normal(proposal) => proposal.0.0.len(),
+        Payload::Blank | Payload::Membership(_) => 0,
+    });
+    bytes.sum()
 }
 
 struct UnderWay {
@@ -74,8 +83,9 @@ struct Appends<S> {
     /// `None` before the first request, and after a pause.
     outgoing: Option<AppendStream>,
     under_way: VecDeque<UnderWay>,
-    /// A request that only has the news of a commit, and the latest time to send it.
+    /// The news of a commit, or entries for a spare follower. With the latest time to send them.
     held: Option<(AppendEntriesRequest<Types>, Instant)>,
+    entries_came_at: Option<Instant>,
     has_failed: bool,
 }
 
@@ -116,6 +126,9 @@ where
                     self.send_or_hold(request);
                 }
                 () = sleep_until(hold.unwrap_or(end)), if has_room && hold.is_some() => {
+                    if let Some(first) = self.held.as_ref().and_then(|(it, _)| it.entries.first()) {
+                        self.peer.spares.note_waited(self.peer.to.node, first.log_id.index);
+                    }
                     self.send_held();
                 }
                 () = sleep_until(end) => match self.under_way.front() {
@@ -126,21 +139,37 @@ where
         }
     }
 
-    /// Only reads on the follower wait for the news of a commit. So this news waits a moment for the next entries, which
-    /// carry it too. One answer then counts for both requests.
+    /// Only reads on the follower wait for the news of a commit, and nobody waits for the entries of a spare follower. So both wait a
+    /// moment for the next entries. One answer then counts for all these requests.
     fn send_or_hold(&mut self, request: Option<AppendEntriesRequest<Types>>) {
-        match request {
-            Some(request) if request.entries.is_empty() => {
-                let until = self.held.take().map(|(_, until)| until);
-                let until = until.unwrap_or_else(|| Instant::now() + COMMIT_NEWS_HELD_MAX);
-                self.held = Some((request, until));
+        let Some(mut request) = request else {
+            return self.send_held();
+        };
+        let (now, has_entries) = (Instant::now(), !request.entries.is_empty());
+        let mut until = now
+            + if has_entries {
+                ENTRIES_HELD_MAX
+            } else {
+                COMMIT_NEWS_HELD_MAX
+            };
+        // The requests of one stream have one vote, and each follows the one before.
+        if let Some((mut held, earlier)) = self.held.take() {
+            if !has_entries || !held.entries.is_empty() {
+                until = earlier;
             }
-            Some(request) => {
-                self.held = None;
-                self.send(&request);
-            }
-            None => self.send_held(),
+            held.entries.append(&mut request.entries);
+            (request.prev_log_id, request.entries) = (held.prev_log_id, held.entries);
         }
+        if has_entries {
+            // After a pause, no more entries are likely to come.
+            let is_busy =
+                (self.entries_came_at.replace(now)).is_some_and(|it| now - it < ENTRIES_HELD_MAX);
+            let is_spare = self.peer.spares.contains(self.peer.to.node);
+            if !is_busy || !is_spare || bytes_of(&request) >= HELD_BYTES_MAX {
+                return self.send(&request);
+            }
+        }
+        self.held = Some((request, until));
     }
 
     fn send_held(&mut self) {
@@ -204,6 +233,9 @@ where
             }
             Appended::Success => {
                 validator.note_confirmed(follower, term, last);
+                if let Some(last) = last.filter(|_| last > prev) {
+                    self.peer.spares.note_confirmed(follower, last.index);
+                }
                 Ok(Ok(last))
             }
             Appended::Conflict => {

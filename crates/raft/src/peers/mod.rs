@@ -3,11 +3,13 @@
 mod append;
 mod append_stream;
 mod out;
+mod spares;
 pub(crate) mod stream;
 mod transfer;
 pub(crate) mod wire;
 
 pub(crate) use out::Peers;
+pub(crate) use spares::Spares;
 pub(crate) use stream::{Answered, Links};
 
 use crate::limits::PEER_TEXT_BYTES_MAX;

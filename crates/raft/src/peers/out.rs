@@ -1,7 +1,7 @@
 //! Sends openraft's messages to other nodes.
 
 use super::wire::AskForVote;
-use super::{append, quote, transfer};
+use super::{Spares, append, quote, transfer};
 use crate::codec::{DecodeError, FORMAT, decode_payload, encode_payload};
 use crate::dialer::Dialer;
 use crate::limits::BACKOFF;
@@ -40,6 +40,7 @@ pub(crate) struct Peers {
     pub(crate) machine: StateMachine,
     /// Checks the answers.
     pub(crate) validator: Arc<Validator>,
+    pub(crate) spares: Arc<Spares>,
 }
 
 impl RaftNetworkFactory<Types> for Peers {
@@ -50,7 +51,7 @@ impl RaftNetworkFactory<Types> for Peers {
             dialer: Arc::clone(&self.dialer),
             machine: self.machine.clone(),
             validator: Arc::clone(&self.validator),
-
+            spares: Arc::clone(&self.spares),
             to: Destination {
                 node: NodeId(target),
                 roster: Arc::clone(&self.roster),
@@ -65,7 +66,7 @@ pub(crate) struct Peer {
     pub(super) dialer: Arc<Dialer>,
     pub(super) machine: StateMachine,
     pub(super) validator: Arc<Validator>,
-
+    pub(super) spares: Arc<Spares>,
     pub(super) to: Destination,
 }
 

@@ -23,7 +23,7 @@ use crate::identity::{self, Identity};
 use crate::limits::{KEPT_LOG_PARTS, LEADER_PAUSE, MESSAGE_BYTES_MAX};
 use crate::log::{LOG, LogStore};
 use crate::machine::{Raft, STATE, StateMachine, Tile};
-use crate::peers::{Links, Peers};
+use crate::peers::{Links, Peers, Spares};
 use crate::purge::Purger;
 use crate::roster::Roster;
 use crate::slot::{JournalSlot, StoreSlot};
@@ -63,7 +63,7 @@ pub(crate) struct Core {
     pub(crate) fault: Fault,
     pub(crate) time: Arc<AgreedTime>,
     pub(crate) validator: Arc<Validator>,
-
+    pub(crate) spares: Arc<Spares>,
     pub(crate) roster: Arc<Roster>,
     /// Whether the cluster has accepted this data directory. Until then, the node neither stores nor votes.
     pub(crate) is_seated: AtomicBool,
@@ -211,11 +211,13 @@ impl Replica {
             roster.others().is_empty(),
         ));
         let validator = Arc::new(Validator::new(Arc::clone(&time), config.level));
+        let spares = Arc::new(Spares::new(config.node, Arc::clone(&roster)));
         let peers = Peers {
             roster: Arc::clone(&roster),
             dialer: Arc::clone(&dialer),
             machine: machine.clone(),
             validator: Arc::clone(&validator),
+            spares: Arc::clone(&spares),
         };
 
         let raft = start_openraft(&config, peers, log_store.clone(), &fault).await?;
@@ -240,6 +242,7 @@ impl Replica {
             fault,
             time,
             validator,
+            spares,
             roster,
             status,
         });

@@ -3,7 +3,7 @@
 use crate::support::{Cluster, grant, soon, write_with};
 use conclave_core::NodeId;
 use conclave_env::{Expect, Network as _};
-use conclave_raft::limits::PEER_WINDOW_BYTES;
+use conclave_raft::limits::{CALLERS_REMEMBERED, ENTRIES_HELD_MAX, PEER_WINDOW_BYTES};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
@@ -61,4 +61,50 @@ async fn the_greeting_of_a_leader_of_0_1_0_is_refused_at_once() {
     let closed = timeout(Duration::from_secs(1), io.read_to_end(&mut answer)).await;
     assert!(closed.is_ok() && !answer.starts_with(GREETING));
     cluster.must(1, grant(1)).await;
+}
+
+/// The follower that has synced the most, and the other one, after 100 commits of a millisecond each through `node`.
+async fn busy(cluster: &Cluster, node: u64, first: u64) -> [(u64, u64); 2] {
+    let followers: [u64; 2] = cluster.followers().await.try_into().unwrap();
+    sleep(CALLERS_REMEMBERED).await;
+    let syncs = |id| cluster.replica(id).log_syncs();
+    let before = followers.map(syncs);
+    for number in first..first + 100 {
+        cluster.propose(node, grant(number)).await.unwrap();
+        sleep(Duration::from_millis(1)).await;
+    }
+    cluster.converge().await;
+    let mut counts = [0, 1].map(|it| (syncs(followers[it]) - before[it], followers[it]));
+    counts.sort_unstable_by(|one, other| other.cmp(one));
+    counts
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spare_follower_gets_many_entries_at_once_unless_it_has_callers() {
+    let cluster = Cluster::start(3).await;
+    let [(many, _), (few, spare)] = busy(&cluster, cluster.leader().await, 100).await;
+    assert!(many >= 100 && few < 30, "{many} and {few} syncs");
+    let [(many, needed), (few, _)] = busy(&cluster, spare, 200).await;
+    assert!(
+        needed == spare && many >= 100 && few < 30,
+        "{many} and {few} syncs"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spare_follower_steps_in_when_the_other_stalls() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let [(_, needed), _] = busy(&cluster, leader, 100).await;
+    cluster.propose(leader, grant(300)).await.unwrap();
+    cluster.disks[&needed].set_sync_delay(Duration::from_millis(500));
+    let began = Instant::now();
+    for number in 200..220 {
+        cluster.propose(leader, grant(number)).await.unwrap();
+    }
+    assert!(
+        began.elapsed() < 4 * ENTRIES_HELD_MAX,
+        "{:?}",
+        began.elapsed()
+    );
 }

@@ -220,6 +220,7 @@ impl PeerApi {
             }
         };
         self.check_speaker(caller, command.node)?;
+        self.0.spares.note_caller(caller);
         let within = Duration::from_millis(deadline_ms).min(PROPOSAL_DEADLINE_MAX);
         let deadline = Instant::now() + within;
         let committed = if claim::is_own(&command) {
@@ -350,7 +351,7 @@ impl PeerService for PeerApi {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexReply>, Status> {
-        self.caller(&request)?;
+        self.0.spares.note_caller(self.caller(&request)?);
         let ReadIndexRequest { cluster_id, target } = request.into_inner();
         self.meant_for_us(&cluster_id, target)?;
         let result = match self
