@@ -188,7 +188,8 @@ start_node() {
             fail "node $node: its data directory could not be prepared, see $dir/log"
         }
     fi
-    setsid nohup conclaved --config "$dir/config.toml" >>"$dir/log" 2>&1 </dev/null 9>&- &
+    # As in cluster/deploy/conclaved.service.
+    MALLOC_MMAP_THRESHOLD_=131072 setsid nohup conclaved --config "$dir/config.toml" >>"$dir/log" 2>&1 </dev/null 9>&- &
     printf '%s\n' "$!" >"$dir/pid"
 }
 

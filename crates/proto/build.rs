@@ -74,7 +74,9 @@ fn is_secret(field: &FieldDescriptor) -> bool {
 fn holds_secret(field: &FieldDescriptor) -> bool {
     let kind = field.kind();
     let inner = kind.as_message();
-    is_secret(field) || inner.is_some_and(|it| it.fields().any(|it| holds_secret(&it)))
+    // The groups of a batch are batches.
+    let holds = |it: FieldDescriptor| it != *field && holds_secret(&it);
+    is_secret(field) || inner.is_some_and(|it| it.fields().any(holds))
 }
 
 /// Makes `Debug` show how long a secret field is, and nothing else of it.

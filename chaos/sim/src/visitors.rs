@@ -108,7 +108,7 @@ impl Visitors {
         for line in [
             "allow admin refresh on *",
             "allow admin admin on lobby",
-            "allow visitor encrypt on *",
+            "allow visitor encrypt,read on *",
             "limit visitor encrypt 2/s on queue",
             &format!("deny visitor encrypt on lobby when {}", minute(1)),
             &format!("deny visitor encrypt on lobby when {}", minute(3)),
@@ -158,11 +158,14 @@ impl Visitors {
             calls.push(call.boxed_local());
         }
         for (door, bearer) in bearers {
-            calls.push(
-                self.ask(bearer.encrypt_at(door, key, b"x", now))
-                    .map(drop)
-                    .boxed_local(),
-            );
+            let request = if matches!(door, Door::Vault) && now.seconds % 4 == 0 {
+                // For this, the door first reads the key on its node's own state.
+                let path = key.replace('/', "/datakey/wrapped/");
+                bearer.vault(&path, &json!({ "key_version": 1 }))
+            } else {
+                bearer.encrypt_at(door, key, b"x", now)
+            };
+            calls.push(self.ask(request).map(drop).boxed_local());
         }
         calls
     }

@@ -7,7 +7,7 @@ use tonic::{Extensions, Request};
 ///
 /// A door attaches this to each request that it makes for the caller. The node checks it, and names the principal. There is no
 /// `Debug`, because headers can be secret.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Presented {
     headers: MetadataMap,
     connection: Extensions,
@@ -29,6 +29,11 @@ impl Presented {
     /// Says which attempt at its request id this is, from 0. The audit log shows it.
     pub fn set_attempt(&mut self, attempt: u32) {
         self.headers.insert("conclave-attempt", attempt.into());
+    }
+
+    /// Gives the node this value with each later request.
+    pub fn attach<T: Clone + Send + Sync + 'static>(&mut self, value: T) {
+        self.connection.insert(value);
     }
 
     /// Makes a request of the same caller.

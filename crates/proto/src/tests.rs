@@ -67,6 +67,11 @@ fn is_marked(field: &FieldDescriptor) -> bool {
 
 /// For each marked field that can be in this message, however deep: its name, and a message with only this field.
 fn with_one_secret(of: &MessageDescriptor) -> Vec<(String, DynamicMessage)> {
+    with_one_secret_in(of, false)
+}
+
+/// The group of a batch is a batch, but has no groups.
+fn with_one_secret_in(of: &MessageDescriptor, is_group: bool) -> Vec<(String, DynamicMessage)> {
     let mut all = Vec::new();
     for field in of.fields() {
         let secrets = if is_marked(&field) {
@@ -76,8 +81,10 @@ fn with_one_secret(of: &MessageDescriptor) -> Vec<(String, DynamicMessage)> {
                 Value::Bytes(CANARY.to_vec().into())
             };
             vec![(field.full_name().to_owned(), canary)]
-        } else if let Kind::Message(inner) = field.kind() {
-            let inner = with_one_secret(&inner).into_iter();
+        } else if let Kind::Message(inner) = field.kind()
+            && !(is_group && inner == *of)
+        {
+            let inner = with_one_secret_in(&inner, inner == *of).into_iter();
             inner.map(|(name, it)| (name, Value::Message(it))).collect()
         } else {
             Vec::new()

@@ -9,6 +9,7 @@ mod writes;
 pub(crate) use notice::Notice;
 pub(crate) use regions::{Links, until};
 
+use crate::callers::optimistic::Optimistic;
 use crate::callers::{Caller, Party, Pool, Portion, Slot, Terms};
 use crate::config::Config;
 use crate::error::ServiceError;
@@ -167,10 +168,10 @@ impl NodeContext {
         headers: &MetadataMap,
         request_id: &[u8],
     ) -> Result<Caller, ServiceError> {
-        self.admit_one(
-            &self.party_of(extensions, headers)?,
-            &Terms::of(headers, request_id),
-        )
+        let party = self.party_of(extensions, headers)?;
+        let mut caller = self.admit_one(&party, &Terms::of(headers, request_id))?;
+        caller.optimistic = extensions.get().map(Optimistic::enter);
+        Ok(caller)
     }
 
     pub(crate) fn party<T>(&self, request: &tonic::Request<T>) -> Result<Party, ServiceError> {
@@ -323,6 +324,11 @@ impl NodeContext {
         replica.with_state(|state| caller.reads(state).standing.check())?;
         replica.with_state(|state| self.check_any_lease(state, caller))?;
         Ok(replica)
+    }
+
+    /// How often this node has asked the leader for a read index since the start. Each costs a round of the quorum.
+    pub fn read_indexes(&self) -> u64 {
+        self.reads.asked()
     }
 
     /// Waits until this node has applied all that was acknowledged before the call. Fails with [`Refusal::NotFormed`]

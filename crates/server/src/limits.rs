@@ -19,6 +19,8 @@ pub const FORGET_BYTES_MAX: usize = 16 * 1024;
 pub const REPORT_BYTES_MAX: usize = 48 * 1024;
 /// Fields of one request, without the fields of its items: room for the largest batch with the largest context.
 pub const FIELDS_MAX: usize = 2 * BATCH_ITEMS_MAX;
+/// Fields of all groups of a batch, without the fields of their items. Each pair of a context is one.
+pub const GROUP_FIELDS_MAX: usize = 16 * BATCH_ITEMS_MAX;
 /// A decoded field takes about this much memory, even if it is empty.
 pub const FIELD_BYTES: usize = 128;
 /// A request with at most this many bytes, raw or decoded, is read without a turn.
@@ -176,12 +178,17 @@ pub const BATCH_BYTES_MAX: usize = 256 * 1024;
 pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
 /// After this time a batch no longer keeps the next one waiting.
 pub const BATCH_STAGGER: Duration = Duration::from_millis(5);
+/// After [`SLOW_COMMITS_MIN`] commits in a row that took this long, no batch waits for the one before.
+pub const SLOW_COMMIT: Duration = Duration::from_millis(2);
+pub const SLOW_COMMITS_MIN: u32 = 64;
+/// Such a batch first lets other tasks run, at most this often, because they may add their records.
+pub const GATHER_YIELDS_MAX: u32 = 8;
 /// A batch waits for callers who have just got an answer: twice as long as the last batch took, but at least this long.
 pub const GATHER_MIN: Duration = Duration::from_millis(3);
 /// A batch waits at most this long for callers who have just got an answer.
 pub const GATHER_MAX: Duration = Duration::from_millis(10);
-/// A batch waits only if the last batch had at least this many records.
-pub const GATHER_RECORDS_MIN: usize = 8;
+/// A batch waits only if the last batch had at least this many callers.
+pub const GATHER_CALLERS_MIN: usize = 8;
 /// After pauses that brought no records, at most this many pauses are skipped.
 pub const GATHERS_SKIPPED_MAX: u32 = 64;
 /// Bytes of one principal's records and writes on their way into the log. With more, the principal waits.
@@ -205,7 +212,7 @@ pub(crate) const DISK_STEADY_AFTER: Duration = Duration::from_secs(3_600);
 pub(crate) const EMERGENCY_BYTES: usize = 64 * 1024;
 /// On a nearly full disk, a byte of the log counts this many times: it is stored more than once, and the other nodes add theirs.
 pub(crate) const DISK_WEIGHT: u64 = 8;
-/// Records that wait for a batch. As many new keys may wait.
+/// Calls whose records wait for a batch. As many new keys may wait.
 pub const RECORDS_WAITING_MAX: usize = 16 * 1024;
 /// Pause before a command whose answer was lost is proposed again. The pause doubles each time, up to
 /// [`PROPOSAL_PAUSE_MAX`].

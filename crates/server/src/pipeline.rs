@@ -13,7 +13,7 @@ use crate::limits::{
 };
 use crate::replica::ReplicaSlot;
 use conclave_core::{BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, Verdict};
-use filling::Queue;
+use filling::{Queue, Size};
 use new_keys::NewKey;
 use parking_lot::Mutex;
 pub(crate) use refusals::{Judged, Refusals, Refused};
@@ -23,12 +23,23 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-/// A record, and who waits for its verdict.
+/// Records of one call, and who waits for their verdicts.
 struct Queued {
-    record: Box<UseRecord>,
-    verdict: oneshot::Sender<Result<Verdict, ServiceError>>,
-    /// Held until the record is committed, even if nobody waits any more. Otherwise a caller could fill the queue.
+    records: Vec<UseRecord>,
+    verdicts: oneshot::Sender<Result<Vec<Verdict>, ServiceError>>,
+    /// Held until the records are committed, even if nobody waits any more. Otherwise a caller could fill the queue.
     held: (Turn, Option<Slot>),
+}
+
+/// As many records of a call as one entry takes.
+#[derive(Default)]
+struct Part {
+    records: Vec<UseRecord>,
+    /// Of each record, among those of the call.
+    places: Vec<usize>,
+    /// Large records count several times, here and against their principal's limit.
+    weight: Size,
+    bytes: usize,
 }
 
 struct Committer {
@@ -98,7 +109,7 @@ impl UsePipeline {
         *self.batches.lock()
     }
 
-    /// Records that wait for a batch.
+    /// Calls whose records wait for a batch.
     pub(crate) fn waiting(&self) -> usize {
         self.uses.waiting()
     }
@@ -114,42 +125,84 @@ impl UsePipeline {
         self.log.take(asker, places).await
     }
 
-    /// Commits one use record. The result of the use may be released only after [`Verdict::Recorded`], and must be
-    /// dropped after an error.
+    /// Commits the records of one call, and returns a verdict for each. They share one entry, unless they are too long for it. The
+    /// result of a use may be released only after [`Verdict::Recorded`], and must be dropped after an error.
     ///
     /// After [`ServiceError::Unknown`] and [`ServiceError::Storage`] there may be a record. After any other error there
     /// is none.
     pub(crate) async fn record(
         &self,
-        record: Box<UseRecord>,
-        place: Option<Slot>,
+        records: Vec<UseRecord>,
+        slot: Option<Slot>,
         deadline: Instant,
-    ) -> Result<Verdict, ServiceError> {
+    ) -> Vec<Result<Verdict, ServiceError>> {
         let asker = Asker {
-            principal: Some(record.principal.clone()),
+            principal: records.first().map(|it| it.principal.clone()),
             deadline,
         };
-        // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
-        let (bytes, credential) = (record.encoded_bytes(), record.authentication.id().len());
-        let tenant = || match &record.key {
-            // Anybody can be refused in the name of any keyring.
-            Some(key) if record.refusal.is_none() => Tenant::Keyring(key.name.keyring()),
-            Some(_) | None => Tenant::Principal(record.principal.clone()),
-        };
-        self.disk.take(tenant, bytes)?;
-        let turn = self.log.take(&asker, weighed(bytes - credential)).await?;
-        let (verdict, answer) = oneshot::channel();
-        let queued = Queued {
-            record,
-            verdict,
-            held: (turn, place),
-        };
-        self.uses.push(queued, bytes, deadline)?;
-        let verdict = outcome(answer, deadline).await?;
-        if matches!(verdict, Verdict::Recorded(_)) {
-            self.recorded.fetch_add(1, Ordering::Relaxed);
+        let mut verdicts = vec![Ok(Verdict::Retry); records.len()];
+        let mut parts: Vec<Part> = Vec::new();
+        for (place, record) in records.into_iter().enumerate() {
+            let bytes = record.encoded_bytes();
+            if let Err(error) = self.disk.take(|| tenant_of(&record), bytes) {
+                verdicts[place] = Err(error);
+                continue;
+            }
+            // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
+            let weight = Size {
+                records: 1,
+                bytes: weighed(bytes - record.authentication.id().len()),
+            };
+            let last = parts.pop_if(|it| it.weight.has_room_for(weight));
+            let mut part = last.unwrap_or_default();
+            part.records.push(record);
+            part.places.push(place);
+            part.weight.add(weight);
+            part.bytes += bytes;
+            parts.push(part);
         }
-        Ok(verdict)
+        for mut part in parts {
+            let places = std::mem::take(&mut part.places);
+            let answer = self.record_part(&asker, part, slot.clone()).await;
+            for (number, place) in places.into_iter().enumerate() {
+                verdicts[place] = answer.as_ref().map(|all| all[number]).map_err(Clone::clone);
+            }
+        }
+        let recorded = verdicts
+            .iter()
+            .flatten()
+            .filter(|it| **it != Verdict::Retry);
+        (self.recorded).fetch_add(recorded.count() as u64, Ordering::Relaxed);
+        verdicts
+    }
+
+    async fn record_part(
+        &self,
+        asker: &Asker,
+        part: Part,
+        slot: Option<Slot>,
+    ) -> Result<Vec<Verdict>, ServiceError> {
+        let turn = self.log.take(asker, part.weight.bytes).await?;
+        let (verdicts, answer) = oneshot::channel();
+        let size = Size {
+            bytes: part.bytes,
+            ..part.weight
+        };
+        let queued = Queued {
+            records: part.records,
+            verdicts,
+            held: (turn, slot),
+        };
+        self.uses.push(queued, size, asker.deadline)?;
+        outcome(answer, asker.deadline).await
+    }
+}
+
+fn tenant_of(record: &UseRecord) -> Tenant {
+    match &record.key {
+        // Anybody can be refused in the name of any keyring.
+        Some(key) if record.refusal.is_none() => Tenant::Keyring(key.name.keyring()),
+        Some(_) | None => Tenant::Principal(record.principal.clone()),
     }
 }
 
@@ -173,19 +226,24 @@ fn weighed(bytes: usize) -> usize {
 
 impl Committer {
     async fn record(self: Arc<Self>, sequence: u64, batch: Vec<Queued>, deadline: Instant) {
-        let split = |it: Queued| (*it.record, (it.verdict, it.held));
-        let (records, waiters): (_, Vec<_>) = batch.into_iter().map(split).unzip();
+        let (mut records, mut waiters) = (Vec::new(), Vec::with_capacity(batch.len()));
+        for mut it in batch {
+            let first = records.len();
+            records.append(&mut it.records);
+            waiters.push((first..records.len(), it.verdicts, it.held));
+        }
+        let count = records.len();
         {
             let (batches, records) = &mut *self.batches.lock();
-            (*batches, *records) = (*batches + 1, *records + waiters.len() as u64);
+            (*batches, *records) = (*batches + 1, *records + count as u64);
         }
         let verdicts = match self.propose(sequence, records, deadline).await {
-            Ok(verdicts) if verdicts.len() != waiters.len() => Err(ServiceError::Outdated),
+            Ok(verdicts) if verdicts.len() != count => Err(ServiceError::Outdated),
             verdicts => verdicts,
         };
-        for (index, (waiter, _held)) in waiters.into_iter().enumerate() {
-            let own = verdicts.as_ref().map(|all| all[index]);
-            // A caller who stopped waiting has dropped the result, and needs no verdict.
+        for (places, waiter, _held) in waiters {
+            let own = verdicts.as_ref().map(|all| all[places].to_vec());
+            // A caller who stopped waiting has dropped the results, and needs no verdict.
             drop(waiter.send(own.map_err(Clone::clone)));
         }
     }

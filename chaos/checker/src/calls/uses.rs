@@ -27,7 +27,7 @@ impl Caller {
                 version,
                 context,
                 items: plaintexts.iter().map(item).collect(),
-                as_vault: None,
+                ..Default::default()
             };
             let answer = self.client.batch_encrypt(request).await;
             return match answers::batch_encrypted(answer, plaintexts) {
@@ -124,16 +124,28 @@ impl Caller {
                 Err(error) => answers::failure(&error),
             };
         }
-        let items = found.into_iter().map(|(_, _, ciphertext)| {
-            let aad = Vec::new();
-            v1::batch_decrypt_request::Item { ciphertext, aad }
-        });
-        let request = v1::BatchDecryptRequest {
-            request_id,
-            key: String::new(),
-            context,
-            items: items.collect(),
+        let item = |ciphertext| v1::batch_decrypt_request::Item {
+            ciphertext,
+            aad: Vec::new(),
         };
+        let mut request = v1::BatchDecryptRequest {
+            request_id,
+            ..Default::default()
+        };
+        if found.iter().all(|(key, ..)| *key == found[0].0) {
+            request.context = context;
+            request.items = found.into_iter().map(|it| item(it.2)).collect();
+        } else {
+            let group = |same: &[(String, _, Vec<u8>)]| v1::BatchDecryptRequest {
+                context: answers::context_of(&same[0].0),
+                items: same.iter().map(|it| item(it.2.clone())).collect(),
+                ..Default::default()
+            };
+            request.groups = found
+                .chunk_by(|one, next| one.0 == next.0)
+                .map(group)
+                .collect();
+        }
         answers::batch_opened(self.client.batch_decrypt(request).await)
     }
 

@@ -294,20 +294,22 @@ impl Worker {
         Some(MessageId(count - 1 - back))
     }
 
-    /// Messages of one key, because a batch has one encryption context.
+    /// Messages of one key, or of all. A revocation that races with the second kind may stop only some items.
     fn decrypt_batch(&mut self) -> Option<Asked> {
         let of = self.message()?;
         let same = self.recorder.look(|history| {
             let key = &history.messages[of.0].key;
             let all = history.messages.iter().enumerate().rev().take(200);
-            let same = all.filter(|(_, message)| message.key == *key);
+            let same = all.filter(|(_, message)| of.0 % 2 == 0 || message.key == *key);
             same.map(|(place, _)| MessageId(place)).collect::<Vec<_>>()
         });
         let count = self.rng.random_range(2..=12);
-        let messages: Vec<_> = same
+        let mut messages: Vec<_> = same
             .choose_multiple(&mut self.rng, count)
             .copied()
             .collect();
+        // Each key gets one group, and so one record for each version.
+        (self.recorder).look(|history| messages.sort_by_key(|it| &history.messages[it.0].key));
         (messages.len() > 1).then_some(Asked::Decrypt { messages })
     }
 

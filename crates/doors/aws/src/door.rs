@@ -8,6 +8,7 @@ use crate::limits::BODY_BYTES_MAX;
 use crate::parameters::Parameter;
 use crate::signature::{ALGORITHM, Authorization, KMS, TARGET, single_header};
 use conclave_door_kit::json::Json;
+use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, json, object, uuid};
 use http::request::Parts;
 use http::{Method, Response};
@@ -15,6 +16,15 @@ use std::time::SystemTime;
 use tonic::Status;
 
 const TARGET_PREFIX: &str = "TrentService.";
+
+/// These may read the key before they use it.
+const USES_THAT_READ: [&str; 5] = [
+    "Encrypt",
+    "Decrypt",
+    "ReEncrypt",
+    "VerifyMac",
+    "DeriveSharedSecret",
+];
 
 pub struct Door {
     crypto: Box<Crypto>,
@@ -76,7 +86,16 @@ impl WebDoor for Door {
         if let Some(attempt) = attempt(&visit.head) {
             visit.caller.set_attempt(attempt);
         }
-        respond(self.translate(&visit, request_id).await, request_id)
+        let is_use = single_header(&visit.head, TARGET)
+            .and_then(|it| it.strip_prefix(TARGET_PREFIX))
+            .is_some_and(|it| USES_THAT_READ.contains(&it));
+        let read = is_use.then(|| OptimisticRead::begin(&mut visit.caller));
+        loop {
+            let answer = self.translate(&visit, request_id).await;
+            if read.as_ref().is_none_or(OptimisticRead::end) {
+                return respond(answer, request_id);
+            }
+        }
     }
 
     fn refuse(&self, status: &Status, request_id: [u8; 16]) -> Answer {

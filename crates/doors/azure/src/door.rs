@@ -5,6 +5,7 @@ use crate::limits::{BODY_BYTES_MAX, VERSIONS_TRIED_MAX};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_door_kit::json::Json;
+use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, has_reason, json};
 use conclave_proto::Reason;
 use conclave_proto::v1::{self, Algorithm, KeyState};
@@ -255,8 +256,15 @@ impl WebDoor for Door {
         BODY_BYTES_MAX
     }
 
-    async fn answer(&self, visit: Visit) -> Answer {
-        respond(self.translate(&visit).await)
+    async fn answer(&self, mut visit: Visit) -> Answer {
+        let is_use = visit.head.uri.path().ends_with("wrapkey");
+        let read = is_use.then(|| OptimisticRead::begin(&mut visit.caller));
+        loop {
+            let answer = self.translate(&visit).await;
+            if read.as_ref().is_none_or(OptimisticRead::end) {
+                return respond(answer);
+            }
+        }
     }
 
     fn refuse(&self, status: &Status, _request_id: [u8; 16]) -> Answer {

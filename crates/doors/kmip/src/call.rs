@@ -69,6 +69,7 @@ impl dyn Node + '_ {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Call<'a> {
     pub(crate) node: &'a dyn Node,
     pub(crate) caller: &'a Presented,

@@ -1,10 +1,10 @@
-//! Vault's `batch_input` and `batch_results`. A request without `batch_input` is a batch of one. A call of the node has one context
-//! and one version, so the items are divided into groups.
+//! Vault's `batch_input` and `batch_results`. A request without `batch_input` is a batch of one. Items with the same context
+//! and version form a group, and one call of the node takes all groups.
 
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_view;
-use crate::limits::{BATCH_GROUPS_MAX, BATCH_ITEMS_MAX};
+use crate::limits::BATCH_ITEMS_MAX;
 use crate::params::{Bytes, Params};
 use crate::reply::{self, Secret};
 use conclave_door_kit::Answer;
@@ -45,7 +45,7 @@ impl<T> Item<T> {
     }
 }
 
-/// The items of one call.
+/// Items that share an audit record.
 pub(crate) struct Group<T: Zeroize> {
     pub(crate) version: u32,
     pub(crate) context: Bytes,
@@ -99,6 +99,28 @@ macro_rules! outcomes {
 }
 pub(crate) use outcomes;
 
+/// Makes one call of the requests for all groups, and reads its outcomes like [`outcomes`].
+macro_rules! call {
+    ($exchange:ident.$method:ident($Request:ident: $groups:expr, $id:expr), $response:ident, $output:expr) => {{
+        let request = match <[_; 1]>::try_from($groups.collect::<Vec<_>>()) {
+            Ok([only]) => Some(only),
+            Err(groups) => (!groups.is_empty()).then(|| conclave_proto::v1::$Request {
+                groups,
+                ..Default::default()
+            }),
+        };
+        match request {
+            None => Ok(Vec::new()),
+            Some(mut request) => {
+                request.request_id = $id;
+                let answer = $exchange.crypto.$method($exchange.request(request)).await;
+                $crate::batch::outcomes!(answer, $response, $output)
+            }
+        }
+    }};
+}
+pub(crate) use call;
+
 pub(crate) struct Batch {
     operation: Operation,
     is_single: bool,
@@ -122,6 +144,12 @@ struct Row {
     reference: String,
 }
 
+impl<T: Zeroize> Group<T> {
+    fn terms(&self) -> (bool, u32, &[u8]) {
+        (self.is_foreign, self.version, &self.context)
+    }
+}
+
 impl<T: Clone + Zeroize> Group<T> {
     /// The node wipes this copy.
     pub(crate) fn inputs(&self) -> Vec<T> {
@@ -130,13 +158,13 @@ impl<T: Clone + Zeroize> Group<T> {
 }
 
 impl Batch {
-    /// An item that `read` refuses fails alone.
+    /// An item that `read` refuses fails alone. Groups in Vault's own format come last.
     pub(crate) fn read<T: Zeroize>(
         params: &mut Params,
         operation: Operation,
         read: impl Fn(&mut Params) -> Result<Item<T>>,
     ) -> Result<(Self, Vec<Group<T>>)> {
-        let (input, mut groups) = (params.take("batch_input"), Vec::new());
+        let (input, mut items) = (params.take("batch_input"), Vec::new());
         let mut batch = Self {
             operation,
             is_single: input.is_none(),
@@ -150,8 +178,8 @@ impl Batch {
             batch.partial_status = chosen.transpose()?;
         }
         let Some(input) = input else {
-            batch.add(&mut groups, String::new(), Ok(read(params)?))?;
-            return Ok((batch, groups));
+            items.extend(batch.add(String::new(), Ok(read(params)?)));
+            return Ok((batch, items));
         };
         for name in ["context", "associated_data", "nonce"] {
             if params.has(name) {
@@ -171,11 +199,12 @@ impl Batch {
             if item.is_ok() {
                 params.adopt(own);
             }
-            batch.add(&mut groups, reference.as_str().to_owned(), item)?;
+            items.extend(batch.add(reference.as_str().to_owned(), item));
         }
         if batch.slots.is_empty() {
             return Err(DoorError::Missing("batch input to process"));
         }
+        let groups = merge(items);
         let unbound = groups.iter().filter(|it| it.context.is_empty()).count();
         if unbound != 0 && unbound != groups.len() {
             return Err(DoorError::MixedContexts);
@@ -183,21 +212,33 @@ impl Batch {
         Ok((batch, groups))
     }
 
-    /// A refused call fails the request, unless the cause can be the group's version.
+    /// A refused call fails the request, unless the cause can be a version.
     pub(crate) fn record<T: Zeroize>(
         &mut self,
-        group: &Group<T>,
+        groups: &[Group<T>],
         outcomes: Outcomes,
     ) -> Result<()> {
+        let places = groups.iter().flat_map(|it| &it.places);
         let outcomes = match outcomes {
             Err(it)
                 if it.has_reason(Reason::KeyState) || it.has_reason(Reason::VersionNotFound) =>
             {
-                group.places.iter().map(|_| Err(it.clone())).collect()
+                places.clone().map(|_| Err(it.clone())).collect()
             }
             other => other?,
         };
-        for (place, outcome) in group.places.iter().zip(outcomes) {
+        // Clients repeat a request only if it fails as a whole.
+        let mut rest = outcomes.as_slice();
+        for group in groups {
+            let own = rest.split_off(..group.places.len()).unwrap_or_default();
+            let mut errors = own.iter().filter_map(|it| it.as_ref().err());
+            if own.iter().all(Result::is_err)
+                && let Some(error) = errors.find(|it| it.is_transient())
+            {
+                return Err(error.clone());
+            }
+        }
+        for (place, outcome) in places.zip(outcomes) {
             self.slots[*place].outcome = match outcome {
                 Err(it)
                     if it.has_reason(Reason::SignatureInvalid)
@@ -211,41 +252,45 @@ impl Batch {
         Ok(())
     }
 
-    fn add<T: Zeroize>(
-        &mut self,
-        groups: &mut Vec<Group<T>>,
-        reference: String,
-        item: Result<Item<T>>,
-    ) -> Result<()> {
+    /// Returns a valid item as a group of its own.
+    fn add<T: Zeroize>(&mut self, reference: String, item: Result<Item<T>>) -> Option<Group<T>> {
         let place = self.slots.len();
         self.slots.push(Slot {
             reference,
             version: item.as_ref().map_or(0, |it| it.version),
             outcome: Err(item.as_ref().err().cloned().unwrap_or(DoorError::NoResult)),
         });
-        let Ok(item) = item else { return Ok(()) };
-        let (context, input) = (item.context, Zeroizing::new(item.input));
-        // Our ciphertexts name their versions, so one call takes all versions.
+        let item = item.ok()?;
+        // Our ciphertexts name their versions, so one group takes all versions.
         let is_named =
             !item.is_foreign && matches!(self.operation, Operation::Decrypt | Operation::Rewrap);
-        let version = if is_named { 0 } else { item.version };
-        let fits = |it: &&mut Group<T>| it.version == version && it.context == context;
-        if let Some(group) = groups.iter_mut().find(fits) {
-            group.inputs.push(input);
-            group.places.push(place);
-        } else if groups.len() < BATCH_GROUPS_MAX {
-            groups.push(Group {
-                version,
-                context,
-                is_foreign: item.is_foreign,
-                inputs: vec![input],
-                places: vec![place],
-            });
-        } else {
-            let (what, max) = ("contexts and key versions in one batch", BATCH_GROUPS_MAX);
-            return Err(DoorError::TooMany { what, max });
-        }
-        Ok(())
+        Some(Group {
+            version: if is_named { 0 } else { item.version },
+            context: item.context,
+            is_foreign: item.is_foreign,
+            inputs: vec![Zeroizing::new(item.input)],
+            places: vec![place],
+        })
+    }
+
+    pub(crate) fn lacks_key<T: Zeroize>(&self, group: &Group<T>) -> bool {
+        matches!(
+            self.slots[group.places[0]].outcome,
+            Err(DoorError::KeyNotFound)
+        )
+    }
+
+    /// Whether an item has become a message of ours, and no ciphertext in Vault's own format.
+    pub(crate) fn has_message(&self) -> bool {
+        (self.slots.iter()).any(|it| {
+            matches!(
+                it.outcome,
+                Ok(Output::Ciphertext {
+                    is_message: true,
+                    ..
+                })
+            )
+        })
     }
 
     fn errors(&self) -> impl Iterator<Item = &DoorError> {
@@ -266,6 +311,19 @@ impl Batch {
         let chosen = self.partial_status.filter(|_| !all_failed);
         Ok(chosen.unwrap_or(worst.status()))
     }
+}
+
+fn merge<T: Zeroize>(mut groups: Vec<Group<T>>) -> Vec<Group<T>> {
+    groups.sort_by(|one, other| one.terms().cmp(&other.terms()));
+    groups.dedup_by(|next, first| {
+        let is_same = next.terms() == first.terms();
+        if is_same {
+            first.inputs.append(&mut next.inputs);
+            first.places.append(&mut next.places);
+        }
+        is_same
+    });
+    groups
 }
 
 impl Operation {

@@ -5,6 +5,7 @@ use crate::exchange::Exchange;
 use crate::limits::SETTINGS_BODY_BYTES_MAX;
 use crate::route::{self, Action, Route};
 use crate::{logins, reply, system};
+use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_door_kit::tokens::Tokens;
 use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor};
 use http::request::Parts;
@@ -80,9 +81,18 @@ impl WebDoor for Door {
         Route::parse(head).map_or(SETTINGS_BODY_BYTES_MAX, |it| it.body_bytes_max())
     }
 
-    async fn answer(&self, visit: Visit) -> Answer {
-        let answer = self.serve(&visit).await;
-        answer.unwrap_or_else(|error| reply::failure(&error))
+    async fn answer(&self, mut visit: Visit) -> Answer {
+        let is_use = matches!(
+            Route::parse(&visit.head),
+            Ok(Route::Key { action, .. }) if action.reads_before_use()
+        );
+        let read = is_use.then(|| OptimisticRead::begin(&mut visit.caller));
+        loop {
+            let answer = self.serve(&visit).await;
+            if read.as_ref().is_none_or(OptimisticRead::end) {
+                return answer.unwrap_or_else(|error| reply::failure(&error));
+            }
+        }
     }
 
     fn refuse(&self, status: &Status, _request_id: [u8; 16]) -> Answer {

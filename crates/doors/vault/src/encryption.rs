@@ -1,6 +1,6 @@
 //! The operations `encrypt`, `decrypt`, `rewrap` and `datakey`.
 
-use crate::batch::{Batch, Group, Item, Operation, Outcomes, Output, outcomes};
+use crate::batch::{Batch, Group, Item, Operation, Outcomes, Output, call};
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_view;
@@ -35,7 +35,7 @@ impl Exchange<'_> {
         // The type counts only if the key is missing.
         let algorithm = key_view::read_type(params);
         let default_version = params.number("key_version")?.unwrap_or(0);
-        let (mut batch, groups) = Batch::read(params, Operation::Encrypt, |item| {
+        let (mut batch, mut groups) = Batch::read(params, Operation::Encrypt, |item| {
             let version = item.number("key_version")?.unwrap_or(default_version);
             let Binding { context, mut aad } = Binding::read(item)?;
             let plaintext = item.bytes("plaintext")?;
@@ -44,46 +44,40 @@ impl Exchange<'_> {
             let input = batch_encrypt_request::Item { plaintext, aad };
             Ok(Item::new(version, context, input))
         })?;
-        for (place, group) in groups.into_iter().enumerate() {
-            let mut outcomes = self
-                .encrypt_items(name, group.version, &group.context, group.inputs())
-                .await;
-            if place == 0 && lacks_key(&outcomes) {
-                if is_convergent && group.context.is_empty() {
-                    return Err(DoorError::Missing("context for convergent encryption"));
-                }
-                let algorithm = algorithm.clone()?;
-                if !key_view::is_cipher(algorithm) && !key_view::is_rsa(algorithm) {
-                    return Err(DoorError::invalid("type", "such keys do not encrypt"));
-                }
-                let origin = if is_convergent {
-                    Origin::VaultConvergent
-                } else {
-                    Origin::Unspecified
-                };
-                self.ensure_key(self.new_key(name, algorithm, origin))
-                    .await?;
-                outcomes = self
-                    .encrypt_items(name, group.version, &group.context, group.inputs())
-                    .await;
+        let requests = |groups: &[Group<_>]| {
+            let request = |it: &Group<_>| to_encrypt(name, it.version, &it.context, it.inputs());
+            groups.iter().map(request).collect()
+        };
+        match self.encrypt_all(requests(&groups)).await {
+            Err(DoorError::KeyNotFound) => {}
+            outcomes => {
+                batch.record(&groups, outcomes)?;
+                // Somebody may have created the key meanwhile, so that some groups are done.
+                groups.retain(|it| batch.lacks_key(it));
             }
-            if is_convergent
-                && outcomes.iter().flatten().any(|it| {
-                    matches!(
-                        it,
-                        Ok(Output::Ciphertext {
-                            is_message: true,
-                            ..
-                        })
-                    )
-                })
-            {
-                return Err(DoorError::invalid(
-                    "convergent_encryption",
-                    "the key is not convergent",
-                ));
+        }
+        if !groups.is_empty() {
+            if is_convergent && groups.iter().any(|it| it.context.is_empty()) {
+                return Err(DoorError::Missing("context for convergent encryption"));
             }
-            batch.record(&group, outcomes)?;
+            let algorithm = algorithm?;
+            if !key_view::is_cipher(algorithm) && !key_view::is_rsa(algorithm) {
+                return Err(DoorError::invalid("type", "such keys do not encrypt"));
+            }
+            let origin = if is_convergent {
+                Origin::VaultConvergent
+            } else {
+                Origin::Unspecified
+            };
+            self.ensure_key(self.new_key(name, algorithm, origin))
+                .await?;
+            batch.record(&groups, self.encrypt_all(requests(&groups)).await)?;
+        }
+        if is_convergent && batch.has_message() {
+            return Err(DoorError::invalid(
+                "convergent_encryption",
+                "the key is not convergent",
+            ));
         }
         self.finish(name, batch).await
     }
@@ -91,16 +85,12 @@ impl Exchange<'_> {
     pub(crate) async fn decrypt(&mut self, name: &str) -> Result<Answer> {
         let read = |item: &mut Params| read_ciphertext(item, None);
         let (mut batch, groups) = Batch::read(&mut self.params, Operation::Decrypt, read)?;
-        for group in groups {
-            let output = |mut it: Bytes| Output::Plaintext {
-                plaintext: Secret::base64(take(&mut *it)),
-            };
-            let opened = self.open(name, &group).await;
-            batch.record(
-                &group,
-                opened.map(|all| all.into_iter().map(|it| it.map(output)).collect()),
-            )?;
-        }
+        let output = |mut it: Bytes| Output::Plaintext {
+            plaintext: Secret::base64(take(&mut *it)),
+        };
+        let opened = self.open(name, &groups).await;
+        let outcomes = opened.map(|all| all.into_iter().map(|it| it.map(output)).collect());
+        batch.record(&groups, outcomes)?;
         self.finish(name, batch).await
     }
 
@@ -112,98 +102,91 @@ impl Exchange<'_> {
             check_primary(item.number("key_version")?, &key)?;
             read_ciphertext(item, Some(&key))
         })?;
-        for group in groups {
-            let outcomes = if group.is_foreign || key_view::writes_vaults_format(&key) {
-                self.convert(&key, &group).await
-            } else {
-                self.re_encrypt(&group).await
-            };
-            batch.record(&group, outcomes)?;
-        }
+        let stays_ours = |it: &Group<_>| !it.is_foreign && !key_view::writes_vaults_format(&key);
+        let (ours, others) = groups.split_at(groups.partition_point(stays_ours));
+        batch.record(ours, self.re_encrypt(ours).await)?;
+        batch.record(others, self.convert(&key, others).await)?;
         self.finish(name, batch).await
     }
 
-    async fn open(&mut self, name: &str, group: &Group<Sealed>) -> Result<Vec<Result<Bytes>>> {
-        let (request_id, key, items) = (self.next_request_id(), name.to_owned(), group.inputs());
-        let answer = if group.is_foreign {
-            let request = v1::BatchDecryptForeignRequest {
-                request_id,
-                key,
-                version: group.version,
-                format: v1::ForeignFormat::Vault.into(),
-                context: BTreeMap::new(),
-                vault_context: group.context.to_vec(),
-                items,
-            };
-            self.crypto
-                .batch_decrypt_foreign(self.request(request))
-                .await
-        } else {
-            let context = hashed(&group.context);
-            let request = v1::BatchDecryptRequest {
-                request_id,
-                key,
-                context,
-                items,
-            };
-            self.crypto.batch_decrypt(self.request(request)).await
+    /// The two formats need a call each. These wait for the quorum together.
+    async fn open(&mut self, name: &str, groups: &[Group<Sealed>]) -> Result<Vec<Result<Bytes>>> {
+        let (ours, foreign) = groups.split_at(groups.partition_point(|it| !it.is_foreign));
+        let [our_id, foreign_id] = [ours, foreign].map(|it| {
+            if it.is_empty() {
+                Vec::new()
+            } else {
+                self.next_request_id()
+            }
+        });
+        let (this, plaintext) = (&*self, |it: v1::DecryptResponse| Bytes::new(it.plaintext));
+        let ours = async {
+            let requests = ours.iter().map(|it| v1::BatchDecryptRequest {
+                key: name.to_owned(),
+                context: hashed(&it.context),
+                items: it.inputs(),
+                ..Default::default()
+            });
+            call!(this.batch_decrypt(BatchDecryptRequest: requests, our_id), batch_decrypt_response, plaintext)
         };
-        let opened = outcomes!(answer, batch_decrypt_response, |it| Bytes::new(
-            it.plaintext
-        ));
+        let foreign = async {
+            let requests = foreign.iter().map(|it| v1::BatchDecryptForeignRequest {
+                key: name.to_owned(),
+                version: it.version,
+                format: v1::ForeignFormat::Vault.into(),
+                vault_context: it.context.to_vec(),
+                items: it.inputs(),
+                ..Default::default()
+            });
+            call!(this.batch_decrypt_foreign(BatchDecryptForeignRequest: requests, foreign_id), batch_decrypt_response, plaintext)
+        };
+        let (ours, foreign) = futures::future::join(ours, foreign).await;
         let hide = DoorError::without_foreign_names;
-        Ok(opened
+        let all = ours
             .map_err(hide)?
             .into_iter()
-            .map(|it| it.map_err(hide))
-            .collect())
+            .chain(foreign.map_err(hide)?);
+        Ok(all.map(|it| it.map_err(hide)).collect())
     }
 
-    async fn re_encrypt(&mut self, group: &Group<Sealed>) -> Outcomes {
-        let items = group
-            .inputs()
-            .into_iter()
-            .map(|it| batch_re_encrypt_request::Item {
-                ciphertext: it.ciphertext,
-                aad: it.aad,
-                destination_aad: Vec::new(),
-            });
-        let request = v1::BatchReEncryptRequest {
-            request_id: self.next_request_id(),
-            context: hashed(&group.context),
-            items: items.collect(),
-            ..Default::default()
+    async fn re_encrypt(&mut self, groups: &[Group<Sealed>]) -> Outcomes {
+        let item = |it: Sealed| batch_re_encrypt_request::Item {
+            ciphertext: it.ciphertext,
+            aad: it.aad,
+            destination_aad: Vec::new(),
         };
-        let answer = self.crypto.batch_re_encrypt(self.request(request)).await;
-        outcomes!(answer, batch_re_encrypt_response, |it| ciphertext(
-            it.version,
-            &it.ciphertext
-        ))
+        let requests = groups.iter().map(|it| v1::BatchReEncryptRequest {
+            context: hashed(&it.context),
+            items: it.inputs().into_iter().map(item).collect(),
+            ..Default::default()
+        });
+        call!(
+            self.batch_re_encrypt(BatchReEncryptRequest: requests, self.next_request_id()),
+            batch_re_encrypt_response,
+            |it| ciphertext(it.version, &it.ciphertext)
+        )
     }
 
     /// Decrypts and encrypts again, from or to Vault's format. The plaintexts do not leave the node.
-    async fn convert(&mut self, key: &Key, group: &Group<Sealed>) -> Outcomes {
-        let (name, opened) = (&key.name, self.open(&key.name, group).await?);
-        // What has opened without a context must still do so.
-        let context: &[u8] =
-            if group.is_foreign && !key_view::is_derived(key) && self.visit.node.level >= 3 {
-                &[]
-            } else {
-                &group.context
-            };
-        let pairs = opened.iter().zip(group.inputs());
-        let items = pairs.filter_map(|(plaintext, Sealed { aad, .. })| {
-            let plaintext = plaintext.as_ref().ok()?.to_vec();
-            Some(batch_encrypt_request::Item { plaintext, aad })
-        });
-        let items: Vec<_> = items.collect();
-        let mut made = Vec::new().into_iter();
-        if !items.is_empty() {
-            made = self
-                .encrypt_items(name, 0, context, items)
-                .await?
-                .into_iter();
+    async fn convert(&mut self, key: &Key, groups: &[Group<Sealed>]) -> Outcomes {
+        let opened = self.open(&key.name, groups).await?;
+        let (mut plaintexts, mut requests) = (opened.iter(), Vec::new());
+        for group in groups {
+            // What has opened without a context must still do so.
+            let is_unbound =
+                group.is_foreign && !key_view::is_derived(key) && self.visit.node.level >= 3;
+            let context = if is_unbound { &[][..] } else { &group.context };
+            let pairs = group.inputs().into_iter().zip(&mut plaintexts);
+            let items = pairs.filter_map(|(Sealed { aad, .. }, plaintext)| {
+                let plaintext = plaintext.as_ref().ok()?.to_vec();
+                Some(batch_encrypt_request::Item { plaintext, aad })
+            });
+            let items: Vec<_> = items.collect();
+            if !items.is_empty() {
+                requests.push(to_encrypt(&key.name, 0, context, items));
+            }
         }
+        let mut made = self.encrypt_all(requests).await?.into_iter();
         let next = |it: Result<Bytes>| it.and_then(|_| made.next().ok_or(DoorError::NoResult)?);
         Ok(opened.into_iter().map(next).collect())
     }
@@ -240,27 +223,29 @@ impl Exchange<'_> {
         }))
     }
 
-    async fn encrypt_items(
-        &mut self,
-        name: &str,
-        version: u32,
-        context: &[u8],
-        items: Vec<batch_encrypt_request::Item>,
-    ) -> Outcomes {
-        let request = v1::BatchEncryptRequest {
-            request_id: self.next_request_id(),
-            key: name.to_owned(),
-            version,
-            context: BTreeMap::new(),
-            as_vault: Some(v1::AsVault {
-                context: context.to_vec(),
-            }),
-            items,
-        };
-        let answer = self.crypto.batch_encrypt(self.request(request)).await;
-        outcomes!(answer, batch_encrypt_response, |it| {
-            ciphertext(it.version, &it.ciphertext)
-        })
+    async fn encrypt_all(&mut self, groups: Vec<v1::BatchEncryptRequest>) -> Outcomes {
+        call!(
+            self.batch_encrypt(BatchEncryptRequest: groups.into_iter(), self.next_request_id()),
+            batch_encrypt_response,
+            |it| ciphertext(it.version, &it.ciphertext)
+        )
+    }
+}
+
+fn to_encrypt(
+    name: &str,
+    version: u32,
+    context: &[u8],
+    items: Vec<batch_encrypt_request::Item>,
+) -> v1::BatchEncryptRequest {
+    v1::BatchEncryptRequest {
+        key: name.to_owned(),
+        version,
+        as_vault: Some(v1::AsVault {
+            context: context.to_vec(),
+        }),
+        items,
+        ..Default::default()
     }
 }
 
@@ -327,13 +312,6 @@ fn check_primary(version: Option<u32>, key: &Key) -> Result<()> {
         return Err(DoorError::NotOffered(what));
     }
     Ok(())
-}
-
-fn lacks_key(outcomes: &Outcomes) -> bool {
-    matches!(
-        outcomes.as_deref(),
-        Err(DoorError::KeyNotFound) | Ok([Err(DoorError::KeyNotFound), ..])
-    )
 }
 
 fn ciphertext(key_version: u32, message: &[u8]) -> Output {

@@ -98,6 +98,12 @@ impl DoorError {
         Self::Invalid { name, why }
     }
 
+    /// Whether the node could not do it just now.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Node { code, .. } if matches!(code, Code::Unavailable | Code::DeadlineExceeded))
+            || self.has_reason(Reason::Overloaded)
+    }
+
     pub(crate) fn has_reason(&self, wanted: Reason) -> bool {
         matches!(self, Self::Node { reason, .. } if *reason == Some(wanted))
     }

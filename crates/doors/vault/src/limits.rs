@@ -16,8 +16,6 @@ pub const PARAMETERS_MAX: usize = 32;
 pub const INPUT_BYTES_MAX: usize = 64 * 1024;
 /// The node's limit for a batch.
 pub const BATCH_ITEMS_MAX: usize = 1_024;
-/// Different pairs of context and key version in one batch. Each pair costs a call.
-pub const BATCH_GROUPS_MAX: usize = 64;
 /// The node's limit for one call.
 pub const RANDOM_CALL_BYTES_MAX: u32 = 1_024;
 pub const RANDOM_BYTES_MAX: u32 = 16 * RANDOM_CALL_BYTES_MAX;

@@ -102,6 +102,19 @@ pub(crate) enum Action<'a> {
     Verify { hash: Option<&'a str> },
 }
 
+impl Action<'_> {
+    pub(crate) fn reads_before_use(self) -> bool {
+        matches!(
+            self,
+            Self::Rewrap
+                | Self::DataKey { .. }
+                | Self::Hmac { .. }
+                | Self::Sign { .. }
+                | Self::Verify { .. }
+        )
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verb {
     Read,

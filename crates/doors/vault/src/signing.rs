@@ -1,7 +1,7 @@
 //! The operations `sign`, `hmac` and `verify`. Each reads the key first, because the meaning of Vault's parameters depends on the
 //! algorithm. The calls then use the key's own name, so an alias that moves meanwhile does no harm.
 
-use crate::batch::{Batch, Item, Operation, Output, outcomes};
+use crate::batch::{Batch, Item, Operation, Output, call};
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::hash::Hash;
@@ -33,21 +33,22 @@ impl Exchange<'_> {
             });
             Ok(unbound(version, batch_sign_request::Item { input }))
         })?;
-        for group in groups {
-            let request = v1::BatchSignRequest {
-                request_id: self.next_request_id(),
-                key: key.name.clone(),
-                version: group.version,
-                scheme: scheme.of_node.into(),
-                items: group.inputs(),
-            };
-            let answer = self.crypto.batch_sign(self.request(request)).await;
-            let outcomes = outcomes!(answer, batch_sign_response, |it| Output::Signature {
+        let requests = groups.iter().map(|group| v1::BatchSignRequest {
+            key: key.name.clone(),
+            version: group.version,
+            scheme: scheme.of_node.into(),
+            items: group.inputs(),
+            ..Default::default()
+        });
+        let outcomes = call!(
+            self.batch_sign(BatchSignRequest: requests, self.next_request_id()),
+            batch_sign_response,
+            |it| Output::Signature {
                 signature: versioned::write(it.version, &it.signature, scheme.base64),
                 key_version: it.version,
-            });
-            batch.record(&group, outcomes)?;
-        }
+            }
+        );
+        batch.record(&groups, outcomes)?;
         self.finish(name, batch).await
     }
 
@@ -64,20 +65,21 @@ impl Exchange<'_> {
                 batch_generate_mac_request::Item { message },
             ))
         })?;
-        for group in groups {
-            let request = v1::BatchGenerateMacRequest {
-                request_id: self.next_request_id(),
-                key: key.name.clone(),
-                version: group.version,
-                vault_hash,
-                items: group.inputs(),
-            };
-            let answer = self.crypto.batch_generate_mac(self.request(request)).await;
-            let outcomes = outcomes!(answer, batch_generate_mac_response, |it| Output::Hmac {
+        let requests = groups.iter().map(|group| v1::BatchGenerateMacRequest {
+            key: key.name.clone(),
+            version: group.version,
+            vault_hash,
+            items: group.inputs(),
+            ..Default::default()
+        });
+        let outcomes = call!(
+            self.batch_generate_mac(BatchGenerateMacRequest: requests, self.next_request_id()),
+            batch_generate_mac_response,
+            |it| Output::Hmac {
                 hmac: versioned::write(it.version, &it.mac, &STANDARD),
-            });
-            batch.record(&group, outcomes)?;
-        }
+            }
+        );
+        batch.record(&groups, outcomes)?;
         self.finish(name, batch).await
     }
 
@@ -111,18 +113,20 @@ impl Exchange<'_> {
                 batch_verify_request::Item { signature, input },
             ))
         })?;
-        for group in groups {
-            let request = v1::BatchVerifyRequest {
-                any_salt_length: scheme.has_any_salt,
-                request_id: self.next_request_id(),
-                key: key.name.clone(),
-                version: group.version,
-                scheme: scheme.of_node.into(),
-                items: group.inputs(),
-            };
-            let answer = self.crypto.batch_verify(self.request(request)).await;
-            batch.record(&group, outcomes!(answer, batch_verify_response, valid))?;
-        }
+        let requests = groups.iter().map(|group| v1::BatchVerifyRequest {
+            any_salt_length: scheme.has_any_salt,
+            key: key.name.clone(),
+            version: group.version,
+            scheme: scheme.of_node.into(),
+            items: group.inputs(),
+            ..Default::default()
+        });
+        let outcomes = call!(
+            self.batch_verify(BatchVerifyRequest: requests, self.next_request_id()),
+            batch_verify_response,
+            valid
+        );
+        batch.record(&groups, outcomes)?;
         Ok(batch)
     }
 
@@ -136,17 +140,19 @@ impl Exchange<'_> {
                 batch_verify_mac_request::Item { message, mac },
             ))
         })?;
-        for group in groups {
-            let request = v1::BatchVerifyMacRequest {
-                request_id: self.next_request_id(),
-                key: key.name.clone(),
-                version: group.version,
-                vault_hash,
-                items: group.inputs(),
-            };
-            let answer = self.crypto.batch_verify_mac(self.request(request)).await;
-            batch.record(&group, outcomes!(answer, batch_verify_mac_response, valid))?;
-        }
+        let requests = groups.iter().map(|group| v1::BatchVerifyMacRequest {
+            key: key.name.clone(),
+            version: group.version,
+            vault_hash,
+            items: group.inputs(),
+            ..Default::default()
+        });
+        let outcomes = call!(
+            self.batch_verify_mac(BatchVerifyMacRequest: requests, self.next_request_id()),
+            batch_verify_mac_response,
+            valid
+        );
+        batch.record(&groups, outcomes)?;
         Ok(batch)
     }
 }

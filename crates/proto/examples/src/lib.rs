@@ -98,7 +98,7 @@ static VALUES: &[(&str, &[u8])] = &[
 ];
 
 /// Fields that no call needs.
-const OPTIONAL: &str = "aad activate_at algorithm attempt_id by_hand consistency context \
+const OPTIONAL: &str = "groups aad activate_at algorithm attempt_id by_hand consistency context \
     deactivate_old_versions destination_aad destination_context destination_key digest expected_key exportable force \
     from_end label labels lifetime method newest page_size page_token pre_active prefix protection public_key purpose \
     reason register remove replace_context request_id rewrap_policy rotation_period scheme start state version \

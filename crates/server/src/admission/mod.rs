@@ -7,6 +7,7 @@ mod arriving;
 mod certificates;
 mod certified;
 mod doors;
+mod fields;
 mod recognise;
 mod strangers;
 #[cfg(test)]
@@ -16,8 +17,8 @@ use crate::callers::{Party, Portion, give_way};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
-    FIELD_BYTES, FIELDS_MAX, FORGET_BYTES_MAX, MESSAGE_TIME_MAX, NUMBERS_BYTES_MAX,
-    REPORT_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
+    FIELD_BYTES, FORGET_BYTES_MAX, MESSAGE_TIME_MAX, NUMBERS_BYTES_MAX, REPORT_BYTES_MAX,
+    REQUEST_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
 };
 use answers::counted;
 pub(crate) use answers::unread;
@@ -29,14 +30,15 @@ use conclave_core::{Authentication, PrincipalName};
 use conclave_env::Remote;
 use conclave_proto::v1::UseRequest;
 pub(crate) use doors::Door;
+use fields::Fields;
 use futures::stream::try_unfold;
 use http::header::AUTHORIZATION;
 use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use parking_lot::Mutex;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use prost::{DecodeError, Message as _};
+use prost::Message as _;
+use prost::encoding::{WireType, decode_key, decode_varint};
 pub(crate) use recognise::watched;
 use std::collections::VecDeque;
 use std::future::ready;
@@ -382,16 +384,7 @@ impl Incoming {
     /// Decides whether a message may be decoded, and returns the memory that the decoded message takes. A field of two
     /// bytes takes a hundred.
     fn admit_fields(&self, message: &[u8]) -> Result<usize, ServiceError> {
-        // An error does not matter: the decoder refuses a malformed message. But it first decodes the fields before the
-        // fault, so they count.
-        let mut count = 0;
-        drop(count_fields(message, is_nested(&self.method), &mut count));
-        if count > FIELDS_MAX {
-            let rule = format!(
-                "too many items: a request has at most {FIELDS_MAX} fields; send fewer at a time"
-            );
-            return Err(ServiceError::invalid("request", rule));
-        }
+        let mut count = Fields::of(message, is_nested(&self.method)).weight()?;
         if self.method == REPORT {
             count = message.len() / 2;
         }
@@ -416,25 +409,4 @@ impl Incoming {
         }
         Ok(())
     }
-}
-
-/// Counts the fields of a message, and stops when there are too many. If the message is nested, also counts the fields
-/// of its fields.
-fn count_fields(mut message: &[u8], is_nested: bool, count: &mut usize) -> Result<(), DecodeError> {
-    while !message.is_empty() && *count <= FIELDS_MAX {
-        *count += 1;
-        let (tag, kind) = decode_key(&mut message)?;
-        let mut field = message;
-        skip_field(kind, tag, &mut message, DecodeContext::default())?;
-        if is_nested && kind == WireType::LengthDelimited {
-            decode_varint(&mut field)?;
-            // An error does not matter: the decoder skips fields that it does not know, whatever is in them.
-            drop(count_fields(
-                &field[..field.len() - message.len()],
-                false,
-                count,
-            ));
-        }
-    }
-    Ok(())
 }

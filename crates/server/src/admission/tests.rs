@@ -1,4 +1,6 @@
+use super::fields::GROUPS;
 use super::*;
+use crate::limits::{FIELDS_MAX, GROUP_FIELDS_MAX};
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use std::collections::BTreeMap;
@@ -17,6 +19,10 @@ fn lists_below(levels: u8, name: &str, all: &BTreeMap<String, DescriptorProto>) 
     for field in all.get(name).iter().flat_map(|it| &it.field) {
         if levels == 0 && field.label() == Label::Repeated {
             lists.push(format!("{name}.{}", field.name()));
+        }
+        // The fields of a group are counted like those of its batch.
+        if u32::try_from(field.number()) == Ok(GROUPS) && field.type_name() == name {
+            continue;
         }
         let deeper = levels.saturating_sub(1);
         lists.extend(lists_below(deeper, field.type_name(), all));
@@ -63,11 +69,7 @@ fn no_list_is_too_deep_to_be_counted() {
 
 #[test]
 fn what_the_decoder_passes_over_hides_no_fields() {
-    let count = |message: &[u8], is_nested| {
-        let mut count = 0;
-        drop(count_fields(message, is_nested, &mut count));
-        count
-    };
+    let count = |message: &[u8], is_nested| Fields::of(message, is_nested).count;
     // Field 15 with a byte that is no message; field 1 with three empty fields.
     let message = [15 << 3 | 2, 1, 0, 1 << 3 | 2, 6, 42, 0, 42, 0, 42, 0];
     assert_eq!(count(&message, false), 2);
@@ -75,4 +77,34 @@ fn what_the_decoder_passes_over_hides_no_fields() {
     assert_eq!(count(&message, true), 6);
     let many = [42, 0].repeat(2 * FIELDS_MAX);
     assert_eq!(count(&many, false), FIELDS_MAX + 1);
+}
+
+#[test]
+fn groups_hide_no_fields_on_a_session_or_in_a_call() {
+    use conclave_proto::v1::{BatchEncryptRequest as Batch, use_request::Use};
+    let around = |group| Batch {
+        groups: vec![group],
+        ..Batch::default()
+    };
+    let group = |items| Batch {
+        items: vec![conclave_proto::v1::batch_encrypt_request::Item::default(); items],
+        ..Batch::default()
+    };
+    for (batch, is_taken) in [
+        (around(group(GROUP_FIELDS_MAX)), true),
+        (around(group(GROUP_FIELDS_MAX + 1)), false),
+        (around(around(group(1))), false),
+    ] {
+        let on_session = UseRequest {
+            r#use: Some(Use::BatchEncrypt(batch.clone())),
+            ..UseRequest::default()
+        };
+        for (message, is_nested) in [
+            (batch.encode_to_vec(), false),
+            (on_session.encode_to_vec(), true),
+        ] {
+            let weight = Fields::of(&message, is_nested).weight();
+            assert_eq!(weight.is_ok_and(|it| it > GROUP_FIELDS_MAX), is_taken);
+        }
+    }
 }

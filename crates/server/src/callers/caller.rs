@@ -1,5 +1,6 @@
 //! Who calls, for what request, and until when.
 
+use super::optimistic::Optimistic;
 use super::{Asker, Portion, TraceParent};
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX};
@@ -33,6 +34,7 @@ pub struct Caller {
     /// `None` while the call only waits for its refusal to be recorded.
     place: Mutex<Option<Slot>>,
     pub(crate) resolved: Mutex<ResolvedIds>,
+    pub(crate) optimistic: Option<Optimistic>,
     clock: Arc<dyn Clock>,
 }
 
@@ -147,6 +149,7 @@ impl Caller {
             traceparent: TraceParent::parse(terms.traceparent),
             place: Mutex::new(Some(place)),
             resolved: Mutex::default(),
+            optimistic: None,
             clock: env.clock.clone(),
         })
     }
@@ -163,6 +166,7 @@ impl Caller {
             traceparent: self.traceparent,
             place: Mutex::new(self.place()),
             resolved: Mutex::new(self.resolved.lock().clone()),
+            optimistic: None,
             clock: self.clock.clone(),
         }
     }

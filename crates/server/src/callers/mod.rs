@@ -2,6 +2,7 @@
 
 mod caller;
 mod disk;
+pub(crate) mod optimistic;
 pub(crate) mod parallel;
 mod pool;
 mod rate;

@@ -1,5 +1,6 @@
 //! New keys that wait at the same time share one entry of the log (docs/adr/0041).
 
+use super::filling::Size;
 use super::{Committer, UsePipeline, outcome, weighed};
 use crate::callers::{Asker, Turn};
 use crate::commit::commit;
@@ -33,7 +34,8 @@ impl UsePipeline {
             answer,
             turn,
         };
-        self.new_keys.push(new_key, bytes, asker.deadline)?;
+        let size = Size { records: 1, bytes };
+        self.new_keys.push(new_key, size, asker.deadline)?;
         outcome(answered, asker.deadline).await
     }
 }

@@ -249,8 +249,9 @@ impl Refusals {
         let first = match first {
             Refused::Write(first) => *first,
             Refused::Use(first) => {
-                let record = Box::new(UseRecord { count, ..*first });
-                return match self.0.pipeline.record(record, None, deadline).await? {
+                let records = vec![UseRecord { count, ..*first }];
+                let mut verdicts = self.0.pipeline.record(records, None, deadline).await;
+                return match verdicts.pop().expect("each record has one")? {
                     Verdict::Recorded(_) => Ok(Judged::Right),
                     Verdict::Retry => Ok(Judged::Outdated),
                 };

@@ -10,6 +10,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,6 +29,7 @@ struct Slot {
     next: Mutex<Option<Question>>,
     /// Held while a question is sent and answered.
     turn: AsyncMutex<()>,
+    asked: AtomicU64,
 }
 
 impl Slot {
@@ -43,6 +45,7 @@ impl Slot {
             let _turn = slot.turn.lock().await;
             // Later callers need a new question.
             slot.next.lock().take();
+            slot.asked.fetch_add(1, Ordering::Relaxed);
             ask.await
         });
         let answer = question.map(|answer| answer.unwrap_or(Err(ServiceError::Stopping)));
@@ -54,6 +57,11 @@ impl Reads {
     pub(crate) fn new(replica: ReplicaSlot) -> Self {
         let slot = Arc::default();
         Self { replica, slot }
+    }
+
+    /// Questions since the start.
+    pub(crate) fn asked(&self) -> u64 {
+        self.slot.asked.load(Ordering::Relaxed)
     }
 
     pub(crate) async fn catch_up(&self, deadline: Instant) -> ReadIndex {
@@ -79,7 +87,6 @@ impl Reads {
 mod tests {
     use super::*;
     use futures::future::join_all;
-    use std::sync::atomic::{AtomicU64, Ordering};
     use tokio::task::yield_now;
 
     /// Each answer is the number of its question. A call that comes during a question needs the next one.

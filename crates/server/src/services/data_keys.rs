@@ -5,6 +5,7 @@ use super::convert;
 use super::key::KeyApi;
 use super::page::Page;
 use super::page_token;
+use crate::callers::optimistic::seen;
 use crate::callers::{Caller, parallel};
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::DATA_KEYS_SEEN_PER_PAGE;
@@ -127,7 +128,20 @@ impl KeyApi {
     ) -> Result<wire::DataKey, ServiceError> {
         let id = convert::data_key_id(&asked.data_key_id)?;
         let consistency = convert::consistency(asked.consistency)?;
-        let replica = self.0.read(caller, consistency).await?;
+        let replica = self.0.replica.get()?;
+        let own = |state: &State| {
+            let found = state.keys().data_key(id)?;
+            let name = &state.keys().by_id(found.key)?.info.name;
+            caller
+                .may(state, Act::ReadKey, state.keys().target(name))
+                .ok()?;
+            let seen = seen(&state.refused_key(name, None), Some((id, found.revision)))?;
+            Some((convert::data_key(name, id, found, self.now(state)), seen))
+        };
+        if let Some(data_key) = caller.read_optimistically(|| replica.with_state(own)) {
+            return Ok(data_key);
+        }
+        self.0.read(caller, consistency).await?;
         let found = replica.with_state(|state| {
             let found = state.keys().data_key(id);
             let found = found.and_then(|it| Some((it, &state.keys().by_id(it.key)?.info.name)));

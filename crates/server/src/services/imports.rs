@@ -141,8 +141,12 @@ impl KeyApi {
 
     /// By most clocks. Unlike recorded time, no single node can set it.
     fn clock_time(&self) -> Result<TimeMs, ServiceError> {
-        let time = self.0.replica.get()?.time();
-        Ok(time.unwrap_or_else(|| self.0.env.clock.now()))
+        let why = "this node does not know the time yet".to_owned();
+        self.0
+            .replica
+            .get()?
+            .time()
+            .ok_or(ServiceError::NoQuorum { why })
     }
 
     /// The state does not prove that a job lives: a node's identity is enough to create it again from an old log entry.

@@ -3,14 +3,15 @@
 use super::convert;
 use super::updates::ExpectedVersion;
 use crate::callers::Caller;
+use crate::callers::optimistic::seen;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use crate::material::VersionPlace;
 use conclave_core::{
-    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, Scope, Transition,
-    Wrapped, Written,
+    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, Scope, State,
+    Transition, Wrapped, Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -229,7 +230,19 @@ impl KeyApi {
     ) -> Result<wire::Key, ServiceError> {
         let name = self.0.key_name(caller, &asked.name).await?;
         let consistency = convert::consistency(asked.consistency)?;
-        let replica = self.0.read(caller, consistency).await?;
+        let replica = self.0.replica.get()?;
+        let own = |state: &State| {
+            let (key, _) = state.keys().named(&name)?;
+            caller
+                .may(state, Act::ReadKey, state.keys().target(&name))
+                .ok()?;
+            let seen = seen(&state.refused_key(&name, None), None)?;
+            Some((Self::shown(state, key), seen))
+        };
+        if let Some(key) = caller.read_optimistically(|| replica.with_state(own)) {
+            return Ok(key);
+        }
+        self.0.read(caller, consistency).await?;
         let (shown, stopped) = replica.with_state(|state| {
             caller.may(state, Act::ReadKey, state.keys().target(&name))?;
             self.0.check_lease_of(state, &name.keyring())?;
@@ -269,6 +282,7 @@ macro_rules! calls {
                 request: Request<wire::$Request>,
             ) -> Result<Response<wire::$Response>, Status> {
                 let caller = self.0.admit(&request)?;
+                caller.check_no_optimistic_read()?;
                 let answer = KeyApi::$work(self, &caller, request.into_inner() $(, $more)?).await?;
                 Ok(Response::new(answer))
             })+

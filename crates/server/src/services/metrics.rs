@@ -183,6 +183,7 @@ impl Scrape {
         let (batches, records) = context.pipeline.batches();
         self.counter("commit_batches", "Batches of use records that this node has proposed", batches);
         self.counter("commit_records", "Use records in these batches", records);
+        self.counter("read_indexes", "Rounds of the quorum that this node has needed for consistent reads", context.read_indexes());
         let limits = [
             ("calls", context.calls.taken(), context.calls.total()),
             ("open_calls", context.open_calls.taken(), context.open_calls.total()),

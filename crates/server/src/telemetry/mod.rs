@@ -25,11 +25,10 @@ pub struct Telemetry {
     pub traces: Option<Tracer>,
 }
 
-/// Times one use or one write.
+/// Times the uses of one call, or one write.
 pub(crate) struct Stopwatch<'a> {
     telemetry: &'a Telemetry,
     stage_began: Instant,
-    keyring: Option<Arc<str>>,
     trace: Option<Box<Trace>>,
 }
 
@@ -47,7 +46,21 @@ impl Telemetry {
             telemetry: self,
             trace: self.traces.as_ref().and_then(|it| it.begin(caller)),
             stage_began: Instant::now(),
-            keyring: None,
+        }
+    }
+
+    /// `items` has the error of each item of a use, or `None` for an item that was done.
+    pub(crate) fn count_items<'e>(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        keyring: Option<&Arc<str>>,
+        items: impl Iterator<Item = Option<&'e ServiceError>> + Clone,
+    ) {
+        let done = items.clone().filter(Option::is_none).count();
+        (self.counters).done(operation, keyring, &caller.principal, done);
+        for error in items.flatten() {
+            self.counters.not_done(operation, keyring, error);
         }
     }
 }
@@ -63,34 +76,14 @@ impl Stopwatch<'_> {
         }
     }
 
-    /// Only a key that exists counts, so that callers cannot invent names.
-    pub(crate) fn note_key(&mut self, record: &UseRecord) {
+    /// Returns the name under which metrics count the use. Only a key that exists has one, so that callers cannot invent names.
+    pub(crate) fn note_key(&mut self, record: &UseRecord) -> Option<Arc<str>> {
         let key = record.key.as_ref().filter(|it| it.id.is_some());
-        self.keyring = key.map(|it| {
-            self.telemetry
-                .counters
-                .keyrings
-                .label(it.name.keyring_str())
-        });
         if let Some(trace) = &mut self.trace {
             trace.key = key.map(|it| it.name.clone());
         }
-    }
-
-    /// `items` has the error of each item, or `None` for an item that was done.
-    pub(crate) fn end_use<'e>(
-        self,
-        caller: &Caller,
-        operation: Operation,
-        items: impl Iterator<Item = Option<&'e ServiceError>> + Clone,
-    ) {
-        let (counters, keyring) = (&self.telemetry.counters, self.keyring.as_ref());
-        let done = items.clone().filter(Option::is_none).count();
-        counters.done(operation, keyring, &caller.principal, done);
-        for error in items.clone().flatten() {
-            counters.not_done(operation, keyring, error);
-        }
-        self.end(operation.as_str(), items.flatten().next());
+        let keyrings = &self.telemetry.counters.keyrings;
+        key.map(|it| keyrings.label(it.name.keyring_str()))
     }
 
     pub(crate) fn end(self, operation: &'static str, error: Option<&ServiceError>) {

@@ -1,5 +1,5 @@
 //! What is done with keys. An operation says which key versions it uses, and how it computes its results ([`Use`]). The
-//! rest happens in [`run`], in the same way for all operations.
+//! rest happens in [`rounds`], in the same way for all operations.
 
 mod data_key;
 mod data_key_pair;
@@ -13,6 +13,7 @@ mod public_key;
 mod random;
 mod record;
 mod reencrypt;
+mod rounds;
 mod run;
 mod sign;
 mod vault;

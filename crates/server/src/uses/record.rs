@@ -1,4 +1,4 @@
-//! Commits the records of a use: one for the items that succeeded, and one for those that were refused.
+//! Commits the records of uses. Each use has one for the items that succeeded, and one for those that were refused.
 
 use crate::callers::Caller;
 use crate::context::NodeContext;
@@ -7,6 +7,7 @@ use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use conclave_core::{KeyName, UseRecord, UseRefusal, UsedKey, Verdict};
 use conclave_raft::Replica;
+use futures::future::join_all;
 
 /// How many items the audit log records as done, and how many as refused.
 pub(super) struct Tally {
@@ -27,6 +28,11 @@ impl Tally {
             refusal: refusals.next(),
         }
     }
+
+    /// Invalid input and failures of the node (sealed, HSM) have no record.
+    pub(super) fn has_record(&self) -> bool {
+        self.done > 0 || self.refusal.is_some()
+    }
 }
 
 pub(super) fn count(items: usize) -> u32 {
@@ -34,42 +40,58 @@ pub(super) fn count(items: usize) -> u32 {
 }
 
 impl NodeContext {
-    /// Whether the audit log has the items. False if the use must be decided again.
-    pub(super) async fn record_use(
+    /// For each use: whether the audit log has its items. False if the use must be decided again.
+    pub(super) async fn record_uses(
         &self,
         caller: &Caller,
         replica: &Replica,
-        mut record: Box<UseRecord>,
-        tally: Tally,
-    ) -> Result<bool, ServiceError> {
-        let refused = tally.refusal.map(|refusal| {
-            Box::new(UseRecord {
-                count: count(tally.refused),
-                refusal: Some(refusal),
-                ..(*record).clone()
-            })
-        });
-        if tally.done == 0 {
-            return match refused {
-                Some(refused) => Box::pin(self.record_refusal(caller, replica, refused)).await,
-                // Invalid input and failures of the node (sealed, HSM) have no record.
-                None => Ok(true),
-            };
+        uses: Vec<(UseRecord, Tally)>,
+    ) -> Vec<Result<bool, ServiceError>> {
+        let mut are_recorded = vec![Ok(true); uses.len()];
+        let (mut done, mut places, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, (mut record, tally)) in uses.into_iter().enumerate() {
+            if tally.refusal.is_some() {
+                let others = Box::new(UseRecord {
+                    count: count(tally.refused),
+                    refusal: tally.refusal,
+                    ..record.clone()
+                });
+                refused.push((place, tally.done > 0, others));
+            }
+            if tally.done > 0 {
+                record.count = count(tally.done);
+                done.push(record);
+                places.push(place);
+            }
         }
-        record.count = count(tally.done);
-        let verdict = self
-            .pipeline
-            .record(record, caller.place(), caller.deadline);
-        if verdict.await? == Verdict::Retry {
-            self.catch_up(replica, caller.deadline).await?;
-            return Ok(false);
+        let verdicts = self.pipeline.record(done, caller.place(), caller.deadline);
+        let (verdicts, mut if_outdated) = (verdicts.await, Ok(false));
+        if verdicts.iter().flatten().any(|it| *it == Verdict::Retry) {
+            let caught_up = self.catch_up(replica, caller.deadline).await;
+            if_outdated = caught_up.map(|_| false);
         }
-        if let Some(refused) = refused {
-            let recorded = Box::pin(self.record_others(caller, &refused)).await;
-            // The audit log already has the items that succeeded.
-            recorded.map_err(ServiceError::after_commit)?;
+        for (place, verdict) in places.into_iter().zip(verdicts) {
+            are_recorded[place] = verdict.and_then(|it| match it {
+                Verdict::Recorded(_) => Ok(true),
+                Verdict::Retry => if_outdated.clone(),
+            });
         }
-        Ok(true)
+        refused.retain(|(place, ..)| matches!(are_recorded[*place], Ok(true)));
+        let refusals = refused
+            .into_iter()
+            .map(|(place, follows, record)| async move {
+                if !follows {
+                    return (place, self.record_refusal(caller, replica, record).await);
+                }
+                let recorded = self.record_others(caller, &record).await.map(|()| true);
+                // The audit log already has the items that succeeded.
+                (place, recorded.map_err(ServiceError::after_commit))
+            });
+        let refusals: Vec<_> = refusals.collect();
+        for (place, is_recorded) in join_all(refusals).await {
+            are_recorded[place] = is_recorded;
+        }
+        are_recorded
     }
 
     /// Records the refused items of a batch after those that succeeded.

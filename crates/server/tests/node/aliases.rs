@@ -7,7 +7,7 @@ use futures::future::join_all;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tonic::{Code, Status};
 
-async fn create(world: &World, alias: &str, key: &str) -> Result<wire::Alias, Status> {
+pub(crate) async fn create(world: &World, alias: &str, key: &str) -> Result<wire::Alias, Status> {
     let request = wire::CreateAliasRequest {
         request_id: vec![],
         alias: alias.to_owned(),
@@ -18,7 +18,12 @@ async fn create(world: &World, alias: &str, key: &str) -> Result<wire::Alias, St
 }
 
 /// Returns the key that the alias named before.
-async fn update(world: &World, alias: &str, key: &str, from: &str) -> Result<String, Status> {
+pub(crate) async fn update(
+    world: &World,
+    alias: &str,
+    key: &str,
+    from: &str,
+) -> Result<String, Status> {
     let request = wire::UpdateAliasRequest {
         request_id: vec![],
         alias: alias.to_owned(),

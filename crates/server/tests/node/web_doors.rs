@@ -49,6 +49,12 @@ pub(crate) async fn encrypt(world: &World, token: &str) -> (u16, String) {
     answer(send(world, &(head + BODY)).await).await
 }
 
+/// Posts to a path below the mount `demo`.
+pub(crate) async fn post(world: &World, token: &str, path: &str, body: &str) -> (u16, String) {
+    let head = head(token, &format!("content-length: {}", body.len()));
+    answer(send(world, &(head.replace("encrypt/first", path) + body)).await).await
+}
+
 /// Logs in at the door for Vault.
 pub(crate) async fn token(world: &World, credential: &str) -> String {
     let body = format!(r#"{{"role_id":"app","secret_id":"{credential}"}}"#);

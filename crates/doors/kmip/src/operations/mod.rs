@@ -17,6 +17,7 @@ use crate::failure::Result;
 use crate::spec::{Enumeration as _, ObjectType, Operation, Question, Tag, VERSIONS};
 use crate::ttlv::{Item, Ttlv};
 use crate::version::Version;
+use conclave_door_kit::optimistic::OptimisticRead;
 use std::pin::Pin;
 
 type Fields = Result<Vec<Ttlv>>;
@@ -34,6 +35,20 @@ impl Operation {
                     | Self::Revoke
                     | Self::Destroy
             )
+    }
+
+    fn uses_object(self) -> bool {
+        matches!(
+            self,
+            Self::Get
+                | Self::Export
+                | Self::Encrypt
+                | Self::Decrypt
+                | Self::Sign
+                | Self::SignatureVerify
+                | Self::Mac
+                | Self::MacVerify
+        )
     }
 
     fn makes(self) -> bool {
@@ -54,6 +69,22 @@ impl Operation {
 
 impl Call<'_> {
     pub(crate) async fn run(&mut self, operation: Operation, payload: Item<'_>) -> Fields {
+        if operation.uses_object() {
+            let mut caller = self.caller.clone();
+            let read = OptimisticRead::begin(&mut caller);
+            let mut call = Call {
+                caller: &caller,
+                ..self.clone()
+            };
+            let fields = call.attempt(operation, payload).await;
+            if read.end() {
+                return fields;
+            }
+        }
+        self.attempt(operation, payload).await
+    }
+
+    async fn attempt(&mut self, operation: Operation, payload: Item<'_>) -> Fields {
         use Operation as It;
         // In boxes, so that a small operation does not need the memory of the largest one.
         let work: Pin<Box<dyn Future<Output = Fields> + Send>> = match operation {

@@ -1,7 +1,7 @@
 //! What the door refuses without a call, what it tells strangers, and how it words the node's refusals.
 
 use super::{Ask as _, ciphertext, head, read, status, visit};
-use crate::limits::{BATCH_GROUPS_MAX, BATCH_ITEMS_MAX, PARAMETERS_MAX, SETTINGS_BODY_BYTES_MAX};
+use crate::limits::{BATCH_ITEMS_MAX, PARAMETERS_MAX, SETTINGS_BODY_BYTES_MAX};
 use conclave_door_kit::{Proof, WebDoor as _};
 use conclave_examples::Node;
 use serde_json::{Value, json};
@@ -143,17 +143,10 @@ async fn malformed_bodies_are_refused_and_not_repeated() {
 #[tokio::test]
 async fn a_batch_has_bounds() {
     let many = vec![json!({"plaintext": ""}); BATCH_ITEMS_MAX + 1];
-    let contexts = (0..=BATCH_GROUPS_MAX).map(|it| json!({"plaintext": "", "context": 1000 + it}));
-    for items in [many, contexts.collect()] {
-        let body = json!({ "batch_input": items });
-        let (_, answer) = Node::default().ask("POST t/encrypt/k", body).await;
-        assert!(
-            answer["errors"][0]
-                .as_str()
-                .unwrap()
-                .starts_with("too many")
-        );
-    }
+    let body = json!({ "batch_input": many });
+    let (_, answer) = Node::default().ask("POST t/encrypt/k", body).await;
+    let error = answer["errors"][0].as_str().unwrap();
+    assert!(error.starts_with("too many"), "{error}");
 }
 
 #[tokio::test]

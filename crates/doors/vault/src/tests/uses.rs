@@ -78,9 +78,10 @@ async fn encrypt_creates_a_missing_key_if_the_caller_may() {
 }
 
 #[tokio::test]
-async fn a_batch_keeps_its_order_across_calls() {
+async fn a_batch_keeps_its_order_across_groups() {
     for (chosen, expected) in [(None, 400), (Some(207), 207)] {
-        let node = Node::default().answers(encrypted(2)).answers(encrypted(1));
+        let results = [encrypted(2).results, encrypted(1).results].concat();
+        let node = Node::default().answers(v1::BatchEncryptResponse { results });
         let body = json!({"partial_failure_response_code": chosen, "batch_input": [
             {"plaintext": "", "reference": "a"},
             {"plaintext": "!", "reference": "b"},
@@ -97,6 +98,28 @@ async fn a_batch_keeps_its_order_across_calls() {
             (expected, &results)
         );
     }
+}
+
+#[tokio::test]
+async fn a_group_that_the_node_cannot_verify_now_is_not_called_invalid() {
+    let away = v1::ItemError {
+        code: Code::Unavailable.into(),
+        ..failed("HSM_FAILED")
+    };
+    let valid = v1::VerifyMacResponse::default();
+    let node = Node::default()
+        .answers(key(HmacSha256, &[Active, Active]))
+        .answers(results!(
+            BatchVerifyMacResponse,
+            batch_verify_mac_response,
+            Ok(valid),
+            Error(away)
+        ));
+    let items = [1, 2].map(|it| json!({"input": "", "hmac": format!("vault:v{it}:AAAA")}));
+    let (status, _) = node
+        .ask("POST t/verify/k", json!({"batch_input": items}))
+        .await;
+    assert_eq!(status, 503);
 }
 
 #[tokio::test]

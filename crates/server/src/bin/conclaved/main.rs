@@ -24,7 +24,6 @@ use conclave_storage::RocksStorage;
 use conclave_tls::{CertificateKey, TlsError, server_name};
 use running::{Running, told_to_stop};
 use std::io::Write as _;
-use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -188,7 +187,6 @@ fn main() -> ExitCode {
 
 fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers())
         .enable_all()
         .build()
     {
@@ -200,13 +198,6 @@ fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
         Err(error) if hsm::is_of_pin(&error) => fail(3, &format!("{error:#}")),
         Err(error) => fail(1, &format!("{error:#}")),
     }
-}
-
-/// Leaves one core to the threads of the disk and of the HSM. On a machine with few cores, another thread costs more in
-/// switching than it gains (docs/start/performance.md).
-fn workers() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    cores.saturating_sub(1).max(1)
 }
 
 fn fail(code: u8, why: &str) -> ExitCode {

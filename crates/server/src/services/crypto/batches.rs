@@ -1,4 +1,5 @@
-//! Batches: a call for one item is a batch of one. A batch waits for its turn, and has a result for each item.
+//! Batches: a call for one item is a batch of one, and a batch without groups is one group.
+//! A batch waits for its turn, and has a result for each item.
 
 use super::CryptoApi;
 use crate::callers::{Caller, Turn};
@@ -13,19 +14,54 @@ pub(super) fn only<T>(results: Results<T>) -> Result<T, ServiceError> {
     results.into_iter().next().expect(ONE_EACH)
 }
 
+/// Reads the items of all groups, in order. `read` also gets the number of the item's group.
+pub(super) fn read_items<'a, G, I: 'a, T>(
+    groups: &'a [G],
+    items: fn(&G) -> &[I],
+    read: impl Fn(usize, &'a I) -> Result<T, ServiceError>,
+) -> Results<T> {
+    let groups = groups.iter().enumerate();
+    let all = groups.flat_map(|(number, group)| items(group).iter().map(move |it| (number, it)));
+    all.map(|(number, it)| read(number, it)).collect()
+}
+
+/// For a field that chooses another kind of use.
+pub(super) fn in_all_or_none<T>(
+    field: &'static str,
+    of_groups: Vec<Option<T>>,
+) -> Result<Option<Vec<T>>, ServiceError> {
+    if of_groups.iter().all(Option::is_none) {
+        return Ok(None);
+    }
+    let all: Option<_> = of_groups.into_iter().collect();
+    all.map(Some)
+        .ok_or_else(|| ServiceError::invalid(field, "set it in all groups, or in none"))
+}
+
 /// Answers batch calls. Each row is one, with its request, the message and module of its response, and the method that
-/// works on the items.
+/// works on the groups. Their secrets are wiped afterwards.
 macro_rules! batch_calls {
     ($($call:ident($Request:ident) -> $Response:ident, $module:ident: $work:ident;)+) => {
         impl CryptoApi {
             $(pub(super) async fn $call(
                 &self,
                 caller: &Caller,
-                asked: wire::$Request,
+                mut asked: wire::$Request,
             ) -> Result<wire::$Response, ServiceError> {
                 use wire::$module::{Result as Item, result::Result as Came};
-                let _turn = self.begin_batch(caller, asked.items.len()).await?;
-                let results = each(self.$work(caller, asked).await?)?;
+                let mut groups = Zeroizing::new(std::mem::take(&mut asked.groups));
+                asked.request_id = Vec::new();
+                if groups.is_empty() {
+                    groups.push(asked);
+                } else if *Zeroizing::new(asked) != wire::$Request::default()
+                    || groups.iter().any(|it| it.items.is_empty() || !it.groups.is_empty())
+                {
+                    let rule = "give each group its items, and set only `request_id` beside the groups";
+                    return Err(ServiceError::invalid("groups", rule));
+                }
+                let items = groups.iter().map(|it| it.items.len()).sum();
+                let _turn = self.begin_batch(caller, items).await?;
+                let results = each(self.$work(caller, &mut groups).await?)?;
                 let item = |came: Result<_, _>| Item {
                     result: Some(came.map_or_else(Came::Error, Came::Ok)),
                 };

@@ -1,6 +1,6 @@
 //! Encrypts and decrypts messages, and re-encrypts them inside the node.
 
-use super::batches::{batch_calls, each, only};
+use super::batches::{batch_calls, each, in_all_or_none, only, read_items};
 use super::{CryptoApi, check_bytes, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
@@ -12,6 +12,7 @@ use crate::uses::{
 };
 use conclave_crypto::{OVERHEAD_BYTES, SecretBytes};
 use conclave_proto::v1 as wire;
+use std::mem::take;
 use zeroize::Zeroizing;
 
 batch_calls! {
@@ -71,55 +72,53 @@ impl CryptoApi {
             plaintext: asked.plaintext,
             aad: asked.aad,
         };
-        let batch = wire::BatchEncryptRequest {
-            request_id: asked.request_id,
+        let mut batch = Zeroizing::new([wire::BatchEncryptRequest {
             key: asked.key,
             version: asked.version,
             context: asked.context,
             items: vec![item],
-            as_vault: None,
-        };
-        only(self.encrypt_items(caller, batch).await?)
+            ..Default::default()
+        }]);
+        only(self.encrypt_items(caller, &mut *batch).await?)
     }
 
-    /// The valid items are encrypted under one version, and share an audit record.
+    /// The valid items of a group are encrypted under one version, and share an audit record.
     async fn encrypt_items(
         &self,
         caller: &Caller,
-        asked: wire::BatchEncryptRequest,
+        groups: &mut [wire::BatchEncryptRequest],
     ) -> Result<Results<wire::EncryptResponse>, ServiceError> {
-        let items = asked.items.into_iter();
-        let items: Vec<_> = items
-            .map(|it| (Zeroizing::new(it.plaintext), it.aad))
-            .collect();
-        let (key, context) = (
-            self.named(caller, &asked.key, asked.version).await?,
-            convert::context(asked.context)?,
+        let mut terms = Vec::with_capacity(groups.len());
+        for it in &mut *groups {
+            let key = self.named(caller, &it.key, it.version).await?;
+            let context = convert::context(take(&mut it.context))?;
+            if let Some(as_vault) = &it.as_vault {
+                check_vault_context(&as_vault.context, context.is_empty())?;
+            }
+            terms.push((key, context));
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| Ok((group, plaintext(&it.plaintext, &it.aad)?)),
         );
-        let items = items
-            .iter()
-            .map(|(bytes, aad)| Ok(((), plaintext(bytes, aad)?)));
-        if let Some(vault_context) = asked.as_vault.map(|it| Zeroizing::new(it.context)) {
-            check_vault_context(&vault_context, context.is_empty())?;
-            let encrypt = |(), items| EncryptAsVault {
-                key: &key,
-                context: &vault_context,
+        let as_vault = groups.iter().map(|it| it.as_vault.as_ref()).collect();
+        if let Some(as_vault) = in_all_or_none("as_vault", as_vault)? {
+            let encrypt = |group: usize, items| EncryptAsVault {
+                key: &terms[group].0,
+                context: &as_vault[group].context,
                 items,
             };
             let answer = |made, permit: &<EncryptAsVault<'_> as Use>::Permit| {
                 encrypted(made, &permit.chosen)
             };
-            return Ok(self
-                .0
-                .run_items(caller, items.collect(), encrypt, answer)
-                .await);
+            return Ok(self.0.run_items(caller, items, encrypt, answer).await);
         }
-        let encrypt = |(), items| Encrypt {
-            key: &key,
-            context: &context,
+        let encrypt = |group: usize, items| Encrypt {
+            key: &terms[group].0,
+            context: &terms[group].1,
             items,
         };
-        let items = items.collect();
         Ok(self.0.run_items(caller, items, encrypt, encrypted).await)
     }
 
@@ -133,74 +132,69 @@ impl CryptoApi {
             aad: asked.aad,
         };
         let batch = wire::BatchDecryptRequest {
-            request_id: asked.request_id,
             key: asked.key,
             context: asked.context,
             items: vec![item],
+            ..Default::default()
         };
-        only(self.decrypt_items(caller, batch).await?)
+        only(self.decrypt_items(caller, &mut [batch]).await?)
     }
 
-    /// Messages of one key version share an audit record.
+    /// A group's messages of one key version share an audit record.
     async fn decrypt_items(
         &self,
         caller: &Caller,
-        asked: wire::BatchDecryptRequest,
+        groups: &mut [wire::BatchDecryptRequest],
     ) -> Result<Results<wire::DecryptResponse>, ServiceError> {
-        let context = convert::context(asked.context)?;
-        let named = self.0.optional_key_name(caller, &asked.key).await?;
-        let items = asked.items.iter().map(|it| {
-            let message = message(&it.ciphertext, &it.aad)?;
-            Ok((version_of(message.blob)?, message))
-        });
-        let decrypt = |version, items| Decrypt {
+        let mut terms = Vec::with_capacity(groups.len());
+        for it in &mut *groups {
+            let context = convert::context(take(&mut it.context))?;
+            terms.push((self.0.optional_key_name(caller, &it.key).await?, context));
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                let message = message(&it.ciphertext, &it.aad)?;
+                Ok(((group, version_of(message.blob)?), message))
+            },
+        );
+        let decrypt = |(group, version): (usize, _), items| Decrypt {
             version,
-            named: named.as_ref(),
-            context: &context,
+            named: terms[group].0.as_ref(),
+            context: &terms[group].1,
             items,
         };
-        let items = items.collect();
         Ok(self.0.run_items(caller, items, decrypt, decrypted).await)
     }
 
-    /// The valid items share an audit record.
+    /// The valid items of a group share an audit record.
     async fn decrypt_foreign_items(
         &self,
         caller: &Caller,
-        asked: wire::BatchDecryptForeignRequest,
+        groups: &mut [wire::BatchDecryptForeignRequest],
     ) -> Result<Results<wire::DecryptResponse>, ServiceError> {
-        use wire::ForeignFormat::{Bare, Unspecified, Vault};
-        check_size("vault_context", &asked.vault_context)?;
-        let format = match asked.format() {
-            Bare if asked.vault_context.is_empty() => {
-                Format::Bare(convert::context(asked.context)?)
-            }
-            Vault if asked.context.is_empty() => Format::Vault(&asked.vault_context),
-            Bare | Vault | Unspecified => {
-                let rule = "must be BARE without `vault_context`, or VAULT without `context`";
-                return Err(ServiceError::invalid("format", rule));
-            }
-        };
-        let key = self.named(caller, &asked.key, asked.version).await?;
-        let items = asked.items.iter().map(|it| {
-            check_size("aad", &it.aad)?;
-            check_bytes(
-                "ciphertext",
-                &it.ciphertext,
-                PLAINTEXT_BYTES_MAX + OVERHEAD_BYTES,
-            )?;
-            let (blob, aad) = (&*it.ciphertext, &*it.aad);
-            Ok(((), Message { blob, aad }))
-        });
-        let decrypt = |(), items| DecryptForeign {
-            key: &key,
-            format: &format,
+        let (groups, mut terms) = (&*groups, Vec::new());
+        for it in groups {
+            let format = foreign_format(it)?;
+            terms.push((self.named(caller, &it.key, it.version).await?, format));
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                check_size("aad", &it.aad)?;
+                let (blob, aad) = (&*it.ciphertext, &*it.aad);
+                check_bytes("ciphertext", blob, PLAINTEXT_BYTES_MAX + OVERHEAD_BYTES)?;
+                Ok((group, Message { blob, aad }))
+            },
+        );
+        let decrypt = |group: usize, items| DecryptForeign {
+            key: &terms[group].0,
+            format: &terms[group].1,
             items,
         };
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), decrypt, decrypted)
-            .await)
+        Ok(self.0.run_items(caller, items, decrypt, decrypted).await)
     }
 
     pub(super) async fn re_encrypt(
@@ -214,61 +208,64 @@ impl CryptoApi {
             destination_aad: asked.destination_aad,
         };
         let batch = wire::BatchReEncryptRequest {
-            request_id: asked.request_id,
             context: asked.context,
             destination_key: asked.destination_key,
             destination_context: asked.destination_context,
             replace_context: asked.replace_context,
             items: vec![item],
+            ..Default::default()
         };
-        only(self.re_encrypt_items(caller, batch).await?)
+        only(self.re_encrypt_items(caller, &mut [batch]).await?)
     }
 
-    /// Messages of one key version share an audit record.
+    /// A group's messages of one key version share an audit record.
     async fn re_encrypt_items(
         &self,
         caller: &Caller,
-        asked: wire::BatchReEncryptRequest,
+        groups: &mut [wire::BatchReEncryptRequest],
     ) -> Result<Results<wire::ReEncryptResponse>, ServiceError> {
-        let to = self
-            .0
-            .optional_key_name(caller, &asked.destination_key)
-            .await?;
-        let context = convert::context(asked.context)?;
         let not_replaced =
             |field| ServiceError::invalid(field, "can be used only with replace_context");
-        if !asked.replace_context && !asked.destination_context.is_empty() {
-            return Err(not_replaced("destination_context"));
-        }
-        let new_context = if asked.replace_context {
-            &convert::context(asked.destination_context)?
-        } else {
-            &context
-        };
-        let items = asked.items.iter().map(|it| {
-            check_size("aad", &it.aad)?;
-            check_size("destination_aad", &it.destination_aad)?;
-            if !asked.replace_context && !it.destination_aad.is_empty() {
-                return Err(not_replaced("destination_aad"));
+        let mut terms = Vec::with_capacity(groups.len());
+        for it in &mut *groups {
+            let to = self
+                .0
+                .optional_key_name(caller, &it.destination_key)
+                .await?;
+            let context = convert::context(take(&mut it.context))?;
+            if !it.replace_context && !it.destination_context.is_empty() {
+                return Err(not_replaced("destination_context"));
             }
-            let (blob, aad) = (&*it.ciphertext, &*it.aad);
-            let moved = Moved {
-                message: Message { blob, aad },
-                new_aad: if asked.replace_context {
-                    &it.destination_aad
-                } else {
-                    aad
-                },
-            };
-            Ok((version_of(blob)?, moved))
-        });
-        let re_encrypt = |from, items: Vec<_>| ReEncrypt {
-            from,
-            to: to.as_ref(),
-            context: &context,
-            new_context,
-            replaces_aad: items.iter().any(Moved::replaces_aad),
-            items,
+            let new_context = convert::context(take(&mut it.destination_context))?;
+            terms.push((to, context, it.replace_context.then_some(new_context)));
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                check_size("aad", &it.aad)?;
+                check_size("destination_aad", &it.destination_aad)?;
+                let (blob, aad, replaces) = (&*it.ciphertext, &*it.aad, terms[group].2.is_some());
+                if !replaces && !it.destination_aad.is_empty() {
+                    return Err(not_replaced("destination_aad"));
+                }
+                let moved = Moved {
+                    message: Message { blob, aad },
+                    new_aad: if replaces { &it.destination_aad } else { aad },
+                };
+                Ok(((group, version_of(blob)?), moved))
+            },
+        );
+        let re_encrypt = |(group, from): (usize, _), items: Vec<_>| {
+            let (to, context, new_context) = &terms[group];
+            ReEncrypt {
+                from,
+                to: to.as_ref(),
+                context,
+                new_context: new_context.as_ref().unwrap_or(context),
+                replaces_aad: items.iter().any(Moved::replaces_aad),
+                items,
+            }
         };
         let answer = |ciphertext, (from, to): &(Chosen, Chosen)| wire::ReEncryptResponse {
             ciphertext,
@@ -279,9 +276,21 @@ impl CryptoApi {
             key: to.name.to_string(),
             version: to.number.0,
         };
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), re_encrypt, answer)
-            .await)
+        Ok(self.0.run_items(caller, items, re_encrypt, answer).await)
+    }
+}
+
+fn foreign_format(asked: &wire::BatchDecryptForeignRequest) -> Result<Format<'_>, ServiceError> {
+    use wire::ForeignFormat::{Bare, Unspecified, Vault};
+    check_size("vault_context", &asked.vault_context)?;
+    match asked.format() {
+        Bare if asked.vault_context.is_empty() => {
+            Ok(Format::Bare(convert::context(asked.context.clone())?))
+        }
+        Vault if asked.context.is_empty() => Ok(Format::Vault(&asked.vault_context)),
+        Bare | Vault | Unspecified => {
+            let rule = "must be BARE without `vault_context`, or VAULT without `context`";
+            Err(ServiceError::invalid("format", rule))
+        }
     }
 }

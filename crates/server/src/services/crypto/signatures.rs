@@ -1,6 +1,6 @@
 //! Makes and verifies signatures and message authentication codes.
 
-use super::batches::{batch_calls, each, only};
+use super::batches::{batch_calls, each, in_all_or_none, only, read_items};
 use super::{CryptoApi, check_size};
 use crate::callers::Caller;
 use crate::error::ServiceError;
@@ -14,42 +14,16 @@ use wire::batch_sign_request::item::Input as ToSign;
 use wire::batch_verify_request::item::Input as ToVerify;
 use zeroize::Zeroizing;
 
-/// The input that is to be signed, or that was signed.
-enum Given {
-    Message(Zeroizing<Vec<u8>>),
-    Digest(Zeroizing<Vec<u8>>),
+fn input(given: Option<Input<'_>>) -> Result<Input<'_>, ServiceError> {
+    if let Some(Input::Message(message)) = given {
+        check_size("message", message)?;
+    }
+    let rule = "a message or a digest of it must be given";
+    given.ok_or_else(|| ServiceError::invalid("input", rule))
 }
 
-impl From<ToSign> for Given {
-    fn from(input: ToSign) -> Self {
-        match input {
-            ToSign::Message(message) => Self::Message(message.into()),
-            ToSign::Digest(digest) => Self::Digest(digest.into()),
-        }
-    }
-}
-
-impl From<ToVerify> for Given {
-    fn from(input: ToVerify) -> Self {
-        match input {
-            ToVerify::Message(message) => Self::Message(message.into()),
-            ToVerify::Digest(digest) => Self::Digest(digest.into()),
-        }
-    }
-}
-
-fn input(given: Option<&Given>) -> Result<Input<'_>, ServiceError> {
-    match given {
-        Some(Given::Message(message)) => {
-            check_size("message", message)?;
-            Ok(Input::Message(message))
-        }
-        Some(Given::Digest(digest)) => Ok(Input::Digest(digest)),
-        None => {
-            let rule = "a message or a digest of it must be given";
-            Err(ServiceError::invalid("input", rule))
-        }
-    }
+fn scheme_of(asked: i32) -> impl Fn(Algorithm) -> Result<Scheme, ServiceError> {
+    move |algorithm| convert::scheme(asked, algorithm)
 }
 
 fn vault_hash(value: i32) -> Result<Option<HmacHash>, ServiceError> {
@@ -85,29 +59,42 @@ impl CryptoApi {
             Input::Message(message) => ToSign::Message(message),
             Input::Digest(digest) => ToSign::Digest(digest),
         });
-        let batch = wire::BatchSignRequest {
-            request_id: asked.request_id,
+        let mut batch = Zeroizing::new([wire::BatchSignRequest {
             key: asked.key,
             version: asked.version,
             scheme: asked.scheme,
             items: vec![wire::batch_sign_request::Item { input }],
-        };
-        only(self.sign_items(caller, batch).await?)
+            ..Default::default()
+        }]);
+        only(self.sign_items(caller, &mut *batch).await?)
     }
 
     async fn sign_items(
         &self,
         caller: &Caller,
-        asked: wire::BatchSignRequest,
+        groups: &mut [wire::BatchSignRequest],
     ) -> Result<Results<wire::SignResponse>, ServiceError> {
-        let items = asked.items.into_iter();
-        let items: Vec<_> = items.map(|it| it.input.map(Given::from)).collect();
-        let key = self.named(caller, &asked.key, asked.version).await?;
-        let items = items.iter().map(|it| Ok(((), input(it.as_ref())?)));
-        let scheme = |algorithm: Algorithm| convert::scheme(asked.scheme, algorithm);
-        let sign = |(), inputs| Signatures {
-            key: &key,
-            scheme: &scheme,
+        let mut terms = Vec::with_capacity(groups.len());
+        for it in &*groups {
+            terms.push((
+                self.named(caller, &it.key, it.version).await?,
+                scheme_of(it.scheme),
+            ));
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                let given = it.input.as_ref().map(|it| match it {
+                    ToSign::Message(message) => Input::Message(message),
+                    ToSign::Digest(digest) => Input::Digest(digest),
+                });
+                Ok((group, input(given)?))
+            },
+        );
+        let sign = |group: usize, inputs| Signatures {
+            key: &terms[group].0,
+            scheme: &terms[group].1,
             any_salt: false,
             task: Task::Make(inputs),
         };
@@ -118,10 +105,7 @@ impl CryptoApi {
             version: chosen.number.0,
             scheme: convert::wire_scheme(*scheme).into(),
         };
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), sign, answer)
-            .await)
+        Ok(self.0.run_items(caller, items, sign, answer).await)
     }
 
     pub(super) async fn verify(
@@ -138,34 +122,44 @@ impl CryptoApi {
             input,
             signature: asked.signature,
         };
-        let batch = wire::BatchVerifyRequest {
-            request_id: asked.request_id,
+        let mut batch = Zeroizing::new([wire::BatchVerifyRequest {
             key: asked.key,
             version: asked.version,
             scheme: asked.scheme,
             any_salt_length: asked.any_salt_length,
             items: vec![item],
-        };
-        only(self.verify_items(caller, batch).await?)
+            ..Default::default()
+        }]);
+        only(self.verify_items(caller, &mut *batch).await?)
     }
 
     async fn verify_items(
         &self,
         caller: &Caller,
-        asked: wire::BatchVerifyRequest,
+        groups: &mut [wire::BatchVerifyRequest],
     ) -> Result<Results<wire::VerifyResponse>, ServiceError> {
-        let items = asked.items.into_iter();
-        let items: Vec<_> = items
-            .map(|it| (it.input.map(Given::from), it.signature))
-            .collect();
-        let key = self.named(caller, &asked.key, asked.version).await?;
-        let items = items.iter();
-        let items = items.map(|(it, signature)| Ok(((), (input(it.as_ref())?, &**signature))));
-        let scheme = |algorithm: Algorithm| convert::scheme(asked.scheme, algorithm);
-        let verify = |(), items| Signatures {
-            key: &key,
-            scheme: &scheme,
-            any_salt: asked.any_salt_length,
+        let (groups, mut terms) = (&*groups, Vec::new());
+        for it in groups {
+            terms.push((
+                self.named(caller, &it.key, it.version).await?,
+                scheme_of(it.scheme),
+            ));
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                let given = it.input.as_ref().map(|it| match it {
+                    ToVerify::Message(message) => Input::Message(message),
+                    ToVerify::Digest(digest) => Input::Digest(digest),
+                });
+                Ok((group, (input(given)?, &*it.signature)))
+            },
+        );
+        let verify = |group: usize, items| Signatures {
+            key: &terms[group].0,
+            scheme: &terms[group].1,
+            any_salt: groups[group].any_salt_length,
             task: Task::Verify(items),
         };
         let answer = |_, (chosen, _): &(Chosen, Scheme)| wire::VerifyResponse {
@@ -173,10 +167,7 @@ impl CryptoApi {
             key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), verify, answer)
-            .await)
+        Ok(self.0.run_items(caller, items, verify, answer).await)
     }
 
     pub(super) async fn generate_mac(
@@ -185,30 +176,35 @@ impl CryptoApi {
         asked: wire::GenerateMacRequest,
     ) -> Result<wire::GenerateMacResponse, ServiceError> {
         let message = asked.message;
-        let batch = wire::BatchGenerateMacRequest {
-            request_id: asked.request_id,
+        let mut batch = Zeroizing::new([wire::BatchGenerateMacRequest {
             key: asked.key,
             version: asked.version,
             items: vec![wire::batch_generate_mac_request::Item { message }],
             ..Default::default()
-        };
-        only(self.generate_macs(caller, batch).await?)
+        }]);
+        only(self.generate_macs(caller, &mut *batch).await?)
     }
 
     async fn generate_macs(
         &self,
         caller: &Caller,
-        asked: wire::BatchGenerateMacRequest,
+        groups: &mut [wire::BatchGenerateMacRequest],
     ) -> Result<Results<wire::GenerateMacResponse>, ServiceError> {
-        let items = asked.items.into_iter();
-        let items: Vec<_> = items.map(|it| Zeroizing::new(it.message)).collect();
-        let key = self.named(caller, &asked.key, asked.version).await?;
-        let items = items.iter().map(|message| {
-            check_size("message", message)?;
-            Ok(((), message.as_slice()))
-        });
-        let make = |(), messages| Codes {
-            key: &key,
+        let (mut keys, mut hashes) = (Vec::new(), Vec::new());
+        for it in &*groups {
+            keys.push(self.named(caller, &it.key, it.version).await?);
+            hashes.push(vault_hash(it.vault_hash)?);
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                check_size("message", &it.message)?;
+                Ok((group, &*it.message))
+            },
+        );
+        let make = |group: usize, messages| Codes {
+            key: &keys[group],
             task: Task::Make(messages),
         };
         let answer = |mac, chosen: &Chosen| wire::GenerateMacResponse {
@@ -217,23 +213,18 @@ impl CryptoApi {
             key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
-        if let Some(hash) = vault_hash(asked.vault_hash)? {
-            let make = |(), messages: Vec<_>| HmacAsVault {
-                key: &key,
-                hash,
+        if let Some(hashes) = in_all_or_none("vault_hash", hashes)? {
+            let make = |group: usize, messages: Vec<_>| HmacAsVault {
+                key: &keys[group],
+                hash: hashes[group],
                 items: messages.into_iter().map(|it| (it, None)).collect(),
             };
             return Ok(self
                 .0
-                .run_items(caller, items.collect(), make, |mac, (chosen, _)| {
-                    answer(mac, chosen)
-                })
+                .run_items(caller, items, make, |mac, (chosen, _)| answer(mac, chosen))
                 .await);
         }
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), make, answer)
-            .await)
+        Ok(self.0.run_items(caller, items, make, answer).await)
     }
 
     pub(super) async fn verify_mac(
@@ -245,32 +236,35 @@ impl CryptoApi {
             message: asked.message,
             mac: asked.mac,
         };
-        let batch = wire::BatchVerifyMacRequest {
-            request_id: asked.request_id,
+        let mut batch = Zeroizing::new([wire::BatchVerifyMacRequest {
             key: asked.key,
             version: asked.version,
             items: vec![item],
             ..Default::default()
-        };
-        only(self.verify_macs(caller, batch).await?)
+        }]);
+        only(self.verify_macs(caller, &mut *batch).await?)
     }
 
     async fn verify_macs(
         &self,
         caller: &Caller,
-        asked: wire::BatchVerifyMacRequest,
+        groups: &mut [wire::BatchVerifyMacRequest],
     ) -> Result<Results<wire::VerifyMacResponse>, ServiceError> {
-        let items = asked.items.into_iter();
-        let items: Vec<_> = items
-            .map(|it| (Zeroizing::new(it.message), it.mac))
-            .collect();
-        let key = self.named(caller, &asked.key, asked.version).await?;
-        let items = items.iter().map(|(message, mac)| {
-            check_size("message", message)?;
-            Ok(((), (message.as_slice(), mac.as_slice())))
-        });
-        let verify = |(), items| Codes {
-            key: &key,
+        let (mut keys, mut hashes) = (Vec::new(), Vec::new());
+        for it in &*groups {
+            keys.push(self.named(caller, &it.key, it.version).await?);
+            hashes.push(vault_hash(it.vault_hash)?);
+        }
+        let items = read_items(
+            groups,
+            |it| &it.items,
+            |group, it| {
+                check_size("message", &it.message)?;
+                Ok((group, (&*it.message, &*it.mac)))
+            },
+        );
+        let verify = |group: usize, items| Codes {
+            key: &keys[group],
             task: Task::Verify(items),
         };
         let answer = |_, chosen: &Chosen| wire::VerifyMacResponse {
@@ -278,10 +272,10 @@ impl CryptoApi {
             key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
         };
-        if let Some(hash) = vault_hash(asked.vault_hash)? {
-            let verify = |(), items: Vec<_>| HmacAsVault {
-                key: &key,
-                hash,
+        if let Some(hashes) = in_all_or_none("vault_hash", hashes)? {
+            let verify = |group: usize, items: Vec<_>| HmacAsVault {
+                key: &keys[group],
+                hash: hashes[group],
                 items: items
                     .into_iter()
                     .map(|(it, code)| (it, Some(code)))
@@ -289,14 +283,11 @@ impl CryptoApi {
             };
             return Ok(self
                 .0
-                .run_items(caller, items.collect(), verify, |made, (chosen, _)| {
+                .run_items(caller, items, verify, |made, (chosen, _)| {
                     answer(made, chosen)
                 })
                 .await);
         }
-        Ok(self
-            .0
-            .run_items(caller, items.collect(), verify, answer)
-            .await)
+        Ok(self.0.run_items(caller, items, verify, answer).await)
     }
 }

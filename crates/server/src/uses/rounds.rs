@@ -1,0 +1,247 @@
+//! The one path of all uses: decide, compute, and commit the records (docs/adr/0002). All uses of a call take each step together, so
+//! they need one round of the quorum (docs/adr/0071).
+
+use super::run::AnyUse;
+use crate::callers::Caller;
+use crate::context::NodeContext;
+use crate::error::ServiceError::{self, UnknownDataKey, UnknownKeyId};
+use crate::limits::{DECISIONS_MAX, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
+use crate::material::Unsealed;
+use crate::telemetry::{Stage, Stopwatch};
+use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, UseRecord};
+use conclave_raft::Replica;
+use futures::future::join_all;
+use std::sync::Arc;
+use tokio::task::yield_now;
+
+/// The name under which metrics count a use.
+type Keyring = Option<Arc<str>>;
+
+pub(super) struct Running<'a> {
+    work: &'a mut dyn AnyUse,
+    keyring: Keyring,
+    /// `None` as long as the use needs another round.
+    end: Option<Result<(), ServiceError>>,
+}
+
+/// A use within one round.
+struct Decided<'r, 'a> {
+    running: &'r mut Running<'a>,
+    record: UseRecord,
+    /// The refusal, or later the error of the computation.
+    error: Option<ServiceError>,
+}
+
+impl<'a> Running<'a> {
+    pub(super) fn new(work: &'a mut dyn AnyUse) -> Self {
+        Self {
+            work,
+            keyring: None,
+            end: None,
+        }
+    }
+}
+
+fn is_about_existence(error: &ServiceError) -> bool {
+    matches!(
+        error,
+        UnknownKeyId | UnknownDataKey(_) | ServiceError::Refused(Refusal::DataKey(_))
+    )
+}
+
+fn blank_record(caller: &Caller, operation: Operation) -> UseRecord {
+    UseRecord {
+        request: caller.request,
+        attempt: caller.attempt,
+        principal: caller.principal.clone(),
+        authentication: caller.authentication,
+        source: caller.source.clone(),
+        operation,
+        key: None,
+        destination: None,
+        data_key: None,
+        context: EncryptionContext::default(),
+        destination_context: EncryptionContext::default(),
+        aad_replaced: false,
+        count: 0,
+        refusal: None,
+        exported_to: None,
+        holds: None,
+        later: Later::default(),
+    }
+}
+
+impl NodeContext {
+    /// Starts a use again on the new state whenever its decision was not current. The results of a use may be released only after `Ok`.
+    pub(super) async fn run_until_recorded(
+        &self,
+        caller: &Caller,
+        mut uses: Vec<Running<'_>>,
+        stopwatch: &mut Stopwatch<'_>,
+    ) -> Vec<(Result<(), ServiceError>, Keyring)> {
+        let rounds = self.run_rounds(caller, &mut uses, stopwatch).await;
+        let unfinished = rounds.err().unwrap_or(ServiceError::Contended);
+        let end = |it: Running<'_>| {
+            (
+                it.end.unwrap_or_else(|| Err(unfinished.clone())),
+                it.keyring,
+            )
+        };
+        uses.into_iter().map(end).collect()
+    }
+
+    /// An error is that of all uses which have not ended.
+    async fn run_rounds(
+        &self,
+        caller: &Caller,
+        uses: &mut [Running<'_>],
+        stopwatch: &mut Stopwatch<'_>,
+    ) -> Result<(), ServiceError> {
+        let mut has_caught_up = false;
+        for round in 0..DECISIONS_MAX {
+            let Some(next) = uses.iter().find(|it| it.end.is_none()) else {
+                break;
+            };
+            let operation = next.work.operation();
+            self.regain_slot(caller)?;
+            let (unsealed, replica) = self.get_ready(operation, caller).await?;
+            let (mut decided, mut may_lag) = (Vec::with_capacity(uses.len()), false);
+            for (number, running) in (1..).zip(uses.iter_mut()) {
+                if running.end.is_some() {
+                    continue;
+                }
+                let (record, error) = self.decide(&replica, caller, running.work, round);
+                running.keyring = stopwatch.note_key(&record);
+                match error {
+                    // This node catches up before it says that something exists or does not exist.
+                    Some(error) if is_about_existence(&error) => {
+                        may_lag |= !has_caught_up;
+                        running.end = has_caught_up.then_some(Err(error));
+                    }
+                    error => decided.push(Decided {
+                        running,
+                        record,
+                        error,
+                    }),
+                }
+                if number % TURNLESS_MESSAGES_MAX == 0 {
+                    yield_now().await;
+                }
+            }
+            // After the decisions: a key never gets a name back, and a state that has the key also has its ceremony.
+            if !caller.resolved.lock().is_empty() {
+                replica.with_state(|state| caller.check_resolved(state))?;
+            }
+            self.check_root_key(&replica, &unsealed)?;
+            for it in &decided {
+                caller.check_optimistic_read(&it.record)?;
+            }
+            stopwatch.lap(Stage::Decide);
+
+            self.complete(caller, (&unsealed, &replica), decided, stopwatch)
+                .await;
+            if may_lag {
+                self.catch_up(&replica, caller.deadline).await?;
+                has_caught_up = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Computes, and commits the records. `apply` checks that each decision was made on the current state. Only then does its use end.
+    async fn complete(
+        &self,
+        caller: &Caller,
+        (unsealed, replica): (&Unsealed, &Replica),
+        mut decided: Vec<Decided<'_, '_>>,
+        stopwatch: &mut Stopwatch<'_>,
+    ) {
+        tokio::select! {
+            biased;
+            () = self.compute(unsealed, &mut decided) => {}
+            // Otherwise uses that wait for their turn would go on for a while after the node is sealed.
+            () = unsealed.ended() => return,
+        }
+        let (mut running, mut records) = (Vec::new(), Vec::with_capacity(decided.len()));
+        for mut it in decided {
+            let tally = it.running.work.conclude(it.error, &mut it.record);
+            running.push((it.running, tally.has_record()));
+            records.push((it.record, tally));
+        }
+        stopwatch.lap(Stage::Compute);
+
+        let are_recorded = self.record_uses(caller, replica, records).await;
+        for ((it, has_record), is_recorded) in running.into_iter().zip(are_recorded) {
+            it.end = is_recorded.map(|it| it.then_some(())).transpose();
+            if has_record && it.end.is_some() {
+                caller.end_optimistic_read();
+            }
+        }
+        stopwatch.lap(Stage::Commit);
+    }
+
+    /// A few uses at a time wait together for the HSM or the cores. Between these, other callers have their turn.
+    async fn compute(&self, unsealed: &Unsealed, mut rest: &mut [Decided<'_, '_>]) {
+        while !rest.is_empty() {
+            let sums = rest.iter().scan(0, |sum, it| {
+                *sum += it.running.work.count();
+                Some(*sum)
+            });
+            let few = sums.take_while(|sum| *sum <= TURNLESS_ITEMS_MAX).count();
+            let (now, later) = std::mem::take(&mut rest).split_at_mut(few.max(1));
+            let mut computing = Vec::with_capacity(now.len());
+            for it in now.iter_mut().filter(|it| it.error.is_none()) {
+                computing.push(async {
+                    it.error = it.running.work.compute(&self.env, unsealed).await.err();
+                });
+            }
+            join_all(computing).await;
+            rest = later;
+            if !rest.is_empty() {
+                yield_now().await;
+            }
+        }
+    }
+
+    /// Checks that this node may serve the operation at all.
+    async fn get_ready(
+        &self,
+        operation: Operation,
+        caller: &Caller,
+    ) -> Result<(Arc<Unsealed>, Replica), ServiceError> {
+        if operation.since() > Level::FIRST {
+            let replica = self.replica.get()?;
+            replica.with_state(|state| state.check_level(operation.since()))?;
+        }
+        let (unsealed, replica) = (self.unsealed()?, self.replica.get()?);
+        self.check_state(&replica, caller.deadline).await?;
+        Ok((unsealed, replica))
+    }
+
+    /// Decides on this node's state. Returns the record, which says what the decision has read, and the refusal if it is one.
+    fn decide(
+        &self,
+        replica: &Replica,
+        caller: &Caller,
+        work: &mut dyn AnyUse,
+        round: u32,
+    ) -> (UseRecord, Option<ServiceError>) {
+        let mut record = blank_record(caller, work.operation());
+        let decided: Result<(), ServiceError> = replica.with_state(|state| {
+            let decided = work.decide(state, caller, &mut record);
+            self.check_lease(state, caller, &record)?;
+            state.note_hours(&mut record);
+            decided?;
+            // In later rounds, recorded time is fresh, and this node's clock may be wrong.
+            state.check_quotas(&mut record, || {
+                if round == 0 {
+                    self.env.clock.now()
+                } else {
+                    state.time()
+                }
+            })?;
+            Ok(())
+        });
+        (record, decided.err())
+    }
+}
