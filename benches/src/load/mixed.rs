@@ -14,7 +14,7 @@ const CREATED_AT_ONCE: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct Mixed {
-    keys: Vec<String>,
+    pub(super) keys: Vec<String>,
     /// For each key: the sum of the weights up to it. By Zipf's law, the n-th key weighs 1/n.
     weights: Vec<f64>,
     /// Ciphertexts that wait for their decryption, with the turns that made them.

@@ -28,6 +28,8 @@ pub enum Operation {
     BatchEncrypt,
     /// Decrypt --batch messages in one call
     BatchDecrypt,
+    /// The same, with each message under another of the --keys keys
+    BatchDecryptKeys,
     /// Draw --payload-bytes random bytes, at most 1024
     Random,
 }
@@ -63,7 +65,7 @@ pub struct Plan {
     /// The key; created if it is missing. New keys get into the same keyring
     #[arg(long, default_value = "bench/load")]
     pub key: String,
-    /// For mixed: how many keys, KEY-1 and so on; drawn by Zipf's law
+    /// For mixed and batch-decrypt-keys: how many keys, KEY-1 and so on
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub keys: u32,
     /// Of the key, and of new keys
@@ -137,7 +139,9 @@ impl Plan {
     /// Messages in each request.
     pub(super) fn items(&self) -> u32 {
         match self.operation {
-            Operation::BatchEncrypt | Operation::BatchDecrypt => self.batch,
+            Operation::BatchEncrypt | Operation::BatchDecrypt | Operation::BatchDecryptKeys => {
+                self.batch
+            }
             Operation::Mixed
             | Operation::Encrypt
             | Operation::Decrypt

@@ -85,7 +85,10 @@ impl Work {
             mixed: None,
             turns: AtomicU64::new(0),
         };
-        if plan.operation == Operation::Mixed {
+        if matches!(
+            plan.operation,
+            Operation::Mixed | Operation::BatchDecryptKeys
+        ) {
             work.mixed = Some(Mixed::prepare(client, &plan.key, plan.keys, work.protection).await?);
         } else if !matches!(plan.operation, Operation::Random | Operation::CreateKey) {
             work.create_missing_key(client).await?;
@@ -94,6 +97,16 @@ impl Work {
             for _ in 0..CIPHERTEXTS {
                 let answer = client.encrypt(work.encrypt_request()).await?;
                 work.ciphertexts.push(answer.ciphertext);
+            }
+        }
+        if let (Operation::BatchDecryptKeys, Some(mixed)) = (plan.operation, &work.mixed) {
+            for key in mixed.keys.iter().take(work.batch).cloned() {
+                let request = v1::EncryptRequest {
+                    key,
+                    ..work.encrypt_request()
+                };
+                work.ciphertexts
+                    .push(client.encrypt(request).await?.ciphertext);
             }
         }
         if plan.operation == Operation::OpenDataKey {
@@ -144,7 +157,9 @@ impl Work {
             Operation::OpenDataKey => self.open_data_key(client, turn).await,
             Operation::CreateKey => self.create_key(client, turn).await,
             Operation::BatchEncrypt => self.batch_encrypt(client).await,
-            Operation::BatchDecrypt => self.batch_decrypt(client, turn).await,
+            Operation::BatchDecrypt | Operation::BatchDecryptKeys => {
+                self.batch_decrypt(client, turn).await
+            }
             Operation::Random => self.random(client).await,
         }
     }
