@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 from base64 import b64encode
 
 import requests
@@ -14,12 +15,15 @@ from ttlv import ACTIVE, KmipCase, T, name, parameters
 
 import cluster
 
-ATTEMPTS = 3
+ATTEMPTS = 5
+# A node answers scrapes with the same text for this long.
+SCRAPE_PAUSE_S = 0.05
 
 
 def rounds():
     """Of the first node, which all these tests call."""
     address = cluster.variables()["CONCLAVE_METRICS"].split(",")[0]
+    time.sleep(SCRAPE_PAUSE_S)
     with requests.Session() as session:
         session.trust_env = False
         text = session.get(f"http://{address}/metrics", timeout=cluster.PATIENCE_S).text
