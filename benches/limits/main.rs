@@ -1,5 +1,5 @@
 //! `limits` measures what Conclave cannot beat on this machine: bare tonic over the same TLS, bare `ring`, bare
-//! PKCS#11, and a bare fdatasync (docs/start/performance.md). It runs no part of a node.
+//! PKCS#11, and a bare fdatasync (docs/internals/benchmarks.md). It runs no part of a node.
 
 mod cpu;
 mod disk;

@@ -29,7 +29,7 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// A node allocates for hundreds of uses, and then frees all of this at once. glibc's allocator is slow at that
-/// (docs/start/performance.md).
+/// (docs/internals/benchmarks.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
