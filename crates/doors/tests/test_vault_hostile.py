@@ -106,7 +106,7 @@ class Hostile(RawCase):
         bodies += [start + b',"key_version":%s}' % it for it in numbers]
         bodies += [{"plaintext": it} for it in [MESSAGE.decode(), [TEXT], b64(bytes(65537))]]
         bodies += [{"batch_input": it} for it in [TEXT, [], [TEXT], [{"plaintext": TEXT}] * 1025]]
-        bodies += [{"batch_input": [{"plaintext": TEXT, "context": b64(bytes([it]))} for it in range(65)]}]
+        bodies += [{"batch_input": [{"plaintext": TEXT, "context": b64(b"%d" % it)} for it in range(1025)]}]
         for body in bodies:
             self.refused(400, f"{self.keyring}/encrypt/k", body)
         self.refused(400, f"{self.keyring}/random/16385", {})
