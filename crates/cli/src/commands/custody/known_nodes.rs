@@ -23,7 +23,7 @@ pub(super) struct Pin {
     pub(super) key: NodeKey,
     /// Only for the reader of the file.
     pub(super) name: String,
-    /// Where the custodian has met the node. Empty for a line without one.
+    /// Where the custodian has met the node.
     pub(super) address: String,
 }
 
@@ -61,7 +61,7 @@ impl KnownNodes {
     /// The pinned address, if the node has another one now.
     pub(super) fn moved_from(&self, node: &Node) -> Option<&str> {
         let pinned = self.pins.as_ref()?.get(&node.id)?.address.as_str();
-        (!pinned.is_empty() && pinned != one_word(&node.address)).then_some(pinned)
+        (pinned != one_word(&node.address)).then_some(pinned)
     }
 
     /// Replaces an earlier key of this node.
@@ -73,8 +73,7 @@ impl KnownNodes {
 
     pub(super) fn save(&self) -> Result<(), CliError> {
         let line = |(id, it): (&u64, &Pin)| {
-            let line = format!("{id} {} {} {}", hex::encode(it.key), it.name, it.address);
-            format!("{}\n", line.trim_end())
+            format!("{id} {} {} {}\n", hex::encode(it.key), it.name, it.address)
         };
         let lines: Vec<_> = self.pins.iter().flatten().map(line).collect();
         files::replace(&self.path, (HEAD.to_owned() + &lines.concat()).as_bytes())
@@ -102,7 +101,7 @@ fn read(path: &Path) -> Result<Option<BTreeMap<u64, Pin>>, CliError> {
     let pins = parse(&text.map_err(CliError::input("IO_FAILED"))?);
     pins.map(Some).map_err(|line| CliError::Settings {
         problem: format!(
-            "{}: line {line} is not the id of a node and 64 hex digits, or repeats an id",
+            "{}: line {line} lacks the id of a node, 64 hex digits or an address, or repeats an id",
             path.display()
         ),
         remedy: "correct the line, or delete it: `conclave custody unseal` then asks about that node",
@@ -116,10 +115,8 @@ fn parse(text: &str) -> Result<BTreeMap<u64, Pin>, usize> {
         let id = words.next()?.parse().ok()?;
         let key = hex::decode(words.next()?).ok()?.try_into().ok()?;
         let mut words: Vec<_> = words.collect();
-        let address = words
-            .pop_if(|it| it.contains(':'))
-            .unwrap_or_default()
-            .to_owned();
+        let has_name = words.len() > 1;
+        let address = words.pop_if(|it| has_name || it.contains(':'))?.to_owned();
         let name = words.join(" ");
         Some((id, Pin { key, name, address }))
     };
@@ -167,10 +164,11 @@ mod tests {
 
     #[test]
     fn a_damaged_file_is_refused() {
-        let line = format!("1 {} kms1\n", "ab".repeat(32));
+        let line = format!("1 {} kms1 kms1:7400\n", "ab".repeat(32));
         assert_eq!(parse(&format!("# head\n\n{line}")).unwrap().len(), 1);
         assert_eq!(parse(&line.repeat(2)), Err(2));
         assert_eq!(parse(&line[..40]), Err(1));
+        assert_eq!(parse(&line[..72]), Err(1));
         assert_eq!(parse(&line[2..]), Err(1));
     }
 }
