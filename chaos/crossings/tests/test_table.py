@@ -24,6 +24,7 @@ NO_CHANGE = """
     aws ReEncrypt, aws GenerateRandom, aws Sign, aws Verify, aws GenerateMac, aws VerifyMac, aws GetPublicKey, aws DeriveSharedSecret,
     aws Decapsulate, aws GenerateDataKey, aws GenerateDataKeyWithoutPlaintext, aws GenerateDataKeyPair,
     aws GenerateDataKeyPairWithoutPlaintext,
+    kmip Get, kmip Export, kmip Encrypt, kmip Decrypt, kmip Sign, kmip SignatureVerify, kmip Mac, kmip MacVerify,
     C_GetFunctionList, C_Initialize, C_GetInfo, C_GetSlotList, C_GetSlotInfo, C_GetTokenInfo, C_GetMechanismList, C_GetMechanismInfo,
     C_OpenSession, C_GetSessionInfo, C_Login, C_Logout, C_GetAttributeValue, C_FindObjectsInit, C_FindObjects, C_FindObjectsFinal,
     C_EncryptInit, C_Encrypt, C_EncryptUpdate, C_EncryptFinal, C_DecryptInit, C_Decrypt, C_DecryptUpdate, C_DecryptFinal, C_SignInit,
