@@ -101,6 +101,7 @@ impl DoorError {
     /// Whether the node could not do it just now.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self, Self::Node { code, .. } if matches!(code, Code::Unavailable | Code::DeadlineExceeded))
+            || matches!(self, Self::Sealed)
             || self.has_reason(Reason::Overloaded)
     }
 

@@ -102,24 +102,26 @@ async fn a_batch_keeps_its_order_across_groups() {
 
 #[tokio::test]
 async fn a_group_that_the_node_cannot_verify_now_is_not_called_invalid() {
-    let away = v1::ItemError {
-        code: Code::Unavailable.into(),
-        ..failed("HSM_FAILED")
-    };
-    let valid = v1::VerifyMacResponse::default();
-    let node = Node::default()
-        .answers(key(HmacSha256, &[Active, Active]))
-        .answers(results!(
-            BatchVerifyMacResponse,
-            batch_verify_mac_response,
-            Ok(valid),
-            Error(away)
-        ));
-    let items = [1, 2].map(|it| json!({"input": "", "hmac": format!("vault:v{it}:AAAA")}));
-    let (status, _) = node
-        .ask("POST t/verify/k", json!({"batch_input": items}))
-        .await;
-    assert_eq!(status, 503);
+    for reason in ["HSM_FAILED", "NODE_SEALED"] {
+        let away = v1::ItemError {
+            code: Code::Unavailable.into(),
+            ..failed(reason)
+        };
+        let valid = v1::VerifyMacResponse::default();
+        let node = Node::default()
+            .answers(key(HmacSha256, &[Active, Active]))
+            .answers(results!(
+                BatchVerifyMacResponse,
+                batch_verify_mac_response,
+                Ok(valid),
+                Error(away)
+            ));
+        let items = [1, 2].map(|it| json!({"input": "", "hmac": format!("vault:v{it}:AAAA")}));
+        let (status, _) = node
+            .ask("POST t/verify/k", json!({"batch_input": items}))
+            .await;
+        assert_eq!(status, 503, "{reason}");
+    }
 }
 
 #[tokio::test]
