@@ -5,7 +5,7 @@ use super::run::AnyUse;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError::{self, UnknownDataKey, UnknownKeyId};
-use crate::limits::{DECISIONS_MAX, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
+use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
 use crate::material::Unsealed;
 use crate::telemetry::{Stage, Stopwatch};
 use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, UseRecord};
@@ -49,6 +49,11 @@ fn is_about_existence(error: &ServiceError) -> bool {
     )
 }
 
+fn context_bytes(record: &UseRecord) -> usize {
+    let pairs = (record.context.iter()).chain(record.destination_context.iter());
+    pairs.map(|(name, value)| name.len() + value.len()).sum()
+}
+
 fn blank_record(caller: &Caller, operation: Operation) -> UseRecord {
     UseRecord {
         request: caller.request,
@@ -79,8 +84,13 @@ impl NodeContext {
         mut uses: Vec<Running<'_>>,
         stopwatch: &mut Stopwatch<'_>,
     ) -> Vec<(Result<(), ServiceError>, Keyring)> {
-        let rounds = self.run_rounds(caller, &mut uses, stopwatch).await;
-        let unfinished = rounds.err().unwrap_or(ServiceError::Contended);
+        let (mut first, mut unfinished) = (0, ServiceError::Contended);
+        while first < uses.len() {
+            match self.run_rounds(caller, &mut uses[first..], stopwatch).await {
+                Ok(taken) => first += taken,
+                Err(error) => (first, unfinished) = (uses.len(), error),
+            }
+        }
         let end = |it: Running<'_>| {
             (
                 it.end.unwrap_or_else(|| Err(unfinished.clone())),
@@ -90,15 +100,17 @@ impl NodeContext {
         uses.into_iter().map(end).collect()
     }
 
-    /// An error is that of all uses which have not ended.
+    /// Returns how many of the first uses it has taken: each record copies its contexts, so it stops when these fill a log entry. An
+    /// error is that of all uses which have not ended.
     async fn run_rounds(
         &self,
         caller: &Caller,
         uses: &mut [Running<'_>],
         stopwatch: &mut Stopwatch<'_>,
-    ) -> Result<(), ServiceError> {
-        let mut has_caught_up = false;
+    ) -> Result<usize, ServiceError> {
+        let (mut taken, mut has_caught_up) = (uses.len(), false);
         for round in 0..DECISIONS_MAX {
+            let (uses, mut copied) = (&mut uses[..taken], 0);
             let Some(next) = uses.iter().find(|it| it.end.is_none()) else {
                 break;
             };
@@ -112,6 +124,7 @@ impl NodeContext {
                 }
                 let (record, error) = self.decide(&replica, caller, running.work, round);
                 running.keyring = stopwatch.note_key(&record);
+                copied += context_bytes(&record);
                 match error {
                     // This node catches up before it says that something exists or does not exist.
                     Some(error) if is_about_existence(&error) => {
@@ -123,6 +136,10 @@ impl NodeContext {
                         record,
                         error,
                     }),
+                }
+                if round == 0 && copied > BATCH_BYTES_MAX {
+                    taken = number;
+                    break;
                 }
                 if number % TURNLESS_MESSAGES_MAX == 0 {
                     yield_now().await;
@@ -145,7 +162,7 @@ impl NodeContext {
                 has_caught_up = true;
             }
         }
-        Ok(())
+        Ok(taken)
     }
 
     /// Computes, and commits the records. `apply` checks that each decision was made on the current state. Only then does its use end.

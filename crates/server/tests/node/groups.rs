@@ -176,7 +176,10 @@ async fn records_that_are_too_long_for_one_entry_take_several() {
     let mut long = row("demo/first", 0);
     long.context.insert("long".to_owned(), "x".repeat(1_000));
     let before = world.log().await.len();
-    let made = encrypt(&world, vec![long; 600]).await.unwrap();
-    assert!(made.iter().all(Result::is_ok));
+    let mut groups = vec![long; 600];
+    groups[400].key = "demo/missing".to_owned();
+    let made = encrypt(&world, groups).await.unwrap();
+    let refused = (0..600).filter(|place| made[*place].is_err());
+    assert_eq!(refused.collect::<Vec<_>>(), [400]);
     assert_eq!(world.log().await.len() - before, 600);
 }
