@@ -22,7 +22,7 @@ enum Stage {
 /// What a read has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Of a key or of a data key.
+    /// The id of the key or data key that the door has read.
     pub id: [u8; 16],
     pub revision: u64,
     pub access_revision: u64,
