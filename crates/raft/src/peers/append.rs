@@ -45,6 +45,7 @@ where
         under_way: VecDeque::new(),
         held: None,
         entries_came_at: None,
+        told: None,
         has_failed: false,
     };
     let answers = stream::unfold(appends, |mut appends| async move {
@@ -86,6 +87,8 @@ struct Appends<S> {
     /// The news of a commit, or entries for a spare follower. With the latest time to send them.
     held: Option<(AppendEntriesRequest<Types>, Instant)>,
     entries_came_at: Option<Instant>,
+    /// The last commit that the follower was told of, and when it first was.
+    told: Option<(Option<LogId>, Instant)>,
     has_failed: bool,
 }
 
@@ -166,10 +169,22 @@ where
                 (self.entries_came_at.replace(now)).is_some_and(|it| now - it < ENTRIES_HELD_MAX);
             let is_spare = self.peer.spares.contains(self.peer.to.node);
             if !is_busy || !is_spare || bytes_of(&request) >= HELD_BYTES_MAX {
+                self.withhold_commit(&mut request, now);
                 return self.send(&request);
             }
         }
         self.held = Some((request, until));
+    }
+
+    /// A follower without callers hears of commits only now and then, so that it applies many entries at once. The news of this
+    /// request's own commit will make up for it.
+    fn withhold_commit(&self, request: &mut AppendEntriesRequest<Types>, now: Instant) {
+        if let Some((commit, _)) = self.told.filter(|(_, at)| now - *at < ENTRIES_HELD_MAX)
+            && request.entries.last().map(|it| it.log_id) > request.leader_commit
+            && !self.peer.spares.has_callers(self.peer.to.node)
+        {
+            request.leader_commit = commit;
+        }
     }
 
     fn send_held(&mut self) {
@@ -199,6 +214,12 @@ where
     fn enter(&mut self, request: &AppendEntriesRequest<Types>) -> Frame {
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        if self
+            .told
+            .is_none_or(|(commit, _)| commit != request.leader_commit)
+        {
+            self.told = Some((request.leader_commit, Instant::now()));
+        }
         let payload = encode_payload(request);
         let bytes = u64::try_from(payload.len()).expect("a length fits 64 bits");
         self.under_way.push_back(UnderWay {

@@ -26,6 +26,12 @@ struct Follower {
     asked_at: Option<Instant>,
 }
 
+impl Follower {
+    fn has_callers(&self) -> bool {
+        (self.asked_at).is_some_and(|it| it.elapsed() < CALLERS_REMEMBERED)
+    }
+}
+
 impl Spares {
     pub(crate) fn new(leader: NodeId, roster: Arc<Roster>) -> Self {
         Self {
@@ -42,13 +48,16 @@ impl Spares {
             .is_some_and(|it| it.is_spare)
     }
 
+    pub(super) fn has_callers(&self, node: NodeId) -> bool {
+        (self.followers.lock().get(&node)).is_some_and(Follower::has_callers)
+    }
+
     /// A follower becomes spare if it confirms an entry after enough others, which are not spare.
     pub(super) fn note_confirmed(&self, node: NodeId, index: u64) {
         let mut followers = self.followers.lock();
         let is_late = self.have_quorum_without(&followers, node, index);
         let follower = followers.entry(node).or_default();
-        let has_callers = (follower.asked_at).is_some_and(|it| it.elapsed() < CALLERS_REMEMBERED);
-        (follower.confirmed, follower.is_spare) = (index, is_late && !has_callers);
+        (follower.confirmed, follower.is_spare) = (index, is_late && !follower.has_callers());
     }
 
     /// The entry at `index` has waited as long as it may. If the others have not confirmed it, the quorum needs this follower again.

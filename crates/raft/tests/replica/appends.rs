@@ -4,6 +4,7 @@ use crate::support::{Cluster, grant, soon, write_with};
 use conclave_core::NodeId;
 use conclave_env::{Expect, Network as _};
 use conclave_raft::limits::{CALLERS_REMEMBERED, ENTRIES_HELD_MAX, PEER_WINDOW_BYTES};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
@@ -107,4 +108,21 @@ async fn a_spare_follower_steps_in_when_the_other_stalls() {
         "{:?}",
         began.elapsed()
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_without_callers_applies_many_entries_at_once_and_the_last_ones_soon() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let [(_, needed), _] = busy(&cluster, leader, 100).await;
+    let applied = |node| cluster.replica(node).applied().borrow().0;
+    let mut seen = BTreeSet::new();
+    for number in 200..300 {
+        cluster.propose(leader, grant(number)).await.unwrap();
+        sleep(Duration::from_millis(1)).await;
+        seen.insert(applied(needed));
+    }
+    assert!((5..30).contains(&seen.len()), "{} steps", seen.len());
+    sleep(2 * ENTRIES_HELD_MAX).await;
+    assert_eq!(applied(needed), applied(leader));
 }
