@@ -55,7 +55,7 @@ impl KeyApi {
                 "the key and the job need protection SOFTWARE",
             ));
         }
-        self.check_not_ended(id)?;
+        self.check_not_ended(caller, id).await?;
         let private = job.wrapped.as_ref().ok_or(Refusal::ImportJobUsed(id))?;
         let stored = version
             .wrapped

@@ -6,7 +6,8 @@ use super::updates::ExpectedVersion;
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
 use crate::limits::{
-    IMPORT_END_MARGIN_MS, IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, WRITE_CONFLICTS_MAX,
+    IMPORT_END_MARGIN_MS, IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, PROPOSAL_PAUSE_MAX,
+    PROPOSAL_PAUSE_MIN, WRITE_CONFLICTS_MAX,
 };
 use crate::material::VersionPlace;
 use crate::time::timestamp;
@@ -20,6 +21,7 @@ use conclave_crypto::PublicKey;
 use conclave_proto::v1 as wire;
 use conclave_proto::v1::import_key_request::Target;
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 fn job_id(bytes: &[u8]) -> Result<ImportJobId, ServiceError> {
     let rule = "must be the 16 bytes that CreateImportJob returned";
@@ -95,7 +97,7 @@ impl KeyApi {
         let (keyring, method) = (keyring(&asked.keyring)?, method(asked.method)?);
         let protection = convert::protection(asked.protection)?;
         let lives = lifetime(asked.lifetime)?;
-        let end = self.clock_time()?.0 + lives.as_ms() + IMPORT_END_MARGIN_MS;
+        let end = self.clock_time(caller).await?.0 + lives.as_ms() + IMPORT_END_MARGIN_MS;
         let id = ImportJobId::new(context.env.entropy.draw(), TimeMs(end));
         let unsealed = context.unsealed()?;
         let [best, ..] = ImportMethod::ALL;
@@ -139,20 +141,28 @@ impl KeyApi {
         })
     }
 
-    /// By most clocks. Unlike recorded time, no single node can set it.
-    fn clock_time(&self) -> Result<TimeMs, ServiceError> {
-        let why = "this node does not know the time yet".to_owned();
-        self.0
-            .replica
-            .get()?
-            .time()
-            .ok_or(ServiceError::NoQuorum { why })
+    /// By most clocks. Unlike recorded time, no single node can set it. A node that has just started must first hear them.
+    async fn clock_time(&self, caller: &Caller) -> Result<TimeMs, ServiceError> {
+        loop {
+            if let Some(time) = self.0.replica.get()?.time() {
+                return Ok(time);
+            }
+            if Instant::now() + PROPOSAL_PAUSE_MAX >= caller.deadline {
+                let why = "this node does not know the time yet".to_owned();
+                return Err(ServiceError::NoQuorum { why });
+            }
+            sleep(PROPOSAL_PAUSE_MIN).await;
+        }
     }
 
     /// The state does not prove that a job lives: a node's identity is enough to create it again from an old log entry.
-    pub(super) fn check_not_ended(&self, id: ImportJobId) -> Result<(), ServiceError> {
+    pub(super) async fn check_not_ended(
+        &self,
+        caller: &Caller,
+        id: ImportJobId,
+    ) -> Result<(), ServiceError> {
         let at = id.end();
-        if at <= self.clock_time()? {
+        if at <= self.clock_time(caller).await? {
             return Err(Refusal::ImportJobExpired { id, at }.into());
         }
         Ok(())
@@ -393,7 +403,7 @@ impl KeyApi {
         let Some((job, private)) = job.and_then(|job| Some((job.clone(), job.wrapped?))) else {
             return Ok(Wrapped::nothing().into());
         };
-        self.check_not_ended(id)?;
+        self.check_not_ended(caller, id).await?;
         // The first part of any other wrapped key would pass as such material, and that part is its AES key.
         if job.later.is_reusable && !has_aes_key {
             return Err(ServiceError::invalid(
