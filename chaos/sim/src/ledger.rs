@@ -75,7 +75,10 @@ fn accepted(command: &Bytes, outcome: &Outcome) -> Vec<Write> {
         (Ok(Body::Write(write)), Outcome::Written(Ok(_)) | Outcome::WrittenAtHome(Ok(_))) => {
             vec![write]
         }
-        (Ok(Body::NewKeys(writes)), Outcome::EachWritten(answers)) => {
+        (
+            Ok(Body::KeyWrites(writes)),
+            Outcome::EachWritten(answers) | Outcome::EachWrittenAtHome(answers),
+        ) => {
             let done = writes.into_iter().zip(answers).filter(|it| it.1.is_ok());
             done.map(|(write, _)| write).collect()
         }
@@ -223,9 +226,14 @@ impl Ledger {
                 }
             }
             Body::Write(write) => self.look_at_write(&write),
-            Body::NewKeys(writes) => {
+            Body::KeyWrites(writes) => {
                 if writes.len() > 1 {
-                    self.saw("new keys share an entry");
+                    let creates = |it: &Write| matches!(it.change, Change::CreateKey { .. });
+                    self.saw(if writes.iter().all(creates) {
+                        "new keys share an entry"
+                    } else {
+                        "changes of keys share an entry"
+                    });
                 }
                 for write in writes {
                     self.look_at_write(&write);

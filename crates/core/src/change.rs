@@ -307,6 +307,22 @@ impl Change {
         since
     }
 
+    /// The level from which the change can share a log entry with changes of other keys.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "few changes come by the thousand"
+    )]
+    pub fn shares_entries_since(&self) -> Option<Level> {
+        match self {
+            Self::CreateKey { .. } => Some(Level::SECOND),
+            Self::RotateKey { .. }
+            | Self::PrepareRotation { .. }
+            | Self::RotateOffSchedule { .. }
+            | Self::ScheduleDestruction { .. } => Some(Level::FOURTH),
+            _ => None,
+        }
+    }
+
     /// Where the change can matter to regions. `None` if it cannot.
     pub fn reach(&self) -> Option<Scope> {
         let it = self.describe();

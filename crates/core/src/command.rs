@@ -76,8 +76,11 @@ impl Command {
                 let levels = batch.patterns().iter().map(UseRecord::since);
                 levels.max().unwrap_or_default()
             }
-            Body::NewKeys(writes) => {
-                let levels = writes.iter().map(Write::since);
+            Body::KeyWrites(writes) => {
+                let sharing = writes
+                    .iter()
+                    .filter_map(|it| it.change.shares_entries_since());
+                let levels = writes.iter().map(Write::since).chain(sharing);
                 levels.fold(Level::SECOND, Level::max)
             }
             Body::Link(LinkEvent::HandBack { .. }) => Level::FOURTH,
@@ -110,9 +113,9 @@ pub enum Body {
     /// Each node computes the digest of its state at this place in the log, so that nodes can compare the digests
     /// (docs/adr/0022).
     Compare,
-    /// Writes that create keys, carried out in order. They share the command's revision, which other changes cannot do. So the
-    /// outcome of any other change is a conflict, and so is that of a key that needs approval.
-    NewKeys(Vec<Write>),
+    /// Writes that share the command's revision, carried out in order. The outcome of a write that needs a revision of its own is a
+    /// conflict: see [`State::may_share_entry`](crate::State::may_share_entry).
+    KeyWrites(Vec<Write>),
     /// Like `Form`, for a cluster that begins at a higher level.
     FormAt {
         cluster: ClusterId,

@@ -157,7 +157,7 @@ pub const APPROVALS_MAX: usize = 4;
 pub const SIGNATURE_BYTES_MAX: usize = 2 * 1024;
 /// A statement is part of an audit record, and a tile of 256 records must fit into one message between nodes.
 pub const STATEMENT_BYTES_MAX: usize = 32 * 1024;
-pub const NEW_KEYS_PER_COMMAND_MAX: usize = 1_024;
+pub const WRITES_PER_COMMAND_MAX: usize = 1_024;
 pub const CLOUD_TARGETS_MAX: usize = 1_000;
 pub const CLOUD_TARGETS_PER_KEYRING_MAX: usize = 64;
 /// Copies and other keys in all clouds together.

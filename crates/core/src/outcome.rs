@@ -24,6 +24,8 @@ pub enum Outcome {
     EachWritten(Vec<Result<Written, Refusal>>),
     /// Like `Written`, in a cluster with regions. The proposer may lag, and not know of them.
     WrittenAtHome(Result<Written, Refusal>),
+    /// The same for `EachWritten`.
+    EachWrittenAtHome(Vec<Result<Written, Refusal>>),
 }
 
 impl Outcome {

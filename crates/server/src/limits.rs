@@ -195,9 +195,9 @@ pub const GATHERS_SKIPPED_MAX: u32 = 64;
 pub const LOG_BYTES_EACH: usize = 64 * 1024;
 /// A write counts for at least this many bytes, because `apply` takes longer for it than for a use.
 pub const WRITE_BYTES_MIN: usize = 16 * 1024;
-/// A new key counts for less, so that more of them share an entry. Other writes, such as changes of rules, would then hold up
-/// other callers for too long.
-pub const NEW_KEY_BYTES_MIN: usize = 2 * 1024;
+/// A write that can share an entry counts for less, so that more of them do. Other writes, such as changes of rules, would then hold
+/// up other callers for too long.
+pub const SHARED_WRITE_BYTES_MIN: usize = 2 * 1024;
 /// A record or write with more bytes than this counts [`LARGE_WEIGHT`] times, because everything behind it waits for it
 /// on each node.
 pub const LARGE_BYTES: usize = 2 * 1024;
@@ -246,6 +246,8 @@ pub const FORM_INTERVAL: Duration = Duration::from_millis(50);
 pub const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Due keys that are rotated before a pause of [`TICK_INTERVAL`].
 pub const ROTATIONS_PER_TURN_MAX: usize = 256;
+/// Due keys that are rotated at the same time, and so share an entry.
+pub(crate) const ROTATIONS_AT_ONCE_MAX: usize = 16;
 /// Due keys that are examined in one turn to find keys to rotate.
 pub const ROTATIONS_EXAMINED_MAX: usize = 10_000;
 /// How long the material for a rotation may take: others who ask for RSA keys may come first.

@@ -1,8 +1,8 @@
-//! The pipeline: use records wait here until they are committed, and only then is a result released (docs/adr/0002). New keys
-//! wait in a second queue. A batch whose answer was lost is proposed again, and `apply` counts it once.
+//! The pipeline: use records wait here until they are committed, and only then is a result released (docs/adr/0002). Writes that
+//! can share an entry wait in a second queue. A batch whose answer was lost is proposed again, and `apply` counts it once.
 
 mod filling;
-mod new_keys;
+mod key_writes;
 mod refusals;
 
 use crate::callers::{Asker, DiskShares, Slot, Tenant, Turn, Turns};
@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::replica::ReplicaSlot;
 use conclave_core::{BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, Verdict};
 use filling::{Queue, Size};
-use new_keys::NewKey;
+use key_writes::KeyWrite;
 use parking_lot::Mutex;
 pub(crate) use refusals::{Judged, Refusals, Refused};
 use std::sync::Arc;
@@ -49,11 +49,11 @@ struct Committer {
     batches: Arc<Mutex<(u64, u64)>>,
 }
 
-/// Takes use records and new keys. Cheap to clone; the pipeline ends when the last clone is dropped.
+/// Takes use records and writes of keys. Cheap to clone; the pipeline ends when the last clone is dropped.
 #[derive(Clone)]
 pub struct UsePipeline {
     uses: Queue<Queued>,
-    new_keys: Queue<NewKey>,
+    key_writes: Queue<KeyWrite>,
     recorded: Arc<AtomicU64>,
     batches: Arc<Mutex<(u64, u64)>>,
     /// Bytes on their way into the log.
@@ -76,16 +76,16 @@ impl UsePipeline {
         let (uses, recording) = Queue::new(RECORDS_WAITING_MAX, move |number, batch, deadline| {
             committer.clone().record(number, batch, deadline)
         });
-        let (new_keys, creating) = Queue::new(RECORDS_WAITING_MAX, move |_, batch, deadline| {
-            of_keys.clone().create(batch, deadline)
+        let (key_writes, writing) = Queue::new(RECORDS_WAITING_MAX, move |_, batch, deadline| {
+            of_keys.clone().write(batch, deadline)
         });
         let task = tokio::spawn(async {
-            tokio::join!(biased; recording, creating);
+            tokio::join!(biased; recording, writing);
         });
         (
             Self {
                 uses,
-                new_keys,
+                key_writes,
                 recorded: Arc::default(),
                 batches,
                 disk: Arc::default(),
@@ -273,7 +273,8 @@ impl Committer {
             | Outcome::Written(_)
             | Outcome::WrittenAtHome(_)
             | Outcome::Compared(_)
-            | Outcome::EachWritten(_) => Err(ServiceError::Outdated),
+            | Outcome::EachWritten(_)
+            | Outcome::EachWrittenAtHome(_) => Err(ServiceError::Outdated),
         }
     }
 }

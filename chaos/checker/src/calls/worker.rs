@@ -10,6 +10,7 @@ use super::Caller;
 use crate::history::{Asked, CallId, History, MessageId, Recorder};
 use crate::named::{NEW, keyring_of, purpose_of};
 use conclave_core::{Purpose, Transition};
+use futures::future::{join, join_all};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
@@ -80,12 +81,36 @@ impl Worker {
             }
         } else if let Some(asked) = self.ask(kind) {
             let burst = self.burst(asked);
-            let caller = &self.callers[principal];
-            futures::future::join_all(burst.into_iter().map(|it| caller.call(it))).await;
+            let (caller, raced) = (&self.callers[principal], self.raced_key(&burst));
+            let suspend_for_a_moment = async {
+                let Some(key) = raced else { return };
+                for transition in [Transition::Suspend, Transition::Resume] {
+                    let (key, version) = (key.clone(), None);
+                    self.callers["ops"]
+                        .call(Asked::Transition {
+                            key,
+                            version,
+                            transition,
+                        })
+                        .await;
+                }
+            };
+            let calls = join_all(burst.into_iter().map(|it| caller.call(it)));
+            join(suspend_for_a_moment, calls).await;
         }
     }
 
-    /// Sometimes a client encrypts, decrypts or creates keys several times at once, so that a node joins these calls.
+    /// The last key, if a burst decrypts under several. Its suspension must stop its own items, and only those.
+    fn raced_key(&self, burst: &[Asked]) -> Option<String> {
+        let [Asked::Decrypt { messages }, _, ..] = burst else {
+            return None;
+        };
+        let key_of = |id: &MessageId| self.recorder.look(|it| it.messages[id.0].key.clone());
+        let (first, last) = (key_of(messages.first()?), key_of(messages.last()?));
+        (first != last).then_some(last)
+    }
+
+    /// Sometimes a client makes several calls of a kind at once, so that they share an entry.
     fn burst(&mut self, first: Asked) -> Vec<Asked> {
         let mut burst = Vec::new();
         let is_burst = self.rng.random_ratio(1, 4);
@@ -96,8 +121,10 @@ impl Worker {
                     version: *version,
                     plaintexts: vec![canary(self.plaintexts.fetch_add(1, Ordering::Relaxed))],
                 });
-            } else if matches!(first, Asked::Decrypt { .. }) {
+            } else if matches!(first, Asked::Decrypt { .. } | Asked::Destroy { .. }) {
                 burst.push(first.clone());
+            } else if matches!(first, Asked::RotateKey { .. }) {
+                burst.extend(self.known_key().map(|key| Asked::RotateKey { key }));
             } else if matches!(first, Asked::CreateKey { .. }) {
                 burst.push(self.create());
             }

@@ -23,6 +23,7 @@ mod restore;
 mod rollback;
 mod rows;
 mod service;
+mod shared_entry;
 mod sharing;
 #[cfg(test)]
 mod tests;
@@ -114,7 +115,7 @@ impl State {
                 let answer = self.write(entry, &write);
                 self.outcome_of(&write, answer)
             }
-            Body::NewKeys(writes) => self.create_keys(entry, &writes),
+            Body::KeyWrites(writes) => self.write_each(entry, &writes),
             Body::Refused { first, count } => {
                 Outcome::Written(Err(self.record_refused(entry, &first, count)))
             }

@@ -11,8 +11,8 @@ use crate::descriptor::{About, By};
 use crate::entry::Entry;
 use crate::ids::{ProposalId, RequestId};
 use crate::level::Level;
-use crate::limits::{NEW_KEYS_PER_COMMAND_MAX, RESOLVED_IDS_MAX, TEXT_BYTES_MAX};
-use crate::outcome::{Outcome, WriteResult, Written};
+use crate::limits::{RESOLVED_IDS_MAX, TEXT_BYTES_MAX};
+use crate::outcome::{WriteResult, Written};
 use crate::refusal::{Malformation, Refusal};
 use crate::requests::Remembered;
 use crate::rules::{Actor, Call, Why};
@@ -75,20 +75,6 @@ impl State {
         let (outcome, reason) = (AuditOutcome::Denied, refusal.reason().as_str());
         self.record_write(entry, (first, count), note, outcome, reason);
         refusal
-    }
-
-    pub(super) fn create_keys(&mut self, entry: Entry, writes: &[Write]) -> Outcome {
-        if writes.len() > NEW_KEYS_PER_COMMAND_MAX || self.shared.level < Level::SECOND {
-            return Outcome::BatchRefused;
-        }
-        // A proposal is named by its revision, but `create` never needs approval.
-        let create = |write: &Write| {
-            if !matches!(write.change, Change::CreateKey { .. }) {
-                return Err(Refusal::Conflict);
-            }
-            self.write(entry, write)
-        };
-        Outcome::EachWritten(writes.iter().map(create).collect())
     }
 
     pub(crate) fn write(&mut self, entry: Entry, write: &Write) -> WriteResult {

@@ -165,6 +165,7 @@ fn outcomes_are_read_and_written_as_before() {
             | Outcome::BatchRefused
             | Outcome::EachWritten(_)
             | Outcome::WrittenAtHome(_)
+            | Outcome::EachWrittenAtHome(_)
             | Outcome::Compared(_) => {}
         }
     }
@@ -332,7 +333,7 @@ fn the_second_level_is_read_and_written_as_before() {
         level: Level::SECOND,
     };
     let added = [
-        ("new-keys", values::command(Body::NewKeys(vec![create]))),
+        ("new-keys", values::command(Body::KeyWrites(vec![create]))),
         ("lend", by_root(241, lend)),
         (
             "remove-material",

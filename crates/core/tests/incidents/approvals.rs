@@ -2,8 +2,8 @@
 
 use crate::incidents::cluster::{Cluster, create, destroy, key, transition, who};
 use crate::incidents::logins::{LOGIN, refresh};
-use crate::incidents::new_keys::share;
 use crate::incidents::rules::{add, label, remove};
+use crate::incidents::shared_entries::share;
 use conclave_core::access::{ApprovalStep, Export};
 use conclave_core::members::{Member, Membership};
 use conclave_core::refusal::ApprovalRefusal as No;

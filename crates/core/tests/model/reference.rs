@@ -142,7 +142,10 @@ pub(crate) fn class(outcome: &Outcome) -> String {
         Outcome::Written(Err(refusal)) => refusal.reason().to_string(),
         Outcome::Verdicts(verdicts) => format!("{verdicts:?}"),
         Outcome::BatchRefused => "batch refused".to_owned(),
-        Outcome::Compared(_) | Outcome::EachWritten(_) | Outcome::WrittenAtHome(_) => {
+        Outcome::Compared(_)
+        | Outcome::EachWritten(_)
+        | Outcome::WrittenAtHome(_)
+        | Outcome::EachWrittenAtHome(_) => {
             unreachable!("no step draws it")
         }
     }
@@ -255,7 +258,7 @@ impl Model {
             Body::Refused { .. }
             | Body::Compare
             | Body::Link(_)
-            | Body::NewKeys(_)
+            | Body::KeyWrites(_)
             | Body::FormAt { .. }
             | Body::CustodianCertificate { .. } => {
                 unreachable!("no step draws it")

@@ -194,8 +194,6 @@ impl NodeContext {
         write: Write,
         deadline: Instant,
     ) -> Result<Written, ServiceError> {
-        // If `apply` does not recognise a repeated write, the write counts twice.
-        let repeatable = write.actor != Actor::Node && write.change.is_remembered();
         let principal = match &write.actor {
             Actor::Principal(principal, _) => Some(principal.clone()),
             Actor::Node => None,
@@ -216,19 +214,7 @@ impl NodeContext {
             principal,
             deadline,
         };
-        if matches!(write.change, Change::CreateKey { .. }) && self.level()? >= Level::SECOND {
-            return self.pipeline.create_key(&asker, write).await;
-        }
-        let command = Command::new(self.config.node, Body::Write(write));
-        let turn = self.pipeline.turn_to_write(&asker, &command).await?;
-        // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
-        let replica = self.replica.clone();
-        let committing = to_its_end(async move {
-            let outcome = commit(&replica, command, repeatable, deadline).await;
-            drop(turn);
-            outcome
-        });
-        match committing.await? {
+        match self.commit_write(&asker, write).await? {
             Outcome::Written(answer) => Ok(answer?),
             Outcome::WrittenAtHome(answer) => {
                 let caught_up = self.catch_up(&self.replica.get()?, deadline).await;
@@ -239,7 +225,34 @@ impl NodeContext {
             | Outcome::Verdicts(_)
             | Outcome::BatchRefused
             | Outcome::Compared(_)
-            | Outcome::EachWritten(_) => Err(ServiceError::Outdated),
+            | Outcome::EachWritten(_)
+            | Outcome::EachWrittenAtHome(_) => Err(ServiceError::Outdated),
         }
+    }
+
+    async fn commit_write(&self, asker: &Asker, write: Write) -> Result<Outcome, ServiceError> {
+        let may_share = |it: Replica| it.with_state(|state| state.may_share_entry(&write));
+        if self.replica.any().is_some_and(may_share) {
+            let outcome = (self.pipeline.write_with_others(asker, write.clone())).await?;
+            if !matches!(
+                outcome,
+                Outcome::Written(Err(Refusal::Conflict))
+                    | Outcome::WrittenAtHome(Err(Refusal::Conflict))
+            ) {
+                return Ok(outcome);
+            }
+        }
+        // If `apply` does not recognise a repeated write, the write counts twice.
+        let repeatable = write.actor != Actor::Node && write.change.is_remembered();
+        let command = Command::new(self.config.node, Body::Write(write));
+        let turn = self.pipeline.turn_to_write(asker, &command).await?;
+        // The log takes the command even if the caller goes away. So the turn lasts until the command is committed.
+        let (replica, deadline) = (self.replica.clone(), asker.deadline);
+        let committing = to_its_end(async move {
+            let outcome = commit(&replica, command, repeatable, deadline).await;
+            drop(turn);
+            outcome
+        });
+        committing.await
     }
 }

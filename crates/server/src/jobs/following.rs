@@ -302,6 +302,7 @@ async fn receive(
             | Outcome::BatchRefused
             | Outcome::Compared(_)
             | Outcome::EachWritten(_)
+            | Outcome::EachWrittenAtHome(_)
             | Outcome::WrittenAtHome(_) => return Err(ServiceError::Outdated),
         }
     }

@@ -4,15 +4,18 @@ use crate::callers::Asker;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
-    MATERIAL_PATIENCE, ROTATION_GRACE, ROTATION_PATIENCE, ROTATIONS_EXAMINED_MAX,
-    ROTATIONS_PER_TURN_MAX, TICK_INTERVAL,
+    MATERIAL_PATIENCE, ROTATION_GRACE, ROTATION_PATIENCE, ROTATIONS_AT_ONCE_MAX,
+    ROTATIONS_EXAMINED_MAX, ROTATIONS_PER_TURN_MAX, TICK_INTERVAL,
 };
 use crate::material::{VersionPlace, is_made_of_primes};
 use crate::stopping::pause;
 use conclave_core::{
-    Change, Key, KeyId, KeyName, Level, Refusal, State, TimeMs, VersionNumber, Wrapped,
+    Change, Key, KeyId, KeyName, Level, Protection, Refusal, State, TimeMs, VersionNumber, Wrapped,
 };
 use conclave_raft::{Replica, Role};
+use futures::future::join_all;
+use std::iter;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -77,20 +80,36 @@ pub(crate) async fn rotate_due_keys(
         {
             continue;
         }
-        for next in due_now(&context, &replica, of_primes) {
-            let name = next.name.clone();
-            if let Err(error) = rotate(&context, next).await {
-                tracing::warn!(
-                    key = %name,
-                    %error,
-                    "a key should have been rotated, but was not: the node will try again"
-                );
-                // A problem with one key must not stop the rotation of the others.
-                if !matches!(error, ServiceError::Refused(_)) {
-                    break;
-                }
+        let mut due = due_now(&context, &replica, of_primes)
+            .into_iter()
+            .peekable();
+        let is_quick = |it: &NextVersion| !of_primes && it.place.protection == Protection::Software;
+        while let Some(first) = due.next() {
+            let others = iter::from_fn(|| due.next_if(is_quick));
+            let some = iter::once(first).chain(others).take(ROTATIONS_AT_ONCE_MAX);
+            let rotations: Vec<_> = some.map(|it| rotate_or_warn(&context, it)).collect();
+            if join_all(rotations).await.iter().any(ControlFlow::is_break) {
+                break;
             }
         }
+    }
+}
+
+async fn rotate_or_warn(context: &NodeContext, next: NextVersion) -> ControlFlow<()> {
+    let name = next.name.clone();
+    let Err(error) = rotate(context, next).await else {
+        return ControlFlow::Continue(());
+    };
+    tracing::warn!(
+        key = %name,
+        %error,
+        "a key should have been rotated, but was not: the node will try again"
+    );
+    // A problem with one key must not stop the rotation of the others.
+    if matches!(error, ServiceError::Refused(_)) {
+        ControlFlow::Continue(())
+    } else {
+        ControlFlow::Break(())
     }
 }
 

@@ -268,6 +268,7 @@ impl Refusals {
             | Outcome::None
             | Outcome::Verdicts(_)
             | Outcome::EachWritten(_)
+            | Outcome::EachWrittenAtHome(_)
             | Outcome::BatchRefused
             | Outcome::Compared(_) => Err(ServiceError::Outdated),
         }

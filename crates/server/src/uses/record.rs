@@ -3,9 +3,9 @@
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::limits::DECISIONS_MAX;
+use crate::limits::{DECISIONS_MAX, REFUSALS_ALONE_MAX};
 use crate::pipeline::{Judged, Refused};
-use conclave_core::{KeyName, UseRecord, UseRefusal, UsedKey, Verdict};
+use conclave_core::{EncryptionContext, KeyName, UseRecord, UseRefusal, UsedKey, Verdict};
 use conclave_raft::Replica;
 use futures::future::join_all;
 
@@ -35,6 +35,37 @@ impl Tally {
     }
 }
 
+/// Refused items that get one record.
+struct RefusedItems {
+    /// Of their uses, among those of the call.
+    places: Vec<usize>,
+    /// Whether other items of the use have succeeded.
+    follows: bool,
+    record: Box<UseRecord>,
+}
+
+/// Joins neighbours that differ only in their contexts, if the key is missing, or if they are too many for a record each. Otherwise one
+/// page of rows would use up the caller's refusals of a second, and wait for its end.
+fn join_alike(refused: &mut Vec<RefusedItems>) {
+    let are_many = refused.len() > REFUSALS_ALONE_MAX;
+    let rest = |it: &UseRecord| UseRecord {
+        context: EncryptionContext::default(),
+        destination_context: EncryptionContext::default(),
+        count: 0,
+        ..it.clone()
+    };
+    refused.dedup_by(|next, first| {
+        let joins = (are_many || next.record.refusal == Some(UseRefusal::KeyNotFound))
+            && next.follows == first.follows
+            && rest(&next.record) == rest(&first.record);
+        if joins {
+            first.places.append(&mut next.places);
+            first.record.count = first.record.count.saturating_add(next.record.count);
+        }
+        joins
+    });
+}
+
 pub(super) fn count(items: usize) -> u32 {
     u32::try_from(items).unwrap_or(u32::MAX)
 }
@@ -56,7 +87,11 @@ impl NodeContext {
                     refusal: tally.refusal,
                     ..record.clone()
                 });
-                refused.push((place, tally.done > 0, others));
+                refused.push(RefusedItems {
+                    places: vec![place],
+                    follows: tally.done > 0,
+                    record: others,
+                });
             }
             if tally.done > 0 {
                 record.count = count(tally.done);
@@ -76,20 +111,24 @@ impl NodeContext {
                 Verdict::Retry => if_outdated.clone(),
             });
         }
-        refused.retain(|(place, ..)| matches!(are_recorded[*place], Ok(true)));
-        let refusals = refused
-            .into_iter()
-            .map(|(place, follows, record)| async move {
-                if !follows {
-                    return (place, self.record_refusal(caller, replica, record).await);
-                }
-                let recorded = self.record_others(caller, &record).await.map(|()| true);
-                // The audit log already has the items that succeeded.
-                (place, recorded.map_err(ServiceError::after_commit))
-            });
+        refused.retain(|it| matches!(are_recorded[it.places[0]], Ok(true)));
+        join_alike(&mut refused);
+        let refusals = refused.into_iter().map(|it| async move {
+            if !it.follows {
+                return (
+                    it.places,
+                    self.record_refusal(caller, replica, it.record).await,
+                );
+            }
+            let recorded = self.record_others(caller, &it.record).await.map(|()| true);
+            // The audit log already has the items that succeeded.
+            (it.places, recorded.map_err(ServiceError::after_commit))
+        });
         let refusals: Vec<_> = refusals.collect();
-        for (place, is_recorded) in join_all(refusals).await {
-            are_recorded[place] = is_recorded;
+        for (places, is_recorded) in join_all(refusals).await {
+            for place in places {
+                are_recorded[place].clone_from(&is_recorded);
+            }
         }
         are_recorded
     }

@@ -1,9 +1,14 @@
 //! One request needs one round of the quorum: one log entry, and no read index. `crates/doors/tests/test_rounds.py` counts for the doors.
 
 use crate::groups::{decrypt, encrypt, row};
+use crate::keys::Step;
 use crate::web_doors::{credential, post};
 use crate::world::World;
 use conclave_proto::v1 as wire;
+use conclave_server::limits::REFUSAL_WINDOW;
+use futures::FutureExt as _;
+use futures::future::{LocalBoxFuture, join_all};
+use tokio::time::Instant;
 use wire::Algorithm;
 
 impl World {
@@ -118,6 +123,57 @@ async fn a_full_batch_with_a_context_for_each_item() {
             .into_iter()
             .eq((0..1_024).map(|it| Ok(it.to_string().into_bytes())))
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn creations_rotations_and_destructions_share_entries() {
+    let world = World::unsealed().await;
+    let keys: Vec<_> = (0..24).map(|it| format!("demo/person-{it}")).collect();
+    let entries_for =
+        async |change: &dyn for<'a> Fn(&'a World, &'a str) -> LocalBoxFuture<'a, ()>| {
+            let [before, _] = world.rounds();
+            join_all(keys.iter().map(|key| change(&world, key))).await;
+            world.rounds()[0] - before
+        };
+    let created = entries_for(&|world, key| {
+        world
+            .create(key, wire::Protection::Software)
+            .map(drop)
+            .boxed_local()
+    })
+    .await;
+    let rotated = entries_for(&|world, key| world.rotate(key).boxed_local()).await;
+    entries_for(&|world, key| world.step(key, Step::Deactivate).map(drop).boxed_local()).await;
+    let destroyed = entries_for(&|world, key| {
+        world
+            .step(key, Step::ForceDestroy(7))
+            .map(|it| drop(it.unwrap()))
+            .boxed_local()
+    })
+    .await;
+    assert!(
+        created.max(rotated).max(destroyed) <= 3,
+        "{created}, {rotated} and {destroyed} entries"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_under_a_missing_or_suspended_key_is_refused_in_one_round() {
+    let world = World::unsealed().await;
+    world.step("demo/first", Step::Suspend).await.unwrap();
+    for (key, rows, reason) in [
+        ("demo/missing", 3, "KEY_NOT_FOUND"),
+        ("demo/first", 60, "KEY_STATE"),
+    ] {
+        let (began, groups) = (Instant::now(), (0..rows).map(|it| row(key, it)));
+        let made = world
+            .in_one_round(key, encrypt(&world, groups.collect()))
+            .await;
+        assert_eq!(made.unwrap(), vec![Err(reason.to_owned()); rows]);
+        assert!(began.elapsed() < REFUSAL_WINDOW / 2);
+        let record = world.log().await.pop().unwrap();
+        assert_eq!((&*record.reason, record.count as usize), (reason, rows));
+    }
 }
 
 /// The clock stands still, so a follower has not heard of the leader's last commit. The first node leads, and the second is unsealed too.

@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 70] = [
+const RARE: [&str; 71] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -19,6 +19,7 @@ const RARE: [&str; 70] = [
     "batch committed twice",
     "write committed twice",
     "new keys share an entry",
+    "changes of keys share an entry",
     "write lost with the power",
     "unseal",
     "unseal race",
