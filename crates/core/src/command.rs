@@ -115,6 +115,7 @@ pub enum Body {
     Compare,
     /// Writes that share the command's revision, carried out in order. The outcome of a write that needs a revision of its own is a
     /// conflict: see [`State::may_share_entry`](crate::State::may_share_entry).
+    #[serde(rename = "NewKeys")] // As the releases have recorded it.
     KeyWrites(Vec<Write>),
     /// Like `Form`, for a cluster that begins at a higher level.
     FormAt {

@@ -121,8 +121,10 @@ impl Worker {
                     version: *version,
                     plaintexts: vec![canary(self.plaintexts.fetch_add(1, Ordering::Relaxed))],
                 });
-            } else if matches!(first, Asked::Decrypt { .. } | Asked::Destroy { .. }) {
+            } else if matches!(first, Asked::Decrypt { .. }) {
                 burst.push(first.clone());
+            } else if matches!(first, Asked::Destroy { .. }) {
+                burst.extend(self.destroy());
             } else if matches!(first, Asked::RotateKey { .. }) {
                 burst.extend(self.known_key().map(|key| Asked::RotateKey { key }));
             } else if matches!(first, Asked::CreateKey { .. }) {

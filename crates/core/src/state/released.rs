@@ -26,6 +26,8 @@ use std::path::Path;
 /// So add a line here only after you have made `apply` check `State::level` before it writes the new thing.
 const GUARDED_IN_APPLY: &[&str] = &[
     // Only commands of level 4 get these.
+    "Outcome.7 EachWrittenAtHome: list",
+    "Outcome.7 EachWrittenAtHome: list enum Result",
     "Refusal.50 Changed: enum ChangedRefusal",
     "RegionRefusal.30 NoHandBack: string",
     "RegionRefusal.31 NotOffered: tuple(2)",

@@ -38,10 +38,11 @@ impl State {
             }
         };
         let answers = writes.iter().map(answer).collect();
-        if self.regions.links().is_empty() || writes.iter().all(is_creation) {
-            Outcome::EachWritten(answers)
-        } else {
+        let may_take_rights = self.level() >= Level::FOURTH && !writes.iter().all(is_creation);
+        if may_take_rights && !self.regions.links().is_empty() {
             Outcome::EachWrittenAtHome(answers)
+        } else {
+            Outcome::EachWritten(answers)
         }
     }
 

@@ -232,16 +232,26 @@ impl NodeContext {
 
     async fn commit_write(&self, asker: &Asker, write: Write) -> Result<Outcome, ServiceError> {
         let may_share = |it: Replica| it.with_state(|state| state.may_share_entry(&write));
-        if self.replica.any().is_some_and(may_share) {
-            let outcome = (self.pipeline.write_with_others(asker, write.clone())).await?;
-            if !matches!(
-                outcome,
-                Outcome::Written(Err(Refusal::Conflict))
-                    | Outcome::WrittenAtHome(Err(Refusal::Conflict))
-            ) {
-                return Ok(outcome);
-            }
+        if !self.replica.any().is_some_and(may_share) {
+            return self.commit_alone(asker, write).await;
         }
+        let is_creation = matches!(write.change, Change::CreateKey { .. });
+        let again = (!is_creation).then(|| write.clone());
+        match (self.pipeline.write_with_others(asker, write).await?, again) {
+            (
+                Outcome::Written(Err(Refusal::Conflict))
+                | Outcome::WrittenAtHome(Err(Refusal::Conflict)),
+                Some(write),
+            ) => {
+                // An earlier proposal of the shared entry may still be on its way.
+                let alone = self.commit_alone(asker, write).await;
+                alone.map_err(ServiceError::after_commit)
+            }
+            (outcome, _) => Ok(outcome),
+        }
+    }
+
+    async fn commit_alone(&self, asker: &Asker, write: Write) -> Result<Outcome, ServiceError> {
         // If `apply` does not recognise a repeated write, the write counts twice.
         let repeatable = write.actor != Actor::Node && write.change.is_remembered();
         let command = Command::new(self.config.node, Body::Write(write));

@@ -83,6 +83,7 @@ pub(crate) async fn rotate_due_keys(
         let mut due = due_now(&context, &replica, of_primes)
             .into_iter()
             .peekable();
+        // Primes and HSMs are slow, so at most one such key is under way.
         let is_quick = |it: &NextVersion| !of_primes && it.place.protection == Protection::Software;
         while let Some(first) = due.next() {
             let others = iter::from_fn(|| due.next_if(is_quick));

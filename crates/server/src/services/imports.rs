@@ -390,7 +390,7 @@ impl KeyApi {
     ) -> Result<Material, ServiceError> {
         let (context, bound) = (&self.0, place.bound);
         let replica = context.replica.get()?;
-        let now = replica.time().unwrap_or_default();
+        let now = self.clock_time(caller).await?;
         let job = replica.with_state(|state| {
             let job = state.keys().import_job(id)?;
             let lives = job.expires_at > state.time().max(now);

@@ -44,7 +44,7 @@ struct RefusedItems {
     record: Box<UseRecord>,
 }
 
-/// Joins neighbours that differ only in their contexts, if the key is missing, or if they are too many for a record each. Otherwise one
+/// Joins refusals that differ only in their contexts, if the key is missing, or if they are too many for a record each. Otherwise one
 /// page of rows would use up the caller's refusals of a second, and wait for its end.
 fn join_alike(refused: &mut Vec<RefusedItems>) {
     let are_many = refused.len() > REFUSALS_ALONE_MAX;
@@ -54,6 +54,13 @@ fn join_alike(refused: &mut Vec<RefusedItems>) {
         count: 0,
         ..it.clone()
     };
+    let key = |it: &RefusedItems| {
+        it.record
+            .key
+            .as_ref()
+            .map(|it| (it.name.clone(), it.version))
+    };
+    refused.sort_by_cached_key(|it| (key(it), it.record.refusal, it.follows));
     refused.dedup_by(|next, first| {
         let joins = (are_many || next.record.refusal == Some(UseRefusal::KeyNotFound))
             && next.follows == first.follows
