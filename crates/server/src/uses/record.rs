@@ -71,6 +71,7 @@ fn join_alike(refused: &mut Vec<RefusedItems>) {
         }
         joins
     });
+    refused.sort_by_key(|it| it.places[0]);
 }
 
 pub(super) fn count(items: usize) -> u32 {
