@@ -319,6 +319,7 @@ impl Change {
             | Self::PrepareRotation { .. }
             | Self::RotateOffSchedule { .. }
             | Self::ScheduleDestruction { .. } => Some(Level::FOURTH),
+            Self::UpdateKey(update) if update.may_share_entry() => Some(Level::FOURTH),
             _ => None,
         }
     }

@@ -82,6 +82,12 @@ impl KeyUpdate {
         }
     }
 
+    /// A suspension must not wait behind other keys, and a name that is released could be taken within the same revision.
+    pub(crate) fn may_share_entry(&self) -> bool {
+        let destroys = |it: &Goal| matches!(it, Goal::Destruction { .. });
+        !self.releases_name && self.goals.values().all(destroys)
+    }
+
     /// Splits the update into as few as fit into one entry each. Only the first can know the key's revision.
     pub fn pieces(mut self) -> Vec<Self> {
         let mut pieces = Vec::new();

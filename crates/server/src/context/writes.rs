@@ -235,8 +235,12 @@ impl NodeContext {
         if !self.replica.any().is_some_and(may_share) {
             return self.commit_alone(asker, write).await;
         }
-        let is_creation = matches!(write.change, Change::CreateKey { .. });
-        let again = (!is_creation).then(|| write.clone());
+        // After a conflict, those who have made material begin again themselves.
+        let has_no_material = matches!(
+            write.change,
+            Change::ScheduleDestruction { .. } | Change::UpdateKey(_)
+        );
+        let again = has_no_material.then(|| write.clone());
         match (self.pipeline.write_with_others(asker, write).await?, again) {
             (
                 Outcome::Written(Err(Refusal::Conflict))

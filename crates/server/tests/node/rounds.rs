@@ -158,6 +158,29 @@ async fn creations_rotations_and_destructions_share_entries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn updates_share_entries_and_rotations_of_one_key_take_one_each() {
+    let world = World::unsealed().await;
+    let keys: Vec<_> = (0..12).map(|it| format!("demo/person-{it}")).collect();
+    for key in &keys {
+        world.create(key, wire::Protection::Software).await;
+    }
+    let label = async |name: &String| {
+        let request = wire::UpdateKeyRequest {
+            name: name.clone(),
+            set_labels: crate::keys::pairs(&[("erase", "yes")]),
+            ..Default::default()
+        };
+        world.keys("admin").update_key(request).await.unwrap();
+    };
+    let [before, _] = world.rounds();
+    join_all(keys.iter().map(label)).await;
+    let [labelled, _] = world.rounds();
+    join_all((0..6).map(|_| world.rotate(&keys[0]))).await;
+    let entries = (labelled - before, world.rounds()[0] - labelled);
+    assert!(entries.0 <= 3 && entries.1 <= 9, "{entries:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_page_under_a_missing_or_suspended_key_is_refused_in_one_round() {
     let world = World::unsealed().await;
     world.step("demo/first", Step::Suspend).await.unwrap();
