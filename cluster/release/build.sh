@@ -53,9 +53,9 @@ export SOURCE_DATE_EPOCH LC_ALL=C.UTF-8 TZ=UTC CARGO_TARGET_DIR=$folder/target C
 host=$(rustc --print host-tuple)
 node=$folder/target/$host/release/conclaved clients=$folder/target/clients
 options=(--target "$host" --config cluster/release/whole-program.toml --config "build.rustflags=[$rust_flags]")
-# build_with FLAG NAME
+# build_with FLAG NAME [OPTION…]
 build_with() {
-    cluster/release/programs.sh "$2" -- "${options[@]}" --config "build.rustflags=['$1']"
+    cluster/release/programs.sh "$2" -- "${options[@]}" --config "build.rustflags=['$1']" "${@:3}"
 }
 nice cluster/release/programs.sh conclave -- "${options[@]}" --target-dir "$clients" &
 making_cli=$!
@@ -63,7 +63,7 @@ profile=$folder/out/conclaved.profdata
 if [[ -n $given ]]; then
     cp "$given" "$profile"
 else
-    build_with "-Cprofile-generate=$folder/counts" conclaved
+    build_with "-Cprofile-generate=$folder/counts" conclaved --config cluster/release/instrumented.toml
     wait "$making_tools"
     "$checkout/benches/versus/train.py" "$node" "$tools"
     "$profdata" merge --sparse --output "$profile" "$folder/counts"

@@ -3,6 +3,7 @@
 import re
 import subprocess
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path
 
@@ -33,6 +34,21 @@ class Manual(Case):
 
     def test_every_pattern_finds_a_file(self):
         self.assertEqual([it for it in manual.PACKAGED if not any(manual.ROOT.glob(it))], [])
+
+
+class Instrumented(Case):
+    def test_unused_code_may_call_what_is_left_out_and_the_counts_are_written(self):
+        (self.folder / "part.c").write_text("void left_out(void); void unused(void) { left_out(); } void used(void) {}")
+        (self.folder / "main.rs").write_text('unsafe extern "C" { fn used(); } fn main() { unsafe { used() } }')
+        flags = tomllib.loads((manual.ROOT / "cluster/release/instrumented.toml").read_text())["build"]["rustflags"]
+        for command in (
+            ["cc", "-c", "-fPIC", "-ffunction-sections", "part.c"],
+            ["rustc", "-Cprofile-generate=counts", "-Clink-arg=part.o", *flags, "main.rs"],
+            ["./main"],
+        ):
+            subprocess.run(command, cwd=self.folder, check=True)
+        (counts,) = (self.folder / "counts").iterdir()
+        self.assertGreater(counts.stat().st_size, 200)
 
 
 class Verification(Case):
