@@ -20,6 +20,22 @@ def schedule(cli, options):
     return Process(f"conclave cluster backup --every 1d --records-every 1s {options}", cli.folder / "schedule.log", cli.variables)
 
 
+def begin_rotation(cli):
+    cli("custody rotate-root")
+    for who in ("alice", "bob", "carol"):
+        cli(f"custody keygen --out {who}.new")
+        cli(f"custody join --profile {who} --identity {who}.new")
+    digest = cli("custody status")["nodes"][0]["handover"]["digest"]
+    for who in ("alice", "bob"):
+        cli(f"custody approve {digest} {share(who)}")
+
+
+def rotate_root(cli):
+    begin_rotation(cli)
+    for who in ("alice", "bob", "carol"):
+        cli(f"custody accept --profile {who} --identity {who}.new --out {who}.share")
+
+
 class Case(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -148,7 +164,7 @@ class Restore(Case):
         self.assertIn(b"this backup would end it again", run(f"{line} after", folder=self.folder, check=False).stderr)
 
 
-class Warnings(Case):
+class Watching(Case):
     def status(self, cli):
         done = run("conclave status", folder=self.folder, variables=cli.variables)
         return (done.stdout + done.stderr).decode()
@@ -164,6 +180,8 @@ class Warnings(Case):
         text = probes.curl(cli, f"http://{cli.address('METRICS')}/metrics")[1].decode()
         return float(re.findall(rf"^conclave_{name}\S* (\S+)", text, re.MULTILINE)[0])
 
+
+class Warnings(Watching):
     def test_all_right_needs_a_backup_with_every_version_and_a_schedule_takes_it(self):
         with self.start(nodes=3) as cli:
             self.assert_warns(cli, "the cluster has no backup")
@@ -184,13 +202,7 @@ class Warnings(Case):
 
     def test_no_backup_is_advised_while_the_cluster_refuses_one(self):
         with self.start() as cli:
-            cli("custody rotate-root")
-            for who in ("alice", "bob", "carol"):
-                cli(f"custody keygen --out {who}.new")
-                cli(f"custody join --profile {who} --identity {who}.new")
-            digest = cli("custody status")["nodes"][0]["handover"]["digest"]
-            for who in ("alice", "bob"):
-                cli(f"custody approve {digest} {share(who)}")
+            begin_rotation(cli)
             self.assertIn(b"the root key is being rotated", cli.attempt("cluster backup --out refused").stderr)
             self.assert_warns(cli, "the cluster has no backup: finish the rotation")
 

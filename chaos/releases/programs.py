@@ -20,9 +20,9 @@ def is_all_right(status: Any) -> bool:
     return all(it.startswith("the disk of ") for it in status["findings"])
 
 
-def restore(folder: Path, options: str, behind_s: int = 0) -> None:
-    """Deletes the stopped node of `conclaved dev`, and makes a new one from a backup, as docs/operate/disaster-recovery.md says."""
-    pki, variables = folder / "cluster", clock(behind_s)
+def restore(folder: Path, options: str, behind_s: int = 0, variables: dict[str, str] | None = None) -> None:
+    """Deletes the stopped node of `conclaved dev`, and makes a new one from a backup, as docs/operate/restore-by-hand.md says."""
+    pki, variables = folder / "cluster", clock(behind_s) | (variables or {})
     old = (pki / "node1.toml").read_text()
     api, peer = re.findall(r"^(?:api|peer) = '(.*)'", old, re.MULTILINE)
     (pki / "node1.toml").write_text(re.sub(r"\[\[cluster\.members\]\][^\[]*", "may_be_alone = true\n\n", old).replace("id = 1\n", ""))

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# Types the README's guide "Set up a real cluster", and then maintains this cluster under load. test.sh sources this file.
+# Types the README's guide "Set up a real cluster", maintains this cluster under load, and restores it after a fire.
+# test.sh sources this file.
 #
 # Each node has a machine with a network namespace of its own. The people share the machine `desk`, each as another user. A bridge
 # connects the four machines, and leads nowhere else.
@@ -10,6 +11,8 @@ declare -F boot >/dev/null || source "$(dirname "${BASH_SOURCE[0]}")/machines.sh
 readonly hosts=(kms1 kms2 kms3)
 readonly keepers=(alice bob carol) # the custodians of the guide
 readonly commands_max=15
+readonly restore_commands_max=12
+readonly filer=/mnt/backups # all machines mount this folder
 readonly backup_profile=/var/lib/conclave-backup/.config/conclave/profiles/backup
 readonly subnet=192.0.2
 declare -A name_at=() # the DNS: a name for each last byte of an address
@@ -24,6 +27,21 @@ plug_in() {
     in_network ip link add name "to-$1" up master switch type veth peer name eth0 netns "$network"
     boot "$1" "$network"
     on "$1" sh -ec "hostname $1; ip link set eth0 up; echo 'hosts: files' >/etc/nsswitch.conf"
+    on "$1" mount --mkdir --bind "$work/filer" "$filer"
+}
+
+# exchange HOST BYTE NAME VERSION: a new machine with the packages takes the place of one that burns.
+exchange() {
+    local byte
+    burn "$1"
+    for byte in "${!name_at[@]}"; do
+        ((byte % 10 != ${1#kms})) || unset "name_at[$byte]"
+    done
+    in_network ip link delete "to-$1"
+    umount --lazy "$work/network-$1"
+    plug_in "$1"
+    prepare_machine "$1" "$work/$4"/{conclaved,conclave}_*.deb
+    add_address "$1" "$2" "$3"
 }
 
 publish_names() {
@@ -68,10 +86,10 @@ types() {
         env -i --chdir "$home" HOME="$home" PATH=/usr/sbin:/usr/bin:/sbin:/bin TERM=dumb bash -o pipefail -c "$2"
 }
 
-# hand_over WHO: gives a person or a host the invitation that ops has written.
+# hand_over WHO: gives a person or a host the invitation that the planner has written.
 hand_over() {
     local file=$1.invitation
-    by ops cat "invitations/$file" | tee "$work/guide/$file" | if [[ $1 == kms? ]]; then
+    by "${planner:-ops}" cat "invitations/$file" | tee "$work/guide/$file" | if [[ $1 == kms? ]]; then
         on "$1" install -m 0600 /dev/stdin "/root/$file"
     else
         on desk install -o "$1" -m 0600 /dev/stdin "/home/$1/$file"
@@ -93,6 +111,7 @@ END
 prepare_site() {
     local machine person job jobs=()
     mkdir -m 0700 "$work/guide"
+    mkdir -m 0755 "$work/filer"
     in_network ip link add name switch up type bridge
     for machine in "${hosts[@]}" desk; do
         plug_in "$machine"
@@ -151,7 +170,7 @@ type_guide() {
         if [[ -n ${job[$who]:-} ]]; then
             finish "${job[$who]}" "$work/guide/$who.now"
             cat "$work/guide/$who.now" >>"$work/guide/$who.before"
-        elif [[ $who != ops ]]; then
+        elif [[ $who != "${planner:-ops}" ]]; then
             hand_over "$who"
         fi
         echo "$line" >"$work/guide/$who.now"
@@ -203,9 +222,8 @@ test_planned_nodes() {
 test_backups() {
     # If the schedule has tried during the ceremony, it tries again only after a minute.
     wait_s=150 wait_until is_all_right
-    expect 0 .backup on kms1 ls /var/lib/conclave-backup/repository
-    expect 3 inactive on kms2 systemctl is-active conclaved-backup
-    say 'the first node has taken a backup, and all is right'
+    [[ $(head --quiet --lines 1 "$work"/filer/kms/*.backup | sort -u) == age-encryption.org/v1 ]] || fail 'a backup is in clear'
+    say 'the nodes have taken an encrypted backup, and all is right'
 }
 
 test_enrol_again() {
@@ -441,19 +459,75 @@ test_restart_moved_node() {
 
 # Like any client, the schedule cannot find the cluster after all addresses have changed.
 test_backups_follow() {
-    local recipient
-    recipient=$(by ops conclave custody keygen --out backup.identity --output json | jq --raw-output .recipient)
-    on kms1 tee --append /etc/conclave/backup.env <<<"BACKUP_OPTIONS=--recipient $recipient" >/dev/null
+    local host
     expect 0 '' by ops conclave key create demo/second
-    expect 0 '' on kms1 runuser --user conclave-backup -- conclave renew --endpoint=kms{1,2,3}.example.com:7101
-    on kms1 systemctl restart conclaved-backup
-    wait_until has_backup_of_two_keys
-    expect 0 .backup on kms1 grep --recursive --files-with-matches '^age-encryption.org/v1$' /var/lib/conclave-backup/repository
-    say 'the backups go on at the new addresses, now encrypted'
+    for host in "${hosts[@]}"; do
+        expect 0 '' on "$host" runuser --user conclave-backup -- conclave renew --endpoint=kms{1,2,3}.example.com:7101
+        on "$host" systemctl restart conclaved-backup
+    done
+    wait_s=150 wait_until is_all_right
+    say 'the backups go on at the new addresses'
 }
 
-has_backup_of_two_keys() {
-    on kms1 journalctl --unit conclaved-backup --output cat | grep -E '^keys: +2$'
+# --- fires -------------------------------------------------------------------------------------
+
+# keep_secrets KEY: makes a key, a ciphertext and a registered data key, and notes what they must give back.
+keep_secrets() {
+    local id
+    expect 0 '' by ops conclave key create "$1"
+    by ops conclave encrypt "$1" --base64 <<<"$1" >>"$work/guide/ciphertexts"
+    id=$(by ops conclave datakey generate "$1" --register --output json | jq --raw-output .data_key_id)
+    echo "$id $(by ops conclave datakey decrypt "$id" --output json | sha256sum)" >>"$work/guide/data-keys"
+}
+
+test_all_opens() {
+    local line id digest
+    while read -r line; do
+        expect 0 demo/ by ops conclave decrypt --base64 <<<"$line"
+    done <"$work/guide/ciphertexts"
+    while read -r id digest; do
+        [[ $(by ops conclave datakey decrypt "$id" --output json </dev/null | sha256sum) == "$digest" ]] || fail "data key $id is lost"
+    done <"$work/guide/data-keys"
+}
+
+# test_one_burns VERSION
+test_one_burns() {
+    local name=kms4.example.net person options
+    keep_secrets demo/before
+    exchange kms1 41 "$name" "$1"
+    mapfile -t options < <(printf '%s\n' "${name_at[@]}" | sed -n 's/^kms.*/--endpoint=&:7101/p')
+    expect 0 '' types ops "conclave cluster replace kms1 --with kms4 --api $name:7101 --peer $name:7201 --out kms4.join"
+    expect 0 '' types ops 'conclave authority invite --join-file kms4.join'
+    by ops cat invitations/kms4.invitation | tee "$work/guide/kms4.invitation" | expect 0 'the node runs' on kms1 conclaved-setup enrol -
+    expect 0 '' types ops 'conclave authority admit --wait 60s'
+    wait_until by ops conclave renew "${options[@]}"
+    wait_until is_sealed 4
+    for person in alice bob; do
+        expect 0 '' by "$person" conclave renew "${options[@]}"
+        expect 0 '' types "$person" 'conclave custody unseal'
+    done
+    # Only the job of the new machine is left.
+    on kms2 systemctl stop conclaved-backup
+    on kms3 systemctl stop conclaved-backup
+    keep_secrets demo/after
+    wait_s=240 wait_until is_all_right
+    say 'kms1 has burnt, and its replacement takes the backups'
+}
+
+# test_all_burn VERSION
+test_all_burn() {
+    local host lines
+    for host in "${hosts[@]}"; do
+        exchange "$host" "1${host#kms}" "$host.example.net" "$1"
+    done
+    on desk sh -ec 'rm -r /home/ops; install -d -o ops -m 0700 /home/ops'
+    mapfile -t lines < <(guide_in docs/operate/disaster-recovery.md '# Disaster recovery')
+    ((${#lines[@]} <= restore_commands_max)) || fail "a restore has ${#lines[@]} commands, but may have only $restore_commands_max"
+    planner=alice type_guide "${lines[@]}"
+    expect 0 '3 nodes vote' cat "$work/guide/alice.now"
+    test_all_opens
+    wait_s=150 wait_until is_all_right
+    say "all nodes and the administrator's machine have burnt, and ${#lines[@]} commands bring all back"
 }
 
 node_pids() {
@@ -478,5 +552,8 @@ test_planned_cluster() {
     [[ $(node_pids) == "$pids" ]] || fail 'a node has restarted'
     slow test_restart_moved_node
     slow test_backups_follow
+    test_no_secret_is_logged
+    test_one_burns "$1"
+    test_all_burn "$1"
     test_no_secret_is_logged
 }

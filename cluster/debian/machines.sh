@@ -180,6 +180,15 @@ boot() {
     wait_until is_up "$1"
 }
 
+# burn MACHINE: nothing of it remains, and another machine can get its name.
+burn() {
+    local dir=$work/machine$1 cgroup=$CONCLAVE_TEST_CGROUP/machine$1
+    kill -KILL "$(init_of "$1")"
+    wait_until find "$cgroup" -depth -type d -delete
+    umount --lazy "$dir/root"
+    rm -rf "$dir"
+}
+
 is_up() {
     cat "$work/machine$1/log"
     on "$1" systemctl is-active basic.target

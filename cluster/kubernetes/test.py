@@ -46,6 +46,7 @@ EVERYTHING = {
     "service": {"type": "LoadBalancer", "annotations": {"a": AWKWARD}},
     "clients": [{"ipBlock": {"cidr": "198.51.100.0/24"}}],
     "egress": {"hsm": [HSM_RULE], "s3": [S3_RULE]},
+    "backup": {"to": "s3://backups/kms", "secret": "007"},
     "storage": {"className": "1"},
     "writablePaths": ["/tmp", "/opt/vendor/run"],
     "extraEnv": [{"name": "VENDOR", "value": AWKWARD}],
@@ -67,7 +68,7 @@ class Chart(unittest.TestCase):
         return run(tool("helm"), *command.split(), CHART, "-n", self.namespace, "-f", "-", stdin=json.dumps(REQUIRED | values))
 
     def objects(self) -> dict[str, Any]:
-        kinds = "configmap,certificate,issuer,statefulset,pod,pvc,service,pdb,networkpolicy"
+        kinds = "configmap,certificate,issuer,statefulset,deployment,pod,pvc,service,pdb,networkpolicy"
         items = json.loads(run(tool("kubectl"), "-n", self.namespace, "get", kinds, "-o", "json"))["items"]
         return {f"{item['kind']}/{item['metadata']['name']}": item for item in items}
 
@@ -105,6 +106,8 @@ class Chart(unittest.TestCase):
             ({"ports": {"web": 7201}}, "7201 is taken"),
             ({"doors": ["aws"]}, "set ports.web"),
             ({"extraConfig": {"archive": 'place = "s3://audit/a"'}}, "egress.s3"),
+            ({"backup": {"to": "/var/backups"}}, "backup[./]to"),
+            ({"backup": {"to": "s3://backups", "claim": "backups"}}, "not both"),
         ]
         for values, reason in cases:
             with self.subTest(values), self.assertRaisesRegex(RuntimeError, reason):
@@ -192,6 +195,27 @@ class Chart(unittest.TestCase):
             self.assertEqual(container["env"], EVERYTHING["extraEnv"])
             writable = [mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] in empty]
             self.assertEqual(writable, EVERYTHING["writablePaths"])
+
+    def test_backups_begin_with_one_value(self) -> None:
+        self.create_namespace()
+        self.assertIn("TAKES NO BACKUPS", self.helm("install conclave"))
+        before = self.admitted("kms1")
+        self.assertNotIn("Deployment/backup", before)
+        self.check_notes(self.helm("upgrade conclave", backup={"claim": "filer"}, principals=["backup"]), "access add 'allow backup")
+        self.helm("upgrade conclave", backup={"claim": "filer"})
+        objects = self.objects()
+        self.assertEqual(objects["StatefulSet/kms1"]["spec"], before["StatefulSet/kms1"]["spec"])
+        pod = objects["Deployment/backup"]["spec"]["template"]
+        create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job", "namespace": self.namespace}, "spec": pod["spec"]})
+
+        volumes = {it["name"]: it for it in pod["spec"]["volumes"]}
+        certificate = objects["Certificate/principal.backup"]["spec"]
+        self.assertEqual(volumes["certificate"]["secret"]["secretName"], certificate["secretName"])
+        self.assertEqual(volumes["backups"]["persistentVolumeClaim"]["claimName"], "filer")
+        rule = {"from": [{"podSelector": {"matchLabels": pod["metadata"]["labels"]}}], "ports": [{"port": 7101, "protocol": "TCP"}]}
+        self.assertIn(rule, objects["NetworkPolicy/nodes"]["spec"]["ingress"])
+        (container,) = pod["spec"]["containers"]
+        self.check_notes("    " + " ".join(container["command"] + container["args"]), "cluster backup --take-turns --to /backups")
 
     def test_the_chart_takes_over_the_manifests_of_0_1_0(self) -> None:
         self.namespace = "conclave"

@@ -53,12 +53,21 @@ groups:
       - alert: ConclaveBackupLags
         expr: |
           min by (job) (conclave_backup_age_seconds) > 25 * 3600
-          or min by (job) (conclave_backup_age_seconds) > 5 * 60 and min by (job) (conclave_backup_missing_versions) > 0
+          or min by (job) (conclave_backup_age_seconds) > 5 * 60
+          and (min by (job) (conclave_backup_missing_versions) > 0 or min by (job) (conclave_backup_missing_data_keys) > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Cluster {{ $labels.job }} has no backup of the last day, or has key versions that no backup has.
+          summary: Cluster {{ $labels.job }} has no backup of the last day, or has key versions or data keys that no backup has.
           runbook: docs/operate/runbooks/backup-lags.md
+
+      - alert: ConclaveBackupAtRisk
+        expr: min by (job, kind) (conclave_backup_fault) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The backups of cluster {{ $labels.job }} may not serve in a disaster ({{ $labels.kind }}).
+          runbook: docs/operate/runbooks/backup-at-risk.md
 
   - name: conclave-nodes
     rules:

@@ -1,30 +1,32 @@
-//! Backups under faults, and a disaster after the end of a run: all nodes are lost, and three new machines take over while their
-//! power fails.
+//! A disaster after the end of a run: all nodes are lost, and three new machines take over while their power fails.
 
+use super::backup_jobs::{erase, pieces};
 use super::custodians::Desk;
 use super::machine::{CLUSTER, Machine, api, host, peer};
 use super::plan::{Stream, rng};
 use super::run::{CLIENT_HOSTS, Run, client_host, right_time};
-use super::shared::{Shared, elapsed};
+use super::shared::Shared;
 use crate::invariants::{broken, restores_keep_what_ended, restores_keep_what_opened};
 use crate::report::operations;
 use crate::traces::Restores;
 use anyhow::{Context as _, Result, ensure};
-use conclave_backup::{Pieces, Trust, Verified, pieces_of_entries};
+use conclave_backup::{Trust, Verified, pieces_of_entries};
 use conclave_checker::answers::context_of;
 use conclave_checker::invariants::Violation;
 use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::members::Member;
-use conclave_core::{AuditRecord, AuditSequence, KeyName, Restoration, State, VersionNumber};
+use conclave_core::{
+    AuditRecord, AuditSequence, ClusterId, KeyName, NodeId, Restoration, State, VersionNumber,
+};
 use conclave_crypto::CryptoError;
 use conclave_mem::{MemEntropy, MemStorage};
-use conclave_server::restore::{Origin, Restore, RestoreError};
+use conclave_server::config::JoinFile;
+use conclave_server::restore::{Origin, Plan, Restore, RestoreError};
 use prost::Message as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 use turmoil::Sim;
@@ -36,52 +38,6 @@ const FAULTS_FOR: Duration = Duration::from_secs(8);
 /// turmoil keeps only the text of an error, so the text names this invariant.
 const OPENED: &str = "restores_keep_what_opened";
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
-
-pub(super) async fn take_backups(shared: Shared) {
-    let mut rng = rng(shared.plan.seed, Stream::Backups);
-    loop {
-        sleep(Duration::from_secs(rng.random_range(5..=50))).await;
-        if !shared.plan.has_disaster || elapsed() >= shared.plan.healing_from() {
-            return;
-        }
-        if let Some(_turn) = shared
-            .leaps
-            .turn()
-            .filter(|_| shared.is_founded.load(Ordering::Relaxed))
-        {
-            let client = shared.client("admin", rng.next_u32().into(), rng.next_u64(), PATIENCE);
-            drop(tokio::time::timeout(3 * PATIENCE, take_backup(&shared, client)).await);
-        }
-    }
-}
-
-/// `None` if the stream breaks.
-pub(super) async fn read_backup(client: &Client) -> Option<Vec<v1::BackupPiece>> {
-    let stream = client.take_backup(v1::TakeBackupRequest::default()).await;
-    let (mut stream, mut pieces) = (stream.ok()?, Vec::new());
-    while let Some(piece) = stream.next().await.ok()? {
-        pieces.push(piece);
-    }
-    Some(pieces)
-}
-
-async fn take_backup(shared: &Shared, client: Client) -> Option<()> {
-    let pieces = read_backup(&client).await?;
-    let manifest = Some(pieces.last()?.checkpoint.clone()).filter(|it| !it.is_empty())?;
-    shared.backups.lock().push(pieces);
-    client
-        .confirm_backup(v1::ConfirmBackupRequest {
-            request_id: Vec::new(),
-            manifest,
-        })
-        .await
-        .ok()
-        .map(drop)
-}
-
-pub(super) fn pieces(all: &[v1::BackupPiece]) -> Pieces {
-    Box::new(Vec::from(all).into_iter().map(Ok))
-}
 
 impl Run {
     pub(super) fn lose_and_restore(
@@ -132,6 +88,9 @@ impl Run {
         };
         self.trace.line(sim.elapsed(), kind);
         self.watch.seen.insert(kind, 1);
+        if recovery.erased.is_some() {
+            self.watch.seen.insert("restore from an erased backup", 1);
+        }
         for machine in &self.machines {
             switch_off(sim, machine, rng.next_u64());
         }
@@ -196,7 +155,7 @@ impl Run {
         for backup in backups.iter() {
             let verified = Verified::backup(pieces(backup), &trust, &mut |_| Ok(()))?;
             restores_keep_what_ended::check_backup(&verified, &self.watch.ledger)?;
-            indexed.push((verified.index.0, backup));
+            indexed.push((verified, backup));
         }
         let survivor = self
             .members()
@@ -213,14 +172,19 @@ impl Run {
             ..Default::default()
         });
         let backup = indexed.choose(rng).filter(|_| rng.random_ratio(3, 4));
+        let newest = indexed.iter().map(|(it, _)| it).max_by_key(|it| it.index);
+        let erased = backup.zip(newest).map(|((read, older), newest)| {
+            erase((older, read), newest, &self.watch.ledger.materials)
+        });
         let trace = &self.watch.ledger.traces.restore;
         Ok(Some(Recovery {
             shared: self.shared.clone(),
             desk: self.desk.clone(),
             machines: machines.clone(),
             backup: backup.map(|(_, it)| Vec::clone(it)),
+            erased: erased.transpose()?.flatten(),
             specs: backup
-                .map(|(index, _)| trace.with_backup_at(*index))
+                .map(|(it, _)| trace.with_backup_at(it.index.0))
                 .unwrap_or_default(),
             survivor: survivor.disk.clone(),
             records: pieces_of_entries(entries.collect()),
@@ -237,6 +201,15 @@ pub(super) fn switch_off(sim: &mut Sim<'_>, machine: &Machine, seed: u64) {
     machine.disk.crash(seed);
 }
 
+fn member(id: u64) -> Member {
+    Member {
+        name: host(id),
+        api: api(id),
+        peer: peer(id),
+        ..Member::default()
+    }
+}
+
 /// An operator who follows docs/operate/disaster-recovery.md.
 struct Recovery {
     shared: Shared,
@@ -244,6 +217,8 @@ struct Recovery {
     machines: [Machine; 3],
     /// Without a backup, the survivor is restored.
     backup: Option<Vec<v1::BackupPiece>>,
+    /// The same backup after an erasure.
+    erased: Option<Vec<v1::BackupPiece>>,
     specs: Restores,
     survivor: MemStorage,
     records: [v1::BackupPiece; 2],
@@ -267,6 +242,7 @@ impl Recovery {
         let (place, report) = restore.run(&first.disk, &entropy).await?;
         first.disk.crash(self.rng.next_u64());
         let new = State::load(super::machine::state_rows(&first))?;
+        self.restore_erased(&new).await?;
         let records = self.records[1]
             .rows
             .iter()
@@ -279,7 +255,7 @@ impl Recovery {
         std::mem::take(&mut self.specs).check(&self.old, &new)?;
         first.join(&self.shared.plan, &place.to_text());
 
-        self.grow().await;
+        self.grow(&place).await;
         let set = new.custody().context("a backup has custody")?.set;
         while self.decrypt(&set.0).await?.is_none() {
             sleep(PAUSE).await;
@@ -287,8 +263,41 @@ impl Recovery {
         Ok(())
     }
 
+    /// With the later records, an erasure changes nothing, unless the restore would have brought the erased material back.
+    async fn restore_erased(&self, whole: &State) -> Result<()> {
+        let Some(erased) = &self.erased else {
+            return Ok(());
+        };
+        let restore = Restore {
+            origin: Origin::Backup(pieces(erased)),
+            records: vec![pieces(&self.records)],
+            accepts_loss: true,
+            ..self.restore()
+        };
+        let disk = MemStorage::new();
+        let (_, report) = restore.run(&disk, &MemEntropy::new(0)).await?;
+        let new = State::load(super::machine::state_rows_on(&disk))?;
+        let [with, without] = [whole, &new].map(|it| it.keys().list("", None));
+        ensure!(
+            with.eq(without) || (!report.erased.is_empty() && report.has_loss()),
+            "an erased backup restores other keys than the whole one"
+        );
+        Ok(())
+    }
+
+    /// As by `conclave cluster restore`. In the other runs, the operator adds the further nodes.
+    fn plan(&self) -> Option<Plan> {
+        let [first, others @ ..] = self.machines.each_ref().map(|it| it.id);
+        (self.shared.plan.seed % 5 < 3).then(|| Plan {
+            incarnation: ClusterId([9; 16]),
+            first: NodeId(first),
+            others: others.map(|it| (NodeId(it), member(it))).into(),
+            records: 0,
+            losses: u64::MAX,
+        })
+    }
+
     fn restore(&self) -> Restore {
-        let id = self.machines[0].id;
         Restore {
             origin: self.backup.as_ref().map_or_else(
                 || Origin::Survivor {
@@ -303,15 +312,11 @@ impl Recovery {
             now: self.old.time(),
             trust: self.trust.clone(),
             cluster: Some(CLUSTER),
-            first: Member {
-                name: host(id),
-                api: api(id),
-                peer: peer(id),
-                ..Member::default()
-            },
+            first: member(self.machines[0].id),
             until: None,
             accepts_loss: false,
             trusts_records: false,
+            plan: self.plan(),
         }
     }
 
@@ -333,9 +338,16 @@ impl Recovery {
         }
     }
 
-    async fn grow(&mut self) {
+    async fn grow(&mut self, first: &JoinFile) {
         for machine in &self.machines.clone()[1..] {
             let id = machine.id;
+            if self.plan().is_some() {
+                let mut own = first.clone();
+                own.node = NodeId(id);
+                own.members.insert(own.node, member(id));
+                machine.join(&self.shared.plan, &own.to_text());
+                continue;
+            }
             let request = v1::AddMemberRequest {
                 name: host(id),
                 api_address: api(id),

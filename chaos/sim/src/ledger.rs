@@ -243,6 +243,7 @@ impl Ledger {
             Body::Tick => self.saw("tick"),
             Body::Link(_) => self.saw("event of a link"),
             Body::Form { .. } | Body::FormAt { .. } => self.saw("form"),
+            Body::BackupJob { .. } => self.saw("backup job heard"),
             Body::Compare => self.saw("states compared"),
             Body::CustodianCertificate { .. } => self.saw("custodian's certificate noted"),
         }

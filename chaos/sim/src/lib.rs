@@ -11,6 +11,7 @@ compile_error!(
     "build with --cfg tokio_unstable: .cargo/config.toml says so, and an exported RUSTFLAGS overrides it silently"
 );
 
+mod backup_jobs;
 mod clerk;
 mod custodians;
 mod disaster;

@@ -466,10 +466,14 @@ impl Machine {
 
 /// The rows from which the node would load its state.
 pub(super) fn state_rows(machine: &Machine) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
+    state_rows_on(&machine.disk)
+}
+
+pub(super) fn state_rows_on(disk: &MemStorage) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
     let tables = Table::ALL.into_iter();
     let loaded = tables.filter(|table| !Table::ON_DISK_ONLY.contains(table));
     loaded.flat_map(|table| {
-        let rows = machine.disk.rows(STATE_DATABASE, table.name());
+        let rows = disk.rows(STATE_DATABASE, table.name());
         rows.into_iter()
             .map(move |(key, value)| (table, key, value))
     })

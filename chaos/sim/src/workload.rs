@@ -1,7 +1,7 @@
 //! The simulated clients. They work until the run is over, and pause between their calls.
 
+use super::backup_jobs::take_backups;
 use super::custodians::{Custodians, Desk};
-use super::disaster::take_backups;
 use super::liar::Liar;
 use super::machine::{EPOCH_MS, Machine};
 use super::operator::Operator;

@@ -53,6 +53,19 @@ egress:
   s3: []
   other: []
 
+# Two pods take turns at the backups. Name a place that outlives this Kubernetes cluster, in `to` or in `claim`.
+backup:
+  # s3://BUCKET/PREFIX
+  to: ""
+  # The name of a Secret with the AWS_… variables for `to`.
+  secret: ""
+  # The name of a PersistentVolumeClaim with the mode ReadWriteMany.
+  claim: ""
+  options: [--every, 1h, --keep, "48", --encrypt, --erase-after, 2d]
+  # A job verifies each backup, and needs about as much memory for the keys as a node.
+  resources:
+    requests: { cpu: 100m, memory: 1Gi }
+
 # Kubernetes refuses to change these later.
 storage:
   size: 50Gi

@@ -138,6 +138,26 @@ tests:
           - {labels: '{alertname="ConclaveBackupLags", job="conclave", severity="warning"}', value: 1}
       - {expr: *BackupLags, eval_time: 35m, exp_samples: []}
 
+  - name: a data key waits for a backup, a repository is full, and a node that is cut off knows of no job
+    interval: 1m
+    input_series:
+      - {series: 'conclave_backup_age_seconds{job="conclave", instance="a"}', values: 3600+60x30}
+      - {series: 'conclave_backup_missing_versions{job="conclave", instance="a"}', values: 0x30}
+      - {series: 'conclave_backup_missing_data_keys{job="conclave", instance="a"}', values: 1x30}
+      - {series: 'conclave_backup_fault{job="conclave", instance="a", kind="job_problem"}', values: 1x15 0x15}
+      - {series: 'conclave_backup_fault{job="conclave", instance="a", kind="no_job"}', values: 0x30}
+      - {series: 'conclave_backup_fault{job="conclave", instance="b", kind="no_job"}', values: 1x30}
+    promql_expr_test:
+      - expr: *BackupLags
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="ConclaveBackupLags", job="conclave", severity="warning"}', value: 1}
+      - expr: &AtRisk 'sum without (alertstate, job) (ALERTS{alertname="ConclaveBackupAtRisk", alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="ConclaveBackupAtRisk", kind="job_problem", severity="warning"}', value: 1}
+      - {expr: *AtRisk, eval_time: 20m, exp_samples: []}
+
   - name: the certificates of the custodians end one after the other
     interval: 1m
     input_series:

@@ -197,6 +197,16 @@ def unsaved(drill):
     drill.cluster.back_up()
 
 
+def unstored(drill):
+    """Starts a backup job whose repository cannot be written."""
+    command = [PROGRAMS / "conclave", "cluster", "backup", "--to", drill.directory / "node1.toml/backups", "--every", "1s"]
+    job = drill.processes.start("job", command, drill.cluster.env)
+    drill.expect("ConclaveBackupAtRisk")
+    job.stop()
+    until(lambda: not drill.prometheus.query('conclave_backup_fault{kind="job_problem"} == 0') and "the job still counts")
+    drill.cluster.back_up()
+
+
 def locked_out(drill):
     """Two of three custodians get a certificate, rehearse with it, and it is revoked."""
 
@@ -220,7 +230,7 @@ def locked_out(drill):
 
 def main():
     """Fails if an alert does not fire, or does not end after the repair."""
-    scenes = {it.__name__: it for it in (killed, sealed, frozen, disk, certificate, refused, burst, archive, unsaved, locked_out)}
+    scenes = {it.__name__: it for it in (killed, sealed, frozen, disk, certificate, refused, burst, archive, unsaved, unstored, locked_out)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--pause", action="store_true", help="wait at each alert, so that you can try its runbook")
     parser.add_argument("scenes", nargs="*", metavar="SCENE", help=f"{', '.join(scenes)} [default: all]")

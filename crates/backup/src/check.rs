@@ -1,5 +1,7 @@
 //! Verifies a backup while its pieces pass: the signature, the digest, the whole audit tree, and that every row loads.
 
+mod proof;
+
 use crate::error::BackupError::{self, Damaged};
 use crate::limits::{ROW_BYTES, WAITING_BYTES_MAX};
 use crate::manifest::{Manifest, Packer};
@@ -7,11 +9,18 @@ use crate::trust::Trust;
 use crate::{Pieces, Sink};
 use conclave_core::audit::{Archived, Hash, SEGMENT_LEVEL, Subtree};
 use conclave_core::custody::Backup;
+use conclave_core::keys::ErasedRows;
 use conclave_core::{AuditTree, LogIndex, RowChange, State, Table};
 use conclave_crypto::succession::AuditKeys;
 use conclave_proto::v1::{BackupPiece, BackupRow};
+use proof::Proof;
 use prost::Message as _;
 use std::ops::Range;
+
+/// A row of [`Table::Meta`] that only backups have: the settings of the node that took the backup, as TOML.
+pub const SETTINGS_ROW: &[u8] = b"settings";
+/// The pieces with this name in place of a table prove that the missing material was destroyed.
+pub(crate) const DESTROYED: &str = "destroyed";
 
 /// A state whose audit log was read from the end of its archive to its last record.
 pub struct Verified {
@@ -23,6 +32,11 @@ pub struct Verified {
     pub(crate) later: Vec<BackupPiece>,
     /// What came beside the manifest, for [`Trust::follow`].
     pub succession: String,
+    /// Empty for a surviving node.
+    pub manifest: String,
+    /// See [`SETTINGS_ROW`]. Empty if the backup has none.
+    pub settings: String,
+    pub(crate) erased: ErasedRows,
 }
 
 impl Verified {
@@ -54,9 +68,10 @@ pub(crate) struct Check<'a> {
     /// The segments at the beginning of the log for which the backup may still have only a root, because they are in the archive.
     archived: Range<u64>,
     pub(crate) log: AuditTree,
-    pub(crate) manifest: String,
+    manifest: String,
     succession: String,
     later: Vec<BackupPiece>,
+    proof: Proof,
 }
 
 impl<'a> Check<'a> {
@@ -71,7 +86,27 @@ impl<'a> Check<'a> {
             manifest: String::new(),
             succession: String::new(),
             later: Vec::new(),
+            proof: Proof::default(),
         }
+    }
+
+    /// Verifies a file of a repository, and takes the root of each shared segment from the segment's name.
+    pub(crate) fn without_segments(
+        pieces: impl Iterator<Item = Result<BackupPiece, BackupError>>,
+        trust: &'a Trust,
+        look_for: impl Fn(&str) -> Result<(), BackupError>,
+    ) -> Result<Verified, BackupError> {
+        let mut check = Self::new(trust);
+        for piece in pieces {
+            let piece = piece?;
+            if let Some((_, root)) = piece.segment_file.rsplit_once('-') {
+                look_for(&piece.segment_file)?;
+                check.skip_segment(&hex::decode(root).unwrap_or_default())?;
+            } else {
+                check.push(piece)?;
+            }
+        }
+        check.finish()
     }
 
     fn all(pieces: Pieces, trust: &'a Trust, sink: Sink<'_>) -> Result<Self, BackupError> {
@@ -92,12 +127,19 @@ impl<'a> Check<'a> {
             (self.manifest, self.succession) = (piece.checkpoint, piece.succession);
             return Ok(Vec::new());
         }
+        if piece.table == DESTROYED {
+            return self
+                .proof
+                .add(piece, &mut self.waiting)
+                .map(|()| Vec::new());
+        }
         let is_named = |it: &Table| it.name() == piece.table && *it != Table::Tiles;
         let table = Table::ALL
             .into_iter()
             .find(is_named)
             .ok_or(Damaged("it has an unknown table"))?;
         self.packer.hash(table, &piece.rows);
+        self.proof.note(table, &piece.rows)?;
         let mut logged = Vec::new();
         for row in piece.rows {
             if table == Table::Meta && row.name == Archived::ROW {
@@ -184,9 +226,8 @@ impl<'a> Check<'a> {
         if manifest.log != (self.log.size(), self.log.root()) {
             return Err(Damaged("its audit log does not match its manifest"));
         }
-        if manifest.digest != std::mem::take(&mut self.packer).digest() {
-            return Err(Damaged("its rows do not match its manifest"));
-        }
+        let digests = std::mem::take(&mut self.packer).digests();
+        let erased = std::mem::take(&mut self.proof).verify(&manifest, digests, &trust)?;
         let is_signer = |state: &State| {
             state
                 .custody()
@@ -194,6 +235,7 @@ impl<'a> Check<'a> {
         };
         Ok(Verified {
             backup: Some(manifest.backup),
+            erased,
             ..self.load(manifest.backup.index, is_signer)?
         })
     }
@@ -203,6 +245,10 @@ impl<'a> Check<'a> {
         index: LogIndex,
         has_right_key: impl Fn(&State) -> bool,
     ) -> Result<Verified, BackupError> {
+        let mut rows = self.rows.iter();
+        let settings =
+            rows.find(|(table, name, _)| (*table, &**name) == (Table::Meta, SETTINGS_ROW));
+        let settings = settings.map(|(.., it)| String::from_utf8_lossy(it).into_owned());
         let state = State::load(self.rows)?;
         if state.level() > self.trust.level {
             return Err(BackupError::TooNew(state.level()));
@@ -219,6 +265,9 @@ impl<'a> Check<'a> {
             backup: None,
             later: self.later,
             succession: self.succession,
+            manifest: self.manifest,
+            settings: settings.unwrap_or_default(),
+            erased: ErasedRows::new(),
         })
     }
 }

@@ -34,7 +34,8 @@ pub struct Deposited {
     pub place: String,
     /// Of all new files.
     pub bytes: u64,
-    pub manifest: String,
+    /// The SHA-256 of the backup's own file.
+    pub digest: [u8; 32],
     pub verified: Verified,
     /// Only for a single file.
     pub sequel: Option<Sequel>,
@@ -196,9 +197,8 @@ impl<'a> Deposit<'a> {
             }
             let mut writer = self.repository.writer()?;
             leaves.iter().try_for_each(|it| writer.push(it))?;
-            self.bytes += self
-                .repository
-                .put(|it| segment_file.clone() + &segment_suffix(it), writer)?;
+            let name = |it: &[u8]| segment_file.clone() + &segment_suffix(it);
+            self.bytes += self.repository.put(name, writer)?.0;
         }
         self.writer.push(&BackupPiece {
             segment_file,
@@ -208,7 +208,7 @@ impl<'a> Deposit<'a> {
 
     /// Only now does the backup get its name.
     pub fn finish(self) -> Result<Deposited, BackupError> {
-        let (manifest, serial) = (self.check.manifest.clone(), self.serial());
+        let serial = self.serial();
         let verified = self.check.finish()?;
         let own = verified
             .state
@@ -228,19 +228,19 @@ impl<'a> Deposit<'a> {
                 verified.state.audit().size()
             )
         });
-        let bytes = self.bytes + self.repository.put(|_| name.clone(), self.writer)?;
+        let (bytes, digest) = self.repository.put(|_| name.clone(), self.writer)?;
         Ok(Deposited {
             place: self.repository.place(&name),
             sequel: self.second.map(|writer| Sequel {
                 repository: self.repository,
                 name: name.clone(),
-                manifest: manifest.clone(),
+                manifest: verified.manifest.clone(),
                 succession: verified.succession.clone(),
                 writer,
             }),
             name,
-            bytes,
-            manifest,
+            bytes: self.bytes + bytes,
+            digest,
             verified,
         })
     }

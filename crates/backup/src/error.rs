@@ -49,6 +49,15 @@ pub enum BackupError {
          after that restore, or the backup that it used"
     )]
     Reinstated { record: u64, key: String },
+    #[error(
+        "this backup is from before its cluster could erase backups: delete it when you no longer need it, or wait until --keep does"
+    )]
+    NotErasable,
+    #[error(
+        "no record after the oldest backup has deactivated, compromised or destroyed the key {0:?}. Check the name. A scheduled \
+         destruction needs no restore: run `conclave key cancel-destroy`"
+    )]
+    NoMistake(String),
     #[error("the repository lacks segment {0} of the audit log")]
     SegmentMissing(u64),
 }

@@ -19,9 +19,10 @@ use tempfile::NamedTempFile;
 
 const LINE: Kind = Kind::new("a line", TEXT_BYTES_MAX);
 const MAGIC: &[u8] = b"conclave backup 1\n";
+pub(crate) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 const CHANGED: &str = "the file was changed or cut: use another copy";
 
-/// A temporary file that only its owner can read. It disappears unless a repository takes it.
+/// A temporary file. It disappears unless a repository takes it.
 pub struct Writer {
     out: Out,
     dir: String,
@@ -33,9 +34,9 @@ enum Out {
 }
 
 impl Writer {
-    pub(crate) fn new(dir: &Path, recipients: &[String]) -> Result<Self, BackupError> {
+    pub(crate) fn new(file: NamedTempFile, recipients: &[String]) -> Result<Self, BackupError> {
+        let dir = file.path().parent().unwrap_or(Path::new("")).to_owned();
         let failed = BackupError::at(dir.display());
-        let file = NamedTempFile::with_prefix_in(".unfinished-", dir).map_err(&failed)?;
         let out = if recipients.is_empty() {
             Out::Plain(file)
         } else {
@@ -113,11 +114,10 @@ pub(crate) fn read(
 
 fn open(file: Box<dyn Read>, identity: &Identity) -> io::Result<(BufReader<Box<dyn Read>>, bool)> {
     let mut file = BufReader::<Box<dyn Read>>::new(Box::new(FullReads::new(file)));
-    if file.fill_buf()?.starts_with(b"age-encryption.org/") {
+    if file.fill_buf()?.starts_with(AGE_MAGIC) {
         let identity = identity
-            .0
-            .as_ref()
-            .ok_or_else(|| io::Error::other("the file is encrypted: add --identity FILE"))?;
+            .text()
+            .ok_or_else(|| io::Error::other("the file is encrypted: add --identity FILE. For the repository of a planned cluster, take the identity of a custodian"))?;
         let opened = match decrypting(identity, file) {
             Err(CryptoError::AgeOtherRecipient) => Err(io::Error::other(
                 "the file is encrypted for another identity",

@@ -33,3 +33,12 @@ pub(crate) const ARCHIVE_FILE_BYTES_MAX: u64 = 256 * (2 + 65_535);
 pub(crate) const ARCHIVE_FILES_AT_ONCE: usize = 32;
 /// An error keeps this much of the store's own message.
 pub(crate) const S3_MESSAGE_CHARS_MAX: usize = 300;
+/// The names of destroyed versions in one piece.
+pub(crate) const DESTROYED_ROWS_PER_PIECE: usize = 50_000;
+/// Nobody writes a draft any more that has not changed for this long.
+pub(crate) const DRAFT_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(3_600);
+/// More than the header of an age file has, also with many post-quantum recipients.
+pub(crate) const AGE_HEADER_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const IDENTITY_FILE_BYTES_MAX: u64 = 32 << 10;
+/// For one custodian in one repository. Each change of the shares or the secrets adds one.
+pub(crate) const IDENTITY_FILES_MAX: usize = 256;

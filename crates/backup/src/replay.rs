@@ -46,6 +46,8 @@ impl Replay {
             backup,
             later,
             succession,
+            erased,
+            ..
         }: Verified,
         mut trust: Trust,
         now: TimeMs,
@@ -62,6 +64,8 @@ impl Replay {
             .seats()
             .keys()
             .fold(index.0, |highest, id| highest.max(id.0));
+        let mut restoration = Restoration::default();
+        restoration.erased = erased;
         Self {
             state,
             trust,
@@ -70,7 +74,7 @@ impl Replay {
             personal: BTreeMap::new(),
             archive: None,
             backup,
-            restoration: Restoration::default(),
+            restoration,
             later,
             waiting: Waiting::default(),
         }
@@ -303,24 +307,45 @@ impl Replay {
         )
     }
 
-    /// Returns the state of the new incarnation, and the id of its first node.
-    pub fn finish(mut self, first: Member) -> Result<(State, NodeId), BackupError> {
-        // The index becomes the node's id. It is rounded because people type it, and limited so that it fits in a join file.
-        let index = self.highest.saturating_add(INDEX_GAP) / (INDEX_GAP / 10) * (INDEX_GAP / 10);
+    /// The state so far. Its members are still the old ones.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// An id for the first node of the new incarnation, whose log also begins there. It is far above all ids so far, and above `known`.
+    pub fn first_id(&self, known: NodeId) -> Result<NodeId, BackupError> {
+        // It is rounded because people type it, and limited so that it fits in a join file.
+        let highest = self.highest.max(known.0);
+        let index = highest.saturating_add(INDEX_GAP) / (INDEX_GAP / 10) * (INDEX_GAP / 10);
         if index > u64::MAX / 4 {
             return Err(BackupError::at("the records")(
                 "they name an impossible entry of the log: use another copy",
             ));
+        }
+        Ok(NodeId(index))
+    }
+
+    /// Returns the state of the new incarnation, and the id of its first node.
+    pub fn finish(self, first: Member) -> Result<(State, NodeId), BackupError> {
+        let id = self.first_id(NodeId(0))?;
+        Ok((self.finish_as(id, first)?, id))
+    }
+
+    /// Like [`Self::finish`], with an id that [`Self::first_id`] has given earlier.
+    pub fn finish_as(mut self, id: NodeId, first: Member) -> Result<State, BackupError> {
+        if id.0 < self.highest.saturating_add(INDEX_GAP / 2) {
+            let why = "they are from a later restore than this one: plan the restore again";
+            return Err(BackupError::at("the records")(why));
         }
         let report = self.report();
         self.state
             .postpone_destructions(&self.restoration, report.now);
         self.state.reincarnate(
             &self.restoration,
-            (LogIndex(index), first),
+            (LogIndex(id.0), first),
             self.backup,
             report.for_audit_log(),
         );
-        Ok((self.state, NodeId(index)))
+        Ok(self.state)
     }
 }

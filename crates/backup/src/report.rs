@@ -34,6 +34,8 @@ pub struct Report {
     due: Option<TimeMs>,
     /// Versions that were retired for a version that is lost.
     stranded: Vec<String>,
+    /// Versions that would have come back, but whose material was erased from this backup.
+    pub erased: Vec<String>,
     /// Files of the repository that could not be used, and why.
     pub skipped: BTreeMap<String, String>,
     pub(crate) without_personal_data: u64,
@@ -124,6 +126,10 @@ impl Report {
         self.last = (state.audit().size(), state.time());
         self.known = self.known.max(checkpoint.unwrap_or(0));
         self.rules = state.access().len();
+        let erased = state.keys().erased_too_early(&restoration.erased);
+        self.erased = erased
+            .map(|(key, number)| name(key.as_str(), number.0))
+            .collect();
         self.shares = state.custody().map(|custody| Shares {
             set: custody.set,
             threshold: custody.threshold,
@@ -189,6 +195,17 @@ impl Report {
     /// Whether a change is lost, or records may be missing. Without them, destroyed keys and removed rules can come back.
     pub fn has_loss(&self) -> bool {
         self.gap().is_some() || self.count(Replayed::Lost) > 0
+    }
+
+    /// The lost changes and the missing records. Without any, only the time after the last record is in doubt.
+    pub fn known_losses(&self) -> u64 {
+        self.missing_records()
+            .saturating_add(self.count(Replayed::Lost) as u64)
+    }
+
+    /// The number of records with the later ones, and the time of the last one.
+    pub fn end(&self) -> (u64, TimeMs) {
+        self.last
     }
 
     fn of(&self, kind: Replayed) -> impl Iterator<Item = &Change> {
@@ -292,7 +309,7 @@ impl Report {
         )
     }
 
-    /// Nothing is shortened. docs/operate/disaster-recovery.md explains the members.
+    /// Nothing is shortened. docs/operate/restore-report.md explains the members.
     pub fn json(&self) -> Value {
         let changes = KINDS
             .map(|(kind, name, _)| (name.to_owned(), self.of(kind).map(Change::json).collect()));
@@ -320,6 +337,7 @@ impl Report {
             "changes": serde_json::Map::from_iter(changes),
             "scheduled_destructions": scheduled.collect::<Vec<_>>(),
             "versions_to_check": self.stranded,
+            "erased": self.erased,
         })
     }
 
@@ -402,6 +420,14 @@ impl fmt::Display for Report {
                     self.stranded.iter().map(|it| ("versions", it.clone())),
                     is_whole
                 )
+            )?;
+        }
+        if !self.erased.is_empty() {
+            let erased = self.erased.iter().map(|it| ("versions", it.clone()));
+            write!(
+                f,
+                "These versions were destroyed later, and ERASED from this backup. They stay destroyed:\n{}",
+                list(erased, is_whole)
             )?;
         }
         f.write_str(&self.destructions(is_whole))

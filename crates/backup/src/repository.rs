@@ -1,22 +1,21 @@
 //! [`Repository`]: a directory or an S3 prefix with backups, the segments that they share, and the records after each backup.
-//! Its files never change.
+//! Only an erasure changes a file.
+
+mod drafts;
+mod small_files;
 
 use crate::Pieces;
 use crate::error::BackupError;
 use crate::file::{self, Writer};
 use crate::identity::Identity;
-use crate::limits::{Patience, S3_HASTY, S3_PATIENT};
+use crate::limits::{AGE_HEADER_BYTES_MAX, Patience, S3_HASTY, S3_PATIENT};
 use crate::s3::Bucket;
 use crate::trust::{Trust, tag};
-use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
-use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Read, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
-use std::thread;
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt as _;
 
 pub(crate) const BACKUP: &str = ".backup";
 pub(crate) const RECORDS: &str = ".records";
@@ -30,6 +29,7 @@ pub struct Repository {
     bucket: Option<Bucket>,
     /// New files are encrypted to these age recipients, if there are any.
     recipients: Vec<String>,
+    is_readable_by_all: bool,
 }
 
 impl Repository {
@@ -78,6 +78,7 @@ impl Repository {
             location: location.trim_end_matches('/').to_owned(),
             bucket,
             recipients,
+            is_readable_by_all: false,
         })
     }
 
@@ -87,13 +88,21 @@ impl Repository {
         Ok((Self::open(&format!("{dir}/"), recipients)?, name.to_owned()))
     }
 
-    pub fn writer(&self) -> Result<Writer, BackupError> {
-        let dir = if self.bucket.is_some() {
-            std::env::temp_dir()
-        } else {
-            self.place("").into()
-        };
-        Writer::new(&dir, &self.recipients)
+    /// Lets all who may enter the folder read the new files. They must be encrypted. Jobs and restores run as different users.
+    #[must_use]
+    pub fn readable_by_all(self) -> Self {
+        Self {
+            is_readable_by_all: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn bucket(&self) -> Option<&Bucket> {
+        self.bucket.as_ref()
+    }
+
+    pub(crate) fn location(&self) -> &str {
+        &self.location
     }
 
     /// Stores records that came after a backup. `size` is the size of the log with them.
@@ -221,174 +230,29 @@ impl Repository {
         )
     }
 
-    /// Stores a file durably, and reads it back. `name` gets the file's digest. Returns the file's size.
-    pub(crate) fn put(
+    /// The recipient of the identity that opens this file. `None` if the file is in clear.
+    pub(crate) fn recipient_of(
         &self,
-        name: impl FnOnce(&[u8]) -> String,
-        writer: Writer,
-    ) -> Result<u64, BackupError> {
-        let put = || {
-            let file = writer.finish()?;
-            let written = digest(file.reopen()?)?;
-            let name = name(&written.1);
-            if let Some(bucket) = &self.bucket {
-                bucket.put(&name, &file.reopen()?)?;
-            } else {
-                file.as_file().sync_all()?;
-                file.persist_noclobber(self.place(&name))?;
-                File::open(self.place(""))?.sync_all()?;
-            }
-            if digest(self.get(&name)?)? != written {
-                drop(self.delete(&name));
-                return Err(io::Error::other(
-                    "a stored file differed from what was written: check the storage",
-                ));
-            }
-            Ok(written.0)
-        };
-        put().map_err(BackupError::at(&self.location))
-    }
-
-    /// A whole file of at most `max` bytes. `None` if there is no such file.
-    pub(crate) fn get_small(&self, name: &str, max: u64) -> Result<Option<Vec<u8>>, BackupError> {
-        Ok(self.get_all_small(&[name.to_owned()], max)?.pop().flatten())
-    }
-
-    /// From S3, the files come at the same time.
-    pub(crate) fn get_all_small(
-        &self,
-        names: &[String],
-        max: u64,
-    ) -> Result<Vec<Option<Vec<u8>>>, BackupError> {
-        let read = |name: &String| {
-            // Otherwise a named pipe would block for ever.
-            let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let file = File::from(rustix::fs::open(self.place(name), flags, Mode::empty())?);
-            if !file.metadata()?.is_file() {
-                return Err(io::Error::other("it is not a plain file"));
-            }
-            let mut bytes =
-                Vec::with_capacity(file.metadata()?.len().min(max).try_into().unwrap_or(0));
-            file.take(max + 1).read_to_end(&mut bytes).map(|_| bytes)
-        };
-        let all = match &self.bucket {
-            Some(bucket) => bucket.get_all(names, max + 1),
-            None => names.iter().map(read).collect(),
-        };
-        let found = names.iter().zip(all).map(|(name, file)| match file {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Ok(bytes) if bytes.len() as u64 > max => {
-                Err(BackupError::at(self.place(name))("the file is too large"))
-            }
-            read => read.map(Some).map_err(BackupError::at(self.place(name))),
+        name: &str,
+        identity: &Identity,
+    ) -> Result<Option<String>, BackupError> {
+        let (mut beginning, place) = (Vec::new(), self.place(name));
+        let file = self.get(name);
+        file.and_then(|it| it.take(AGE_HEADER_BYTES_MAX).read_to_end(&mut beginning))
+            .map_err(BackupError::at(&place))?;
+        let found = beginning.starts_with(file::AGE_MAGIC).then(|| {
+            let other = || BackupError::at(&place)("the file is encrypted for another identity");
+            identity.recipient_for(&beginning).ok_or_else(other)
         });
-        found.collect()
+        found.transpose()
     }
 
-    /// Stores files durably, each whole or not at all. Replaces files with the same names. The names may have folders.
-    pub(crate) fn put_small(&self, files: Vec<(String, Vec<u8>)>) -> Result<(), BackupError> {
-        let put = || {
-            if let Some(bucket) = &self.bucket {
-                return bucket.put_all(files);
-            }
-            let (root, mut folders) = (PathBuf::from(self.place("")), BTreeMap::new());
-            let above = files
-                .iter()
-                .flat_map(|(name, _)| Path::new(name).ancestors().skip(1));
-            for path in above.collect::<BTreeSet<_>>() {
-                folders.insert(path, self.folder(path, true)?);
-            }
-            let write = |(_, bytes): &(String, Vec<u8>)| {
-                // The folder of the whole repository decides who may read.
-                let mut draft = tempfile::Builder::new()
-                    .prefix(".unfinished-")
-                    .permissions(Permissions::from_mode(0o644))
-                    .tempfile_in(&root)?;
-                draft.write_all(bytes)?;
-                draft.as_file().sync_all().map(|()| draft)
-            };
-            // Syncs that wait at the same time share their work.
-            let drafts: Vec<_> = thread::scope(|scope| {
-                let threads: Vec<_> = files
-                    .iter()
-                    .map(|it| scope.spawn(move || write(it)))
-                    .collect();
-                threads
-                    .into_iter()
-                    .map(|it| it.join().expect("writing does not panic"))
-                    .collect()
-            });
-            for ((name, _), draft) in files.iter().zip(drafts) {
-                let (above, name) = split(name);
-                renameat(CWD, draft?.path(), &folders[above], name)?;
-            }
-            folders.values().try_for_each(File::sync_all)
-        };
-        put().map_err(BackupError::at(&self.location))
-    }
-
-    /// Opens a folder in the repository, and refuses symbolic links. With a link, an attacker could redirect our writes to other folders.
-    fn folder(&self, path: &Path, may_create: bool) -> io::Result<File> {
-        let mut folder = File::open(self.place(""))?;
-        for name in path {
-            if may_create {
-                match mkdirat(&folder, name, Mode::from_raw_mode(0o777)) {
-                    Ok(()) | Err(Errno::EXIST) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            folder = match openat(&folder, name, flags, Mode::empty()) {
-                Err(Errno::LOOP | Errno::NOTDIR) => {
-                    let path = path.display();
-                    return Err(io::Error::other(format!(
-                        "{path} is a link or a file: replace it with a folder"
-                    )));
-                }
-                opened => opened?.into(),
-            };
-        }
-        Ok(folder)
-    }
-
-    /// The folder must have no folders in it.
-    pub(crate) fn delete_folder(&self, name: &str) -> Result<(), BackupError> {
-        let local = || {
-            let folder = self.folder(Path::new(name), false)?;
-            for entry in Dir::read_from(&folder)?.collect::<Result<Vec<_>, _>>()? {
-                if ![c".", c".."].contains(&entry.file_name()) {
-                    unlinkat(&folder, entry.file_name(), AtFlags::empty())?;
-                }
-            }
-            let (above, name) = split(name);
-            Ok(unlinkat(
-                self.folder(above, false)?,
-                name,
-                AtFlags::REMOVEDIR,
-            )?)
-        };
-        let deleted = self
-            .bucket
-            .as_ref()
-            .map_or_else(local, |it| it.delete_folder(name));
-        match deleted {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            deleted => deleted.map_err(BackupError::at(self.place(name))),
-        }
-    }
-
-    fn get(&self, name: &str) -> io::Result<Box<dyn Read>> {
+    pub(crate) fn get(&self, name: &str) -> io::Result<Box<dyn Read>> {
         Ok(match &self.bucket {
-            Some(bucket) => Box::new(bucket.get(name)?),
+            Some(bucket) => Box::new(bucket.get_version(name, None)?),
             None => Box::new(File::open(self.place(name))?),
         })
     }
-}
-
-/// The folder of a name, and its last part.
-fn split(name: &str) -> (&Path, &str) {
-    let (above, name) = name.rsplit_once('/').unwrap_or(("", name));
-    (Path::new(above), name)
 }
 
 /// Lets somebody who knows only a later key find the cluster's files.
@@ -446,7 +310,7 @@ pub(crate) fn beginning_with<'a>(names: &'a BTreeSet<String>, prefix: &str) -> O
         .filter(|it| it.starts_with(prefix))
 }
 
-fn digest(mut file: impl Read) -> io::Result<(u64, [u8; 32])> {
+pub(crate) fn digest(mut file: impl Read) -> io::Result<(u64, [u8; 32])> {
     let mut hash = Sha256::new();
     Ok((io::copy(&mut file, &mut hash)?, hash.finalize().into()))
 }

@@ -1,5 +1,9 @@
 //! A prefix in a store that speaks S3. The usual `AWS_…` variables name the endpoint and the credentials.
 
+mod versions;
+
+pub(crate) use versions::Kept;
+
 use crate::limits::{Patience, S3_MESSAGE_CHARS_MAX, S3_PART_BYTES};
 use bytes::{Buf as _, Bytes};
 use conclave_input::{Input, Kind};
@@ -9,13 +13,14 @@ use futures::future::{join_all, try_join_all};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientConfigKey, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use object_store::{ClientOptions, GetOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
@@ -24,7 +29,16 @@ const SETTINGS: &str = "Check the bucket, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_K
 
 /// Its calls block, and need a runtime with several threads.
 #[derive(Clone)]
-pub(crate) struct Bucket(Arc<PrefixStore<AmazonS3>>);
+pub(crate) struct Bucket(Arc<Store>);
+
+struct Store {
+    files: PrefixStore<AmazonS3>,
+    whole: AmazonS3,
+    prefix: Path,
+    options: ClientOptions,
+    /// Empty for AWS.
+    endpoint: String,
+}
 
 impl Bucket {
     /// `path` is `BUCKET/PREFIX`.
@@ -41,22 +55,34 @@ impl Bucket {
         let text = |(name, value): (OsString, OsString)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         };
-        let variables = std::env::vars_os().filter_map(text);
-        let store = builder(&variables.collect())?
+        let variables = std::env::vars_os().filter_map(text).collect();
+        let options = client_options(&variables).with_timeout(Duration::from_secs(seconds));
+        let builder = builder(&variables)?;
+        let endpoint = builder.get_config_value(&AmazonS3ConfigKey::S3Endpoint);
+        let endpoint = endpoint.or(builder.get_config_value(&AmazonS3ConfigKey::Endpoint));
+        let whole = builder
             .with_bucket_name(bucket)
             .with_retry(RetryConfig {
                 max_retries,
                 ..RetryConfig::default()
             })
-            .with_config(
-                AmazonS3ConfigKey::Client(ClientConfigKey::Timeout),
-                format!("{seconds}s"),
-            );
-        Ok(Self(Arc::new(PrefixStore::new(store.build()?, prefix))))
+            .with_client_options(options.clone())
+            .build()?;
+        Ok(Self(Arc::new(Store {
+            files: PrefixStore::new(whole.clone(), prefix),
+            whole,
+            prefix: prefix.into(),
+            options,
+            endpoint: endpoint.unwrap_or_default(),
+        })))
+    }
+
+    pub(crate) fn endpoint(&self) -> &str {
+        self.0.endpoint.trim_end_matches('/')
     }
 
     pub(crate) fn list(&self) -> io::Result<Vec<String>> {
-        let found = wait(self.0.list_with_delimiter(None))?.objects;
+        let found = wait(self.0.files.list_with_delimiter(None))?.objects;
         Ok(found
             .iter()
             .filter_map(|it| it.location.filename())
@@ -64,12 +90,24 @@ impl Bucket {
             .collect())
     }
 
-    pub(crate) fn get(&self, name: &str) -> io::Result<impl Read + use<>> {
-        let path = Path::from(name);
-        let rest = 0..wait(self.0.head(&path))?.size;
+    /// Without a `version`, reads the current file, and fails if somebody replaces it meanwhile.
+    pub(crate) fn get_version(
+        &self,
+        name: &str,
+        version: Option<&str>,
+    ) -> io::Result<impl Read + use<>> {
+        let (path, options) = (Path::from(name), GetOptions::new().with_version(version));
+        let found = wait(
+            self.0
+                .files
+                .get_opts(&path, options.clone().with_head(true)),
+        )?
+        .meta;
+        let (rest, options) = (0..found.size, options.with_if_match(found.e_tag));
         Ok(Download {
             bucket: self.clone(),
             path,
+            options,
             rest,
             part: Bytes::new(),
         })
@@ -78,7 +116,12 @@ impl Bucket {
     /// Stops reading a file soon after `max` bytes.
     pub(crate) fn get_all(&self, names: &[String], max: u64) -> Vec<io::Result<Vec<u8>>> {
         let get = async |name: &String| {
-            let mut parts = self.0.get(&Path::from(name.as_str())).await?.into_stream();
+            let mut parts = self
+                .0
+                .files
+                .get(&Path::from(name.as_str()))
+                .await?
+                .into_stream();
             let mut bytes = Vec::new();
             while (bytes.len() as u64) < max
                 && let Some(part) = parts.try_next().await?
@@ -105,9 +148,9 @@ impl Bucket {
                 .map(|_| part.into())
         };
         if parts <= 1 {
-            return wait(self.0.put(&path, next()?)).map(drop);
+            return wait(self.0.files.put(&path, next()?)).map(drop);
         }
-        let mut upload = wait(self.0.put_multipart(&path))?;
+        let mut upload = wait(self.0.files.put_multipart(&path))?;
         let sent = (0..parts)
             .try_for_each(|_| wait(upload.put_part(next()?)))
             .and_then(|()| wait(upload.complete()));
@@ -116,20 +159,20 @@ impl Bucket {
 
     pub(crate) fn put_all(&self, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
         let put = async |(name, bytes): (String, Vec<u8>)| {
-            self.0.put(&Path::from(name), bytes.into()).await
+            self.0.files.put(&Path::from(name), bytes.into()).await
         };
         wait(try_join_all(files.into_iter().map(put))).map(drop)
     }
 
     pub(crate) fn delete_folder(&self, name: &str) -> io::Result<()> {
-        let found = wait(self.0.list_with_delimiter(Some(&Path::from(name))))?.objects;
+        let found = wait(self.0.files.list_with_delimiter(Some(&Path::from(name))))?.objects;
         found
             .iter()
-            .try_for_each(|it| wait(self.0.delete(&it.location)))
+            .try_for_each(|it| wait(self.0.files.delete(&it.location)))
     }
 
     pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
-        wait(self.0.delete(&Path::from(name)))
+        wait(self.0.files.delete(&Path::from(name)))
     }
 }
 
@@ -152,6 +195,17 @@ fn builder(variables: &BTreeMap<String, String>) -> io::Result<AmazonS3Builder> 
         }
     }
     Ok(builder)
+}
+
+/// Those of the settings that are about connections, such as `AWS_ALLOW_HTTP`.
+fn client_options(variables: &BTreeMap<String, String>) -> ClientOptions {
+    let given = variables.iter().filter(|(it, _)| it.starts_with("AWS_"));
+    given.fold(ClientOptions::new(), |options, (name, value)| {
+        match name.to_ascii_lowercase().parse() {
+            Ok(AmazonS3ConfigKey::Client(key)) => options.with_config(key, value),
+            _ => options,
+        }
+    })
 }
 
 /// The keys of `AWS_PROFILE`, from the shared credentials file. As in AWS's tools, keys in the environment come first.
@@ -194,6 +248,7 @@ fn profile(variables: &BTreeMap<String, String>) -> io::Result<Vec<(String, Stri
 struct Download {
     bucket: Bucket,
     path: Path,
+    options: GetOptions,
     rest: Range<u64>,
     part: Bytes,
 }
@@ -202,7 +257,9 @@ impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.part.is_empty() && !self.rest.is_empty() {
             let end = self.rest.end.min(self.rest.start + S3_PART_BYTES);
-            self.part = wait(self.bucket.0.get_range(&self.path, self.rest.start..end))?;
+            let options = self.options.clone().with_range(Some(self.rest.start..end));
+            let part = wait(self.bucket.0.files.get_opts(&self.path, options))?;
+            self.part = wait(part.bytes())?;
             self.rest.start = end;
         }
         (&mut self.part).reader().read(buffer)
@@ -219,8 +276,13 @@ fn failed(why: &object_store::Error) -> io::Error {
     } else {
         io::ErrorKind::Other
     };
-    // The store's answer is XML. Its other elements can repeat a session token.
     let text = why.to_string();
+    let request = text.split('<').next().unwrap_or_default();
+    io::Error::new(kind, format!("{request}{}\n{SETTINGS}", explained(&text)))
+}
+
+/// The store's answer is XML. Its other elements can repeat a session token.
+fn explained(text: &str) -> String {
     let element = |name| {
         let (_, rest) = text.split_once(&format!("<{name}>"))?;
         let value = rest
@@ -234,8 +296,7 @@ fn failed(why: &object_store::Error) -> io::Error {
         .into_iter()
         .filter_map(element)
         .collect();
-    let request = text.split('<').next().unwrap_or_default();
-    io::Error::new(kind, format!("{request}{}\n{SETTINGS}", said.join(": ")))
+    said.join(": ")
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::Pieces;
 use crate::error::BackupError;
 use crate::identity::Identity;
+use crate::identity_files::IDENTITY;
 use crate::repository::{
     BACKUP, RECORDS, Repository, backups, beginning_with, numbers_in, with_tag_in,
 };
@@ -48,9 +49,11 @@ impl Source {
                 .or(backups(&names, trust).next())
                 .cloned();
             let none = || {
-                BackupError::at(location)(
-                    "found no repository with a backup for this verifier key: check the path and the key, or name a backup file",
-                )
+                BackupError::at(location)(if names.iter().any(|it| it.ends_with(BACKUP)) {
+                    "found no repository with a backup for this verifier key: the backups here are of another cluster"
+                } else {
+                    "found no repository with a backup for this verifier key: check the path and the key, or name a backup file"
+                })
             };
             (repository, newest.ok_or_else(none)?)
         } else {
@@ -65,11 +68,32 @@ impl Source {
         let tag = with_tag_in(&names, trust).tag;
         names.retain(|it| it.starts_with(&tag));
         Ok(Self {
+            identity: repository.unlock(&names, &tag, identity),
             repository,
             name,
             names: Arc::new(names),
-            identity,
         })
+    }
+
+    /// The given identities, and those that they have opened in the repository.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// Whether the cluster encrypts this repository for its custodians.
+    pub fn has_identity_files(&self) -> bool {
+        self.names.iter().any(|it| it.ends_with(IDENTITY))
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        !matches!(
+            self.repository.recipient_of(&self.name, &self.identity),
+            Ok(None)
+        )
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
     }
 
     pub fn place(&self) -> String {

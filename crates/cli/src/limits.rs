@@ -121,3 +121,15 @@ pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);
 pub(crate) const SCRYPT_WORK_FACTOR: u8 = 18;
 /// 4 GiB.
 pub(crate) const SCRYPT_WORK_FACTOR_MAX: u8 = 22;
+/// How often a backup job tells the cluster that it runs, unless it saves records more often.
+pub(crate) const BACKUP_JOB_BEAT_MAX: Duration = Duration::from_secs(10);
+/// The cluster counts a job as gone, and gives its turn to another, after so many missed reports.
+pub(crate) const BACKUP_JOB_BEATS_PER_LEASE: u32 = 5;
+/// A job reads its newest backup back after it has saved the records so many times.
+pub(crate) const RECORD_SAVES_PER_READ_BACK: u32 = 5;
+/// A job that has waited this long for a list of its repository gives up its turn.
+pub(crate) const REPOSITORY_SILENCE_MAX: Duration = Duration::from_secs(120);
+/// A restore skips more log indexes than this, and no node lags so far.
+pub(crate) const LATER_INCARNATION_INDEXES_MIN: u64 = 1_000_000_000;
+/// A pack of evidence lists the copies of so many destructions.
+pub(crate) const CERTIFICATES_IN_PACK_MAX: usize = 2_000;

@@ -3,6 +3,7 @@
 mod base64_io;
 mod commands;
 mod connection;
+mod copies;
 mod destination;
 mod draft;
 mod error;

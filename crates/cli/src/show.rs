@@ -1,5 +1,6 @@
 //! Shows messages of the API as text and JSON.
 
+mod copies;
 mod keys;
 pub(crate) mod regions;
 
@@ -9,6 +10,7 @@ use crate::output::{join_lines, one_line};
 use conclave_client::store::v1::{CreatedKey, PersonalData};
 use conclave_client::{store, v1};
 use conclave_core::{Algorithm, ImportMethod, RotationPeriod};
+pub(crate) use copies::{copies_json, copies_text};
 pub(crate) use keys::{key_json, key_text, public_key_json, rewrap_progress};
 use prost_types::Timestamp;
 use serde_json::{Value, json};

@@ -3,10 +3,11 @@
 
 use crate::change::Change;
 use crate::codec::{self, DecodeError, Later};
-use crate::ids::{ClusterId, NodeId, RequestId, TimeMs};
+use crate::ids::{ClusterId, JobId, NodeId, RequestId, TimeMs};
 use crate::keys::ResolvedIds;
 use crate::level::Level;
 use crate::names::PrincipalName;
+use crate::places::BackupJob;
 use crate::regions::LinkEvent;
 use crate::rules::Actor;
 use crate::uses::{UseBatch, UseRecord};
@@ -83,7 +84,7 @@ impl Command {
                 let levels = writes.iter().map(Write::since).chain(sharing);
                 levels.fold(Level::SECOND, Level::max)
             }
-            Body::Link(LinkEvent::HandBack { .. }) => Level::FOURTH,
+            Body::Link(LinkEvent::HandBack { .. }) | Body::BackupJob { .. } => Level::FOURTH,
             Body::Link(event) if event.has_credential_keys() => Level::FOURTH,
             Body::CustodianCertificate { .. } | Body::Link(_) => Level::THIRD,
             Body::Form { .. } | Body::FormAt { .. } | Body::Tick | Body::Compare => Level::FIRST,
@@ -130,6 +131,11 @@ pub enum Body {
         chain: Vec<Vec<u8>>,
     },
     Link(LinkEvent),
+    /// A backup schedule says that it runs. It has no audit record. The outcome is a conflict if another job has the turn.
+    BackupJob {
+        id: JobId,
+        job: Box<BackupJob>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -64,8 +64,11 @@ impl Erasures {
     /// The node must still erase material that was destroyed up to this revision. `None` if the node has erased
     /// everything.
     pub fn due(&self, node: NodeId) -> Option<Revision> {
-        let erased = self.erased.get(&node).copied().unwrap_or_default();
-        (self.destroyed > erased).then_some(self.destroyed)
+        (self.destroyed > self.erased_by(node)).then_some(self.destroyed)
+    }
+
+    pub(crate) fn erased_by(&self, node: NodeId) -> Revision {
+        self.erased.get(&node).copied().unwrap_or_default()
     }
 
     /// The revision of the last destruction. 0 if there was none.

@@ -37,6 +37,7 @@ pub mod members;
 pub mod observations;
 pub mod outcome;
 mod period;
+pub mod places;
 pub mod proposal;
 pub mod refusal;
 pub mod regions;
@@ -56,16 +57,16 @@ pub use change::Change;
 pub use clouds::TargetKeys;
 pub use codec::{DecodeError, Later};
 pub use command::{Body, Command, Write};
-pub use conclave_record::Signature;
 pub use conclave_record::{AuditOperation, AuditOutcome, AuditRecord, CreatedKey, Reason};
+pub use conclave_record::{Signature, released_name};
 pub use conclave_types::{Signed, algorithm, context, sha256};
 pub use context::{EncryptionContext, Labels, Pairs, PairsError};
 pub use custody::{Custodian, Custody, CustodyEvent, RootWrapped};
 pub use entry::{Verify, no_signatures};
 pub use ids::{
     AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Fingerprint, Generation,
-    ImportJobId, KekNumber, KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId,
-    TimeMs, UptimeMs, VersionNumber,
+    ImportJobId, JobId, KekNumber, KeyId, LogIndex, NodeId, PlaceId, ProposalId, RequestId,
+    Revision, SetId, TimeMs, UptimeMs, VersionNumber,
 };
 pub use keys::{
     Alias, AliasPage, AliasView, DataKey, DataKeyChange, DataKeyFields, DataKeyLife, DataKeyUse,

@@ -105,6 +105,11 @@ impl Life {
         earlier: None,
     };
 
+    pub(crate) const DESTROYED: Self = Self {
+        state: KeyState::Destroyed,
+        earlier: None,
+    };
+
     /// `None` if the state does not allow the transition.
     pub fn after(self, transition: Transition) -> Option<Self> {
         if !self.state.allows(transition) {

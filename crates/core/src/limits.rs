@@ -239,3 +239,17 @@ pub const WORN_USES: u64 = 1 << 31;
 
 /// An armored SSH signature of Ed25519 has about 320 bytes.
 pub const CUSTODIAN_SIGNATURE_BYTES_MAX: usize = 512;
+
+/// Repositories, single backup files, removed nodes and former regions that a certificate of destruction can name.
+pub const PLACES_MAX: usize = 256;
+pub const PLACE_NAME_BYTES_MAX: usize = 256;
+/// For each key.
+pub const EXPORT_RECIPIENTS_MAX: usize = 16;
+/// For each repository. A job merges further ones.
+pub const LEFTOVERS_MAX: usize = 64;
+/// A signed checkpoint has at most 64 KiB.
+pub const COPY_LINES_BYTES_MAX: usize = 48 << 10;
+/// Backup schedules that run at the same time.
+pub const BACKUP_JOBS_MAX: usize = 32;
+pub const BACKUP_JOB_LEASE_MS: RangeInclusive<u64> = 1_000..=600_000;
+pub const BACKUP_PROBLEM_BYTES_MAX: usize = 600;

@@ -4,9 +4,10 @@ use crate::audit::{AuditLog, Note};
 use crate::capacity::Capacity;
 use crate::entry::Entry;
 use crate::erasure::{Erasures, Spent};
-use crate::ids::{AuditSequence, DataKeyId, KeyId};
+use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs};
 use crate::level::Level;
 use crate::names::KeyringName;
+use crate::places::Places;
 use crate::refusal::Refusal;
 use crate::rows::{Rows, Table};
 use conclave_record::{AuditOperation, AuditOutcome, AuditRecord};
@@ -18,6 +19,7 @@ pub(crate) struct Shared {
     pub(crate) audit: AuditLog,
     pub(crate) capacity: Capacity,
     pub(crate) erasures: Erasures,
+    pub(crate) places: Places,
     pub(crate) rows: Rows,
     /// The keyrings that regions have.
     pub(crate) in_regions: BTreeSet<KeyringName>,
@@ -82,12 +84,15 @@ impl Shared {
         }
     }
 
-    pub(crate) fn raise_level(&mut self, to: Level) -> Result<(), Refusal> {
+    pub(crate) fn raise_level(&mut self, to: Level, now: TimeMs) -> Result<(), Refusal> {
         let level = self.level;
         if to != level.next() {
             return Err(Refusal::NotNextLevel { asked: to, level });
         }
         self.set_level(to);
+        if to == Level::FOURTH {
+            self.note_unlisted(now);
+        }
         Ok(())
     }
 

@@ -28,6 +28,7 @@ pub mod agree;
 pub mod approval;
 pub mod attestation;
 pub mod audit;
+pub mod backup_identity;
 pub mod context;
 pub mod credential;
 mod credential_keys;

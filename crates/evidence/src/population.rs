@@ -94,7 +94,7 @@ impl Population {
 
             Approve | WithdrawProposal | PermitExport => Self::Approvals,
 
-            TakeBackup | ConfirmBackup | RestoreCluster | UpgradeCluster => Self::Backups,
+            TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups | RestoreCluster | UpgradeCluster => Self::Backups,
 
             CreateImportJob | UpdateKey | UpdateKeyLabels | CreateAlias | UpdateAlias | DeleteAlias
             | ActivateDataKey | DeactivateDataKey | UpdateDataKeyLabels | RewrapDataKeys | RequestRewrap | SetRewrapPolicy

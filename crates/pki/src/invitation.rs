@@ -9,6 +9,7 @@ use crate::error::PkiError;
 use crate::key::{Signer, random};
 use crate::limits::INVITATION_LIFE_MAX;
 use crate::params;
+use crate::restore::RestoreTerms;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_env::RemoteIdentity;
@@ -23,6 +24,8 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 const VERSION: u32 = 1;
+/// An older node would overlook the restore, and begin with an empty state.
+const VERSION_WITH_RESTORE: u32 = 2;
 
 pub struct Invitation {
     pub terms: Terms,
@@ -61,6 +64,11 @@ pub struct NodeTerms {
     pub join_file: Option<String>,
     pub hsm: NodeHsm,
     pub backup: Option<Backup>,
+    /// Sections of `node.toml` that a restore has carried over.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub settings: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreTerms>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +96,9 @@ pub struct Backup {
     pub place: String,
     /// The text of the invitation of the schedule's principal.
     pub invitation: String,
+    /// For `conclave cluster backup`.
+    #[serde(default)]
+    pub options: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -135,14 +146,14 @@ impl Invitation {
         let (content, name) = (file.invitation()?, file.name());
         let altered = || PkiError::Altered(name.to_owned());
         let written: Written<'_> = serde_json::from_slice(&content).map_err(|_| altered())?;
-        if written.version > VERSION {
+        if written.version > VERSION_WITH_RESTORE {
             return Err(PkiError::Newer(name.to_owned()));
         }
         let terms: Terms = serde_json::from_str(&written.terms).map_err(|_| altered())?;
         let secret = Zeroizing::new(STANDARD.decode(written.secret).map_err(|_| altered())?);
         let secret = Signer::from_pkcs8(&secret).map_err(|_| altered())?;
         let certificate = written.certificate;
-        let is_whole = written.version == VERSION
+        let is_whole = written.version == terms.version()
             && certificate.identity() == Some(identity_of(&written.terms))
             && certificate.public_key() == secret.public_key()
             && terms
@@ -163,7 +174,7 @@ impl Invitation {
     pub fn text(&self) -> Zeroizing<String> {
         let secret = Zeroizing::new(STANDARD.encode(self.secret.pkcs8()));
         let written = Written {
-            version: VERSION,
+            version: self.terms.version(),
             terms: self.signed.clone(),
             certificate: self.certificate.clone(),
             secret: &secret,
@@ -223,6 +234,15 @@ impl Invitation {
         let mut all = self.terms.authorities.iter();
         let issuer = all.find(|it| self.certificate.is_signed_by(it));
         fingerprint(issuer.expect("this was checked").der())
+    }
+}
+
+impl Terms {
+    fn version(&self) -> u32 {
+        match &self.invitee {
+            Invitee::Node(it) if it.restore.is_some() => VERSION_WITH_RESTORE,
+            Invitee::Node(_) | Invitee::Principal { .. } => VERSION,
+        }
     }
 }
 

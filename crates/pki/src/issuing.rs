@@ -1,13 +1,14 @@
 //! What the authority signs: invitations, certificates for their requests, and renewals.
 
 use crate::authority::{Admission, Authority, Delivery};
-use crate::certificate::{Certificate, now};
+use crate::certificate::{Certificate, fingerprint, now};
 use crate::error::PkiError;
-use crate::invitation::{Invitation, Invitee, Terms};
+use crate::invitation::{Backup, Invitation, Invitee, NodeTerms, Terms};
 use crate::ledger::{InvitationState, Invited, Issued};
 use crate::limits::{CERTIFICATE_DAYS_DEFAULT, DAY, WAITING_MAX};
 use crate::params;
 use conclave_env::RemoteIdentity;
+use conclave_types::{NodeId, PrincipalName};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,23 +23,56 @@ enum Life<'a> {
 impl Authority {
     /// Withdraws the invitee's earlier invitations.
     pub fn invite(&mut self, invitee: Invitee, life: Duration) -> Result<Invitation, PkiError> {
-        let (who, ledger) = (invitee.identity(), &self.ledger);
+        self.ledger.withdraw_invitations(&invitee.identity());
+        self.add_invitation(invitee, None, life)
+    }
+
+    /// With a `job`, which is a principal and its settings, the node's invitation also has one for the backup job on its machine.
+    pub fn invite_node(
+        &mut self,
+        mut terms: NodeTerms,
+        job: Option<(PrincipalName, Backup)>,
+        life: Duration,
+    ) -> Result<Invitation, PkiError> {
+        let (id, who) = (terms.node.id, RemoteIdentity::Node(terms.node.id));
+        // With an empty disk, the node would have forgotten its votes.
+        if self.ledger.latest().iter().any(|(owner, _)| *owner == who) {
+            return Err(PkiError::refused(
+                format!(
+                    "{} has had a certificate, and a node's id is never used twice",
+                    terms.node.name
+                ),
+                "if it has lost its disk, run `conclave cluster replace`, and invite the new node with --join-file",
+            ));
+        }
+        self.ledger.withdraw_invitations(&who);
+        if let Some((name, backup)) = job {
+            let is_custodian = false;
+            let own =
+                self.add_invitation(Invitee::Principal { name, is_custodian }, Some(id), life)?;
+            let invitation = own.text().to_string();
+            terms.backup = Some(Backup {
+                invitation,
+                ..backup
+            });
+        }
+        self.add_invitation(Invitee::Node(terms.into()), None, life)
+    }
+
+    fn add_invitation(
+        &mut self,
+        invitee: Invitee,
+        beside: Option<NodeId>,
+        life: Duration,
+    ) -> Result<Invitation, PkiError> {
+        let ledger = &self.ledger;
         let (mut principal, mut node, mut nodes) = (None, None, ledger.nodes.clone());
         match &invitee {
             Invitee::Principal { name, .. } => principal = Some(name.clone()),
             Invitee::Node(terms) => {
-                // With an empty disk, the node would have forgotten its votes.
-                if ledger.latest().iter().any(|(owner, _)| *owner == who) {
-                    return Err(PkiError::refused(
-                        format!(
-                            "{} has had a certificate, and a node's id is never used twice",
-                            terms.node.name
-                        ),
-                        "if it has lost its disk, run `conclave cluster replace`, and invite the new node with --join-file",
-                    ));
-                }
                 node = Some(terms.node.id);
-                if let Some(plan) = ledger.plan.as_ref().filter(|_| terms.join_file.is_none()) {
+                let is_founder = terms.join_file.is_none() && terms.restore.is_none();
+                if let Some(plan) = ledger.plan.as_ref().filter(|_| is_founder) {
                     nodes.clone_from(&plan.founders);
                 }
             }
@@ -51,17 +85,14 @@ impl Authority {
             nonce: String::new(),
         };
         let invitation = Invitation::new(terms, life, self.issuer(ledger.established()))?;
-        self.ledger.withdraw_invitations(&who);
-        let (certificate, state) = (invitation.certificate.clone(), InvitationState::Open);
-        self.ledger.invitations.insert(
-            invitation.id(),
-            Invited {
-                certificate,
-                principal,
-                node,
-                state,
-            },
-        );
+        let entry = Invited {
+            certificate: invitation.certificate.clone(),
+            principal,
+            node,
+            beside,
+            state: InvitationState::Open,
+        };
+        self.ledger.invitations.insert(invitation.id(), entry);
         Ok(invitation)
     }
 
@@ -114,6 +145,10 @@ impl Authority {
         };
         if let (Some(state), Some(invited)) = (state, self.ledger.invitations.get_mut(&id)) {
             invited.state = state;
+            let key = fingerprint(request.public_key());
+            self.ledger
+                .job_keys
+                .extend(invited.beside.map(|it| (key, it)));
         }
         Ok(admission)
     }

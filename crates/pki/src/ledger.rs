@@ -1,14 +1,15 @@
 //! What the authority remembers: its own certificates, the nodes, and all that it has issued. It has no secret.
 
-use crate::certificate::{Certificate, now};
+use crate::certificate::{Certificate, fingerprint, now};
 use crate::cluster_in_hex;
 use crate::error::PkiError;
 use crate::invitation::{Node, NodeHsm};
 use crate::key::Token;
 use crate::limits::LEDGER_BYTES_MAX;
+use crate::restore::Restoring;
 use conclave_env::RemoteIdentity;
 use conclave_input::{Input, Kind};
-use conclave_types::{ClusterId, PrincipalName, TimeMs};
+use conclave_types::{ClusterId, NodeId, PrincipalName, TimeMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -34,6 +35,11 @@ pub struct Ledger {
     /// The oldest first.
     pub issued: Vec<Issued>,
     pub(crate) invitations: BTreeMap<String, Invited>,
+    /// The fingerprints of the keys of backup jobs, each with the node on whose machine it is.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) job_keys: BTreeMap<String, NodeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restoring: Option<Restoring>,
 }
 
 /// How far a replacement of the authority is.
@@ -56,8 +62,14 @@ pub struct Plan {
     pub hsm: NodeHsm,
     /// The principal of the backup schedule, and its repository.
     pub backup: Option<(PrincipalName, String)>,
-    /// The nodes that form the cluster.
+    /// Whether the schedule encrypts its backups, and erases destroyed keys from them. Plans of 0.2.0 do neither.
+    #[serde(default)]
+    pub protects_backups: bool,
+    /// The nodes that form the cluster. Empty after a restore.
     pub founders: Vec<Node>,
+    /// See [`crate::NodeTerms::settings`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub settings: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +94,10 @@ pub struct Issued {
 pub(crate) struct Invited {
     pub(crate) certificate: Certificate,
     pub(crate) principal: Option<PrincipalName>,
-    pub(crate) node: Option<conclave_types::NodeId>,
+    pub(crate) node: Option<NodeId>,
+    /// For a backup job: the node on whose machine it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) beside: Option<NodeId>,
     pub(crate) state: InvitationState,
 }
 
@@ -108,6 +123,8 @@ impl Ledger {
             generations: Vec::new(),
             issued: Vec::new(),
             invitations: BTreeMap::new(),
+            job_keys: BTreeMap::new(),
+            restoring: None,
         }
     }
 
@@ -314,10 +331,23 @@ impl Ledger {
         ))
     }
 
-    /// Returns how many were open.
+    /// Whether this is a certificate of `who`. A node also owns that of the backup job on its machine.
+    pub fn belongs_to(&self, certificate: &Certificate, who: &RemoteIdentity) -> bool {
+        let beside = self.job_keys.get(&fingerprint(certificate.public_key()));
+        let owners = [
+            certificate.identity(),
+            beside.copied().map(RemoteIdentity::Node),
+        ];
+        owners.iter().flatten().any(|it| it == who)
+    }
+
+    /// For a node, also withdraws the invitation of its backup job. Returns how many were open.
     pub fn withdraw_invitations(&mut self, who: &RemoteIdentity) -> usize {
+        let is_meant = |it: &Invited| {
+            it.identity() == *who || it.beside.map(RemoteIdentity::Node).as_ref() == Some(who)
+        };
         let all = self.invitations.values_mut();
-        let open = all.filter(|it| it.state == InvitationState::Open && it.identity() == *who);
+        let open = all.filter(|it| it.state == InvitationState::Open && is_meant(it));
         open.map(|it| it.state = InvitationState::Withdrawn).count()
     }
 

@@ -203,6 +203,23 @@ details! {
         "2" from_ms: u64 = (uint64),
         "3" until_ms: u64 = (uint64),
     }
+    "74" BackupPlace {
+        "1" name: String = (string),
+        "2" repository_id: Vec<u8> = (bytes),
+    }
+}
+
+impl Display for BackupPlace {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "to {}", self.name)
+    }
+}
+
+/// A caller need not name the place.
+impl FromText for BackupPlace {
+    fn from_text(_: &str) -> Option<Self> {
+        Some(Self::default())
+    }
 }
 
 impl StateChange {

@@ -49,7 +49,7 @@ names! {
 
         // The cluster.
         FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive, ReloadConfiguration,
-        TakeBackup, ConfirmBackup, RestoreCluster, ReinstateKey, UpgradeCluster, AdoptKey,
+        TakeBackup, ConfirmBackup, ReadBackupIdentity, EraseBackups, RestoreCluster, ReinstateKey, UpgradeCluster, AdoptKey,
 
         /// Reserved for tests of upgrades. No node of a release writes it.
         SetKeyNote,

@@ -301,6 +301,8 @@ pub const BACKUP_PIECES_AHEAD: usize = 4;
 pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(300);
 /// Backups that a node sends at the same time, one for each principal. Each has a copy of the state in memory.
 pub const BACKUPS_MAX: usize = 2;
+/// A backup job gets the identities of this many sets of shares, the newest first.
+pub(crate) const BACKUP_IDENTITY_SETS_MAX: usize = 64;
 /// A page of one keyring's audit records ends after this many records of the whole log.
 pub const RECORDS_EXAMINED_PER_PAGE: u64 = 5_000;
 /// Keyrings, principals and methods that have their own series in the metrics. Later ones share one label.

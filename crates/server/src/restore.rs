@@ -5,7 +5,7 @@ use conclave_backup::{
     Archive, BackupError, Packer, Pieces, Replay, Report, Sink, Source, Trust, Verified,
 };
 use conclave_core::members::Member;
-use conclave_core::{ClusterId, LogIndex, TimeMs};
+use conclave_core::{ClusterId, LogIndex, NodeId, TimeMs};
 use conclave_env::{Entropy, Storage};
 use conclave_raft::{Identity, RaftError, Restoring, export_survivor};
 use futures::future::LocalBoxFuture;
@@ -28,6 +28,18 @@ pub struct Restore {
     pub until: Option<u64>,
     pub accepts_loss: bool,
     pub trusts_records: bool,
+    pub plan: Option<Plan>,
+}
+
+/// What `conclave cluster restore` has decided beforehand.
+pub struct Plan {
+    pub incarnation: ClusterId,
+    pub first: NodeId,
+    /// These nodes get their votes when they have joined.
+    pub others: Vec<(NodeId, Member)>,
+    /// The planner has agreed to an audit log of at least so many records, and to at most so many [losses](Report::known_losses).
+    pub records: u64,
+    pub losses: u64,
 }
 
 pub enum Origin {
@@ -60,14 +72,20 @@ pub enum RestoreError {
         "--until names record {0}, and the audit log ends before it.\n{1}Check the number, or add the later --records."
     )]
     NoSuchRecord(u64, Box<Report>),
+    #[error(
+        "this restore would lose more than its plan has shown.\n{0}Check that this machine has the whole repository. If the old \
+         cluster has gone on meanwhile, stop it, and run `conclave cluster restore` with --again."
+    )]
+    NotAsPlanned(Box<Report>),
 }
 
 impl RestoreError {
     pub fn report(&self) -> Option<&Report> {
         match self {
-            Self::Unsigned(report) | Self::Loss(report) | Self::NoSuchRecord(_, report) => {
-                Some(report)
-            }
+            Self::Unsigned(report)
+            | Self::Loss(report)
+            | Self::NoSuchRecord(_, report)
+            | Self::NotAsPlanned(report) => Some(report),
             Self::Backup(_) | Self::Storage(_) | Self::Foreign(_) => None,
         }
     }
@@ -100,28 +118,13 @@ impl Restore {
             return Err(RestoreError::Foreign(cluster));
         }
         let mut replay = Replay::new(verified, self.trust, self.now);
-        replay.archive.clone_from(&self.archive);
+        replay.archive = self.archive;
         if let Some(record) = self.until {
             replay.stop_changes_at(record)?;
         }
         replay.doubt(&unsure);
         replay.read_own(sink)?;
-        // The stored records come first, because they are signed. And again later, because each file may close a gap.
-        for records in [Box::new(std::iter::empty()) as Pieces]
-            .into_iter()
-            .chain(self.records)
-        {
-            replay.read(records, sink)?;
-            self.sources
-                .iter()
-                .try_for_each(|it| replay.read_stored(it, sink))?;
-        }
-        if let Some(archive) = &self.archive {
-            replay.read(archive.pieces(replay.size()), sink)?;
-            self.sources
-                .iter()
-                .try_for_each(|it| replay.read_stored(it, sink))?;
-        }
+        read_later(&mut replay, self.records, &self.sources, sink)?;
         let report = replay.report();
         if let Some(record) = self.until.filter(|record| *record >= replay.size()) {
             return Err(RestoreError::NoSuchRecord(record, Box::new(report)));
@@ -132,9 +135,18 @@ impl Restore {
         if report.has_loss() && !self.accepts_loss {
             return Err(RestoreError::Loss(Box::new(report)));
         }
-
-        let (mut state, node) = replay.finish(self.first.clone())?;
-        let incarnation = ClusterId(entropy.draw());
+        let plan = match self.plan {
+            Some(it) if replay.size() < it.records || report.known_losses() > it.losses => {
+                return Err(RestoreError::NotAsPlanned(Box::new(report)));
+            }
+            Some(plan) => plan,
+            None => Plan::alone(ClusterId(entropy.draw()), replay.first_id(NodeId(0))?),
+        };
+        let (incarnation, node) = (plan.incarnation, plan.first);
+        let mut state = replay.finish_as(node, self.first.clone())?;
+        for (id, member) in plan.others {
+            state.expect_voter(id, member);
+        }
         restoring.write(state.take_changes())?;
         let identity = Identity {
             cluster: incarnation,
@@ -152,6 +164,36 @@ impl Restore {
             report,
         ))
     }
+}
+
+impl Plan {
+    fn alone(incarnation: ClusterId, first: NodeId) -> Self {
+        Self {
+            incarnation,
+            first,
+            others: Vec::new(),
+            records: 0,
+            losses: u64::MAX,
+        }
+    }
+}
+
+/// The stored records come first, because they are signed. And again later, because each file may close a gap.
+fn read_later(
+    replay: &mut Replay,
+    given: Vec<Pieces>,
+    sources: &[Source],
+    sink: Sink<'_>,
+) -> Result<(), BackupError> {
+    let mut read = |replay: &mut Replay, records| {
+        replay.read(records, sink)?;
+        let mut sources = sources.iter();
+        sources.try_for_each(|it| replay.read_stored(it, sink))
+    };
+    read(replay, Box::new(std::iter::empty()))?;
+    given.into_iter().try_for_each(|it| read(replay, it))?;
+    let archived = replay.archive.as_ref().map(|it| it.pieces(replay.size()));
+    archived.map_or(Ok(()), |it| read(replay, it))
 }
 
 impl Origin {

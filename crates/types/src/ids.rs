@@ -151,6 +151,16 @@ id!(
     Fingerprint
 );
 
+id!(
+    /// A repository of backups, or another place with key material.
+    PlaceId
+);
+
+id!(
+    /// A process that takes backups on a schedule, drawn by that process.
+    JobId
+);
+
 impl TimeMs {
     /// This time, `length_ms` later.
     #[must_use]

@@ -48,8 +48,10 @@ fn recorded_twice(evidence: &Evidence) -> Vec<String> {
         if record.request_id.is_empty() || record.authentication == "node" || !leaf.is_allowed() {
             continue;
         }
-        // A repeated share is recorded again, because it can count for another attempt to unseal. So is a repeated backup.
-        if ["SubmitShare", "TakeBackup"].contains(&record.operation.as_str()) {
+        // A repeated share is recorded again, because it can count for another attempt to unseal. So is a repeated backup, and
+        // each time that the identity of the backups leaves a node.
+        if ["SubmitShare", "TakeBackup", "ReadBackupIdentity"].contains(&record.operation.as_str())
+        {
             continue;
         }
         // A use can be attempted several times, and each attempt can be recorded before its answer is lost. A batch has

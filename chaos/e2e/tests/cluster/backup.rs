@@ -1,4 +1,4 @@
-//! Loses real clusters, and brings them back with the commands of docs/operate/disaster-recovery.md (P6, P8).
+//! Loses real clusters, and brings them back with the commands of docs/operate/restore-by-hand.md (P6, P8).
 
 use anyhow::{Context as _, Result, bail, ensure};
 use conclave_client::v1::{self, KeyState, Protection};

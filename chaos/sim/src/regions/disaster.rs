@@ -6,7 +6,7 @@ use super::keys::{self, DESTROYED, LATE, LEAKED, ROTATED, STEADY, UNSHARED, encr
 use super::parting::{Decision, forget, leave, link_again, take_over};
 use super::votes::require_signatures;
 use super::{HOME, World, opening, verdict};
-use crate::disaster::{pieces, read_backup};
+use crate::backup_jobs::{pieces, read_backup};
 use crate::machine::{Machine, api, host, peer};
 use crate::plan::{HEALING, Stream, rng};
 use crate::shared::elapsed;
@@ -67,7 +67,7 @@ impl<'a> Disaster<'a> {
         sleep(rng.random_range(Duration::ZERO..world.plan.length.saturating_sub(HEALING))).await;
         let admin = world.client("admin", &world.sites[site].machines, false);
         loop {
-            if let Ok(Some(backup)) = timeout(10 * PATIENCE, read_backup(&admin)).await {
+            if let Ok(Some(backup)) = timeout(10 * PATIENCE, read_backup(&admin, None)).await {
                 return Self {
                     world,
                     ending,
@@ -263,6 +263,7 @@ impl<'a> Disaster<'a> {
             until: None,
             accepts_loss: true,
             trusts_records: false,
+            plan: None,
         };
         let (place, _) = restore
             .run(&spare.disk, &MemEntropy::new(world.plan.seed))

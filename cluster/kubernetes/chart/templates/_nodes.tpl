@@ -104,3 +104,17 @@ volumeMounts:
   - {{ toJson . }}
   {{- end }}
 {{- end }}
+
+{{/* The security context of every pod. */}}
+{{- define "conclave.user" -}}
+runAsNonRoot: true
+runAsUser: 10001
+runAsGroup: 10001
+fsGroup: 10001
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile:
+  type: RuntimeDefault
+{{- end }}
+
+{{/* Empty if the chart runs no backup jobs. */}}
+{{- define "conclave.backups" }}{{ dig "backup" "to" "" .Values.AsMap }}{{ dig "backup" "claim" "" .Values.AsMap }}{{ end }}

@@ -38,6 +38,9 @@
 {{- if and (contains "s3://" (get .Values.extraConfig "archive")) (not .Values.egress.s3) }}
   {{- fail "the NetworkPolicy would keep the nodes from the archive: add a rule to egress.s3" }}
 {{- end }}
+{{- if and (.Values.backup).to (.Values.backup).claim }}
+  {{- fail "backups go to one place: set backup.to or backup.claim, and not both" }}
+{{- end }}
 
 {{- /* With another id, cert-manager would replace the certificates of the running nodes. `helm template` finds no objects. */}}
 {{- $running := include "conclave.nodes" . | fromYamlArray }}

@@ -70,6 +70,14 @@ spec:
         {{- range .Values.ports }}
         - port: {{ int . }}
         {{- end }}
+    {{- if include "conclave.backups" . }}
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: conclave-backup
+      ports:
+        - port: 7101
+    {{- end }}
     - from:
         - namespaceSelector:
             matchLabels:
@@ -106,7 +114,7 @@ spec:
   ca:
     secretName: authority
 {{- end }}
-{{- range .Values.principals }}
+{{- range ternary (list "backup") list (ne (include "conclave.backups" .) "") | concat .Values.principals | uniq }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate

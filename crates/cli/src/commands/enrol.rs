@@ -110,7 +110,13 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         } else {
             format!(" --profile {label}")
         };
-        let next = next_step(recipient.as_deref(), is_late, &option);
+        let next = if is_late && profile.share().exists() {
+            format!(
+                "What to do next, if nodes are sealed: conclave custody unseal --wait 1h{option}"
+            )
+        } else {
+            next_step(recipient.as_deref(), is_late, &option)
+        };
         format!(
             "You are {name}. Your key and your profile are in {}. You can delete the invitation.\n{next}",
             profile.dir().display()

@@ -41,7 +41,8 @@ pub(crate) mod reencrypt;
 mod region;
 mod reload;
 mod renew;
-pub(crate) mod rewrap;
+pub(crate) mod restore;
+mod rewrap;
 pub(crate) mod sign;
 pub(crate) mod status;
 mod verdict;
@@ -175,7 +176,7 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         Command::Authority(command) => authority::run(command, session).await,
         Command::Enrol(args) => enrol::run(args, session).await,
         Command::Renew => renew::run(session).await,
-        Command::Backup(command) => backup::run(&command, session),
+        Command::Backup(command) => backup::run(&command, session).await,
         Command::Login(args) => login::run(args, session).await,
         Command::Approve(args) => approve::approve(args, session).await,
         Command::Proposal(command) => approve::run(command, session).await,

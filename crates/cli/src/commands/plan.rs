@@ -2,7 +2,7 @@
 
 mod questions;
 
-use super::authority::{AuthorityArgs, HsmArgs, InvitationArgs, invite_node, secret};
+use super::authority::{AuthorityArgs, HsmArgs, InvitationArgs, node_terms, secret};
 use crate::error::CliError;
 use crate::parse::{host, principal};
 use crate::place::{self, Place};
@@ -10,6 +10,7 @@ use crate::session::Session;
 use crate::terminal;
 use clap::Args;
 use conclave_core::limits::VOTERS_MAX;
+use conclave_core::members::Member;
 use conclave_core::{ClusterId, NodeId, PrincipalName};
 use conclave_env::Entropy as _;
 use conclave_env::os::OsEntropy;
@@ -22,7 +23,7 @@ const HELP: &str = "\
 Examples:
   conclave cluster plan
   conclave cluster plan --node kms1.example.net,kms2.example.net,kms3.example.net --admin ops \\
-      --custodian alice,bob,carol --hsm /usr/lib/vendor/libpkcs11.so --passphrase-file passphrase
+      --custodian alice,bob,carol --hsm /usr/lib/vendor/libpkcs11.so --backup-to s3://backups/kms
 
 At a terminal, the command asks for what the options leave open. It calls no node. The ports are 7101 for clients, 7201 for nodes, and
 7401 for metrics. The manual (Set up a cluster) has all steps.";
@@ -47,8 +48,8 @@ pub(crate) struct PlanArgs {
     threshold: Option<u8>,
     #[command(flatten)]
     hsm: HsmArgs,
-    /// Where the first node's machine keeps hourly backups: a directory, `s3://BUCKET/PREFIX`, or `none`
-    /// [default: /var/lib/conclave-backup/repository]
+    /// Where the hourly backups go: `s3://BUCKET/PREFIX`, a directory that all nodes mount from elsewhere, or `none`
+    /// [default: /var/lib/conclave-backup/repository on each node, which status warns of]
     #[arg(long, value_name = "PLACE")]
     backup_to: Option<String>,
     /// One more DNS name or IP address for the certificates of all nodes, such as that of a load balancer
@@ -100,12 +101,11 @@ pub(crate) async fn run(mut args: PlanArgs, session: &Session) -> Result<(), Cli
 
     let (life, mut files) = (args.invitations.expires, Vec::new());
     for node in plan.founders.clone() {
-        files.push(args.invitations.write(&invite_node(
-            &mut authority,
-            (node, None),
-            plan.hsm.clone(),
-            life,
-        )?)?);
+        let (terms, job) = node_terms(&authority.ledger, node, plan.hsm.clone());
+        files.push(
+            args.invitations
+                .write(&authority.invite_node(terms, job, life)?)?,
+        );
     }
     for name in plan
         .admins
@@ -133,26 +133,17 @@ pub(crate) async fn run(mut args: PlanArgs, session: &Session) -> Result<(), Cli
 }
 
 fn check(args: &PlanArgs) -> Result<Plan, CliError> {
-    let founders = check_nodes(&args.nodes)?;
+    let nodes = (1..).zip(&args.nodes);
+    let founders = check_members(nodes.map(|(id, it)| (NodeId(id), it.member(id))).collect())?;
     if args.admins.is_empty() || !(2..=255).contains(&args.custodians.len()) {
         return wrong(
             "a cluster needs an administrator, and 2 to 255 custodians",
             "name them with --admin and --custodian",
         );
     }
-    let place = args.backup_to.clone().unwrap_or(BACKUP_PLACE.to_owned());
-    let is_place = (place.starts_with('/') || place.starts_with("s3://"))
-        && place
-            .chars()
-            .all(|it| it.is_alphanumeric() || "/:._-".contains(it));
-    if !is_place && place != "none" {
-        return wrong(
-            "this is no place for backups",
-            "give --backup-to a whole path or s3://BUCKET/PREFIX, of letters, digits and ._-, or `none`",
-        );
-    }
+    let backup = check_backup_place(args.backup_to.as_deref().unwrap_or(BACKUP_PLACE))?;
     // Each name is also that of a file.
-    let backup = Vec::from_iter(is_place.then(|| BACKUP_PRINCIPAL.to_owned()));
+    let job = backup.as_ref().map(|(name, _)| name.to_string());
     let only_admins = args
         .admins
         .iter()
@@ -163,7 +154,7 @@ fn check(args: &PlanArgs) -> Result<Plan, CliError> {
             .map(|it| &it.name)
             .chain(only_admins)
             .chain(&args.custodians)
-            .chain(&backup),
+            .chain(&job),
     ) {
         return wrong(
             &format!("the name {name} is used twice"),
@@ -188,16 +179,30 @@ fn check(args: &PlanArgs) -> Result<Plan, CliError> {
         custodians: names(&args.custodians),
         threshold,
         hsm: args.hsm.choose(None)?,
-        backup: names(&backup).pop().map(|name| (name, place)),
+        backup,
+        protects_backups: true,
         founders,
+        settings: String::new(),
     })
 }
 
-fn check_nodes(places: &[Place]) -> Result<Vec<Node>, CliError> {
-    let members: Vec<_> = (1..)
-        .zip(places)
-        .map(|(id, it)| (NodeId(id), it.member(id)))
-        .collect();
+/// Returns the principal of the backup jobs, and their repository. `None` for `none`.
+pub(super) fn check_backup_place(place: &str) -> Result<Option<(PrincipalName, String)>, CliError> {
+    let is_place = (place.starts_with('/') || place.starts_with("s3://"))
+        && place
+            .chars()
+            .all(|it| it.is_alphanumeric() || "/:._-".contains(it));
+    if !is_place && place != "none" {
+        return wrong(
+            "this is no place for backups",
+            "give --backup-to a whole path or s3://BUCKET/PREFIX, of letters, digits and ._-, or `none`",
+        );
+    }
+    let name = PrincipalName::new(BACKUP_PRINCIPAL).expect("this is a valid name");
+    Ok(is_place.then(|| (name, place.to_owned())))
+}
+
+pub(super) fn check_members(members: Vec<(NodeId, Member)>) -> Result<Vec<Node>, CliError> {
     if members.len() > VOTERS_MAX || members.len().is_multiple_of(2) {
         return wrong(
             &format!(
@@ -239,30 +244,33 @@ fn twice<'a>(mut all: impl Iterator<Item = &'a String>) -> Option<&'a String> {
     all.find(|it| !seen.insert(*it))
 }
 
+pub(super) fn describe_hsm(hsm: &NodeHsm) -> String {
+    match hsm {
+        NodeHsm::Pkcs11 { module, token, .. } => format!(
+            "token {token} of {}. It also keeps the node's TLS key",
+            module.display()
+        ),
+        NodeHsm::Software => {
+            "none: all keys are in the memory of the nodes. Use this only for trials".to_owned()
+        }
+    }
+}
+
 fn summary(plan: &Plan, dir: &Path, print: &str) -> String {
-    let (first, count) = (&plan.founders[0].name, plan.custodians.len());
+    let count = plan.custodians.len();
     let nodes: Vec<_> = plan
         .founders
         .iter()
         .map(|it| format!("{} at {}", it.name, it.addresses.api))
         .collect();
-    let (hsm, auto_unseal) = match &plan.hsm {
+    let hsm = describe_hsm(&plan.hsm);
+    let auto_unseal = matches!(
+        plan.hsm,
         NodeHsm::Pkcs11 {
-            module,
-            token,
-            auto_unseal,
-        } => (
-            format!(
-                "token {token} of {}. It also keeps the node's TLS key",
-                module.display()
-            ),
-            *auto_unseal,
-        ),
-        NodeHsm::Software => (
-            "none: all keys are in the memory of the nodes. Use this only for trials".to_owned(),
-            false,
-        ),
-    };
+            auto_unseal: true,
+            ..
+        }
+    );
     let restart = if auto_unseal {
         questions::AUTO_UNSEAL.to_owned()
     } else {
@@ -272,11 +280,13 @@ fn summary(plan: &Plan, dir: &Path, print: &str) -> String {
         )
     };
     let backups = match &plan.backup {
-        None => "none. Set them up before you make a key (manual: Disaster recovery)".to_owned(),
+        None => "none. Set them up before you make a key (manual: Backups)".to_owned(),
         Some((_, place)) if place == BACKUP_PLACE => format!(
-            "hourly, to {place} on {first}. Copy them elsewhere: they are lost with this machine"
+            "hourly, to {place} on each node. THEY ARE LOST WITH THE NODES: plan again with --backup-to, or move them later (manual: Backups)"
         ),
-        Some((_, place)) => format!("hourly, from {first} to {place}"),
+        Some((_, place)) => format!(
+            "hourly, to {place}, by any node. Only custodians and the cluster can open them"
+        ),
     };
     let spare = count - usize::from(plan.threshold);
     [

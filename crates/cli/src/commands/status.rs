@@ -272,6 +272,8 @@ fn recovery_json(it: &v1::Recovery) -> Value {
     json!({
         "backup_at": show::time(it.backup_at.as_ref()),
         "versions_without_backup": it.versions_without_backup,
+        "data_keys_without_backup": it.data_keys_without_backup,
+        "backup_faults": it.backup_faults,
         "custodians_needed": it.custodians_needed,
         "custodians_able": it.custodians_able,
         "voters": it.voters,

@@ -32,6 +32,12 @@ unary! { cluster:
     raise_level = RAISE_LEVEL(RaiseLevelRequest) -> RaiseLevelResponse;
     /// Says that a backup is stored and verified.
     confirm_backup = CONFIRM_BACKUP(ConfirmBackupRequest) -> ConfirmBackupResponse;
+    /// The age identities that open the cluster's encrypted backups.
+    get_backup_identity = GET_BACKUP_IDENTITY(GetBackupIdentityRequest) -> BackupIdentity;
+    /// Says that a backup schedule runs, and asks whether it has the turn.
+    report_backup_job = REPORT_BACKUP_JOB(ReportBackupJobRequest) -> ReportBackupJobResponse;
+    /// Says that destroyed material is erased from the backups of a repository.
+    confirm_backup_erasure = CONFIRM_BACKUP_ERASURE(ConfirmBackupErasureRequest) -> ConfirmBackupErasureResponse;
 }
 
 impl Client {

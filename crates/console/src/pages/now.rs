@@ -43,6 +43,7 @@ impl Call<'_> {
             .chain(&node.credential_warnings)
             .chain(&node.region_warnings)
             .chain(&node.limit_warnings)
+            .chain(node.recovery.iter().flat_map(|it| &it.warnings))
             .filter(|it| !it.is_empty());
         let regions = self.regions().await?;
         let main = html! {

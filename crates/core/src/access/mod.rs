@@ -303,10 +303,7 @@ impl Access {
     }
 
     /// Who can change the rules of this keyring, or those on `*`.
-    pub(crate) fn admins<'a>(
-        &'a self,
-        keyring: &'a str,
-    ) -> impl Iterator<Item = &'a PrincipalName> {
+    pub fn admins<'a>(&'a self, keyring: &'a str) -> impl Iterator<Item = &'a PrincipalName> {
         let rules = self
             .reaching(keyring)
             .filter(|it| it.effect == Effect::Allow && it.acts.contains(Act::ManageAccess));

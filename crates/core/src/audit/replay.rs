@@ -1,4 +1,4 @@
-//! What a restore does with each operation. docs/operate/disaster-recovery.md has the same table.
+//! What a restore does with each operation. docs/operate/restore-report.md has the same table.
 
 use conclave_record::{AuditOperation, UnreadableRecord};
 
@@ -54,8 +54,8 @@ impl Handling {
             | CertificateIssued | CertificateSeen | CertificateRevoked | TrustChanged | LoginsFailed
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
             | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | ApproveHome | UpdateKey
-            | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | RestoreCluster | ReinstateKey
-            | UpgradeCluster | AdoptKey | ReloadConfiguration => Self::Nothing,
+            | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups
+            | RestoreCluster | ReinstateKey | UpgradeCluster | AdoptKey | ReloadConfiguration => Self::Nothing,
         }
     }
 }
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_table_is_as_documented() {
-        let page = include_str!("../../../../docs/operate/disaster-recovery.md");
+        let page = include_str!("../../../../docs/operate/restore-report.md");
         let rows = page
             .lines()
             .skip_while(|line| !line.starts_with("| operations | "));

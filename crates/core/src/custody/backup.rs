@@ -4,10 +4,12 @@ use super::Custodians;
 use super::handover::HandoverKind;
 use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
+use crate::entry::Entry;
 use crate::ids::{LogIndex, SetId, TimeMs};
 use crate::level::Level;
+use crate::places::{Destination, RepositoryErasure};
 use crate::refusal::{HandoverRefusal, Refusal};
-use crate::rules::{Act, Scope};
+use crate::rules::{Act, Actor, Scope};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,11 @@ pub enum BackupStep {
     Take,
     /// The caller has stored and verified the backup.
     Confirm(Backup),
+    /// Like `Take`, by a caller who says where it stores the backup.
+    TakeTo(Box<Destination>),
+    /// Recorded before the identities that open the backups leave the node.
+    ReadIdentity,
+    Erased(Box<RepositoryErasure>),
 }
 
 impl BackupStep {
@@ -39,6 +46,34 @@ impl BackupStep {
             Self::Confirm(it) => {
                 of(Op::ConfirmBackup).detail(format!("entry {}, set {}", it.index, it.set))
             }
+            Self::TakeTo(to) => of(Op::TakeBackup)
+                .detail(to.details())
+                .not_remembered()
+                .since(Level::FOURTH),
+            Self::ReadIdentity => of(Op::ReadBackupIdentity)
+                .not_remembered()
+                .since(Level::FOURTH),
+            Self::Erased(done) => {
+                let (name, through) = (&done.repository.name, done.through);
+                let but = if done.left.is_empty() {
+                    ""
+                } else {
+                    ", except in some files"
+                };
+                of(Op::EraseBackups)
+                    .detail(format!(
+                        "{name}: all that was destroyed up to revision {through}{but}"
+                    ))
+                    .since(Level::FOURTH)
+            }
+        }
+    }
+
+    pub(crate) fn is_bounded(&self) -> bool {
+        match self {
+            Self::Take | Self::Confirm(_) | Self::ReadIdentity => true,
+            Self::TakeTo(to) => to.is_bounded(),
+            Self::Erased(done) => done.is_bounded(),
         }
     }
 }
@@ -64,10 +99,21 @@ impl Custodians {
     pub(crate) fn step_backup(
         &mut self,
         shared: &mut Shared,
-        step: &BackupStep,
+        entry: Entry,
+        (actor, step): (&Actor, &BackupStep),
     ) -> Result<(), Refusal> {
         match step {
-            BackupStep::Take => self.check_backup()?,
+            BackupStep::Take => {
+                self.check_backup()?;
+                let to = Destination::of_caller(actor.principal()?.as_str());
+                shared.note_backup_to(entry, &to);
+            }
+            BackupStep::TakeTo(to) => {
+                self.check_backup()?;
+                shared.note_backup_to(entry, to);
+            }
+            BackupStep::ReadIdentity => {}
+            BackupStep::Erased(done) => shared.note_repository_erased(entry, done),
             BackupStep::Confirm(new) => {
                 let newer = self
                     .succession

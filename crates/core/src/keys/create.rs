@@ -242,11 +242,14 @@ impl Keys {
         self.versions_without_backup
     }
 
-    pub(crate) fn count_versions_without_backup(&mut self, custodians: &Custodians) {
+    pub(crate) fn count_without_backup(&mut self, custodians: &Custodians) {
         let own = self.by_name.values().filter(|key| !key.info.is_of_home());
         let versions = own.flat_map(|key| key.versions.iter());
         let new = versions.filter(|(_, it)| it.created_at >= custodians.backed_up_before());
         self.versions_without_backup = new.count() as u64;
+        self.backup = custodians.succession().backup.unwrap_or_default();
+        let data_keys = self.registered.by_id().values();
+        self.data_keys_without_backup = data_keys.map(|it| self.lacks_backup(it)).sum();
     }
 
     pub(super) fn count_new_version(&mut self, custodians: &Custodians, entry: Entry) {

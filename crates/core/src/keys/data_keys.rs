@@ -171,7 +171,24 @@ impl Keys {
                 .capacity
                 .add(SharedThing::DataKeys, &keyring, data_key.bytes());
         }
+        let earlier = self.registered.get(id).map(|it| self.lacks_backup(it));
+        self.data_keys_without_backup = self
+            .data_keys_without_backup
+            .saturating_add(self.lacks_backup(&data_key))
+            .saturating_sub(earlier.unwrap_or(0));
         self.registered.insert(id, data_key);
+    }
+
+    /// Registered data keys that the newest confirmed backup lacks. Home saves those of its own keys.
+    pub fn data_keys_without_backup(&self) -> u64 {
+        self.data_keys_without_backup
+    }
+
+    /// 1 or 0. The time alone would be wrong after a correction, and the revision alone after a change of labels.
+    pub(super) fn lacks_backup(&self, it: &DataKey) -> u64 {
+        let is_new = it.created_at >= self.backup.time && it.revision.0 > self.backup.index.0;
+        let is_own = || self.by_id(it.key).is_some_and(|key| !key.info.is_of_home());
+        (is_new && is_own()).into()
     }
 
     pub(crate) fn delete_data_key(
@@ -198,6 +215,9 @@ impl Keys {
         id: DataKeyId,
     ) -> Option<DataKey> {
         let removed = self.registered.remove(id)?;
+        self.data_keys_without_backup = self
+            .data_keys_without_backup
+            .saturating_sub(self.lacks_backup(&removed));
         if let Some(name) = self.names.get(&removed.key) {
             shared
                 .capacity

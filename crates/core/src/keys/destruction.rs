@@ -8,11 +8,12 @@ use crate::audit::Note;
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{AuditSequence, Revision, TimeMs, VersionNumber};
-use crate::lifecycle::{KeyState, Transition};
+use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::{DESTRUCTION_ROUND_MS, DESTRUCTION_ROUNDS_APART_MS, TICK_WORK_MAX};
 use crate::names::KeyName;
 use crate::period::WaitingPeriod;
 use crate::refusal::Refusal;
+use crate::rows::Rows;
 use crate::shared::Shared;
 use conclave_record::details::{Detail, StateChange};
 use serde::{Deserialize, Serialize};
@@ -179,14 +180,14 @@ impl Keys {
         let asked = scheduled
             .as_ref()
             .map_or(AuditSequence(0), |scheduled| scheduled.asked);
-        let destruction = Box::new(Destruction {
+        let destruction = Destruction {
             at: entry.time,
             asked,
             done: Some(Destroyed {
                 record: shared.audit.next(),
                 revision: entry.revision,
             }),
-        });
+        };
         let (_, life) = self
             .check_step(name, version, Transition::Destroy)
             .expect("only what can be destroyed waits for its date");
@@ -195,25 +196,36 @@ impl Keys {
             shared,
             (entry, Cause::Destruction),
             (name, version),
-            |key, rows| {
-                if version.is_none() {
-                    key.info.set_life(life);
-                    (key.info.activate_at, key.info.destruction) =
-                        (None, Some(destruction.clone()));
-                }
-                for (number, it) in key.versions.iter_mut() {
-                    if it.state != KeyState::Destroyed
-                        && version.is_none_or(|chosen| chosen == number)
-                    {
-                        it.set_life(life);
-                        it.destruction = Some(destruction.clone());
-                        rows.save_version(key.info.id, number, it);
-                        count = count.saturating_add(1);
-                    }
-                }
-            },
+            |key, rows| count = key.mark_destroyed(rows, version, life, &destruction),
         );
         (asked, count.max(1))
+    }
+}
+
+impl Key {
+    /// Returns how many versions were not destroyed before.
+    pub(super) fn mark_destroyed(
+        &mut self,
+        rows: &mut Rows,
+        version: Option<VersionNumber>,
+        life: Life,
+        destruction: &Destruction,
+    ) -> usize {
+        let destruction = || Some(Box::new(destruction.clone()));
+        if version.is_none() {
+            self.info.set_life(life);
+            (self.info.activate_at, self.info.destruction) = (None, destruction());
+        }
+        let mut count = 0_usize;
+        for (number, it) in self.versions.iter_mut() {
+            if it.state != KeyState::Destroyed && version.is_none_or(|chosen| chosen == number) {
+                it.set_life(life);
+                it.destruction = destruction();
+                rows.save_version(self.info.id, number, it);
+                count = count.saturating_add(1);
+            }
+        }
+        count
     }
 }
 

@@ -9,6 +9,7 @@ mod data_key_life;
 mod data_keys;
 mod destruction;
 mod erase;
+mod erased_backups;
 mod hand_back;
 mod import_job;
 mod imports;
@@ -42,6 +43,7 @@ pub(crate) use data_key::{is_wrapped_data_key, level_of_data_key};
 pub use data_key_life::{DataKeyChange, DataKeyFields, DataKeyLife, LifeStep, UNIQUE_PREFIX};
 pub(crate) use data_keys::DataKeys;
 pub use destruction::{Destroyed, Destruction};
+pub use erased_backups::{ErasedRows, without_material};
 pub use hand_back::Holding;
 pub use import_job::{ImportJob, ImportMethod, ImportTarget, JobFields, NewImportJob};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Usage, VersionView, Versions, WayBack};
@@ -63,6 +65,7 @@ pub(crate) use wrappings::Wrapping;
 
 use crate::access::Access;
 use crate::audit::Note;
+use crate::custody::Backup;
 use crate::entry::Entry;
 use crate::ids::{ImportJobId, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
@@ -93,6 +96,9 @@ pub struct Keys {
     pub(crate) destroying: TimeMs,
     /// Computed from the keys, so it has no row.
     versions_without_backup: u64,
+    data_keys_without_backup: u64,
+    /// The backup for which these were counted.
+    backup: Backup,
 }
 
 impl Keys {

@@ -3,6 +3,7 @@
 
 use super::Keys;
 use super::data_key_life::LifeStep;
+use super::erased_backups::ErasedRows;
 use super::key::Key;
 use super::restore_states::Part;
 use crate::audit::{Note, Replay, Replayed};
@@ -23,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Restoration {
     /// The changes from this record on are not made.
     pub until: Option<AuditSequence>,
+    /// These versions have only a digest in place of their material.
+    pub erased: ErasedRows,
     /// Keys of which a newer version is lost.
     lost_versions: BTreeSet<KeyId>,
     /// Keys whose data keys are back under older versions.

@@ -194,7 +194,7 @@ impl KeysLoader {
     ) -> Result<Keys, CorruptRow> {
         let mut keys = Keys::default();
         keys.join_keys(shared, self.infos, join_usages(self.versions, self.usages)?)?;
-        keys.count_versions_without_backup(custodians);
+        keys.count_without_backup(custodians);
         keys.join_data_keys(shared, self.data_keys)?;
         for (id, job) in self.imports {
             keys.put_import_job(shared, id, job);
@@ -347,12 +347,12 @@ fn join_usages(
     Ok(versions)
 }
 
-fn version_row(id: KeyId, number: VersionNumber) -> Vec<u8> {
+pub(super) fn version_row(id: KeyId, number: VersionNumber) -> Vec<u8> {
     [id.as_bytes().as_slice(), &number.0.to_be_bytes()].concat()
 }
 
 /// The reverse of [`version_row`].
-fn version_of(key: &[u8]) -> Option<(KeyId, VersionNumber)> {
+pub(super) fn version_of(key: &[u8]) -> Option<(KeyId, VersionNumber)> {
     let (id, number) = key.split_at_checked(16)?;
     let number = u32::from_be_bytes(number.try_into().ok()?);
     Some((KeyId::from_slice(id)?, VersionNumber(number)))

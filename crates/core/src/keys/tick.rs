@@ -120,7 +120,7 @@ impl Keys {
             self.correct_key(shared, key, now);
         }
         self.by_name = all;
-        self.count_versions_without_backup(custodians);
+        self.count_without_backup(custodians);
     }
 
     fn correct_import_jobs(&mut self, shared: &mut Shared, now: TimeMs) {

@@ -243,6 +243,18 @@ impl Members {
         self.wanted_leader = None;
     }
 
+    pub(crate) fn expect_voter(&mut self, id: NodeId, member: Member) {
+        let seat = Seat {
+            member,
+            goal: Goal::Vote,
+            votes: false,
+            replaces: None,
+            disk: None,
+            later: Later::default(),
+        };
+        self.seats.insert(id, seat);
+    }
+
     fn has_one_with_keys(&self, voters: &BTreeSet<NodeId>) -> bool {
         !voters.is_disjoint(&self.those(|seat| !seat.member.is_tiebreaker))
     }

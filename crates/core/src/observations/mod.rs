@@ -5,7 +5,9 @@ mod certificate;
 mod report;
 
 pub use certificate::{CertificateEvent, EventId, EventKind, Holder};
-pub use report::{LoginKind, Observation, Report, ReportId, Trusted, TrustedKind, plain};
+pub use report::{
+    LoginKind, Observation, Report, ReportId, Trusted, TrustedKind, plain, plain_within,
+};
 
 use crate::audit::Note;
 use crate::codec::Later;

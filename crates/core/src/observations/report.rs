@@ -183,14 +183,18 @@ impl LoginKind {
 
 /// Makes any text fit for a report: printable ASCII, within the limit.
 pub fn plain(text: &str) -> String {
+    plain_within(text, OBSERVED_TEXT_BYTES_MAX)
+}
+
+pub fn plain_within(text: &str, bytes_max: usize) -> String {
     let mut plain = String::new();
-    for it in text.chars().take(OBSERVED_TEXT_BYTES_MAX) {
+    for it in text.chars().take(bytes_max) {
         match it {
             ' '..='~' => plain.push(it),
             _ => plain.extend(it.escape_default()),
         }
     }
-    plain.truncate(OBSERVED_TEXT_BYTES_MAX);
+    plain.truncate(bytes_max);
     plain
 }
 

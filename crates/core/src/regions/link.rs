@@ -10,6 +10,7 @@ use crate::entry::Entry;
 use crate::ids::{AuditSequence, Fingerprint, Revision, TimeMs};
 use crate::level::Level;
 use crate::names::{KeyringName, RegionName};
+use crate::places::{Place, PlaceKind};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::RegionRoot;
@@ -114,6 +115,12 @@ impl Share {
 
     pub fn is_open(&self) -> bool {
         self.state == ShareState::Open
+    }
+
+    /// What remains of this share when home forgets it.
+    pub(super) fn former(&self, name: &RegionName, keyring: &KeyringName, now: TimeMs) -> Place {
+        let kind = PlaceKind::FormerRegion(keyring.clone());
+        Place::new(kind, name.to_string(), self.id, now).erased_through(self.erased)
     }
 
     /// Whether the region may use the keyring now, or after its next request.

@@ -112,6 +112,9 @@ impl Regions {
         }
         link.record_root(shared, entry, name);
         let stays = !force && !link.shares.is_empty();
+        for (keyring, share) in link.shares.iter().filter(|_| !stays) {
+            shared.note_former(share.former(name, keyring, entry.time));
+        }
         self.put_link_at(shared, entry.time, name, stays.then_some(link));
         Ok(())
     }

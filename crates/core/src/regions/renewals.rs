@@ -52,8 +52,12 @@ impl Regions {
         if records > link.root.0 {
             link.root = (records, request.checkpoint.clone());
         }
-        for keyring in link.shares.keys().cloned().collect::<Vec<_>>() {
+        for (keyring, share) in link.shares.clone() {
             if self.renew_share(&mut link, &keyring, request, entry.revision) {
+                if !link.shares.contains_key(&keyring) {
+                    let former = share.former(&name, &keyring, entry.time);
+                    shared.note_former(former.erased_through(Revision(u64::MAX)));
+                }
                 // The region's own records of the erasure are under this root.
                 link.record_root(shared, entry, &name);
                 let words = format!("region {name} has erased all keys that it has lost");

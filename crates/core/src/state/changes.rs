@@ -77,7 +77,7 @@ impl State {
             Change::ConfirmShare { set, proof } => self.custodians.confirm_share(&mut self.shared, entry, actor, *set, proof)?.into(),
             Change::Handover(step) => self.custodians.step_handover(&mut self.shared, &self.members, entry, (actor, step), &mut self.keys, note)?.into(),
             Change::RequireSignatures(new) => self.require_signatures(new)?.into(),
-            Change::Backup(step) => self.custodians.step_backup(&mut self.shared, step).map(|()| self.keys.count_versions_without_backup(&self.custodians))?.into(),
+            Change::Backup(step) => self.custodians.step_backup(&mut self.shared, entry, (actor, step)).map(|()| self.keys.count_without_backup(&self.custodians))?.into(),
 
             Change::Cloud(step) => {
                 for note in self.clouds.step(&mut self.shared, &self.access, &self.keys, entry, step)? {
@@ -89,7 +89,7 @@ impl State {
             Change::Members(change) => self.members.change(&mut self.shared.rows, entry.revision, change, note)?.into(),
             Change::Observed(report) => self.observations.record(&mut self.shared, &self.members, entry.node, report, note)?.into(),
             Change::CorrectTime => self.correct_time(entry, note)?.into(),
-            Change::RaiseLevel { to } => self.shared.raise_level(*to)?.into(),
+            Change::RaiseLevel { to } => self.shared.raise_level(*to, entry.time)?.into(),
             Change::Erased { through } => self.shared.erasures.note_erased(&mut self.shared.rows, entry.node, *through)?.into(),
             Change::ForgetPersonalData { records } => self.shared.forget_records(entry, records, note)?.into(),
             Change::Archived(reach) => {

@@ -8,6 +8,7 @@ mod adopt;
 mod approvals;
 mod authorise;
 mod changes;
+mod copies;
 mod decide;
 mod decisions;
 mod facts;
@@ -47,7 +48,8 @@ use crate::limits::{RULES_PER_KEYRING_MAX, TIME_CORRECTED_MIN_MS};
 use crate::members::{Members, Membership};
 use crate::names::PrincipalName;
 use crate::observations::Observations;
-use crate::outcome::Outcome;
+use crate::outcome::{Outcome, Written};
+use crate::places::{Place, PlaceKind};
 use crate::proposal::Proposals;
 use crate::refusal::Refusal;
 use crate::regions::Regions;
@@ -129,6 +131,11 @@ impl State {
                     .keep_certificate(&mut self.shared, custodian, chain);
                 Outcome::None
             }
+            Body::BackupJob { id, job } => {
+                let may_work = self.check_level(Level::FOURTH).is_ok()
+                    && self.shared.renew_backup_job(id, *job, entry.time);
+                Outcome::Written(may_work.then_some(Written::Done).ok_or(Refusal::Conflict))
+            }
             Body::Compare => Outcome::Compared(index),
             Body::Link(event) => self.apply_link_event(entry, &event),
         };
@@ -142,10 +149,12 @@ impl State {
     /// Applies an entry with which `leader` changes Raft's configuration.
     pub fn apply_membership(&mut self, index: LogIndex, leader: NodeId, now: &Membership) {
         let entry = self.entry_at(Revision(index.0), leader);
+        let before = self.members.clone();
         for (operation, node) in self.members.follow(now) {
             self.shared
                 .record_event(entry, operation, Note::of(format!("node {node}")));
             if self.members.is_removed(node) {
+                self.note_removed(&before, node);
                 self.batches.forget(&mut self.shared, node);
                 self.custodians
                     .begin_rewrapping(&mut self.shared, &self.members);
@@ -195,6 +204,17 @@ impl State {
         self.keys
             .correct_time(&mut self.shared, &self.custodians, self.time);
         Ok(())
+    }
+
+    /// The disk of a removed node keeps all that the node has not erased.
+    fn note_removed(&mut self, before: &Members, node: NodeId) {
+        let Some(seat) = before.seats().get(&node).filter(|it| it.has_joined()) else {
+            return;
+        };
+        let (kind, name) = (PlaceKind::RemovedNode(node), seat.member.name.clone());
+        let erased = self.shared.erasures.erased_by(node);
+        let place = Place::new(kind, name, Revision(0), self.time);
+        self.shared.note_former(place.erased_through(erased));
     }
 
     /// For a change without a command.

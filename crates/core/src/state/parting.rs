@@ -8,6 +8,7 @@ use crate::erasure::Cause;
 use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::names::KeyringName;
+use crate::places::{Place, PlaceKind};
 use crate::refusal::{Refusal, RegionRefusal};
 use crate::regions::{Decisions, Home, Regions};
 use crate::rules::{EVERY, Rule, Scope};
@@ -137,8 +138,14 @@ impl State {
         self.access.settle(EVERY, Some(entry.revision));
         for keyring in std::mem::take(&mut home.keyrings).keys() {
             self.keys.take_over(&mut self.shared, entry, keyring);
+            let (kind, name) = (
+                PlaceKind::FormerRegion(keyring.clone()),
+                "the former home".to_owned(),
+            );
+            self.shared
+                .note_former(Place::new(kind, name, crate::Revision(0), entry.time));
         }
-        self.keys.count_versions_without_backup(&self.custodians);
+        self.keys.count_without_backup(&self.custodians);
         (home.has_taken_over, home.later.decisions) = (true, Decisions::default());
         self.put_home(home);
     }

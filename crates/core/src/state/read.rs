@@ -12,6 +12,7 @@ use crate::level::Level;
 use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
 use crate::observations::Observations;
+use crate::places::Places;
 use crate::refusal::Refusal;
 use crate::refusal::SharedThing;
 use crate::regions::Regions;
@@ -51,6 +52,10 @@ impl State {
 
     pub fn observations(&self) -> &Observations {
         &self.observations
+    }
+
+    pub fn places(&self) -> &Places {
+        &self.shared.places
     }
 
     pub fn clouds(&self) -> &Clouds {

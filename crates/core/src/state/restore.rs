@@ -4,16 +4,17 @@ use super::State;
 use crate::audit::{Handling, Note, Replay, Replayed};
 use crate::custody::Backup;
 use crate::entry::Entry;
-use crate::ids::{AuditSequence, LogIndex, NodeId, Revision, TimeMs};
+use crate::ids::{AuditSequence, LogIndex, NodeId, Revision, TimeMs, VersionNumber};
 use crate::keys::{Keys, Restoration};
 use crate::level::Level;
 use crate::lifecycle::Transition;
 use crate::members::Member;
-use crate::names::PrincipalName;
+use crate::names::{KeyName, PrincipalName};
+use crate::places::{Destination, Recipient};
 use crate::proposal::Proposals;
 use crate::rules::Rule;
 use crate::uses::Batches;
-use conclave_record::details::{NewLevel, Restore, RevokedPasskeys};
+use conclave_record::details::{Export, NewLevel, Restore, RevokedPasskeys};
 use conclave_record::{AuditOperation as Op, AuditOutcome, AuditRecord, UnreadableRecord};
 use std::collections::BTreeSet;
 
@@ -48,6 +49,12 @@ impl State {
         details: Restore,
     ) {
         let entry = self.entry_at(Revision(index.0), NodeId(index.0));
+        let before = self.members.clone();
+        for node in before.seats().keys() {
+            self.note_removed(&before, *node);
+        }
+        // No restore knows that it has the last record.
+        self.shared.note_unlisted(self.time);
         self.members.begin_again(entry.node, member);
         self.batches = Batches::default();
         // After the backup, they may have been withdrawn or carried out.
@@ -68,11 +75,18 @@ impl State {
             .erasures
             .destroyed
             .max(self.shared.erasures.forgotten);
-        self.keys.count_versions_without_backup(&self.custodians);
+        self.keys.count_without_backup(&self.custodians);
         self.shared
             .record_event(entry, Op::RestoreCluster, Note::of(details));
         self.keys
+            .destroy_erased(&mut self.shared, (&self.access, entry), &restoration.erased);
+        self.keys
             .record_reinstated(&mut self.shared, &self.access, restoration, entry);
+    }
+
+    /// After [`Self::reincarnate`]: keeps a seat for a further node, which gets its vote when it has joined.
+    pub fn expect_voter(&mut self, id: NodeId, member: Member) {
+        self.members.expect_voter(id, member);
     }
 
     /// No restore knows that it has the last record, so a cancellation may be missing. This gives the operator time to cancel.
@@ -89,6 +103,7 @@ impl State {
             self.regions
                 .remember_share(&mut self.shared, record, entry.revision)?;
         }
+        self.note_copy_again(entry, record, operation)?;
         let transition = Transition::ALL
             .into_iter()
             .find(|it| it.operation() == operation);
@@ -150,6 +165,28 @@ impl State {
                 self.change_again(restoration, entry, record, operation)
             }
         }
+    }
+
+    /// A certificate of destruction also lists the backups and the exports that came after the restored backup.
+    fn note_copy_again(
+        &mut self,
+        entry: Entry,
+        record: &AuditRecord,
+        operation: Op,
+    ) -> Result<(), UnreadableRecord> {
+        if operation == Op::TakeBackup {
+            let to = Destination::of_details(record.read()?, &record.principal);
+            self.shared.note_backup_to(entry, &to);
+        } else if operation == Op::ExportKey
+            && let Some(key) = self.keys.key_in(record)
+        {
+            let cloud = KeyName::new(&record.read::<Export>()?.target).map(Recipient::Cloud);
+            let caller = PrincipalName::new(&record.principal).map(Recipient::Principal);
+            let to = cloud.or(caller).unwrap_or(Recipient::Others);
+            let exported = (key.info.id, VersionNumber(record.version));
+            self.shared.note_export(exported, to, entry.time);
+        }
+        Ok(())
     }
 
     /// Until somebody repeats the change, the state of the backup must do no harm.

@@ -12,6 +12,7 @@ use crate::keys::{KeyRows, KeysLoader};
 use crate::level::Level;
 use crate::members::Members;
 use crate::observations::Observations;
+use crate::places::Places;
 use crate::regions::{REGION_ROW, RegionsLoader};
 use crate::rows::{CorruptRow, RowSink, RowsDigest, StoredRow, Table, TakeRow};
 use crate::rules::EVERY;
@@ -71,6 +72,7 @@ impl State {
             sink.add(Table::Meta, Members::ROW, &self.members);
         }
         self.observations.each_row(sink);
+        self.places().each_row(sink);
         sink.add(Table::Meta, Self::ROW, &self.meta());
         keys.each_row(Table::Keys, sink);
         keys.each_row(Table::Versions, sink);
@@ -143,6 +145,7 @@ impl Loader {
                         .ok_or_else(|| row.corrupt("it is not a level"))?;
                 }
                 name if Observations::is_row(name) => state.observations.load_row(row)?,
+                name if Places::is_row(name) => state.shared.places.load_row(row)?,
                 _ => {}
             },
             Table::Aliases if row.key.starts_with(REGION_ROW) => self.regions.load_row(row)?,

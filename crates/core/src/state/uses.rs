@@ -8,9 +8,10 @@ use crate::ids::{AuditSequence, KeyId, Revision, VersionNumber};
 use crate::keys::{DataKey, DataKeyUse, NewDataKey, Usage, is_wrapped_data_key};
 use crate::limits::TEXT_BYTES_MAX;
 use crate::outcome::Outcome;
+use crate::places::Recipient;
 use crate::refusal::UseRefusal;
 use crate::shared::Shared;
-use crate::uses::{Recall, UseBatch, UseRecord, UsedKey, Verdict, use_leaf};
+use crate::uses::{Operation, Recall, UseBatch, UseRecord, UsedKey, Verdict, use_leaf};
 use std::collections::BTreeMap;
 
 /// The versions that a batch used. The usage of each version is saved once for the whole batch.
@@ -96,6 +97,9 @@ impl State {
                         key.version.unwrap_or_default(),
                     );
                 }
+                if record.operation == Operation::ExportKey {
+                    self.note_export(entry, record);
+                }
                 if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref() {
                     self.register(entry, record, new);
                 }
@@ -103,6 +107,16 @@ impl State {
             Verdict::Recorded(self.record_use(entry, record))
         } else {
             Verdict::Retry
+        }
+    }
+
+    fn note_export(&mut self, entry: Entry, record: &UseRecord) {
+        let exported = record.key.as_ref().and_then(|it| it.id.zip(it.version));
+        let caller = || Recipient::Principal(record.principal.clone());
+        let to = record.later.target.clone().map(Recipient::Cloud);
+        if let Some(exported) = exported {
+            self.shared
+                .note_export(exported, to.unwrap_or_else(caller), entry.time);
         }
     }
 

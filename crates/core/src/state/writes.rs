@@ -6,6 +6,7 @@ use crate::audit::Note;
 use crate::change::Change;
 use crate::command::Write;
 use crate::context::EncryptionContext;
+use crate::custody::BackupStep;
 use crate::custody::CustodyEvent;
 use crate::descriptor::{About, By};
 use crate::entry::Entry;
@@ -68,6 +69,7 @@ impl State {
                 | Change::Rules(_)
                 | Change::Login(_)
                 | Change::Cloud(_)
+                | Change::Backup(BackupStep::TakeTo(_) | BackupStep::Erased(_))
         ) {
             // Anybody can cause this record, and the log keeps it for ever. So labels and rules are left out.
             note.detail = Detail::default();
@@ -276,6 +278,7 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Cloud(step) if !step.is_bounded())
         || matches!(&write.change, Change::Region(step) if !step.is_bounded())
         || matches!(&write.change, Change::Handover(step) if !step.is_bounded())
+        || matches!(&write.change, Change::Backup(step) if !step.is_bounded())
         || matches!(&write.change, Change::Observed(report) if !report.is_bounded());
     !too_long
         && write.later.resolved.len() <= RESOLVED_IDS_MAX

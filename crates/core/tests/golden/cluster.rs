@@ -4,10 +4,11 @@ use crate::golden::values::{CUSTODIANS, PROOF, by, custody, key_name, principal,
 use conclave_core::audit::Reach;
 use conclave_core::custody::{Backup, BackupStep, Drawn, HandoverKind, HandoverStep};
 use conclave_core::members::{Addresses, Goal, Member, MemberChange, Moved};
+use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure};
 use conclave_core::refusal::{HandoverRefusal, MemberRefusal};
 use conclave_core::{
-    Act, Actor, Change, Command, DiskId, KekNumber, KeyId, KeyName, Later, LogIndex, NodeId,
-    Refusal, SetId, TimeMs, VersionNumber,
+    Act, Actor, Body, Change, Command, DiskId, JobId, KekNumber, KeyId, KeyName, Later, LogIndex,
+    NodeId, PlaceId, Refusal, Revision, SetId, TimeMs, VersionNumber,
 };
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
@@ -24,6 +25,47 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         .chain(crate::golden::rules::logins())
         .chain([("confirm-archive", write(250, Actor::Node, archived))])
         .collect()
+}
+
+pub(crate) fn backup_jobs() -> [(&'static str, Command); 4] {
+    let (repository, later) = (Some(PlaceId([7; 16])), Later::default());
+    let to = Destination {
+        name: "s3://backups/kms".to_owned(),
+        repository,
+        has_older_backups: true,
+        later,
+    };
+    let job = BackupJob {
+        machine: "kms1".to_owned(),
+        place: to.name.clone(),
+        repository,
+        takes_turns: true,
+        problem: "it is full".to_owned(),
+        erases_after_ms: Some(5_000),
+        lease_ms: 40_000,
+        ..BackupJob::default()
+    };
+    let erased = RepositoryErasure {
+        repository: to.clone(),
+        through: Revision(90),
+        left: vec![Leftover {
+            first: Revision(40),
+            last: Revision(50),
+            locked_until: Some(TimeMs(6_000)),
+        }],
+        later,
+    };
+    let (id, job) = (JobId([8; 16]), Box::new(job));
+    let step = |it| write(251, by("root"), Change::Backup(it));
+    [
+        ("take-backup-to", step(BackupStep::TakeTo(Box::new(to)))),
+        ("read-backup-identity", step(BackupStep::ReadIdentity)),
+        ("erase-backups", step(BackupStep::Erased(Box::new(erased)))),
+        (
+            "backup-job",
+            Command::new(NodeId(2), Body::BackupJob { id, job }),
+        ),
+    ]
 }
 
 fn members() -> Vec<(&'static str, Actor, MemberChange)> {

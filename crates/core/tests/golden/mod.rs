@@ -78,6 +78,17 @@ fn a_move_and_the_seat_that_it_leaves_are_written_as_before() {
 }
 
 #[test]
+fn the_commands_of_backup_jobs_are_written_as_before() {
+    let all = cluster::backup_jobs();
+    let written = all
+        .each_ref()
+        .map(|(name, it)| ((*name).to_owned(), it.encode()));
+    for (bytes, (_, command)) in golden("backup-jobs.txt", &written).into_iter().zip(all) {
+        assert_eq!(Command::decode(&bytes), Ok(command));
+    }
+}
+
+#[test]
 fn tokens_released_names_and_rotations_on_demand_are_written_as_before() {
     let terms = TokenTerms {
         ttl_ms: 60_000,

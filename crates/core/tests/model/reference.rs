@@ -260,6 +260,7 @@ impl Model {
             | Body::Link(_)
             | Body::KeyWrites(_)
             | Body::FormAt { .. }
+            | Body::BackupJob { .. }
             | Body::CustodianCertificate { .. } => {
                 unreachable!("no step draws it")
             }

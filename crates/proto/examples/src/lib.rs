@@ -27,6 +27,11 @@ static VALUES: &[(&str, &[u8])] = &[
         b"0123456789abcdef0123456789abcdef",
     ),
     ("HandBackRequest.fingerprint", &[1; 16]),
+    ("BackupDestination.name", b"s3://backups/kms"),
+    ("job_id", &[1; 16]),
+    ("lease_ms", b"1000"),
+    ("repository", b"filled"),
+    ("repository_id", &[1; 16]),
     ("account", b"123456789012"),
     ("act", b"encrypt"),
     ("aws", b"filled"),
@@ -108,7 +113,8 @@ const OPTIONAL: &str = "groups aad activate_at algorithm attempt_id by_hand cons
     require_signatures signed_at_ms attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting unrecorded closed_invitations reusable keep_schedule vault_hash \
     any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting without_versions \
-    wait_for_regions expected_key_id states set_labels remove_labels release_name replace_secrets overlap";
+    wait_for_regions expected_key_id states set_labels remove_labels release_name replace_secrets overlap \
+    destination has_older_backups machine place on_member takes_turns failing erases_after_ms through_revision leftovers";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

@@ -165,6 +165,7 @@ impl<'a> Restoring<'a> {
     ) -> Result<(), RaftError> {
         let seats = state.members().seats().iter();
         let members: BTreeMap<_, _> = seats
+            .filter(|(_, seat)| seat.has_joined())
             .map(|(id, seat)| (id.0, seat.member.clone()))
             .collect();
         // All members must have the same id for this entry.

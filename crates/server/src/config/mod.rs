@@ -3,6 +3,7 @@
 mod file;
 mod join_file;
 mod managed;
+mod portable;
 #[cfg(test)]
 mod tests;
 mod web;
@@ -92,6 +93,8 @@ pub struct Config {
     pub traces: Option<Traces>,
     /// `None`: the node keeps its whole audit log.
     pub archive: Option<Archive>,
+    /// The settings that backups take along, as TOML.
+    pub portable: String,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -401,6 +404,7 @@ impl Config {
         let members = place.members;
         let web = file.web.map(|it| it.complete(base)).transpose();
         let console = file.console.map(|it| it.complete(base, &members[&node]));
+        let (console, proxies) = (console.transpose(), file.proxy.parse());
         let hours = |it: u16| Duration::from_secs(u64::from(it) * 3_600);
 
         Ok(Self {
@@ -419,10 +423,7 @@ impl Config {
             raise_level_after: file.cluster.raise_level_after_hours.map(hours),
             data_dir,
             bind: file.node.bind,
-            proxies: file
-                .proxy
-                .parse()
-                .map_err(|rule| wrong("proxy.trusted", rule))?,
+            proxies: proxies.map_err(|rule| wrong("proxy.trusted", rule))?,
             reflection: file.node.reflection,
             connections_max: file.node.connections_max.max(1),
             disk_reserve_bytes: file.node.disk_reserve_mib.map(|it| u64::from(it) << 20),
@@ -433,12 +434,11 @@ impl Config {
             keys: file.keys,
             kmip: file.kmip,
             web: web.map_err(|rule| wrong("web.certificates", rule))?,
-            console: console
-                .transpose()
-                .map_err(|rule| wrong("console.domain", rule))?,
+            console: console.map_err(|rule| wrong("console.domain", rule))?,
             metrics: file.metrics,
             traces: file.traces,
             archive: file.archive.map(|it| file::locate_archive(it, base)),
+            portable: portable::of(text),
         })
     }
 

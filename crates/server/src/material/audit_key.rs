@@ -2,8 +2,8 @@
 
 use super::{GOOD_ORIGIN, Unsealed, origin};
 use crate::error::ServiceError;
-use conclave_core::{AuditTree, State};
-use conclave_crypto::{audit, succession};
+use conclave_core::{AuditTree, SetId, State};
+use conclave_crypto::{SecretBytes, audit, backup_identity, succession};
 
 /// The audit log and its keys, read at the same moment.
 pub(crate) struct LogToSign {
@@ -35,6 +35,11 @@ impl Unsealed {
             return Err(ServiceError::AuditKeyRetired);
         }
         Ok(())
+    }
+
+    /// They change with the audit key, so an intruder opens no backup from after the replacement of the secrets.
+    pub(crate) fn backup_identities(&self, sets: &[SetId]) -> SecretBytes {
+        backup_identity::identities(&self.audit_seed, sets)
     }
 
     /// The succession to send beside a checkpoint of `log`. Fails like [`Unsealed::check_audit_key`].

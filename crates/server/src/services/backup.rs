@@ -1,16 +1,17 @@
 //! The calls of `ClusterService` for backups (docs/adr/0029).
 
 use super::ClusterApi;
+use super::backup_jobs::destination;
 use crate::admission::Certified;
 use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
 use crate::material::LogToSign;
-use conclave_backup::{Manifest, Packer};
+use conclave_backup::{Manifest, Packer, SETTINGS_ROW};
 use conclave_core::custody::{Backup, BackupStep};
-use conclave_core::{Act, Change, Refusal, State, Target};
-use conclave_proto::v1::BackupPiece;
+use conclave_core::{Act, Change, Level, Refusal, State, Table, Target};
+use conclave_proto::v1::{BackupPiece, TakeBackupRequest};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -24,9 +25,13 @@ impl ClusterApi {
         &self,
         caller: Caller,
         certified: Certified,
-        segments_held: u64,
+        asked: TakeBackupRequest,
     ) -> Result<Pieces, ServiceError> {
-        let (context, change) = (Arc::clone(&self.0), Change::Backup(BackupStep::Take));
+        let (context, segments_held) = (Arc::clone(&self.0), asked.segments_held);
+        let lists_places = context.replica.get()?.with_state(State::level) >= Level::FOURTH;
+        let to = asked.destination.as_ref().map(destination).transpose()?;
+        let to = to.filter(|_| lists_places).map(Box::new);
+        let change = Change::Backup(to.map_or(BackupStep::Take, BackupStep::TakeTo));
         context.authorise(&caller, &change).await?;
         context
             .signer(&context.replica.get()?, caller.deadline)
@@ -89,11 +94,17 @@ impl Sender {
                 LogToSign::of(state),
                 state.time(),
                 state.custody().ok_or(Refusal::NoCustody)?.set,
+                Packer::of(state),
             ))
         };
         let replica = self.context.replica.get()?;
         let (mut export, seen) = parallel::block_in_place(|| replica.export(segments_held, look));
-        let ((log, time, set), mut packer) = (seen?, Packer::default());
+        let (log, time, set, mut packer) = seen?;
+        if replica.with_state(State::level) >= Level::FOURTH {
+            let settings = self.context.settings().portable.clone().into_bytes();
+            let row = (SETTINGS_ROW.to_vec(), settings);
+            self.send(packer.pack((Table::Meta, vec![row]))).await?;
+        }
         while let Some(piece) =
             parallel::block_in_place(|| Some(export.next()?.map(|rows| packer.pack(rows))))
         {

@@ -322,8 +322,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<Pieces>, Status> {
         let (caller, certified) = (self.0.admit(&request)?, Certified::of(&request));
         Ok(Response::new(
-            self.take(caller, certified, request.get_ref().segments_held)
-                .await?,
+            self.take(caller, certified, request.into_inner()).await?,
         ))
     }
 
@@ -334,6 +333,32 @@ impl ClusterService for ClusterApi {
         let caller = self.0.admit(&request)?;
         self.confirm(&caller, &request.get_ref().manifest).await?;
         Ok(Response::new(wire::ConfirmBackupResponse {}))
+    }
+
+    async fn get_backup_identity(
+        &self,
+        request: Request<wire::GetBackupIdentityRequest>,
+    ) -> Result<Response<wire::BackupIdentity>, Status> {
+        let caller = self.0.admit(&request)?;
+        Ok(Response::new(self.backup_identity(&caller).await?))
+    }
+
+    async fn report_backup_job(
+        &self,
+        request: Request<wire::ReportBackupJobRequest>,
+    ) -> Result<Response<wire::ReportBackupJobResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let may_work = self.report_job(&caller, request.into_inner()).await?;
+        Ok(Response::new(wire::ReportBackupJobResponse { may_work }))
+    }
+
+    async fn confirm_backup_erasure(
+        &self,
+        request: Request<wire::ConfirmBackupErasureRequest>,
+    ) -> Result<Response<wire::ConfirmBackupErasureResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        self.confirm_erasure(&caller, request.into_inner()).await?;
+        Ok(Response::new(wire::ConfirmBackupErasureResponse {}))
     }
 
     async fn transfer_leader(

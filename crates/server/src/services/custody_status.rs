@@ -72,6 +72,7 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
             .cloned()
             .unwrap_or_default(),
         has_shares: shares.is_some(),
+        verifier_key: state.custodians().audit_keys().unwrap_or_default(),
         threshold: custody.threshold.into(),
         generation: custody.generation.0,
         set_id: custody.set.as_bytes().to_vec(),

@@ -1,5 +1,6 @@
 //! A node's answers to a monitoring system: its metrics, and whether it is ready. docs/operate/monitoring.md lists the metrics.
 
+use super::recovery::BACKUP_FAULTS;
 use super::room::GROWING;
 use crate::context::NodeContext;
 use crate::limits::RECORDS_WAITING_MAX;
@@ -114,6 +115,9 @@ impl Scrape {
         let age = recovery.backup_at.map_or(f64::INFINITY, |at| f64::from(u32::try_from((now - at.seconds).max(0)).unwrap_or(u32::MAX)));
         self.gauge("backup_age_seconds", "Age of the newest confirmed backup; infinite if there is none", age);
         self.gauge("backup_missing_versions", "Key versions that this backup lacks", recovery.versions_without_backup);
+        self.gauge("backup_missing_data_keys", "Registered data keys that this backup lacks", recovery.data_keys_without_backup);
+        let faults = BACKUP_FAULTS.map(|kind| (kind, recovery.backup_faults.iter().any(|it| it == kind).into()));
+        self.gauges("backup_fault", "1 if `conclave status` warns of this", "kind", faults);
         let counts = [("needed", Some(recovery.custodians_needed)), ("able", recovery.custodians_able)];
         let counts = counts.into_iter().filter_map(|(kind, count)| Some((kind, count?.into())));
         self.gauges("custodians", "Custodians who are needed to unseal a node, and who could connect today", "kind", counts);

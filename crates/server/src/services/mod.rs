@@ -4,6 +4,7 @@ mod access;
 mod aliases;
 mod audit;
 mod backup;
+mod backup_jobs;
 mod certificates;
 mod cloud;
 mod cluster;

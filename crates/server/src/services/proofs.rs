@@ -8,11 +8,13 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::{ERASURES_EXAMINED_MAX, PROOFS_MAX};
 use crate::material::{LogToSign, Unsealed};
+use crate::time::timestamp;
 use conclave_core::audit::history::erasures_of;
 use conclave_core::audit::root_by_path;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::{
-    Act, AuditSequence, Denial, Destroyed, Destruction, Key, State, VersionNumber,
+    Act, AuditSequence, Denial, Destroyed, Destruction, Key, KeyId, NodeId, State, TimeMs,
+    VersionNumber, places,
 };
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
@@ -23,7 +25,15 @@ pub(super) fn prove(
     replica: &Replica,
     records: &[AuditSequence],
 ) -> Result<wire::RecordProofs, ServiceError> {
-    let log = replica.with_state(LogToSign::of);
+    prove_in(signer, replica, replica.with_state(LogToSign::of), records)
+}
+
+fn prove_in(
+    signer: &Unsealed,
+    replica: &Replica,
+    log: LogToSign,
+    records: &[AuditSequence],
+) -> Result<wire::RecordProofs, ServiceError> {
     let (size, root, succession) = (log.tree.size(), log.tree.root(), signer.succession(&log)?);
     if let Some(beyond) = records.iter().find(|record| record.0 >= size) {
         let rule =
@@ -72,7 +82,7 @@ impl KeyApi {
         let version = convert::version(asked.version);
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;
-        let (done, shown) = replica.with_state(|state| {
+        let (done, at, shown) = replica.with_state(|state| {
             caller.may(state, Act::ReadKey, state.keys().target(&name))?;
             let missing = || Denial::KeyNotFound(name.clone());
             let (key, _) = state.keys().named(&name).ok_or_else(missing)?;
@@ -86,27 +96,58 @@ impl KeyApi {
                 key_id: key.info.id.as_bytes().to_vec(),
                 version: asked.version,
                 destruction: Some(convert::destruction(state, destruction)),
-                proofs: None,
                 old_sets: state
                     .sets_that_open(done.revision)
                     .iter()
                     .map(old_set)
                     .collect(),
+                ..wire::DestructionCertificate::default()
             };
-            Ok::<_, ServiceError>((done, shown))
+            Ok::<_, ServiceError>((done, destruction.at, shown))
         })?;
         let signer = self.0.signer(&replica, caller.deadline).await?;
-        let proofs = || prove(&signer, &replica, &records_of(&replica, done)?);
-        let proofs = self
-            .0
-            .log_readers
-            .run(&caller.asker(), (&replica, done.record.0), proofs)
-            .await?;
-        Ok(wire::DestructionCertificate {
-            proofs: Some(proofs),
-            ..shown
-        })
+        let certify = || certify(&signer, &replica, (version, done, at), shown);
+        let readers = &self.0.log_readers;
+        readers
+            .run(&caller.asker(), (&replica, done.record.0), certify)
+            .await
     }
+}
+
+/// Adds the proofs, and the signed list of copies.
+fn certify(
+    signer: &Unsealed,
+    replica: &Replica,
+    (version, done, at): (Option<VersionNumber>, Destroyed, TimeMs),
+    shown: wire::DestructionCertificate,
+) -> Result<wire::DestructionCertificate, ServiceError> {
+    let (records, log) = (
+        records_of(replica, done)?,
+        replica.with_state(LogToSign::of),
+    );
+    let tree = log.tree.clone();
+    let proofs = prove_in(signer, replica, log, &records)?;
+    let erasures = proofs.records.iter().skip(1);
+    let erasures = erasures.filter_map(|it| it.entry.as_ref()?.record.as_ref());
+    let erasures = erasures.map(|it| (NodeId(it.node_id), TimeMs(it.time_ms)));
+    let statement = replica.with_state(|state| {
+        let key = state.keys().by_id(KeyId::from_slice(&shown.key_id)?)?;
+        Some(state.copies_of((key, version), (done, at), &erasures.collect()))
+    });
+    let statement = statement.ok_or(ServiceError::Contended)?;
+    let copy = |it: &places::Copy| wire::MaterialCopy {
+        kind: it.kind.as_str().to_owned(),
+        name: it.name.clone(),
+        status: it.status.as_str().to_owned(),
+        time: it.time.map(timestamp),
+    };
+    Ok(wire::DestructionCertificate {
+        proofs: Some(proofs),
+        copies: statement.copies.iter().map(copy).collect(),
+        shares_discarded: statement.are_shares_discarded,
+        statement: signer.manifest(&tree, &statement.to_string()),
+        ..shown
+    })
 }
 
 /// Only home certifies, and only when all its regions have erased the material.

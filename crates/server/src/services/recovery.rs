@@ -3,10 +3,17 @@
 use crate::context::NodeContext;
 use crate::limits::{BACKUP_AGE_MAX_MS, CERTIFICATE_NOTE_MAX};
 use crate::time::timestamp;
-use conclave_core::{Body, Command, Custody, Level, PrincipalName, State};
+use conclave_core::{Body, Command, Custody, Level, PrincipalName, State, TimeMs};
 use conclave_env::{Chain, Remote};
 use conclave_proto::v1::Recovery;
+use std::collections::BTreeSet;
 use tokio::time::Instant;
+
+const JOB_PROBLEM: &str = "job_problem";
+const NO_JOB: &str = "no_job";
+const ONLY_ON_MEMBERS: &str = "only_on_members";
+const OLD_SHARES: &str = "old_shares";
+pub(super) const BACKUP_FAULTS: [&str; 4] = [JOB_PROBLEM, NO_JOB, ONLY_ON_MEMBERS, OLD_SHARES];
 
 pub(super) fn chain_of<T>(request: &tonic::Request<T>) -> Chain {
     let remote = request.extensions().get::<Remote>();
@@ -18,11 +25,7 @@ pub(super) fn chain_of<T>(request: &tonic::Request<T>) -> Chain {
 impl NodeContext {
     pub(super) fn recovery(&self, state: &State) -> Option<Recovery> {
         let custody = state.custody().filter(|it| it.unconfirmed().is_none())?;
-        let (backup, missing) = (
-            state.custodians().succession().backup,
-            state.keys().versions_without_backup(),
-        );
-        let age_ms = backup.map(|it| self.env.clock.now().0.saturating_sub(it.time.0));
+        let (backup, now) = (state.custodians().succession().backup, self.env.clock.now());
         let voters = state.members().those(|seat| seat.votes).len();
         let unable =
             (state.level() >= Level::THIRD).then(|| self.unable_custodians(state, custody));
@@ -39,25 +42,12 @@ impl NodeContext {
                 unable.join(", ")
             ));
         }
-        let lack = match age_ms {
-            None => Some("the cluster has no backup".to_owned()),
-            Some(_) if backup.is_some_and(|it| it.set != custody.set) => {
-                Some("the newest backup opens only with old shares".to_owned())
-            }
-            Some(age_ms) if age_ms > BACKUP_AGE_MAX_MS => Some(format!(
-                "the newest backup is {} hours old",
-                age_ms / 3_600_000
-            )),
-            Some(_) => {
-                (missing > 0).then(|| format!("no backup has {missing} of the key versions yet"))
-            }
-        };
-        let remedy = if state.custodians().check_backup().is_ok() {
-            "run `conclave cluster backup`, best as a schedule (manual: Disaster recovery)"
-        } else {
-            "finish the rotation of the root key (see `conclave custody status`), and then take a backup"
-        };
-        warnings.extend(lack.map(|it| format!("{it}: {remedy}")));
+        let faults = backup_faults(state, now);
+        warnings.extend(lack_of_backup(state, now));
+        warnings.extend(faults.iter().map(|(_, it)| it.clone()));
+        let has_old_shares = backup.is_some_and(|it| it.set != custody.set);
+        let kinds = faults.iter().map(|(kind, _)| *kind);
+        let kinds: BTreeSet<_> = kinds.chain(has_old_shares.then_some(OLD_SHARES)).collect();
         if self.settings().keys.rotation_waits_for_backup && state.level() < Level::THIRD {
             warnings.push("keys.rotation_waits_for_backup needs level 3, so this node rotates no key: run `conclave cluster level --raise`".to_owned());
         }
@@ -66,7 +56,9 @@ impl NodeContext {
         }
         Some(Recovery {
             backup_at: backup.map(|it| timestamp(it.time)),
-            versions_without_backup: missing,
+            versions_without_backup: state.keys().versions_without_backup(),
+            data_keys_without_backup: state.keys().data_keys_without_backup(),
+            backup_faults: kinds.into_iter().map(str::to_owned).collect(),
             custodians_needed: needed.into(),
             custodians_able: able.and_then(|it| it.try_into().ok()),
             voters: voters.try_into().unwrap_or(u32::MAX),
@@ -126,4 +118,65 @@ impl NodeContext {
             tracing::debug!(%error, "the certificate of a custodian was not noted");
         }
     }
+}
+
+/// What the newest confirmed backup lacks, and what to do.
+fn lack_of_backup(state: &State, now: TimeMs) -> Option<String> {
+    let backup = state.custodians().succession().backup;
+    let age_ms = backup.map(|it| now.0.saturating_sub(it.time.0));
+    let (versions, data_keys) = (
+        state.keys().versions_without_backup(),
+        state.keys().data_keys_without_backup(),
+    );
+    let lack = match age_ms {
+        None => "the cluster has no backup".to_owned(),
+        Some(_) if backup?.set != state.custody()?.set => {
+            "the newest backup opens only with old shares".to_owned()
+        }
+        Some(age_ms) if age_ms > BACKUP_AGE_MAX_MS => {
+            format!("the newest backup is {} hours old", age_ms / 3_600_000)
+        }
+        Some(_) if versions > 0 => format!("no backup has {versions} of the key versions yet"),
+        Some(_) if data_keys > 0 => {
+            format!("no backup has {data_keys} of the registered data keys yet")
+        }
+        Some(_) => return None,
+    };
+    let remedy = if state.custodians().check_backup().is_err() {
+        "finish the rotation of the root key (see `conclave custody status`), and then take a backup"
+    } else if state.places().jobs().running(now).any(|it| !it.is_failing) {
+        "a backup job runs, so look again in two minutes. If this lasts, read the job's log"
+    } else {
+        "run `conclave cluster backup`, best as a schedule (manual: Backups)"
+    };
+    Some(format!("{lack}: {remedy}"))
+}
+
+/// What the backup jobs have found. Each warning comes with its kind.
+fn backup_faults(state: &State, now: TimeMs) -> Vec<(&'static str, String)> {
+    let jobs = state.places().jobs();
+    let running: Vec<_> = jobs.running(now).collect();
+    let problems = running.iter().filter(|it| !it.problem.is_empty());
+    let problems =
+        problems.map(|it| format!("the backup job on {} says: {}", it.machine, it.problem));
+    let mut faults: Vec<_> = problems.map(|it| (JOB_PROBLEM, it)).collect();
+    faults.dedup();
+    // Who takes a backup by hand after the last job has ended, vouches for it.
+    let newest = state.custodians().succession().backup.unwrap_or_default();
+    if running.is_empty() && jobs.until() > newest.time {
+        let warning = "no backup job runs any more, so nobody knows whether the last backups are still there: start one (manual: Backups)";
+        faults.push((NO_JOB, warning.to_owned()));
+    }
+    let reached = || running.iter().filter(|it| it.repository.is_some());
+    if let Some(job) = reached().next()
+        && reached().all(|it| jobs.is_on_member(it))
+    {
+        let warning = format!(
+            "all backups are on the machines of the nodes, such as {}, and would be lost with them: send them to a place outside \
+             the cluster (manual: Backups)",
+            job.place
+        );
+        faults.push((ONLY_ON_MEMBERS, warning));
+    }
+    faults
 }

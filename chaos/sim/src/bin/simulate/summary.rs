@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 71] = [
+const RARE: [&str; 72] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -68,6 +68,7 @@ const RARE: [&str; 71] = [
     "handover",
     "handover after a new root key",
     "old KEK dropped",
+    "backup job heard",
     "restore from a backup",
     "restore from a survivor",
     "loan expired",

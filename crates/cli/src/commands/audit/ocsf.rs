@@ -15,7 +15,7 @@ const CLASS: u32 = 6003;
 /// Operations that begin with one of these words have this activity.
 const ACTIVITIES: [(u32, &str, &[&str]); 4] = [
     (1, "Create", &["CertificateIssued", "Create", "Import"]),
-    (2, "Read", &["Export", "TakeBackup"]),
+    (2, "Read", &["Export", "ReadBackupIdentity", "TakeBackup"]),
     (
         3,
         "Update",

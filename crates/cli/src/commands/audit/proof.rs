@@ -3,6 +3,7 @@
 use super::cosign::{QuorumArgs, Witnessed};
 use super::regions::{self, Region, root_in};
 use super::succession;
+use crate::copies;
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{key_name, verifier_key};
@@ -14,6 +15,7 @@ use conclave_client::proof::{Certified, ProofError, RecordProof};
 use conclave_client::{ClientError, v1};
 use conclave_core::AuditRecord;
 use conclave_core::audit::details::RegionRoot;
+use conclave_core::places::Statement;
 use conclave_crypto::CryptoError;
 use conclave_crypto::succession::verify_checkpoint;
 use conclave_input::{Input, Kind};
@@ -67,7 +69,7 @@ pub(crate) struct CertificateArgs {
     /// Of this version [default: of the key as a whole]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     version: Option<u32>,
-    /// Where to write it [default: standard output]
+    /// Where to write it. FILE.copies gets the signed list of all places that had the material [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
@@ -109,12 +111,12 @@ pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Res
     let client = session.client()?;
     let certificate = client.get_destruction_certificate(request).await?;
     let destruction = certificate.destruction.unwrap_or_default();
-    write(
-        [certificate.proofs.unwrap_or_default()],
-        args.out.as_deref(),
-        session,
-    )
-    .await?;
+    let out = args.out.as_deref();
+    write([certificate.proofs.unwrap_or_default()], out, session).await?;
+    if let Some(statement) = Statement::parse(&certificate.statement) {
+        session.output.note(&show::copies_text(&statement));
+        copies::save(out, &[certificate.statement])?;
+    }
     let (erased, nodes) = (destruction.erased_by_nodes.len(), destruction.nodes);
     if u32::try_from(erased).is_ok_and(|erased| erased < nodes) {
         session.output.note(&format!(
@@ -214,10 +216,25 @@ pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliErro
     let records = own().filter_map(|(_, it)| it.entry.record.clone());
     let records: Vec<_> = records.collect();
     let certified = Certified::by(&records).ok();
+    let first = own().next().filter(|_| certified.is_some());
+    let listed =
+        |(_, it): (_, &Proved)| copies::read(&args.file, keys, |own| own == it.entry.sequence);
+    let statement = first.map(listed).transpose()?.flatten();
+    let statement = statement.and_then(|it| it.into_values().next());
+    let copies = statement
+        .as_ref()
+        .map(|it| format!("\n\n{}", show::copies_text(it)));
     session.output.print(
-        || text(&proved, certified.as_ref()) + &witnesses_text(&witnessed),
+        || {
+            text(&proved, certified.as_ref())
+                + &witnesses_text(&witnessed)
+                + &copies.unwrap_or_default()
+        },
         || {
             let mut shown = with_witnesses(json(&proved, certified.as_ref()), &witnessed);
+            if let Some(statement) = &statement {
+                shown["destroyed"]["copies"] = show::copies_json(statement);
+            }
             shown["rests_on_retired_key"] = json!(rests_on_retired_key);
             shown
         },

@@ -78,9 +78,10 @@ impl Admitter {
     pub(crate) fn invited(&self) -> Vec<(String, bool)> {
         let open = self.authority.ledger.open_invitations().into_iter();
         let people = open.filter(|(who, _)| matches!(who, RemoteIdentity::Principal(_)));
-        people
-            .map(|(who, until)| (self.authority.ledger.name_of(&who), until < OsClock.now()))
-            .collect()
+        // The backup jobs of all nodes have one name.
+        let named =
+            people.map(|(who, until)| (self.authority.ledger.name_of(&who), until < OsClock.now()));
+        named.collect::<BTreeSet<_>>().into_iter().collect()
     }
 }
 

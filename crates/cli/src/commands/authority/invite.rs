@@ -11,7 +11,7 @@ use conclave_core::{NodeId, PrincipalName};
 use conclave_input::{Input, Kind, locate};
 use conclave_pki::limits::INVITATION_LIFE_MAX;
 use conclave_pki::{
-    Authority, Backup, Invitation, Invitee, Node, NodeHsm, NodeTerms, files, fingerprint,
+    Authority, Backup, Invitation, Invitee, Ledger, Node, NodeHsm, NodeTerms, files, fingerprint,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -29,6 +29,8 @@ Examples:
 The invitee runs `conclave enrol FILE`, or on a node `conclaved-setup enrol FILE`. Then run `conclave authority admit`. A new
 invitation withdraws the earlier ones of the same name. An invitation gives no rights: add rules with `conclave access add`.";
 
+/// The time is as long as the job keeps its backups, so an erasure takes nothing from the time in which a restore can undo a mistake.
+const PROTECTION: &str = " --encrypt --erase-after 2d";
 /// Where Debian has it.
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
@@ -171,7 +173,12 @@ pub(crate) async fn run(args: InviteArgs, session: &Session) -> Result<(), CliEr
         } else {
             args.hsm.choose(planned)?
         };
-        invite_node(&mut authority, (node, join_file), hsm, life)?
+        let (mut terms, mut job) = node_terms(&authority.ledger, node, hsm);
+        terms.join_file = join_file;
+        if is_tiebreaker {
+            (terms.settings, job) = (String::new(), None);
+        }
+        authority.invite_node(terms, job, life)?
     };
     let (path, who) = (
         args.invitation.write(&invitation)?,
@@ -213,40 +220,43 @@ pub(crate) async fn run(args: InviteArgs, session: &Session) -> Result<(), CliEr
     session.output.print(text, || json!({ "name": name, "file": path, "expires_at": crate::show::time_ms(invitation.certificate.ends().0) }))
 }
 
-/// The first planned node also gets the invitation of the backup schedule.
-pub(crate) fn invite_node(
-    authority: &mut Authority,
-    (node, join_file): (Node, Option<String>),
+/// The terms of one of the first nodes, and the backup job for its machine. Every node gets this job, and they take turns.
+pub(crate) fn node_terms(
+    ledger: &Ledger,
+    node: Node,
     hsm: NodeHsm,
-    life: Duration,
-) -> Result<Invitation, CliError> {
-    let plan = authority.ledger.plan.clone();
-    let is_first = plan
-        .as_ref()
-        .and_then(|it| it.founders.first())
-        .is_some_and(|it| it.id == node.id);
-    let (admins, backup) = plan.map(|it| (it.admins, it.backup)).unwrap_or_default();
-    let backup = backup.filter(|_| is_first).map(|(name, place)| {
-        let invitation = authority.invite(
-            Invitee::Principal {
-                name,
-                is_custodian: false,
+) -> (NodeTerms, Option<(PrincipalName, Backup)>) {
+    let plan = ledger.plan.as_ref();
+    let job = plan.and_then(|plan| {
+        let (name, place) = plan.backup.clone()?;
+        let protection = if plan.protects_backups {
+            PROTECTION
+        } else {
+            ""
+        };
+        let (options, invitation) = (
+            format!("--take-turns --beside-node{protection}"),
+            String::new(),
+        );
+        Some((
+            name,
+            Backup {
+                place,
+                invitation,
+                options,
             },
-            life,
-        )?;
-        Ok::<_, CliError>(Backup {
-            place,
-            invitation: invitation.text().to_string(),
-        })
+        ))
     });
     let terms = NodeTerms {
         node,
-        admins,
-        join_file,
+        admins: plan.map(|it| it.admins.clone()).unwrap_or_default(),
+        join_file: None,
         hsm,
-        backup: backup.transpose()?,
+        backup: None,
+        settings: plan.map(|it| it.settings.clone()).unwrap_or_default(),
+        restore: None,
     };
-    Ok(authority.invite(Invitee::Node(terms.into()), life)?)
+    (terms, job)
 }
 
 /// Returns the node, its join file, and whether it is a tiebreaker.

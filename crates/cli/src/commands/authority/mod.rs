@@ -12,7 +12,7 @@ mod unrecorded;
 mod visit;
 
 pub(super) use admit::Admitter;
-pub(super) use invite::{HsmArgs, InvitationArgs, invite_node};
+pub(super) use invite::{HsmArgs, InvitationArgs, node_terms};
 pub(super) use open::{AuthorityArgs, secret};
 pub(super) use visit::Visit;
 

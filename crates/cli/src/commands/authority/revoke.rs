@@ -31,7 +31,7 @@ pub(crate) struct RevokeArgs {
     /// All certificates and invitations of this principal
     #[arg(value_name = "NAME", group = "revoked", value_parser = principal)]
     principal: Option<String>,
-    /// All certificates and invitations of this node, by its name or its id
+    /// All certificates and invitations of this node and of its backup job, by its name or its id
     #[arg(long, value_name = "NODE", group = "revoked")]
     node: Option<String>,
     /// All certificates for the key of this one
@@ -67,8 +67,10 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
                 .eq_ignore_ascii_case(&fingerprint(it.public_key()))
         })
     };
+    let before = ledger.clone();
     let is_meant = |it: &Certificate| {
-        keys.contains(&it.key_id()) || is_named(it) || (who.is_some() && it.identity() == who)
+        let is_owned = who.as_ref().is_some_and(|who| before.belongs_to(it, who));
+        keys.contains(&it.key_id()) || is_named(it) || is_owned
     };
     // Also those that were issued by other means.
     for it in visit.seen().iter().chain(&given).filter(|it| is_meant(it)) {

@@ -3,11 +3,13 @@
 use super::{Opened, SourceArgs, ask_for_root, page, text};
 use crate::error::CliError;
 use crate::session::Session;
-use conclave_backup::{BackupError, pieces_of_entries};
+use conclave_backup::{BackupError, Identity, pieces_of_entries};
 use conclave_client::{Client, v1};
 use conclave_core::SetId;
 use conclave_core::audit::Replayed;
 use serde_json::json;
+use std::io::{self, PipeReader, Write as _};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::process::Command;
 
@@ -22,17 +24,20 @@ that this backup needs.";
 pub(crate) async fn run(args: &SourceArgs, session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
     let (root, trust) = ask_for_root(&client).await?;
-    let keys = trust.keys().to_string();
+    let (keys, identity) = (
+        trust.keys().to_string(),
+        args.identity(&trust, session).await?,
+    );
     let Opened {
         place,
         mut shown,
         set,
         mut replay,
-    } = args.open(trust)?;
+    } = args.open(trust, identity.clone())?;
     if let Some(set) = set {
         check_shares(&client, set, session).await?;
     }
-    let seconds = restore(&place, args, &keys).await?.as_secs_f64();
+    let seconds = restore(&place, &identity, &keys).await?.as_secs_f64();
 
     let (stored, unsaved) = (replay.report(), root.size.saturating_sub(replay.size()));
     replay.forget_changes();
@@ -92,7 +97,7 @@ async fn check_shares(client: &Client, set: SetId, session: &Session) -> Result<
 
 async fn restore(
     place: &str,
-    args: &SourceArgs,
+    identity: &Identity,
     verifier_key: &str,
 ) -> Result<Duration, BackupError> {
     let beside = std::env::current_exe()
@@ -107,11 +112,18 @@ async fn restore(
     command
         .args(["drill", "--file", place, "--verifier-key"])
         .arg(keys.path());
-    if let Some(identity) = &args.identity {
-        command.arg("--identity").arg(identity);
+    // Through a pipe, so that no file has the secret.
+    let identity = identity.text().map(pipe_with).transpose();
+    if let Some(pipe) = identity.map_err(BackupError::at("a pipe"))? {
+        command.args(["--identity", "/dev/stdin"]).stdin(pipe);
     }
     // In a group of its own, the program outlives a Ctrl-C, and deletes its files.
-    let (begun, ended) = (Instant::now(), command.process_group(0).output().await);
+    command
+        .process_group(0)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
+    let begun = Instant::now();
+    let ended = async { command.spawn()?.wait_with_output().await }.await;
     let ended = ended.map_err(BackupError::at(
         "a drill needs the program conclaved, which does not start",
     ))?;
@@ -121,4 +133,10 @@ async fn restore(
         ));
     }
     Ok(begun.elapsed())
+}
+
+/// An identity file fits into the buffer of a pipe.
+fn pipe_with(text: &str) -> io::Result<PipeReader> {
+    let (reader, mut writer) = io::pipe()?;
+    writer.write_all(text.as_bytes()).map(|()| reader)
 }

@@ -2,8 +2,13 @@
 
 pub(super) mod checkpoint;
 pub(super) mod drill;
+pub(super) mod identity;
+mod job;
+mod keeper;
 pub(super) mod take;
+mod upkeep;
 
+use super::custody::share::ShareArgs;
 use crate::error::CliError;
 use crate::limits::RECORDS_PER_PAGE;
 use crate::session::Session;
@@ -33,13 +38,16 @@ Example:
         #[arg(long, value_name = "KEY", value_parser = conclave_backup::read_verifier_key)]
         verifier_key: String,
     },
+    /// Write the identity that opens a repository which the cluster encrypts
+    #[command(after_help = identity::HELP)]
+    Identity(identity::IdentityArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceArgs {
     /// A backup, or a repository (a directory or `s3://BUCKET/PREFIX`) for its newest backup
     place: String,
-    /// The age identity that opens an encrypted backup
+    /// The age identity that opens an encrypted backup. For the repository of a planned cluster, that of any custodian will do
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
 }
@@ -54,12 +62,24 @@ struct Opened {
 }
 
 impl SourceArgs {
-    fn open(&self, trust: Trust) -> Result<Opened, BackupError> {
-        let source = Source::find(
-            &self.place,
-            Identity::read(self.identity.as_deref())?,
-            &trust,
-        )?;
+    /// Without --identity, a custodian opens an encrypted repository by their profile, and others ask the cluster.
+    async fn identity(&self, trust: &Trust, session: &Session) -> Result<Identity, CliError> {
+        let given = Identity::read(self.identity.as_deref())?;
+        if self.identity.is_some()
+            || !Source::find(&self.place, given.clone(), trust)?.has_identity_files()
+        {
+            return Ok(given);
+        }
+        let (own, _) = ShareArgs::default().open_if_any(session).await?;
+        if own.text().is_none() {
+            return identity::ask_for_identity(session).await;
+        }
+        let source = Source::find(&self.place, own.clone(), trust)?;
+        Ok(source.identity().without(&own))
+    }
+
+    fn open(&self, trust: Trust, identity: Identity) -> Result<Opened, BackupError> {
+        let source = Source::find(&self.place, identity, &trust)?;
         let verified = Verified::backup(source.pieces(), &trust, &mut |_| Ok(()))?;
         let (place, size) = (source.place(), verified.state.audit().size());
         let (mut shown, set) = (
@@ -92,12 +112,19 @@ impl SourceArgs {
     }
 }
 
-pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), CliError> {
-    let BackupCommand::Verify {
-        source,
-        verifier_key,
-    } = command;
-    let Opened { shown, .. } = source.open(Trust::new(verifier_key)?)?;
+pub(crate) async fn run(command: &BackupCommand, session: &Session) -> Result<(), CliError> {
+    match command {
+        BackupCommand::Verify {
+            source,
+            verifier_key,
+        } => verify(source, Trust::new(verifier_key)?, session).await,
+        BackupCommand::Identity(args) => identity::run(args, session).await,
+    }
+}
+
+async fn verify(source: &SourceArgs, trust: Trust, session: &Session) -> Result<(), CliError> {
+    let identity = source.identity(&trust, session).await?;
+    let Opened { shown, .. } = source.open(trust, identity)?;
     if shown["has_retired_key"] == true {
         session.output.warning(
             "this backup is signed by a retired audit key. A thief of that key can make such a backup: prefer a newer one",

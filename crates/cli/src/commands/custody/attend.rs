@@ -26,7 +26,7 @@ Examples:
 
 Waits for the administrator's `conclave custody ceremony`. Then it shows the fingerprints of the ceremony and of the nodes: compare
 them with the other custodians, by voice. It pins the nodes' keys, saves your share, confirms it, and unseals these nodes. It ends when all
-custodians have done this. Keep a copy of the share, the identity and the known nodes in another place.
+custodians have done this. Keep a copy of the profile's folder in another place: a restore needs it.
 After a restart of a node, run `conclave custody unseal`.";
 
 const QUESTION: &str =

@@ -1,7 +1,9 @@
 //! `conclave custody confirm`.
 
+use super::known_nodes::KnownNodes;
 use super::nodes::{missing, status_json};
 use super::share::{Mismatch, ShareArgs, confirmation};
+use super::verifier_key;
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Args;
@@ -37,6 +39,10 @@ pub(crate) async fn run(args: &ConfirmArgs, session: &Session) -> Result<(), Cli
     };
     let after = client.custody_confirm(confirmation(&share)).await?.status;
     let after = after.ok_or(nothing)?;
+    // A custodian who came with a handover may never unseal a node before the disaster.
+    if let Ok(known) = KnownNodes::of(&share, &args.share.paths(session)?.share, session) {
+        verifier_key::keep(&share, &known.path, [&before, &after].into_iter());
+    }
     session
         .output
         .print(|| text(&after), || status_json(&after))

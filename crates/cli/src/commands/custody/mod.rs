@@ -4,6 +4,7 @@ mod attend;
 mod census;
 mod ceremony;
 mod confirm;
+mod custodian;
 mod handover;
 mod identity;
 mod init;
@@ -19,10 +20,13 @@ pub(super) mod sender;
 pub(super) mod share;
 mod signatures;
 mod unseal;
+mod verifier_key;
 
+pub(super) use custodian::Custodian;
 pub(super) use identity::{LockArgs, own_identity};
 pub(super) use nodes::status_json;
 pub(super) use signatures::NOT_REQUIRED;
+pub(super) use unseal::round as unseal_round;
 
 use crate::error::CliError;
 use crate::session::Session;

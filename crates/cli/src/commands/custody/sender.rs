@@ -4,7 +4,8 @@
 use super::census::key_holders;
 use super::known_nodes::{KnownNodes, NodeKey, shown};
 use super::nodes::NOTHING_SAID;
-use super::share::ShareArgs;
+use super::share::{ShareArgs, SharePaths};
+use super::verifier_key;
 use crate::error::CliError;
 use crate::fleet::{self, Answer, Node};
 use crate::limits::DISCOVERY_MAX;
@@ -156,6 +157,7 @@ impl<'a> Sender<'a> {
         let is_first = self.known.pins.is_none();
         let is_required = seen.clone().any(|(_, it)| it.status.requires_signatures);
         if is_first && !self.begins_to_pin(is_required) {
+            self.keep_verifier_key(&answers);
             return Ok(answers);
         }
         self.known.pins.get_or_insert_default();
@@ -175,7 +177,33 @@ impl<'a> Sender<'a> {
         if self.forget_removed() || is_changed {
             self.save_or_warn();
         }
+        self.keep_verifier_key(&answers);
         Ok(answers)
+    }
+
+    /// Like `--trust-node`.
+    pub(crate) fn trust(&mut self, fingerprint: String) {
+        if !self.trusted.contains(&fingerprint) {
+            self.trusted.push(fingerprint);
+        }
+        self.must_pin = true;
+    }
+
+    /// The names of the members that have not joined yet.
+    pub(super) async fn late_members(&self) -> Result<Vec<String>, ClientError> {
+        let all = self.client.members(v1::MembersRequest {}).await?.members;
+        let late = all.into_iter().filter(|it| !it.joined && !it.tiebreaker);
+        Ok(late.map(|it| it.name).collect())
+    }
+
+    fn keep_verifier_key(&self, answers: &[Answer<Seen>]) {
+        let known = answers.iter().filter(|(node, _)| self.to(node).is_ok());
+        let statuses = known.filter_map(|(_, it)| Some(&it.as_ref().ok()?.status));
+        verifier_key::keep(&self.share, &self.known.path, statuses.clone());
+        // A new custodian moves their share there later.
+        if let Some(profile) = SharePaths::of_profile(self.session) {
+            verifier_key::keep(&self.share, &profile.share, statuses);
+        }
     }
 
     /// Asks nothing. Fails with [`CliError::UnknownNode`] unless the node is known, or the custodian has no pins at all.

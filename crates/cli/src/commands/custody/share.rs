@@ -11,7 +11,7 @@ use conclave_crypto::{CryptoError, ShareFile, decrypt_with};
 use conclave_input::{Input, Kind};
 use std::path::{Path, PathBuf};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ShareArgs {
     /// Your share, as the ceremony made it [default: that of your profile, after `conclave enrol`]
     #[arg(long, value_name = "FILE")]
@@ -39,6 +39,22 @@ impl ShareArgs {
         })
     }
 
+    /// The named identity, or else that of the profile if it exists.
+    pub(super) fn identity_if_any(&self, session: &Session) -> Option<PathBuf> {
+        let own = || Enrolled::of(session).map(|it| it.identity());
+        self.identity
+            .clone()
+            .or_else(|| own().filter(|it| it.exists()))
+    }
+
+    pub(super) fn names_share(&self) -> bool {
+        self.share.is_some()
+    }
+
+    pub(super) fn names_only_identity(&self) -> bool {
+        self.identity.is_some() && self.share.is_none()
+    }
+
     /// As they were given, for a command that we suggest.
     pub(super) fn options(&self, session: &Session) -> String {
         let all = [
@@ -58,17 +74,13 @@ impl ShareArgs {
     }
 }
 
-fn enrolled(session: &Session) -> Option<Enrolled> {
-    Enrolled::with_certificate(&session.settings().ok()?.cert)
-}
-
 fn or_of_profile(
     given: Option<&PathBuf>,
     option: &str,
     of: fn(&Enrolled) -> PathBuf,
     session: &Session,
 ) -> Result<PathBuf, CliError> {
-    let enrolled = || enrolled(session).as_ref().map(of);
+    let enrolled = || Enrolled::of(session).as_ref().map(of);
     given.cloned().or_else(enrolled).ok_or_else(|| CliError::Usage {
         problem: format!("{option} FILE is missing"),
         remedy: "add it: only a profile of `conclave enrol` knows where your share and your identity are",
@@ -78,7 +90,7 @@ fn or_of_profile(
 impl SharePaths {
     /// `None` unless the profile is from `conclave enrol`. The files need not exist.
     pub(super) fn of_profile(session: &Session) -> Option<Self> {
-        enrolled(session).map(|it| Self {
+        Enrolled::of(session).map(|it| Self {
             share: it.share(),
             identity: it.identity(),
         })

@@ -5,11 +5,14 @@ use super::share::Mismatch;
 use crate::error::CliError;
 use crate::fleet::{Answer, Node};
 use crate::limits::DISCOVERY_MAX;
+use crate::parse::interval;
 use crate::session::Session;
+use crate::waiting::Waiting;
 use clap::Args;
 use conclave_client::{ClientError, v1};
 use futures::future::join_all;
 use serde_json::{Value, json};
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 const HELP: &str = "\
@@ -34,6 +37,9 @@ pub(crate) struct UnsealArgs {
     /// The id of a node that gets the share; repeat it for several [default: every sealed node]
     #[arg(long, value_name = "ID")]
     node: Vec<u64>,
+    /// Go on for this long, until all members have joined and are unsealed: 30s, 10m, 8h
+    #[arg(long, value_name = "TIME", value_parser = interval, conflicts_with = "node")]
+    wait: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -50,6 +56,12 @@ pub(super) enum Progress {
 
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
     let mut sender = args.share.open(session).await?;
+    if let Some(time) = args.wait {
+        let mut waiting = Waiting::new(time, session.output);
+        while let Some(missing) = round(&mut sender).await? {
+            waiting.pause(&missing).await?;
+        }
+    }
     let mut nodes = sender.members().await?;
     if let Some(id) = args
         .node
@@ -66,6 +78,28 @@ pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliE
     let answers = give_all(&sender, seen).await;
     session.output.print(|| text(&answers), || json(&answers))?;
     judge(&answers)
+}
+
+/// Gives the share to each member that needs it now. Returns what is missing until all are unsealed.
+pub(crate) async fn round(sender: &mut Sender<'_>) -> Result<Option<String>, CliError> {
+    let (Ok(late), Ok(nodes)) = (sender.late_members().await, sender.members().await) else {
+        return Ok(Some(
+            "the nodes to run, and to agree on the members".to_owned(),
+        ));
+    };
+    let seen = sender.meet(nodes, needs_share).await?;
+    let mut missing: Vec<_> = late.iter().map(|it| format!("{it} to join")).collect();
+    for (node, answer) in give_all(sender, seen).await {
+        let why = match answer {
+            Ok(Progress::Unknown(why)) => return Err(why),
+            Ok(Progress::Keyless | Progress::UnsealedAlready) => continue,
+            Ok(Progress::Counted(status)) if is_unsealed(&status) => continue,
+            Ok(progress) => describe(&progress),
+            Err(error) => error.to_string(),
+        };
+        missing.push(format!("{} to be unsealed: {why}", node.name));
+    }
+    Ok((!missing.is_empty()).then(|| missing.join("; ")))
 }
 
 pub(super) async fn give_all(

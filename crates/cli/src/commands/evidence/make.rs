@@ -1,5 +1,6 @@
 //! Makes a pack from the cluster's log.
 
+use super::destructions::Destructions;
 use super::log::Writer;
 use super::pack::{self, Head};
 use super::{read_checkpoint, summary_json, summary_text};
@@ -17,7 +18,7 @@ use conclave_client::{Client, ClientError, v1};
 use conclave_core::AuditRecord;
 use conclave_core::audit::Hash;
 use conclave_crypto::succession::SignedRoot;
-use conclave_evidence::{FRAMEWORK_BYTES_MAX, Framework, Report, SAMPLE_MAX, Scope};
+use conclave_evidence::{FRAMEWORK_BYTES_MAX, Framework, Report, SAMPLE_MAX, Scope, Side};
 use conclave_input::{Input, Kind};
 use futures::StreamExt as _;
 use indicatif::ProgressBar;
@@ -133,6 +134,7 @@ async fn write(
     let mut entry = tar.append_writer(&mut header, pack::LOG).map_err(failed)?;
     let out = BufWriter::with_capacity(WRITE_BYTES, &mut entry);
     let mut log = Writer::new(out, head.scope, size, args.whole_log);
+    let mut destructions = Destructions::default();
     // The bar shows only on a terminal.
     let (mut parts, bar) = (read_ahead(client, 0..size), ProgressBar::new(size));
     while let Some(part) = parts.next().await {
@@ -142,6 +144,9 @@ async fn write(
             let what = "an audit record is malformed";
             let record = AuditRecord::decode(leaf.as_slice())
                 .map_err(|_| ClientError::BadAnswer { what })?;
+            if head.scope.side(record.time_ms) == Side::Inside {
+                destructions.read(&record);
+            }
             log.push(leaf, record).map_err(failed)?;
         }
     }
@@ -162,6 +167,9 @@ async fn write(
     }
     tar.into_inner().map_err(failed)?;
     draft.map_or(Ok(()), Draft::publish)?;
+    destructions
+        .save(&args.out, client, &head.verifier_key)
+        .await?;
     Ok(report)
 }
 

@@ -1,5 +1,6 @@
 //! `conclave evidence`: makes packs for auditors, and verifies them (docs/security/evidence.md).
 
+mod destructions;
 mod log;
 mod make;
 mod pack;
@@ -29,7 +30,9 @@ Examples:
   conclave evidence --framework pci-dss --from 2026-10-01 --to 2026-12-31 --out pack.tar
   conclave evidence --framework soc2 --from 2026-01-01 --to 2026-12-31 \\
     --sample 25 --seed 7 --out pack.tar
-  tar xf pack.tar report.html";
+  tar xf pack.tar report.html
+
+If keys were destroyed in the period, pack.tar.copies.txt lists each place that had their material.";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, after_help = HELP)]
@@ -110,17 +113,26 @@ fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
         .map(read_checkpoint)
         .transpose()?;
     let mut regions = regions::Regions::new(!args.regions.is_empty());
+    let mut destructions = destructions::Destructions::default();
     let (head, report) = pack::read(
         &args.pack,
         args.verifier_key.as_deref(),
         earlier.as_deref(),
         |leaf| {
             regions.read(leaf.record, leaf.side);
+            if leaf.side == Side::Inside {
+                destructions.read(leaf.record);
+            }
             Ok(())
         },
     )?;
     for path in &args.regions {
         regions.verify(path, &head)?;
+    }
+    if let Some(count) = destructions.verify(&args.pack, &head.verifier_key)? {
+        session.output.note(&format!(
+            "the lists of copies for {count} destruction(s) are signed, too"
+        ));
     }
     let witnessed = args.quorum.check(&head.checkpoint)?;
     let is_retired = |keys: &String| succession::needs_later_root(keys, &head.checkpoint);

@@ -114,7 +114,8 @@ async fn ask_for_choices(args: &mut PlanArgs) -> Result<(), CliError> {
     }
     if args.backup_to.is_none() {
         let text = format!(
-            "The first node's machine takes hourly backups. On its own disk, they are lost with it.\nA directory, s3://BUCKET/PREFIX, or none [{BACKUP_PLACE}]:"
+            "Where shall the hourly backups go? Name a place outside the cluster: on the nodes' own disks, one fire takes all keys.\n\
+             A directory that all nodes mount, s3://BUCKET/PREFIX, or none [{BACKUP_PLACE}]:"
         );
         args.backup_to = optional(&text).await?;
     }

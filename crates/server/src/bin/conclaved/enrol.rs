@@ -1,11 +1,14 @@
 //! `conclaved enrol`: prepares a node from its invitation. The node gets its certificate when it runs, and the authority calls it.
 
+use crate::restore::{member_of, restore_as_planned};
 use crate::template::config_text;
 use crate::{check, hsm, network};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use conclave_env::{Audience, Hsm, Network as _, RemoteIdentity};
-use conclave_pki::{Certificate, Invitation, Invitee, PkiError, Signer, Terms, bundle, files, pem};
+use conclave_pki::{
+    Certificate, Invitation, Invitee, NodeTerms, PkiError, Signer, Terms, bundle, files, pem,
+};
 use conclave_raft::RaftError;
 use conclave_server::config::{Config, JoinFile, ManagedFiles, TlsKey};
 use conclave_server::limits::{PORT_FREE_PAUSE, PORT_FREE_TRIES};
@@ -38,6 +41,7 @@ pub(crate) struct EnrolArgs {
 enum Part {
     Config,
     BackupPlace,
+    BackupOptions,
     BackupInvitation,
 }
 
@@ -55,15 +59,12 @@ pub(crate) async fn enrol(args: &EnrolArgs, path: &Path) -> Result<()> {
             (Part::Config, _) => &text,
             (Part::BackupPlace, Some(backup)) => &backup.place,
             (Part::BackupInvitation, Some(backup)) => &backup.invitation,
-            (Part::BackupPlace | Part::BackupInvitation, None) => "",
+            (Part::BackupOptions, Some(backup)) => &backup.options,
+            (Part::BackupPlace | Part::BackupOptions | Part::BackupInvitation, None) => "",
         };
         return Ok(std::io::stdout().write_all(text.as_bytes())?);
     }
-    let joining = own
-        .join_file
-        .as_ref()
-        .map(|it| JoinFile::parse(it, &args.file))
-        .transpose()?;
+    let joining = join_file(&invitation.terms, own, &args.file)?;
     let is_new = !path.exists();
     let config = if is_new {
         Config::parse_with(&text, path, joining.clone())?
@@ -88,6 +89,12 @@ pub(crate) async fn enrol(args: &EnrolArgs, path: &Path) -> Result<()> {
         files::replace(path, text).map_err(explain)?;
     }
     check::check_without_certificate(&config).await?;
+    if let Some(source) = own.restore.as_ref().and_then(|it| it.source.as_ref())
+        && !JoinFile::path_in(&config.data_dir).exists()
+    {
+        let restored = restore_as_planned(source, &invitation.terms.nodes, &config).await;
+        restored.context("nothing was restored, and you can repeat this command")?;
+    }
     let key = make_key(&config).await?;
     format(&config, joining).await?;
     if request.is_none_or(|it| it.public_key() != key) {
@@ -95,14 +102,35 @@ pub(crate) async fn enrol(args: &EnrolArgs, path: &Path) -> Result<()> {
     }
     keep(&invitation, &managed)?;
     warn_of_other_machine(&own.node.addresses.api, name);
+    let next = if own.restore.is_some() {
+        "leave `conclave cluster restore` running. It admits this node."
+    } else {
+        "the holder of the authority runs `conclave custody ceremony`, or later `conclave authority admit`."
+    };
     say(&format!(
         "{name} is prepared. Once it runs, it waits for its certificate at {}.\nThe fingerprint of its authority is {}.\nThe \
          fingerprint of its key is {}: tell it to the custodians.\nWhat to do \
-         next: the holder of the authority runs `conclave custody ceremony`, or later `conclave authority admit`.",
+         next: {next}",
         own.node.addresses.api,
         invitation.authority_fingerprint(),
         conclave_pki::fingerprint(&key)
     ))
+}
+
+/// `None` for one of the first nodes of a new cluster. `path` is for errors.
+fn join_file(terms: &Terms, own: &NodeTerms, path: &Path) -> Result<Option<JoinFile>> {
+    let Some(restore) = &own.restore else {
+        let text = own.join_file.as_ref();
+        return Ok(text.map(|it| JoinFile::parse(it, path)).transpose()?);
+    };
+    let known = terms.nodes.first().into_iter().chain([&own.node]);
+    Ok(Some(JoinFile {
+        cluster: terms.cluster,
+        incarnation: restore.incarnation,
+        is_upgraded: false,
+        node: own.node.id,
+        members: known.map(|it| (it.id, member_of(it))).collect(),
+    }))
 }
 
 /// Returns at once if the node has its certificate.

@@ -2,6 +2,7 @@
 
 mod check;
 mod dev;
+mod drill;
 mod enrol;
 mod hsm;
 mod join;
@@ -71,7 +72,8 @@ enum Task {
     /// Prepare a node from its invitation: write the configuration, check the HSM, make the node's key, and format the data directory.
     ///
     /// `conclave cluster plan` and `conclave authority invite` write invitations. A configuration that exists stays as it is. Then
-    /// run the node: it waits until the authority brings its certificate. The command can be repeated.
+    /// run the node: it waits until the authority brings its certificate. The command can be repeated. With the first invitation of
+    /// `conclave cluster restore`, it also restores the backup.
     #[command(alias = "enroll")]
     Enrol(enrol::EnrolArgs),
     /// Prepare an empty data directory for this node, once in its life.
@@ -91,7 +93,7 @@ enum Task {
     /// Make the first node of a new incarnation of a lost cluster. The other nodes then join it.
     ///
     /// The data directory must be empty, and the configuration must have neither node.id nor cluster.members. Like `join`, the
-    /// command prints a certificate request if tls.key is "hsm:LABEL". The manual (Disaster recovery) has all steps.
+    /// command prints a certificate request if tls.key is "hsm:LABEL". The manual (Restore by hand) has all steps.
     Restore(restore::RestoreArgs),
     /// Restore into a temporary directory, start a node there, and delete it again. Needs no configuration.
     Drill(restore::OriginArgs),
@@ -124,7 +126,7 @@ fn main() -> ExitCode {
     };
     let hardened = harden_process();
     match &arguments.command {
-        Some(Task::Drill(args)) => return complete(restore::drill(args)),
+        Some(Task::Drill(args)) => return complete(drill::drill(args)),
         Some(Task::Manual { dir }) => return complete(async { write_manual(dir) }),
         Some(Task::Dev(_)) if arguments.config.is_some() => {
             return fail(2, "`dev` writes its own configuration: leave out --config");

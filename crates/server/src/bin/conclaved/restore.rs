@@ -1,26 +1,20 @@
-//! `conclaved restore` and `conclaved drill`.
+//! `conclaved restore`, and the restore from an invitation.
 
-use crate::network::NoNetwork;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use conclave_backup::{Archive, Identity, Report, Source, Trust, read_verifier_key};
+use conclave_backup::{Archive, Identity, Report, Source, Trust, find_mistake, read_verifier_key};
 use conclave_core::members::{Member, is_address};
+use conclave_env::Clock as _;
 use conclave_env::os::{OsClock, OsEntropy};
-use conclave_env::{Clock as _, Env};
-use conclave_hsm::SoftwareHsm;
-use conclave_raft::Agreement;
-use conclave_server::Node;
+use conclave_pki::{self as pki, RestoreSource};
 use conclave_server::config::{Config, JoinFile};
-use conclave_server::limits::DEADLINE_MAX;
-use conclave_server::restore::{Origin, Restore, RestoreError};
+use conclave_server::restore::{Origin, Plan, Restore, RestoreError};
 use conclave_storage::RocksStorage;
 use rustix::fs::{FlockOperation, flock};
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use tokio::time::Instant;
 
 /// A restore works in this directory below the data directory, and then moves the databases out. The join file comes last.
 const DRAFT: &str = "restoring";
@@ -40,7 +34,7 @@ pub(crate) struct OriginArgs {
     /// The cluster's verifier key, its succession, or the record of its ceremony. Do not take it from where the backup is.
     #[arg(long, value_name = "KEY", value_parser = read_verifier_key)]
     verifier_key: String,
-    /// The age identity that opens an encrypted backup.
+    /// The age identity that opens an encrypted backup. For the repository of a planned cluster, that of any custodian will do.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
     /// The newest signed checkpoint that anybody has kept, such as the output of `conclave audit root`. Can be repeated.
@@ -56,6 +50,9 @@ pub(crate) struct OriginArgs {
     /// are not made, not even revocations. The report lists them.
     #[arg(long, value_name = "RECORD")]
     until: Option<u64>,
+    /// Like --until, with the record that has last deactivated, compromised or destroyed this key.
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["until", "survivor"])]
+    undo: Option<String>,
     /// Write the whole report into this file, also if the restore is refused. The printed report shortens long lists.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -92,13 +89,19 @@ fn address(text: &str) -> Result<String, &'static str> {
 }
 
 impl OriginArgs {
-    fn open(&self, first: Member) -> Result<Restore> {
+    pub(crate) fn open(&self, first: Member) -> Result<Restore> {
         let (mut trust, identity) = (
             Trust::new(&self.verifier_key)?,
             Identity::read(self.identity.as_deref())?,
         );
-        let find = |place| Source::find(place, identity.clone(), &trust);
-        let (mut records, mut sources) = (Vec::new(), Vec::new());
+        let find = |place: &str| Source::find(place, identity.clone(), &trust);
+        let later = self.records.iter().map(|it| find(it));
+        let later = later.collect::<Result<Vec<_>, _>>()?;
+        let file = self.file.as_deref().unwrap_or_default();
+        let find_before = |record| Source::find_before(file, identity.clone(), &trust, record);
+        let undo = |key: &String| find_mistake(key, &find_before(Some(0))?, &later);
+        let until = self.until.or(self.undo.as_ref().map(undo).transpose()?);
+        let mut sources = Vec::new();
         let origin = if let Some(dir) = &self.survivor {
             ensure!(
                 dir.join("state").is_dir(),
@@ -110,8 +113,7 @@ impl OriginArgs {
                 only_committed: self.only_committed,
             }
         } else {
-            let file = self.file.as_deref().unwrap_or_default();
-            let source = Source::find_before(file, identity.clone(), &trust, self.until)?;
+            let source = find_before(until)?;
             tracing::info!(
                 "reading {}",
                 conclave_input::hide_arguments(&source.place())
@@ -119,11 +121,8 @@ impl OriginArgs {
             sources.push(source.clone());
             Origin::Backup(source.pieces())
         };
-        for place in &self.records {
-            let source = find(place)?;
-            records.push(source.pieces());
-            sources.push(source);
-        }
+        let records = later.iter().map(Source::pieces).collect();
+        sources.extend(later);
         let open = |place: &String| Archive::open(place, &self.verifier_key);
         let archive = self.archive.as_ref().map(open).transpose()?;
         trust.follow(
@@ -150,14 +149,18 @@ impl OriginArgs {
             now: OsClock.now(),
             cluster: None,
             first,
-            until: self.until,
+            until,
             accepts_loss: false,
             trusts_records: false,
+            plan: None,
         })
     }
 
     /// A report has names of keys and principals, so only the owner may read it.
-    fn write_reports(&self, ended: &Result<(JoinFile, Report), RestoreError>) -> Result<()> {
+    pub(crate) fn write_reports(
+        &self,
+        ended: &Result<(JoinFile, Report), RestoreError>,
+    ) -> Result<()> {
         let report = ended
             .as_ref()
             .map_or_else(RestoreError::report, |(_, report)| Some(report));
@@ -203,25 +206,87 @@ impl RestoreArgs {
             trusts_records: self.trust_records,
             ..self.origin.open(first)?
         };
-        let (dir, draft) = (&config.data_dir, config.data_dir.join(DRAFT));
-        let _lock = prepare(dir).with_context(|| format!("node.data_dir {}", dir.display()))?;
-        let restored = restore
-            .run(&RocksStorage::new(&draft), &OsEntropy::new())
-            .await;
-        let restored = self
-            .origin
-            .write_reports(&restored)
-            .and_then(|()| Ok(restored?));
-        let (place, report) = restored.inspect_err(|_| drop(fs::remove_dir_all(&draft)))?;
-        for entry in fs::read_dir(&draft)?.collect::<io::Result<Vec<_>>>()? {
-            fs::rename(entry.path(), dir.join(entry.file_name()))?;
-        }
-        File::open(dir)?.sync_all()?;
-        place.save_in(dir)?;
-        fs::remove_dir(draft)?;
-        drop(write!(io::stderr(), "{report}"));
-        Ok(place)
+        fill(restore, &config.data_dir, |it| {
+            self.origin.write_reports(it)
+        })
+        .await
     }
+}
+
+/// For `conclaved enrol`, with the invitation of the first node of a planned restore.
+pub(crate) async fn restore_as_planned(
+    source: &RestoreSource,
+    nodes: &[pki::Node],
+    config: &Config,
+) -> Result<()> {
+    let mut trust = Trust::new(&source.verifier_key)?;
+    let identities = Some(&source.identities).filter(|it| !it.is_empty());
+    let identity = identities.map(|it| Identity::of(it)).transpose()?;
+    let found = Source::find_before(
+        &source.place,
+        identity.unwrap_or_default(),
+        &trust,
+        source.until,
+    )?;
+    if !source.checkpoints.is_empty() {
+        found.lead(&mut trust);
+    }
+    for checkpoint in &source.checkpoints {
+        trust.add_checkpoint(checkpoint)?;
+    }
+    let others = nodes.iter().filter(|it| it.id != config.node);
+    let restore = Restore {
+        origin: Origin::Backup(found.pieces()),
+        records: Vec::new(),
+        sources: vec![found],
+        archive: None,
+        now: OsClock.now(),
+        trust,
+        cluster: Some(config.cluster),
+        first: config.this_member().clone(),
+        until: source.until,
+        accepts_loss: true,
+        trusts_records: false,
+        plan: Some(Plan {
+            incarnation: config.incarnation,
+            first: config.node,
+            others: others.map(|it| (it.id, member_of(it))).collect(),
+            records: source.records,
+            losses: source.losses,
+        }),
+    };
+    fill(restore, &config.data_dir, |_| Ok(())).await.map(drop)
+}
+
+pub(crate) fn member_of(node: &pki::Node) -> Member {
+    let name = node.name.clone();
+    Member {
+        name,
+        ..Member::default().at(&node.addresses)
+    }
+}
+
+/// `keep_report` runs before anything is moved into `dir`.
+async fn fill(
+    restore: Restore,
+    dir: &Path,
+    keep_report: impl FnOnce(&Result<(JoinFile, Report), RestoreError>) -> Result<()>,
+) -> Result<JoinFile> {
+    let draft = dir.join(DRAFT);
+    let _lock = prepare(dir).with_context(|| format!("node.data_dir {}", dir.display()))?;
+    let restored = restore
+        .run(&RocksStorage::new(&draft), &OsEntropy::new())
+        .await;
+    let restored = keep_report(&restored).and_then(|()| Ok(restored?));
+    let (place, report) = restored.inspect_err(|_| drop(fs::remove_dir_all(&draft)))?;
+    for entry in fs::read_dir(&draft)?.collect::<io::Result<Vec<_>>>()? {
+        fs::rename(entry.path(), dir.join(entry.file_name()))?;
+    }
+    File::open(dir)?.sync_all()?;
+    place.save_in(dir)?;
+    fs::remove_dir(draft)?;
+    drop(write!(io::stderr(), "{report}"));
+    Ok(place)
 }
 
 pub(crate) async fn restore(args: &RestoreArgs, config: Config) -> Result<()> {
@@ -232,7 +297,7 @@ pub(crate) async fn restore(args: &RestoreArgs, config: Config) -> Result<()> {
         ..
     } = args.fill(&config).await.context("nothing was restored")?;
     tracing::info!(
-        "restored: make sure that no node of the old cluster serves any more, and go on with the manual (Disaster recovery)"
+        "restored: make sure that no node of the old cluster serves any more, and go on with the manual (Restore by hand)"
     );
     if !config.may_be_alone {
         tracing::warn!(
@@ -281,64 +346,4 @@ fn prepare(dir: &Path) -> Result<File> {
         .filter(|it| it.exists())
         .try_for_each(fs::remove_dir_all)?;
     Ok(lock)
-}
-
-/// The node has a real disk, but no network and no HSM. So it cannot meet the real cluster or its clients.
-pub(crate) async fn drill(args: &OriginArgs) -> Result<()> {
-    let dir = tempfile::Builder::new()
-        .prefix("conclave-drill-")
-        .permissions(Permissions::from_mode(0o700))
-        .tempdir()?;
-    let (storage, entropy) = (
-        Arc::new(RocksStorage::new(dir.path())),
-        Arc::new(OsEntropy::new()),
-    );
-    let first = Member {
-        name: "drill".to_owned(),
-        api: "drill:1".to_owned(),
-        peer: "drill:2".to_owned(),
-        ..Member::default()
-    };
-    let restore = Restore {
-        accepts_loss: true,
-        trusts_records: true,
-        ..args.open(first)?
-    };
-    let restored = restore.run(&*storage, &*entropy).await;
-    args.write_reports(&restored)?;
-    let (place, report) = restored?;
-
-    let text = format!(
-        "cluster = {{ id = '{}', may_be_alone = true }}\nnode.data_dir = ''\nhsm.kind = 'software'\ntls = {{ ca = '', cert = '', key = '' }}",
-        place.cluster
-    );
-    let env = Env {
-        clock: Arc::new(OsClock),
-        hsm: Arc::new(SoftwareHsm::new(entropy.clone())),
-        entropy,
-        network: Arc::new(NoNetwork),
-        storage,
-        archive: None,
-    };
-    let node = Node::start(env, Config::parse_with(&text, dir.path(), Some(place))?).await?;
-    // For this, the node must lead, and commit an entry.
-    let agreement = node
-        .context()
-        .replica
-        .get()?
-        .agreed(Instant::now() + DEADLINE_MAX)
-        .await;
-    node.shutdown().await;
-    ensure!(
-        agreement == Agreement::Confirmed,
-        "the restored node commits nothing: {agreement:?}"
-    );
-    write!(io::stdout(), "{report}")?;
-    if report.has_unsigned_records() || report.has_loss() {
-        writeln!(
-            io::stdout(),
-            "WARNING: a restore from only these files would be refused: see the manual (Disaster recovery)"
-        )?;
-    }
-    Ok(())
 }

@@ -1,5 +1,7 @@
 //! The configuration that `conclaved enrol` writes from an invitation.
 
+mod carried;
+
 use anyhow::{Context as _, Result};
 use conclave_core::PrincipalName;
 use conclave_pki::{NodeHsm, NodeTerms, Terms};
@@ -23,7 +25,11 @@ pub(crate) fn config_text(
     let mut text = format!("{HEAD}\n\n[cluster]\nid = \"{}\"\n", terms.cluster);
     write_members(&mut text, terms, own)?;
     writeln!(text, "data_dir = {}", quoted(&data_dir))?;
-    write_ports(&mut text, &own.node.addresses.api)?;
+    let host = write_ports(&mut text, &own.node.addresses.api)?;
+    let carried = carried::sections(&own.settings, host)?;
+    if !carried.is_empty() {
+        write!(text, "\n{carried}")?;
+    }
     let managed = ManagedFiles::of(&data_dir);
     let key = match own.hsm {
         NodeHsm::Pkcs11 { .. } => Value::from(format!(
@@ -63,7 +69,10 @@ pub(crate) fn config_text(
 
 /// Ends inside `[node]`.
 fn write_members(text: &mut String, terms: &Terms, own: &NodeTerms) -> fmt::Result {
-    if own.join_file.is_some() {
+    if own.restore.is_some() && terms.nodes.len() == 1 {
+        writeln!(text, "may_be_alone = true")?;
+    }
+    if own.join_file.is_some() || own.restore.is_some() {
         return writeln!(text, "\n[node]");
     }
     let admins: Vec<_> = own.admins.iter().map(PrincipalName::as_str).collect();
@@ -81,7 +90,8 @@ fn write_members(text: &mut String, terms: &Terms, own: &NodeTerms) -> fmt::Resu
 }
 
 /// A node listens at all addresses, so that it survives a change of its own. But nodes on one machine differ only in their hosts.
-fn write_ports(text: &mut String, api: &str) -> Result<()> {
+/// Returns the host at which the node listens.
+fn write_ports<'a>(text: &mut String, api: &'a str) -> Result<&'a str> {
     let (mut host, port) = api
         .rsplit_once(':')
         .context("the node's address has no port")?;
@@ -96,7 +106,7 @@ fn write_ports(text: &mut String, api: &str) -> Result<()> {
             "\n# This port has no TLS, and answers anybody.\n[metrics]\nlisten = \"{host}:{port}\""
         )?;
     }
-    Ok(())
+    Ok(host)
 }
 
 fn quoted(path: &Path) -> Value {

@@ -1,4 +1,4 @@
-//! What a restore does with the later records (docs/operate/disaster-recovery.md).
+//! What a restore does with the later records (docs/operate/restore-report.md).
 
 use super::with_life;
 use crate::incidents::cluster::{

@@ -1,0 +1,121 @@
+//! Two backup jobs that take turns under faults, and what an erasure leaves of their backups.
+
+use super::plan::{Stream, rng};
+use super::shared::{Shared, elapsed};
+use crate::invariants::destroyed_is_erased::Material;
+use anyhow::{Result, ensure};
+use conclave_backup::{Erasure, Pieces, Verified};
+use conclave_client::{Client, v1};
+use conclave_core::Level;
+use rand::{Rng as _, RngCore as _};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const PATIENCE: Duration = Duration::from_secs(3);
+const LEASE_MS: u64 = 10_000;
+const REPOSITORY: [u8; 16] = [7; 16];
+
+pub(super) async fn take_backups(shared: Shared) {
+    let mut rng = rng(shared.plan.seed, Stream::Backups);
+    for job in [1, 2].into_iter().cycle() {
+        sleep(Duration::from_secs(rng.random_range(5..=50))).await;
+        if !shared.plan.has_disaster || elapsed() >= shared.plan.healing_from() {
+            return;
+        }
+        if let Some(_turn) = shared
+            .leaps
+            .turn()
+            .filter(|_| shared.is_founded.load(Ordering::Relaxed))
+        {
+            let client = shared.client("admin", rng.next_u32().into(), rng.next_u64(), PATIENCE);
+            drop(tokio::time::timeout(3 * PATIENCE, work(&shared, client, job)).await);
+        }
+    }
+}
+
+/// `None` if the stream breaks.
+pub(super) async fn read_backup(
+    client: &Client,
+    destination: Option<v1::BackupDestination>,
+) -> Option<Vec<v1::BackupPiece>> {
+    let request = v1::TakeBackupRequest {
+        destination,
+        ..Default::default()
+    };
+    let (mut stream, mut pieces) = (client.take_backup(request).await.ok()?, Vec::new());
+    while let Some(piece) = stream.next().await.ok()? {
+        pieces.push(piece);
+    }
+    Some(pieces)
+}
+
+pub(super) fn pieces(all: &[v1::BackupPiece]) -> Pieces {
+    Box::new(Vec::from(all).into_iter().map(Ok))
+}
+
+/// `older` without all that `newest` calls destroyed. `None` if it has none of this, or is from before level 4.
+pub(super) fn erase(
+    (older, read): (&[v1::BackupPiece], &Verified),
+    newest: &Verified,
+    materials: &[Material],
+) -> Result<Option<Vec<v1::BackupPiece>>> {
+    let erasure = Erasure::after(newest, 0).filter(|_| read.state.level() >= Level::FOURTH);
+    let Some(erasure) = erasure else {
+        return Ok(None);
+    };
+    let records = read.state.audit().size();
+    if erasure.held_by(pieces(older), records)?.is_none() {
+        return Ok(None);
+    }
+    let erased: Vec<_> = erasure.apply(pieces(older)).collect::<Result<_, _>>()?;
+    for Material { key, version, blob } in materials {
+        let found = newest.state.keys().by_id(*key);
+        let found = found.and_then(|it| it.versions.get(*version));
+        let is_destroyed = found.is_some_and(|it| it.state == conclave_core::KeyState::Destroyed);
+        let mut rows = erased.iter().flat_map(|it| &it.rows);
+        ensure!(
+            !is_destroyed || !rows.any(|it| it.value.windows(blob.len()).any(|it| it == &blob[..])),
+            "an erased backup has the material of version {version} of key {key}"
+        );
+    }
+    Ok(Some(erased))
+}
+
+/// Below level 4, the cluster refuses all calls but those for the backup itself.
+async fn work(shared: &Shared, client: Client, job: u8) -> Option<()> {
+    let repository = v1::BackupDestination {
+        name: "s3://backups/kms".to_owned(),
+        repository_id: REPOSITORY.into(),
+        has_older_backups: !shared.backups.lock().is_empty(),
+    };
+    let report = v1::ReportBackupJobRequest {
+        job_id: vec![job; 16],
+        machine: format!("machine{job}"),
+        place: repository.name.clone(),
+        repository_id: REPOSITORY.into(),
+        takes_turns: true,
+        lease_ms: LEASE_MS,
+        ..Default::default()
+    };
+    let turn = client.report_backup_job(report).await;
+    if turn.is_ok_and(|it| !it.may_work) {
+        return None;
+    }
+    let pieces = read_backup(&client, Some(repository.clone())).await?;
+    let manifest = Some(pieces.last()?.checkpoint.clone()).filter(|it| !it.is_empty())?;
+    shared.backups.lock().push(pieces);
+    let stored = v1::ConfirmBackupRequest {
+        request_id: Vec::new(),
+        manifest,
+    };
+    client.confirm_backup(stored).await.ok()?;
+    let identity = client.get_backup_identity(v1::GetBackupIdentityRequest::default());
+    identity.await.ok()?;
+    let erased = v1::ConfirmBackupErasureRequest {
+        repository: Some(repository),
+        through_revision: u64::MAX,
+        ..Default::default()
+    };
+    client.confirm_backup_erasure(erased).await.ok().map(drop)
+}

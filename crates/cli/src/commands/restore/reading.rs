@@ -1,0 +1,127 @@
+//! [`Reading`]: the backup to restore with its later records, as the first new node will read them.
+
+use super::RestoreArgs;
+use crate::commands::backup::identity::Opener;
+use crate::error::CliError;
+use conclave_backup::{Replay, Report, Source, Trust, Verified, find_mistake, read_checkpoint};
+use conclave_core::members::Member;
+use conclave_core::{NodeId, TimeMs};
+use conclave_env::Clock as _;
+use conclave_env::os::OsClock;
+use conclave_pki::{NodeHsm, RestoreSource};
+use toml::Table;
+
+pub(super) struct Reading {
+    pub(super) replay: Replay,
+    pub(super) report: Report,
+    pub(super) source: RestoreSource,
+    pub(super) file: String,
+    pub(super) taken_at: TimeMs,
+    /// Of the node that took the backup. Empty for a backup from below level 4.
+    pub(super) settings: String,
+    /// Whether the cluster has encrypted this repository for its custodians.
+    pub(super) is_protected: bool,
+}
+
+impl Reading {
+    /// `place` is the whole name of `args.from`.
+    pub(super) fn of(args: &RestoreArgs, place: &str, opener: &Opener) -> Result<Self, CliError> {
+        let mut trust = Trust::new(&opener.verifier_key)?;
+        let find = |record| Source::find_before(place, opener.identity.clone(), &trust, record);
+        let undo = |key: &String| find_mistake(key, &find(Some(0))?, &[]);
+        let until = args.until.or(args.undo.as_ref().map(undo).transpose()?);
+        let source = find(until)?;
+        let checkpoints = args.checkpoints.iter().map(|it| read_checkpoint(it));
+        let checkpoints = checkpoints.collect::<Result<Vec<_>, _>>()?;
+        if !checkpoints.is_empty() {
+            source.lead(&mut trust);
+        }
+        for checkpoint in &checkpoints {
+            trust.add_checkpoint(checkpoint)?;
+        }
+        let sink = &mut |_| Ok(());
+        let verified = Verified::backup(source.pieces(), &trust, sink)?;
+        let (taken_at, settings) = (verified.state.time(), verified.settings.clone());
+        let mut replay = Replay::new(verified, trust, OsClock.now());
+        if let Some(record) = until {
+            replay.stop_changes_at(record)?;
+        }
+        replay.read_own(sink)?;
+        replay.read_stored(&source, sink)?;
+        let report = replay.report();
+        if until.is_some_and(|record| record >= replay.size()) {
+            return Err(CliError::NothingDone {
+                problem: format!(
+                    "the repository has only the first {} records",
+                    replay.size()
+                ),
+                remedy: "check the number. If the old cluster still runs, take a backup into this repository first",
+            });
+        }
+        let identities = opener.for_node(&source, replay.state())?;
+        Ok(Self {
+            source: RestoreSource {
+                place: place.to_owned(),
+                verifier_key: opener.verifier_key.clone(),
+                identities: identities.text().unwrap_or_default().to_owned(),
+                checkpoints,
+                until,
+                records: replay.size(),
+                losses: report.known_losses(),
+            },
+            file: source.place(),
+            is_protected: source.has_identity_files(),
+            replay,
+            report,
+            taken_at,
+            settings,
+        })
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &Member, bool)> {
+        let seats = self.replay.state().members().seats().iter();
+        seats.map(|(id, seat)| (*id, &seat.member, seat.votes))
+    }
+
+    pub(super) fn hsm(&self) -> Option<NodeHsm> {
+        let all = self.sections();
+        let text = |name| all.get("hsm")?.get(name)?.as_str();
+        Some(match text("kind")? {
+            "software" => NodeHsm::Software,
+            _ => NodeHsm::Pkcs11 {
+                module: text("module")?.into(),
+                token: text("token")?.to_owned(),
+                auto_unseal: text("residency") == Some("token"),
+            },
+        })
+    }
+
+    /// For people.
+    pub(super) fn listeners(&self) -> String {
+        let all = self.sections();
+        let port = |name: &str| {
+            let listen = all.get(name)?.get("listen")?.as_str()?;
+            Some(format!("[{name}] at port {}", listen.rsplit(':').next()?))
+        };
+        let ports = ["web", "kmip"].into_iter().filter_map(port);
+        let ports = ["the API".to_owned()].into_iter().chain(ports);
+        let lacking = [
+            all.get("console").map(|_| "[console]"),
+            all.get("web")
+                .and_then(|it| it.get("certificates"))
+                .map(|_| "web.certificates"),
+        ];
+        let lacking = lacking.into_iter().flatten().flat_map(|it| {
+            [
+                ". ",
+                it,
+                " needs files of the old machines, so node.toml gets it as a comment",
+            ]
+        });
+        ports.collect::<Vec<_>>().join(", ") + &lacking.collect::<String>()
+    }
+
+    fn sections(&self) -> Table {
+        toml::from_str(&self.settings).unwrap_or_default()
+    }
+}

@@ -1,0 +1,221 @@
+//! [`BackupJobs`]: the backup schedules that run now, and which of them writes each repository (docs/adr/0073).
+
+use super::{JOBS_ROW, is_plain};
+use crate::codec::Later;
+use crate::ids::{JobId, PlaceId, TimeMs};
+use crate::limits::{
+    BACKUP_JOB_LEASE_MS, BACKUP_JOBS_MAX, BACKUP_PROBLEM_BYTES_MAX, PLACE_NAME_BYTES_MAX,
+};
+use crate::rows::Table;
+use crate::shared::Shared;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a job says of itself, again and again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupJob {
+    pub machine: String,
+    pub place: String,
+    /// `None` until the job has reached its repository.
+    pub repository: Option<PlaceId>,
+    /// Whether the repository looks like a disk of a member.
+    pub is_on_member: bool,
+    /// Whether the job works only while it has the turn.
+    pub takes_turns: bool,
+    /// Whether the job cannot store backups.
+    pub is_failing: bool,
+    pub problem: String,
+    /// `None` if the job erases nothing.
+    pub erases_after_ms: Option<u64>,
+    /// The job counts as gone if it is silent for this long.
+    pub lease_ms: u64,
+    pub later: Later<()>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupJobs {
+    running: BTreeMap<JobId, Running>,
+    /// Several machines have reached these repositories, so they are on no single one.
+    shared: BTreeSet<PlaceId>,
+    /// The end of the last lease.
+    until: TimeMs,
+    later: Later<()>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Running {
+    job: BackupJob,
+    seen: TimeMs,
+    turn_since: Option<TimeMs>,
+}
+
+impl BackupJob {
+    pub fn is_bounded(&self) -> bool {
+        is_plain(&self.machine, PLACE_NAME_BYTES_MAX)
+            && is_plain(&self.place, PLACE_NAME_BYTES_MAX)
+            && is_plain(&self.problem, BACKUP_PROBLEM_BYTES_MAX)
+            && BACKUP_JOB_LEASE_MS.contains(&self.lease_ms)
+    }
+}
+
+impl BackupJobs {
+    pub fn running(&self, now: TimeMs) -> impl Iterator<Item = &BackupJob> {
+        let all = self.running.values();
+        all.filter(move |it| it.is_alive(now)).map(|it| &it.job)
+    }
+
+    /// When the last job counted as running. 0 if there never was one.
+    pub fn until(&self) -> TimeMs {
+        self.until
+    }
+
+    /// Whether this job's repository would be lost with the members. A folder that is local to all of several machines is on none of
+    /// them. If it is local to only some, a member exports it to the others.
+    pub fn is_on_member(&self, job: &BackupJob) -> bool {
+        let all = self.running.values().map(|it| &it.job);
+        let same = all
+            .filter(|it| it.repository == job.repository)
+            .chain([job]);
+        let mut answers = same.map(|it| it.is_on_member);
+        let is_shared = job.repository.is_some_and(|it| self.shared.contains(&it));
+        answers.clone().any(|it| it) && !(is_shared && answers.all(|it| it))
+    }
+
+    /// Returns whether the job may work. A failing job keeps the turn for one lease, and then the next job tries.
+    fn renew(&mut self, id: JobId, job: BackupJob, now: TimeMs) -> bool {
+        self.running.retain(|_, it| it.is_alive(now));
+        let earlier = self.running.remove(&id);
+        if self.running.len() >= BACKUP_JOBS_MAX {
+            return !job.takes_turns;
+        }
+        let is_same_place = |it: &BackupJob| it.repository == job.repository;
+        let earlier = earlier.filter(|it| is_same_place(&it.job));
+        let mut turn_since = earlier.and_then(|it| it.turn_since);
+        let wants_turn = job.takes_turns && job.repository.is_some();
+        let mut is_free = wants_turn;
+        for other in self.running.values_mut() {
+            if !is_same_place(&other.job) {
+                continue;
+            }
+            let is_elsewhere = other.job.machine != job.machine;
+            self.shared.extend(job.repository.filter(|_| is_elsewhere));
+            let has_failed =
+                |since: &mut TimeMs| other.job.is_failing && since.plus(other.job.lease_ms) <= now;
+            other.turn_since.take_if(|it| wants_turn && has_failed(it));
+            is_free &= other.turn_since.is_none();
+        }
+        turn_since = turn_since.or(is_free.then_some(now));
+        let may_work = turn_since.is_some() || !job.takes_turns;
+        let seen = now;
+        self.running.insert(
+            id,
+            Running {
+                job,
+                seen,
+                turn_since,
+            },
+        );
+        let all = || self.running.values();
+        self.until = all().map(Running::until).max().unwrap_or_default();
+        self.shared
+            .retain(|id| all().any(|it| it.job.repository == Some(*id)));
+        may_work
+    }
+}
+
+impl Running {
+    fn until(&self) -> TimeMs {
+        self.seen.plus(self.job.lease_ms)
+    }
+
+    /// Recorded time may have been set back.
+    fn is_alive(&self, now: TimeMs) -> bool {
+        self.seen.0.abs_diff(now.0) < self.job.lease_ms
+    }
+}
+
+impl Shared {
+    /// Returns whether the job may work.
+    pub(crate) fn renew_backup_job(&mut self, id: JobId, job: BackupJob, now: TimeMs) -> bool {
+        if !job.is_bounded() {
+            return false;
+        }
+        let may_work = self.places.jobs.renew(id, job, now);
+        self.rows.save(Table::Meta, JOBS_ROW, &self.places.jobs);
+        may_work
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE_MS: u64 = 40_000;
+
+    fn job(machine: &str, repository: u8) -> BackupJob {
+        BackupJob {
+            machine: machine.to_owned(),
+            repository: Some(PlaceId([repository; 16])),
+            is_on_member: true,
+            takes_turns: true,
+            lease_ms: LEASE_MS,
+            ..BackupJob::default()
+        }
+    }
+
+    fn renew(jobs: &mut BackupJobs, id: u8, job: BackupJob, now_ms: u64) -> bool {
+        jobs.renew(JobId([id; 16]), job, TimeMs(now_ms))
+    }
+
+    #[test]
+    fn one_job_writes_a_repository_until_its_lease_ends() {
+        let jobs = &mut BackupJobs::default();
+        assert!(renew(jobs, 1, job("kms1", 7), 0));
+        assert!(renew(jobs, 3, job("kms3", 8), 0), "another repository");
+        assert!(!renew(jobs, 2, job("kms2", 7), LEASE_MS - 1));
+        assert!(renew(jobs, 2, job("kms2", 7), LEASE_MS));
+        assert!(!renew(jobs, 1, job("kms1", 7), LEASE_MS + 1));
+    }
+
+    #[test]
+    fn failing_jobs_try_one_after_the_other() {
+        let jobs = &mut BackupJobs::default();
+        let failing = |machine| BackupJob {
+            is_failing: true,
+            ..job(machine, 7)
+        };
+        let mut turns = Vec::new();
+        for now_ms in (0..3 * LEASE_MS).step_by(10_000) {
+            let both = [(1, "kms1"), (2, "kms2")];
+            let both = both.map(|(id, machine)| renew(jobs, id, failing(machine), now_ms));
+            turns.push(both);
+        }
+        assert_eq!((turns[3], turns[5]), ([true, false], [false, true]));
+        assert_eq!(turns[9], [true, false]);
+    }
+
+    #[test]
+    fn a_folder_that_two_machines_reach_is_on_no_member() {
+        let jobs = &mut BackupJobs::default();
+        renew(jobs, 1, job("kms1", 7), 0);
+        renew(jobs, 2, job("kms1", 7), 0);
+        assert!(jobs.is_on_member(&job("kms1", 7)));
+        renew(jobs, 3, job("kms3", 7), 0);
+        renew(jobs, 3, job("kms3", 7), 2 * LEASE_MS);
+        assert!(!jobs.is_on_member(&job("kms3", 7)));
+        assert!(jobs.is_on_member(&job("kms3", 8)));
+    }
+
+    #[test]
+    fn a_folder_that_a_member_exports_is_on_that_member() {
+        let jobs = &mut BackupJobs::default();
+        let mounted = BackupJob {
+            is_on_member: false,
+            ..job("kms2", 7)
+        };
+        renew(jobs, 2, mounted.clone(), 0);
+        assert!(!jobs.is_on_member(&mounted));
+        renew(jobs, 1, job("kms1", 7), 0);
+        assert!(jobs.is_on_member(&mounted) && jobs.is_on_member(&job("kms1", 7)));
+    }
+}

@@ -1,0 +1,131 @@
+//! The calls of `ClusterService` for backup jobs: their identity, their turns, and their erasures (docs/adr/0073 and 0074).
+
+use super::ClusterApi;
+use crate::callers::Caller;
+use crate::commit::commit;
+use crate::error::ServiceError;
+use crate::limits::BACKUP_IDENTITY_SETS_MAX;
+use crate::material::LogToSign;
+use conclave_core::custody::BackupStep;
+use conclave_core::limits::{
+    BACKUP_JOB_LEASE_MS, BACKUP_PROBLEM_BYTES_MAX, LEFTOVERS_MAX, PLACE_NAME_BYTES_MAX,
+};
+use conclave_core::observations::plain_within;
+use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure};
+use conclave_core::{
+    Act, Body, Change, Command, JobId, Later, Level, Outcome, PlaceId, Revision, Target, TimeMs,
+};
+use conclave_proto::v1 as wire;
+
+impl ClusterApi {
+    pub(super) async fn backup_identity(
+        &self,
+        caller: &Caller,
+    ) -> Result<wire::BackupIdentity, ServiceError> {
+        let (context, change) = (&self.0, Change::Backup(BackupStep::ReadIdentity));
+        context.authorise(caller, &change).await?;
+        let replica = context.replica.get()?;
+        let keys = context.signer(&replica, caller.deadline).await?;
+        context.write_here(caller, change).await?;
+        let (log, sets) = replica.with_state(|state| {
+            let old = state.custodians().succession().old_sets.iter().rev();
+            let old = old.filter(|it| !it.is_abandoned).map(|it| it.set);
+            let all = state.custody().map(|it| it.set).into_iter().chain(old);
+            let sets: Vec<_> = all.take(BACKUP_IDENTITY_SETS_MAX).collect();
+            (LogToSign::of(state), sets)
+        });
+        keys.check_audit_key(&log)?;
+        Ok(wire::BackupIdentity {
+            set_id: sets.first().ok_or(ServiceError::NoCustody)?.0.into(),
+            identities: keys.backup_identities(&sets).expose().to_vec(),
+        })
+    }
+
+    /// Returns whether the job may work.
+    pub(super) async fn report_job(
+        &self,
+        caller: &Caller,
+        report: wire::ReportBackupJobRequest,
+    ) -> Result<bool, ServiceError> {
+        self.check_job(caller)?;
+        let id = JobId::from_slice(&report.job_id)
+            .ok_or_else(|| ServiceError::invalid("job_id", "must have 16 bytes"))?;
+        if !BACKUP_JOB_LEASE_MS.contains(&report.lease_ms) {
+            return Err(ServiceError::invalid(
+                "lease_ms",
+                "must be 1,000 to 600,000",
+            ));
+        }
+        let job = Box::new(BackupJob {
+            machine: plain_within(&report.machine, PLACE_NAME_BYTES_MAX),
+            place: plain_within(&report.place, PLACE_NAME_BYTES_MAX),
+            repository: repository_id(&report.repository_id)?,
+            is_on_member: report.on_member,
+            takes_turns: report.takes_turns,
+            is_failing: report.failing,
+            problem: plain_within(&report.problem, BACKUP_PROBLEM_BYTES_MAX),
+            erases_after_ms: report.erases_after_ms,
+            lease_ms: report.lease_ms,
+            later: Later::default(),
+        });
+        let command = Command::new(self.0.config.node, Body::BackupJob { id, job });
+        let outcome = commit(&self.0.replica, command, true, caller.deadline).await?;
+        Ok(matches!(outcome, Outcome::Written(Ok(_))))
+    }
+
+    pub(super) async fn confirm_erasure(
+        &self,
+        caller: &Caller,
+        done: wire::ConfirmBackupErasureRequest,
+    ) -> Result<(), ServiceError> {
+        self.check_job(caller)?;
+        let repository = done.repository.as_ref().map(destination).transpose()?;
+        let repository = repository.filter(|it| it.repository.is_some());
+        let repository = repository
+            .ok_or_else(|| ServiceError::invalid("repository", "needs a name and an id"))?;
+        if done.leftovers.len() > LEFTOVERS_MAX {
+            let rule = format!("merge them into at most {LEFTOVERS_MAX}");
+            return Err(ServiceError::invalid("leftovers", rule));
+        }
+        let left = done.leftovers.into_iter().map(|it| Leftover {
+            first: Revision(it.first_revision),
+            last: Revision(it.last_revision),
+            locked_until: it
+                .locked_until
+                .and_then(|it| u64::try_from(it.seconds).ok()?.checked_mul(1_000))
+                .map(TimeMs),
+        });
+        let step = BackupStep::Erased(Box::new(RepositoryErasure {
+            repository,
+            through: Revision(done.through_revision),
+            left: left.collect(),
+            later: Later::default(),
+        }));
+        self.0.write(caller, Change::Backup(step)).await.map(drop)
+    }
+
+    fn check_job(&self, caller: &Caller) -> Result<(), ServiceError> {
+        self.0.replica.get()?.with_state(|state| {
+            caller.may(state, Act::TakeBackup, Target::CLUSTER)?;
+            Ok(state.check_level(Level::FOURTH)?)
+        })
+    }
+}
+
+pub(super) fn destination(named: &wire::BackupDestination) -> Result<Destination, ServiceError> {
+    if named.name.is_empty() {
+        return Err(ServiceError::invalid("name", "a place needs a name"));
+    }
+    Ok(Destination {
+        name: plain_within(&named.name, PLACE_NAME_BYTES_MAX),
+        repository: repository_id(&named.repository_id)?,
+        has_older_backups: named.has_older_backups,
+        later: Later::default(),
+    })
+}
+
+fn repository_id(bytes: &[u8]) -> Result<Option<PlaceId>, ServiceError> {
+    let wrong = || ServiceError::invalid("repository_id", "must have 16 bytes, or none");
+    let id = (!bytes.is_empty()).then(|| PlaceId::from_slice(bytes).ok_or_else(wrong));
+    id.transpose()
+}
