@@ -44,6 +44,7 @@ class Destruction(Case):
         self.material = backups.wrapped(backups.pieces((self.folder / "single.backup").read_bytes(), self.identity), self.doomed)
         self.assertEqual([len(it) >= 32 for it in self.material], [True, True])
         self.assertTrue(self.is_on_disk())
+        self.config = (self.folder / "cluster/node1.toml").read_text()
 
     @contextmanager
     def destroyed(self):
@@ -70,6 +71,7 @@ class Destruction(Case):
 
     def assert_restores(self, file):
         """With a node that has forgotten all but this file."""
+        (self.folder / "cluster/node1.toml").write_text(self.config)
         restore(self.folder, f"--file {file} --identity identity {self.key} --accept-loss", variables=self.store_variables)
         with self.start() as cli:
             self.assertEqual(cli.run("conclave decrypt", self.ciphertext), b"secret")
@@ -145,6 +147,8 @@ class Folder(Destruction):
             old = cli("custody status")["nodes"][0]["set_id"]
             rotate_root(cli)
             until(lambda: cli.attempt(f"cluster backup --to repository {ERASING}").returncode == 0)
+            self.identity.unlink()
+            cli("backup identity repository --out identity")
             self.assertEqual((self.count(), self.copies(cli, "image")[0]["shares_discarded"]), (0, False))
             for who in ("alice", "bob"):
                 until(lambda who=who: cli.attempt(f"custody discard {old} --profile {who}").returncode == 0)

@@ -2,7 +2,7 @@
 
 import shutil
 
-from harness import Process, dev_cluster, share, until
+from harness import Process, dev_cluster, run, share, until
 from programs import is_all_right
 from test_recovery import Watching, rotate_root
 
@@ -68,6 +68,15 @@ class Jobs(Watching):
             self.assertEqual(self.files("*"), theirs)
             with job(cli, "file", "--to cluster/ca.pem/backups"):
                 self.assert_warns(cli, "ca.pem/backups: Not a directory")
+
+    def test_a_full_repository_is_named_and_keeps_its_backup(self):
+        line = "conclave cluster backup --to small --encrypt --keep 1"
+        steps = f"mount -t tmpfs -o size=256k tmpfs small; {line}; ! cp /dev/zero small/fill 2>&-; ! {line}; cp -r small repository"
+        with self.start() as cli:
+            (self.folder / "small").mkdir()
+            done = run(["unshare", "--map-root-user", "--mount", "sh", "-ec", steps], folder=self.folder, variables=cli.variables)
+            self.assertRegex(done.stderr.decode(), "error: small/?: No space left on device")
+            cli(f"backup verify repository --identity cluster/alice.identity --verifier-key {cli('audit root')['verifier_key']}")
 
     def test_only_custodians_and_those_who_may_take_backups_open_them(self):
         with self.start() as cli:

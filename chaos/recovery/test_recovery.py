@@ -34,6 +34,8 @@ def rotate_root(cli):
     begin_rotation(cli)
     for who in ("alice", "bob", "carol"):
         cli(f"custody accept --profile {who} --identity {who}.new --out {who}.share")
+    for who in ("alice", "bob"):
+        cli(f"custody unseal --profile {who} --identity {who}.new --share {who}.share")
 
 
 class Case(unittest.TestCase):

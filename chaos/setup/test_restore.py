@@ -54,6 +54,8 @@ class Restore(Case):
             port = split(re.findall(r'(?s)\[web\].*?listen = "(.*?)"', node.config.read_text())[0])[1]
             self.assertTrue(node.shown(f"{node.host}:{port}"))
         ops.all_gets_right()
+        ops(f"cluster backup --to {self.place}")
+        self.assertIn("If you have just restored them, you are done", alice.refused(line))
 
     def test_undo_finds_the_mistake_and_waits_until_the_old_nodes_are_off(self):
         world = self.begin(1)

@@ -201,6 +201,11 @@ pub(super) fn switch_off(sim: &mut Sim<'_>, machine: &Machine, seed: u64) {
     machine.disk.crash(seed);
 }
 
+/// Far above all ids of the old cluster, as a restore demands.
+fn planned_id(machine: u64) -> NodeId {
+    NodeId(10_000_000_000 + machine)
+}
+
 fn member(id: u64) -> Member {
     Member {
         name: host(id),
@@ -290,8 +295,8 @@ impl Recovery {
         let [first, others @ ..] = self.machines.each_ref().map(|it| it.id);
         (self.shared.plan.seed % 5 < 3).then(|| Plan {
             incarnation: ClusterId([9; 16]),
-            first: NodeId(first),
-            others: others.map(|it| (NodeId(it), member(it))).into(),
+            first: planned_id(first),
+            others: others.map(|it| (planned_id(it), member(it))).into(),
             records: 0,
             losses: u64::MAX,
         })
@@ -343,7 +348,7 @@ impl Recovery {
             let id = machine.id;
             if self.plan().is_some() {
                 let mut own = first.clone();
-                own.node = NodeId(id);
+                own.node = planned_id(id);
                 own.members.insert(own.node, member(id));
                 machine.join(&self.shared.plan, &own.to_text());
                 continue;

@@ -13,7 +13,7 @@ use conclave_input::{FullReads, InputError, Kind, Lines, Problem};
 use conclave_proto::v1::{AuditEntry, BackupPiece};
 use lz4_flex::block;
 use prost::Message as _;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 use tempfile::NamedTempFile;
 
@@ -30,17 +30,19 @@ pub struct Writer {
 
 enum Out {
     Plain(NamedTempFile),
-    Encrypted(StreamWriter<NamedTempFile>),
+    /// Without the buffer, age would report a full disk in the format for debugging.
+    Encrypted(StreamWriter<BufWriter<NamedTempFile>>),
 }
 
 impl Writer {
     pub(crate) fn new(file: NamedTempFile, recipients: &[String]) -> Result<Self, BackupError> {
-        let dir = file.path().parent().unwrap_or(Path::new("")).to_owned();
+        let dir = file.path().parent().filter(|it| !it.starts_with("/proc"));
+        let dir = dir.map_or_else(std::env::temp_dir, Path::to_owned);
         let failed = BackupError::at(dir.display());
         let out = if recipients.is_empty() {
             Out::Plain(file)
         } else {
-            Out::Encrypted(encrypting(recipients, file).map_err(&failed)?)
+            Out::Encrypted(encrypting(recipients, BufWriter::new(file)).map_err(&failed)?)
         };
         let mut writer = Self {
             out,
@@ -72,7 +74,7 @@ impl Writer {
     pub(crate) fn finish(self) -> io::Result<NamedTempFile> {
         match self.out {
             Out::Plain(file) => Ok(file),
-            Out::Encrypted(out) => out.finish(),
+            Out::Encrypted(out) => Ok(out.finish()?.into_inner()?),
         }
     }
 }

@@ -312,7 +312,7 @@ impl CliError {
             Self::No => "nothing",
             Self::Refused(_) => "ask an administrator of the keyring",
             Self::Backup(_) => {
-                "do not rely on this backup until the command succeeds; see the manual (Disaster recovery)"
+                "correct this, and run the command again; see the manual (Backups, or Disaster recovery)"
             }
             Self::Archive(error) => archive_remedy(error),
             Self::Line { source, .. } => source.remedy(),

@@ -122,7 +122,7 @@ pub struct AuditRecord {
     /// From level 3. Use [`Self::read`], which also knows older records.
     #[prost(
         oneof = "Details",
-        tags = "42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 70, 71, 72, 73"
+        tags = "42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 70, 71, 72, 73, 74"
     )]
     pub details: Option<Details>,
 }

@@ -43,8 +43,9 @@ impl NodeContext {
             ));
         }
         let faults = backup_faults(state, now);
-        warnings.extend(lack_of_backup(state, now));
+        // The cause comes before its effect.
         warnings.extend(faults.iter().map(|(_, it)| it.clone()));
+        warnings.extend(lack_of_backup(state, now));
         let has_old_shares = backup.is_some_and(|it| it.set != custody.set);
         let kinds = faults.iter().map(|(kind, _)| *kind);
         let kinds: BTreeSet<_> = kinds.chain(has_old_shares.then_some(OLD_SHARES)).collect();

@@ -173,7 +173,7 @@ async fn ask_for_keys(session: &Session) -> Result<String, CliError> {
     let asked = async { ask_for_root(&session.client()?).await };
     let (_, trust) = asked.await.map_err(|why| CliError::NothingDone {
         problem: format!("this machine has no verifier key, and the cluster gives none: {why}"),
-        remedy: "let a custodian run this command, or add --verifier-key with the record of the ceremony",
+        remedy: "add --verifier-key with the file verifier-key-….txt of any custodian, or with the record of the ceremony",
     })?;
     Ok(trust.keys().to_string())
 }

@@ -91,13 +91,20 @@ pub(crate) async fn run(args: AttendArgs, session: &Session) -> Result<(), CliEr
     };
     let print = ceremony_fingerprint(&status.cluster_id, status.threshold, &status.custodians);
     let known = me.sender.as_ref().map(|it| &it.known);
+    let key = me
+        .sender
+        .as_ref()
+        .map(|it| super::verifier_key::path_of(&it.share, &it.known.path));
     let known = known.filter(|it| it.pins.is_some()).map(|it| &it.path);
+    let others = || known.into_iter().chain(key.iter().filter(|it| it.exists()));
     let text = || {
         format!(
             "The ceremony {print} is over, and all nodes are unsealed.\nKeep copies of {}{} and {} in a safe place: nobody else has them.\n\
              After a restart of a node, run: conclave custody unseal{}",
             me.paths.share.display(),
-            known.map_or_else(String::new, |it| format!(", {}", it.display())),
+            others()
+                .flat_map(|it| [", ".to_owned(), it.display().to_string()])
+                .collect::<String>(),
             me.paths.identity.display(),
             args.share.options(session)
         )

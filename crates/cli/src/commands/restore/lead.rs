@@ -62,7 +62,7 @@ pub(super) async fn lead(
             format!("\nInvited, and not enrolled yet: {}. After their `conclave enrol`, run `conclave authority admit`.", invited.join(", "))
         });
         format!(
-            "The cluster is restored: {} nodes vote, and are unsealed. Repeat the changes that the report has listed.{}\n\
+            "The cluster is restored: {} nodes vote, and are unsealed. If the report has listed changes to repeat, make them now.{}\n\
              The authority is in {}. If it is new, hand it to an administrator, and give each program a new invitation.",
             ledger.nodes.len(),
             late.unwrap_or_default(),

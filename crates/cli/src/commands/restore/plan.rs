@@ -36,8 +36,15 @@ pub(super) async fn plan(
                 remedy: "look for a newer backup, or for a node that has survived. If there is none, add --accept-loss",
             });
         }
-        if running(&reading, session).await.is_none() {
+        let Some(names) = running(&reading, session).await else {
             break (reading, plan);
+        };
+        if reading.source.until.is_none() {
+            return Err(CliError::NothingDone {
+                problem: format!("the nodes that have taken this backup still run: {names}"),
+                remedy: "look at `conclave status`. If you have just restored them, you are done. If a majority runs, replace the other nodes. \
+                         Otherwise stop them, and run the command again",
+            });
         }
         // Their last changes are not in the report yet.
         while let Some(names) = running(&reading, session).await {
@@ -157,7 +164,10 @@ async fn running(reading: &Reading, session: &Session) -> Option<String> {
     let ask = reading.members().map(async |(id, member, _)| {
         let node = client.member(id.0, &member.api).ok()?;
         let status = node.cluster_status(v1::ClusterStatusRequest::default());
-        status.await.ok().map(|_| member.name.as_str())
+        status
+            .await
+            .ok()
+            .map(|_| format!("{} at {}", member.name, member.api))
     });
     let names: Vec<_> = futures::future::join_all(ask)
         .await
@@ -251,18 +261,19 @@ fn summary(reading: &Reading, plan: &Plan) -> String {
 }
 
 fn next_steps(ledger: &Ledger, files: &[PathBuf]) -> String {
-    let people = if files.len() > ledger.nodes.len() {
-        "Each invited person:              conclave enrol NAME.invitation"
-    } else {
-        "If the addresses are new, all:    conclave renew --endpoint HOST:PORT …"
-    };
+    let endpoints = ledger
+        .nodes
+        .iter()
+        .flat_map(|it| [" --endpoint ", &it.addresses.api]);
+    let endpoints: String = endpoints.collect();
     let files = files
         .iter()
         .flat_map(|it| ["\n  ".to_owned(), it.display().to_string()]);
     format!(
         "\nHand each invitation to its owner, and keep it secret:{}\n\nLeave this command running. What to do next:\n\
          1. On each node, with its own file:  sudo conclaved-setup enrol {}.invitation\n\
-         2. {people}\n\
+         2. Each person in this list:         conclave enrol NAME.invitation\n   \
+            All others, for new addresses:    conclave renew{endpoints}\n\
          3. Then each other custodian:        conclave custody unseal --wait 1h\n",
         files.collect::<String>(),
         ledger.nodes[0].name,
