@@ -24,6 +24,9 @@ def witness(world: World, path: str) -> object:
 
 RECOVERY = "{node} {verifier} --file plain.backup"
 RESTORE = f"--name new {NEW_NODE}"
+# The shared cluster runs, so this restore is refused after it has read the backup.
+REFUSED = "{verifier} --hsm software"
+PLANNED = f"{REFUSED} --from plain.backup"
 PAIR = "demo/first --algorithm ed25519"
 NEW_PLAN = f"{PLAN} {UNLOCK}"
 CEREMONY = "--custodian alice,bob,carol --yes --wait 10s"
@@ -43,6 +46,8 @@ STATE = {
     **options("conclave audit prove", archive="1 {verifier}"),
     **options("conclave audit verify", archive="proof {verifier}"),
     **options("conclave cluster backup", to=""),
+    "conclave backup identity <PLACE>": runs("conclave backup identity {} {verifier} --out {new}"),
+    **options("conclave cluster restore", authority=f"{PLANNED} --backup-to none", **{"from": f"{REFUSED} --backup-to none"}),
     **options("conclaved drill", survivor="{node} {verifier}", archive=RECOVERY),
     **options("conclaved restore", survivor=f"{{node}} {{verifier}} {RESTORE}", archive=f"{RECOVERY} {RESTORE}"),
     "conclave audit witness --dir": witness,
@@ -105,6 +110,8 @@ OUTPUTS = {
     **options("conclave cluster backup", out="", checkpoint_out="--out {new}"),
     "conclave login --out": lambda world, path: world.call(fill(world, "conclave login --token-file - --out {}", path), world.token("ben")),
     **options("conclave access credential create", out=f"program --for demo --until {NEXT_YEAR}"),
+    **options("conclave backup identity", out="plain.backup {verifier}"),
+    **options("conclave cluster restore", out=f"{PLANNED} --backup-to none", backup_to=PLANNED),
     **options("conclave debug bundle", out=""),
     **options("conclave cluster plan", out=f"{NEW_PLAN} --authority {{new}}", backup_to=f"{NEW_PLAN} --authority {{new}} --out {{new}}"),
     **options("conclave custody ceremony", record=CEREMONY),
@@ -121,6 +128,12 @@ OUTPUTS = {
 ELSEWHERE = {
     "conclaved dev --data": "it starts a cluster, so test_node.py tests it",
     "conclave enrol --with-plugin": "it needs a custodian's invitation, and shares its code with `custody keygen`",
+    "conclave cluster restore --checkpoint": "it needs a lost cluster, and shares its code with `conclaved restore`",
+    **{
+        f"conclave {command} --{option}": "it shares its code with `custody unseal`"
+        for command in ("backup identity", "cluster restore")
+        for option in ("share", "identity")
+    },
 }
 NO_PATHS = {
     "conclave datakey register --format",

@@ -20,6 +20,11 @@ def schedule(cli, options):
     return Process(f"conclave cluster backup --every 1d --records-every 1s {options}", cli.folder / "schedule.log", cli.variables)
 
 
+def has_only_local_backups(cli):
+    """Whether nothing else is wrong. In a test, the repository is on the machine of the nodes."""
+    return [it.split(",")[0] for it in cli("status")["findings"]] == ["all backups are on the machines of the nodes"]
+
+
 def begin_rotation(cli):
     cli("custody rotate-root")
     for who in ("alice", "bob", "carol"):
@@ -194,10 +199,10 @@ class Warnings(Watching):
             self.assert_warns(cli, "no backup has 1 of the key versions")
             self.assertEqual(self.metric(cli, "backup_missing_versions"), 1)
             with schedule(cli, "--to repository"):
-                cli.wait_for("status", is_all_right)
+                until(lambda: has_only_local_backups(cli))
                 cli("key rotate a/k")
                 until(lambda: len(list(self.folder.glob("repository/*.backup"))) == 2)
-                cli.wait_for("status", is_all_right)
+                until(lambda: has_only_local_backups(cli))
                 until(lambda: list(self.folder.glob("repository/*.early")))
         with self.start(behind_s=-2 * DAY_S) as cli:
             self.assert_warns(cli, "the newest backup is 48 hours old")

@@ -88,6 +88,10 @@ def audit(cli: Cluster) -> None:
     cli("cluster backup --to repository --checkpoint-out tour.checkpoint")
     cli(f"backup verify tour.backup --verifier-key {key}")
     cli("cluster drill repository")
+    cli("cluster backup --to encrypted --encrypt")
+    cli("backup identity encrypted --out encrypted.identity")
+    # The cluster still runs, so this is refused.
+    cli.attempt("cluster restore --from encrypted --backup-to none --hsm software --authority restored")
     cli("debug bundle --out bundle.json")
     cli("manual pages")
     cli("completions bash")

@@ -48,8 +48,8 @@ pub(crate) struct PlanArgs {
     threshold: Option<u8>,
     #[command(flatten)]
     hsm: HsmArgs,
-    /// Where the hourly backups go: `s3://BUCKET/PREFIX`, a directory that all nodes mount from elsewhere, or `none`
-    /// [default: /var/lib/conclave-backup/repository on each node, which status warns of]
+    /// Where the hourly backups go: `s3://BUCKET/PREFIX`, a directory that all nodes mount from elsewhere, or `none`. Status warns
+    /// of the default, which is on each node's own disk [default: /var/lib/conclave-backup/repository]
     #[arg(long, value_name = "PLACE")]
     backup_to: Option<String>,
     /// One more DNS name or IP address for the certificates of all nodes, such as that of a load balancer
