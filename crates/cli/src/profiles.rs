@@ -1,7 +1,6 @@
 //! The profiles that `conclave enrol` makes. Each has a folder beside the file of profiles, so that no command edits a person's file.
 
 use crate::error::CliError;
-use crate::session::Session;
 use conclave_input::{Input, Kind};
 use conclave_pki::files::replace;
 use std::path::{Path, PathBuf};
@@ -22,11 +21,6 @@ impl Enrolled {
     pub(crate) fn with_certificate(cert: &Path) -> Option<Self> {
         let profile = Self(cert.parent()?.to_owned());
         (profile.settings().exists() && profile.cert() == cert).then_some(profile)
-    }
-
-    /// The profile of this session, if it was enrolled.
-    pub(crate) fn of(session: &Session) -> Option<Self> {
-        Self::with_certificate(&session.settings().ok()?.cert)
     }
 
     /// The first profile that was enrolled.

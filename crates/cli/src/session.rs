@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::limits::CUSTODY_DEADLINE;
 use crate::options::Global;
 use crate::output::Output;
+use crate::profiles::Enrolled;
 use conclave_client::limits::DEADLINE_DEFAULT;
 use conclave_client::{Client, ClientConfig, ClientError};
 use conclave_core::ClusterId;
@@ -44,6 +45,11 @@ impl Session {
 
     pub(crate) fn settings(&self) -> Result<Settings, CliError> {
         connection::resolve(&self.global)
+    }
+
+    /// The profile, if it was enrolled.
+    pub(crate) fn enrolled(&self) -> Option<Enrolled> {
+        Enrolled::with_certificate(&self.settings().ok()?.cert)
     }
 
     /// Also without a certificate. May be empty.

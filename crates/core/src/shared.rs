@@ -1,5 +1,7 @@
 //! [`Shared`]: the parts of the state that every subject may read and change.
 
+mod places;
+
 use crate::audit::{AuditLog, Note};
 use crate::capacity::Capacity;
 use crate::entry::Entry;

@@ -1,13 +1,11 @@
 //! [`BackupJobs`]: the backup schedules that run now, and which of them writes each repository (docs/adr/0073).
 
-use super::{JOBS_ROW, is_plain};
+use super::is_plain;
 use crate::codec::Later;
 use crate::ids::{JobId, PlaceId, TimeMs};
 use crate::limits::{
     BACKUP_JOB_LEASE_MS, BACKUP_JOBS_MAX, BACKUP_PROBLEM_BYTES_MAX, PLACE_NAME_BYTES_MAX,
 };
-use crate::rows::Table;
-use crate::shared::Shared;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +80,7 @@ impl BackupJobs {
     }
 
     /// Returns whether the job may work. A failing job keeps the turn for one lease, and then the next job tries.
-    fn renew(&mut self, id: JobId, job: BackupJob, now: TimeMs) -> bool {
+    pub(crate) fn renew(&mut self, id: JobId, job: BackupJob, now: TimeMs) -> bool {
         self.running.retain(|_, it| it.is_alive(now));
         let earlier = self.running.remove(&id);
         if self.running.len() >= BACKUP_JOBS_MAX {
@@ -131,18 +129,6 @@ impl Running {
     /// Recorded time may have been set back.
     fn is_alive(&self, now: TimeMs) -> bool {
         self.seen.0.abs_diff(now.0) < self.job.lease_ms
-    }
-}
-
-impl Shared {
-    /// Returns whether the job may work.
-    pub(crate) fn renew_backup_job(&mut self, id: JobId, job: BackupJob, now: TimeMs) -> bool {
-        if !job.is_bounded() {
-            return false;
-        }
-        let may_work = self.places.jobs.renew(id, job, now);
-        self.rows.save(Table::Meta, JOBS_ROW, &self.places.jobs);
-        may_work
     }
 }
 

@@ -11,29 +11,25 @@ pub use exports::{Exported, Recipient};
 pub use jobs::{BackupJob, BackupJobs};
 pub use place::{Destination, Leftover, Place, PlaceKind, RepositoryErasure};
 
-use crate::codec::{self, Later};
-use crate::entry::Entry;
-use crate::ids::{KeyId, PlaceId, Revision, TimeMs};
-use crate::level::Level;
-use crate::limits::PLACES_MAX;
+use crate::codec::Later;
+use crate::ids::{KeyId, PlaceId, TimeMs};
 use crate::rows::{CorruptRow, RowSink, StoredRow, Table};
-use crate::shared::Shared;
 use std::collections::BTreeMap;
 
 /// The names of the rows in [`Table::Meta`] begin like this.
 const ROWS: &[u8] = b"places/";
 const EXPORTS_ROW: &[u8] = b"places/exports/";
-const JOBS_ROW: &[u8] = b"places/jobs";
+pub(crate) const JOBS_ROW: &[u8] = b"places/jobs";
 const PLACE_ROW: &[u8] = b"places/place/";
-const UNLISTED_ROW: &[u8] = b"places/unlisted";
+pub(crate) const UNLISTED_ROW: &[u8] = b"places/unlisted";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Places {
-    all: BTreeMap<PlaceId, Place>,
-    exports: BTreeMap<KeyId, BTreeMap<Recipient, Exported>>,
-    jobs: BackupJobs,
+    pub(crate) all: BTreeMap<PlaceId, Place>,
+    pub(crate) exports: BTreeMap<KeyId, BTreeMap<Recipient, Exported>>,
+    pub(crate) jobs: BackupJobs,
     /// Copies from before this time may be missing here.
-    unlisted_until: Option<TimeMs>,
+    pub(crate) unlisted_until: Option<TimeMs>,
 }
 
 impl Places {
@@ -85,75 +81,11 @@ impl Places {
     }
 }
 
-impl Shared {
-    /// Notes that a backup goes to this place now.
-    pub(crate) fn note_backup_to(&mut self, entry: Entry, to: &Destination) {
-        self.change_place(entry, to, |place| place.until = place.until.max(entry.time));
-    }
-
-    pub(crate) fn note_repository_erased(&mut self, entry: Entry, done: &RepositoryErasure) {
-        self.change_place(entry, &done.repository, |place| {
-            (place.erased, place.erased_at) = (done.through.min(entry.revision), entry.time);
-            place.left.clone_from(&done.left);
-        });
-    }
-
-    /// Notes a node or a region that the state forgets otherwise.
-    pub(crate) fn note_former(&mut self, place: Place) {
-        let id = codec::digest(&(&place.kind, &place.name, place.since));
-        self.put_place(PlaceId(id), place);
-    }
-
-    /// Notes that copies from before `time` may be missing in the list.
-    pub(crate) fn note_unlisted(&mut self, time: TimeMs) {
-        if self.level >= Level::FOURTH && self.places.unlisted_until < Some(time) {
-            self.places.unlisted_until = Some(time);
-            self.rows
-                .save(Table::Meta, UNLISTED_ROW, &(time, Later(())));
-        }
-    }
-
-    fn change_place(&mut self, entry: Entry, to: &Destination, change: impl FnOnce(&mut Place)) {
-        let new = || {
-            let since = if to.has_older_backups {
-                Revision(0)
-            } else {
-                entry.revision
-            };
-            Place::new(to.kind(), to.name.clone(), since, entry.time)
-        };
-        let mut place = self.places.all.get(&to.id()).cloned().unwrap_or_else(new);
-        change(&mut place);
-        self.put_place(to.id(), place);
-    }
-
-    /// If the list is full, the oldest place leaves it. Repositories leave it last, because they can still be erased.
-    fn put_place(&mut self, id: PlaceId, place: Place) {
-        if self.level < Level::FOURTH {
-            return;
-        }
-        let all = &mut self.places.all;
-        let oldest = all
-            .iter()
-            .min_by_key(|(_, it)| (it.kind == PlaceKind::Repository, it.until))
-            .map(|(id, it)| (*id, it.until));
-        if let Some((old, until)) = oldest.filter(|_| all.len() >= PLACES_MAX)
-            && !all.contains_key(&id)
-        {
-            all.remove(&old);
-            self.rows.remove(Table::Meta, place_row(old));
-            self.note_unlisted(until);
-        }
-        self.rows.save(Table::Meta, place_row(id), &place);
-        self.places.all.insert(id, place);
-    }
-}
-
-fn exports_row(id: KeyId) -> Vec<u8> {
+pub(crate) fn exports_row(id: KeyId) -> Vec<u8> {
     [EXPORTS_ROW, id.as_bytes()].concat()
 }
 
-fn place_row(id: PlaceId) -> Vec<u8> {
+pub(crate) fn place_row(id: PlaceId) -> Vec<u8> {
     [PLACE_ROW, id.as_bytes()].concat()
 }
 

@@ -117,12 +117,12 @@ impl Destination {
         !self.name.is_empty() && is_plain(&self.name, PLACE_NAME_BYTES_MAX)
     }
 
-    pub(super) fn id(&self) -> PlaceId {
+    pub(crate) fn id(&self) -> PlaceId {
         self.repository
             .unwrap_or_else(|| PlaceId(codec::digest(&("file", &self.name))))
     }
 
-    pub(super) fn kind(&self) -> PlaceKind {
+    pub(crate) fn kind(&self) -> PlaceKind {
         self.repository
             .map_or(PlaceKind::File, |_| PlaceKind::Repository)
     }

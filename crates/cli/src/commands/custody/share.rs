@@ -41,7 +41,7 @@ impl ShareArgs {
 
     /// The named identity, or else that of the profile if it exists.
     pub(super) fn identity_if_any(&self, session: &Session) -> Option<PathBuf> {
-        let own = || Enrolled::of(session).map(|it| it.identity());
+        let own = || session.enrolled().map(|it| it.identity());
         self.identity
             .clone()
             .or_else(|| own().filter(|it| it.exists()))
@@ -80,7 +80,7 @@ fn or_of_profile(
     of: fn(&Enrolled) -> PathBuf,
     session: &Session,
 ) -> Result<PathBuf, CliError> {
-    let enrolled = || Enrolled::of(session).as_ref().map(of);
+    let enrolled = || session.enrolled().as_ref().map(of);
     given.cloned().or_else(enrolled).ok_or_else(|| CliError::Usage {
         problem: format!("{option} FILE is missing"),
         remedy: "add it: only a profile of `conclave enrol` knows where your share and your identity are",
@@ -90,7 +90,7 @@ fn or_of_profile(
 impl SharePaths {
     /// `None` unless the profile is from `conclave enrol`. The files need not exist.
     pub(super) fn of_profile(session: &Session) -> Option<Self> {
-        Enrolled::of(session).map(|it| Self {
+        session.enrolled().map(|it| Self {
             share: it.share(),
             identity: it.identity(),
         })

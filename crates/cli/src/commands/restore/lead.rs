@@ -7,7 +7,6 @@ use crate::commands::custody::sender::Sender;
 use crate::commands::custody::{Custodian, unseal_round};
 use crate::error::CliError;
 use crate::limits::STATUS_MAX;
-use crate::profiles::Enrolled;
 use crate::session::Session;
 use crate::show;
 use conclave_client::{Client, ClientConfig, ClientError, v1};
@@ -75,8 +74,9 @@ pub(super) async fn lead(
 
 /// Gives the planner's own profile the new addresses, and a certificate of a new authority. False if they have no such profile.
 fn move_profile(authority: &mut Authority, session: &Session) -> Result<bool, CliError> {
-    let profile =
-        Enrolled::of(session).filter(|_| session.cluster() == Some(authority.ledger.cluster));
+    let profile = session
+        .enrolled()
+        .filter(|_| session.cluster() == Some(authority.ledger.cluster));
     let Some(profile) = profile else {
         return Ok(false);
     };

@@ -7,7 +7,6 @@ use crate::commands::backup::identity::Opener;
 use crate::commands::plan::{check_backup_place, check_members, describe_hsm};
 use crate::error::CliError;
 use crate::limits::DISCOVERY_MAX;
-use crate::profiles::Enrolled;
 use crate::session::Session;
 use crate::{output, show, terminal};
 use conclave_client::v1;
@@ -217,7 +216,7 @@ fn invite(
                 .write(&authority.invite_node(terms, job, life)?)?,
         );
     }
-    let me = Enrolled::of(session).and_then(|_| session.principal().ok());
+    let me = session.enrolled().and_then(|_| session.principal().ok());
     let me = me.filter(|_| session.cluster() == Some(authority.ledger.cluster));
     let people: BTreeSet<_> = plan.admins.iter().chain(&plan.custodians).collect();
     for name in people {
