@@ -5,6 +5,7 @@
 
 mod lease;
 mod signatures;
+mod switchover;
 mod worlds;
 
 use conclave_checker::specs::custody::Custody;
@@ -16,6 +17,7 @@ use stateright::{Checker as _, HasDiscoveries, Model};
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::process::ExitCode;
+use switchover::SwitchoverModel;
 use worlds::{Checked, World};
 
 fn main() -> ExitCode {
@@ -24,18 +26,21 @@ fn main() -> ExitCode {
         check_world::<Custody>(),
         check_world::<Signatures>(),
         check_world::<Restore>(),
-        check(P1, &lease::Rule::ALL, |without| LeaseModel { without }),
+        check(&[P1], &lease::Rule::ALL, |without| LeaseModel { without }),
+        check(&switchover::PROMISES, &switchover::Rule::ALL, |without| {
+            SwitchoverModel { without }
+        }),
     ];
     ExitCode::from(u8::from(results.contains(&false)))
 }
 
 fn check_world<W: World<Rule: Send + Sync, Event: Send + Sync>>() -> bool {
-    check(W::PROMISE, W::RULES, |without| Checked::<W> { without })
+    check(&[W::PROMISE], W::RULES, |without| Checked::<W> { without })
 }
 
 /// `model` makes the model without a rule.
 fn check<R: Copy + Debug, M>(
-    promise: &'static str,
+    promises: &[&'static str],
     rules: &[R],
     model: impl Fn(Option<R>) -> M,
 ) -> bool
@@ -50,20 +55,22 @@ where
     let checker = model(None).checker().spawn_dfs().join();
     checker.assert_properties();
     println!(
-        "{promise}: holds in all {} states",
+        "{}: holds in all {} states",
+        promises.join(", and "),
         checker.unique_state_count()
     );
     let is_needed = |rule: &&R| {
         let search = model(Some(**rule))
             .checker()
-            .finish_when(HasDiscoveries::AnyOf([promise].into()));
-        let path = search
-            .spawn_bfs()
-            .join()
-            .discovery(promise)
-            .map(stateright::Path::into_actions);
+            .finish_when(HasDiscoveries::AnyOf(promises.iter().copied().collect()));
+        let found = search.spawn_bfs().join();
+        let path = promises
+            .iter()
+            .find_map(|promise| Some((promise, found.discovery(promise)?.into_actions())));
         match &path {
-            Some(events) => println!("  without {rule:?}, it breaks after {events:?}"),
+            Some((promise, events)) => {
+                println!("  without {rule:?}, {promise:?} breaks after {events:?}")
+            }
             None => println!(
                 "  without {rule:?}, it still holds: the rule is needless, or the model is too small"
             ),
