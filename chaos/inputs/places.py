@@ -168,6 +168,7 @@ PLACES = [
     ),
     *custodian("approve {digest}", "approve"),
     *vote(f"approve eu {'0' * 32}", "there is no region eu"),
+    *vote(f"approve-pair {'0' * 32}", "knows of no proposal"),
     *vote("take-over", "follows no home"),
     *vote(f"hand-back {'0' * 32}", "follows no home"),
     *vote(f"leave {'0' * 32} --erase", "follows no home"),

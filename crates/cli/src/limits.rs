@@ -108,6 +108,13 @@ pub(crate) const PROOFS_PER_CALL: usize = 100;
 pub(crate) const SYMLINKS_MAX: usize = 40;
 /// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
 pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
+/// How long `region pair` waits for the other site's answer, unless `--timeout` says otherwise.
+pub(crate) const PAIR_ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// How long a site's last custodian waits for the pair, in case the other site has approved it already.
+pub(crate) const PAIR_FORM_WAIT: Duration = Duration::from_secs(3);
+pub(crate) const PAIR_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The default deadline of `region switch-over`.
+pub(crate) const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(30);
 
 /// A node takes requests of 256 KiB. The rest is for its own certificate.
 pub(crate) const DELIVERY_BYTES_MAX: usize = 224 << 10;

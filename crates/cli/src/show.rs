@@ -2,6 +2,7 @@
 
 mod copies;
 mod keys;
+pub(crate) mod pair;
 pub(crate) mod regions;
 
 mod observed;

@@ -8,7 +8,7 @@ use crate::words;
 use conclave_record::AuditRecord;
 use conclave_record::details::{NewMaterial, Rotation, StateChange};
 use conclave_record::{AuditOperation as Op, CreatedKey, UnreadableRecord};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ACTIVE: &str = "ACTIVE";
 const DESTROYED: &str = "DESTROYED";
@@ -20,6 +20,8 @@ pub(crate) struct Keys {
     /// Uses that protected data with a key or a version that was not ACTIVE, and any use of a destroyed one.
     pub(crate) misused: Exceptions,
     pub(crate) protecting_uses: u64,
+    /// Keyrings of which another cluster has been home.
+    inherited: BTreeSet<String>,
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -40,6 +42,8 @@ pub(crate) struct Key {
     since_ms: u64,
     /// Whether the key was ACTIVE without a rotation period at some time of the period.
     pub(crate) has_lacked_period: bool,
+    /// Another cluster is its home now, and rotates it.
+    is_away: bool,
 }
 
 /// What decides when a key is due.
@@ -62,6 +66,18 @@ impl Keys {
         scope: &Scope,
     ) -> Result<(), UnreadableRecord> {
         let (now, side) = (record.time_ms, scope.side(record.time_ms));
+        if [
+            Op::ReceiveKeyring,
+            Op::StepDown,
+            Op::Fence,
+            Op::StepUp,
+            Op::TakeOver,
+        ]
+        .contains(&operation)
+        {
+            self.change_home(record, operation, scope);
+            return Ok(());
+        }
         if let Some(new) = &record.created_key {
             let key = Key::new(record, new, side)?;
             self.all.insert(record.key.clone(), key);
@@ -111,6 +127,7 @@ impl Keys {
                 Op::ScheduleKeyDestruction,
                 Op::CancelKeyDestruction,
                 Op::DestroyKey,
+                Op::ReceiveKey,
             ]
             .contains(&operation)
         {
@@ -124,8 +141,17 @@ impl Keys {
                 key.is_of_period &= to != DESTROYED || side != Side::Before;
             }
             key.states.insert(record.version, to);
+            // The record does not say whether the other home has rotated the key.
+            if let (Op::ReceiveKey, Some(plan)) = (operation, key.plans.last_mut()) {
+                plan.rotated_ms = now;
+            }
         }
         Ok(())
+    }
+
+    /// Whether only the log of an earlier home may have the creation of this key.
+    pub(crate) fn is_inherited(&self, name: &str) -> bool {
+        !self.all.contains_key(name) && self.inherited.contains(keyring_of(name))
     }
 
     /// Takes an allowed use of the period.
@@ -135,7 +161,7 @@ impl Keys {
             first,
             (&record.destination_key, record.destination_version, true),
         ] {
-            if name.is_empty() {
+            if name.is_empty() || self.is_inherited(name) {
                 continue;
             }
             self.protecting_uses += u64::from(protects);
@@ -203,6 +229,37 @@ impl Keys {
             key.settle(name, end_ms, scope, &mut self.late);
         }
     }
+
+    /// Only the log of its home shows whether a key is rotated in time.
+    fn change_home(&mut self, record: &AuditRecord, operation: Op, scope: &Scope) {
+        let (now, leaves) = (
+            record.time_ms,
+            ![Op::StepUp, Op::TakeOver].contains(&operation),
+        );
+        if operation != Op::TakeOver {
+            self.inherited.insert(record.keyring.clone());
+        }
+        for (name, key) in &mut self.all {
+            if key.is_away == leaves
+                || (operation != Op::TakeOver && keyring_of(name) != record.keyring)
+            {
+                continue;
+            }
+            key.settle(name, now, scope, &mut self.late);
+            key.is_away = leaves;
+        }
+        // After a fence, this cluster gets a new copy, whose records have no state of a version.
+        if operation == Op::Fence {
+            for (_, key) in self
+                .all
+                .iter_mut()
+                .filter(|(name, _)| keyring_of(name) == record.keyring)
+            {
+                key.states
+                    .retain(|version, state| *version == 0 || state == DESTROYED);
+            }
+        }
+    }
 }
 
 impl Plan {
@@ -235,6 +292,7 @@ impl Key {
             is_lent,
             since_ms: record.time_ms,
             has_lacked_period: false,
+            is_away: false,
         })
     }
 
@@ -248,7 +306,8 @@ impl Key {
             std::mem::replace(&mut self.since_ms, now),
             now.min(scope.until_ms),
         );
-        if self.states.get(&0).is_some_and(|it| it != ACTIVE)
+        if self.is_away
+            || self.states.get(&0).is_some_and(|it| it != ACTIVE)
             || since >= scope.until_ms
             || end < scope.from_ms
         {
@@ -270,4 +329,8 @@ impl Key {
             });
         }
     }
+}
+
+fn keyring_of(key: &str) -> &str {
+    key.split_once('/').map_or(key, |(keyring, _)| keyring)
 }

@@ -83,12 +83,12 @@ impl Population {
             InitCustody | JoinCustody | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | ProposeHandover
             | ApproveHandover | DrawHandover | CompleteHandover | AbandonHandover | DeclareCustodianLost | DiscardShare
             | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver | ApproveHandBack | ApproveErasure | ApproveHome
-            | RequireSignatures => Self::Custody,
+            | ApprovePair | FormPair | StepDown | StepUp | Fence | RequireSignatures => Self::Custody,
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
             | CertificateIssued | CertificateSeen | CertificateRevoked | TrustChanged
             | RemoveCloudTarget | PushKey | RetireCopy | AddRegion | RemoveRegion | UnshareKeyring | FollowHome | LeaveHome
-            | ReceiveRules | ReloadConfiguration => Self::Access,
+            | ProposePair | SwitchOver | ReceiveRules | ReloadConfiguration => Self::Access,
 
             LoginsFailed => Self::Refusals,
 

@@ -16,6 +16,8 @@ pub(crate) struct Regions {
     shared: BTreeSet<String>,
     /// The record of a takeover.
     takeover: Option<u64>,
+    /// The last record with which a keyring came from the other site of a pair, or went to it.
+    switchover: Option<u64>,
     /// In a region: the keyrings of home.
     of_home: BTreeSet<String>,
 }
@@ -42,6 +44,14 @@ impl Regions {
             self.of_home.insert(keyring.clone());
         } else if operation == Op::DropKeyring {
             self.of_home.remove(keyring);
+        } else if [Op::StepDown, Op::StepUp].contains(&operation) {
+            self.switchover = Some(record.sequence);
+            self.shared.insert(keyring.clone());
+            if operation == Op::StepDown {
+                self.of_home.insert(keyring.clone());
+            } else {
+                self.of_home.remove(keyring);
+            }
         } else if operation == Op::TakeOver {
             self.takeover = Some(record.sequence);
             self.of_home.clear();
@@ -79,6 +89,13 @@ impl Regions {
         let takeover = self.takeover.map(|it| {
             format!("With record {}, this cluster took over keys of its home. No line counts them, because only home's log has their creation.", words::number(it))
         });
-        regions.chain(home).chain(takeover)
+        let switchover = self.switchover.map(|it| {
+            format!(
+                "This cluster has exchanged its role with another site, last with record {}. Only that site's log has the keys that were \
+                 created there, and the rotations that were made there, so make a pack there, too.",
+                words::number(it)
+            )
+        });
+        regions.chain(home).chain(takeover).chain(switchover)
     }
 }

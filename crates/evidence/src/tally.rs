@@ -69,7 +69,12 @@ pub fn is_needed(record: &AuditRecord) -> bool {
         && record.data_key_id.is_empty()
         && (matches!(
             record.known_operation(),
-            Ok(Op::CorrectTime | Op::JoinCluster | Op::ShareKeyring | Op::ReceiveKeyring) | Err(_)
+            Ok(Op::CorrectTime
+                | Op::JoinCluster
+                | Op::ShareKeyring
+                | Op::ReceiveKeyring
+                | Op::ReceiveKey)
+                | Err(_)
         ) || matches!(
             Population::of(record),
             Keys | Rotations | States | Destructions | Custody | Approvals | Backups
@@ -224,6 +229,12 @@ impl Tally {
                 )
             }),
             Op::RestoreCluster => self.note_restore(record),
+            Op::Fence => self.incidents.add(number, || {
+                format!(
+                    "another cluster took keyring {} over, and only its log has the later changes",
+                    record.keyring
+                )
+            }),
             _ => {}
         }
         if record.proposal_id != 0 && !matches!(operation, Op::Approve | Op::WithdrawProposal) {
@@ -247,7 +258,9 @@ impl Tally {
         } else {
             hex::encode(&record.exported_to)
         };
-        if !self.keys.all.get(key).is_some_and(|it| it.is_exportable) {
+        if !self.keys.all.get(key).is_some_and(|it| it.is_exportable)
+            && !self.keys.is_inherited(key)
+        {
             self.bad_exports.add(number, || {
                 format!("{key} was exported, and no record shows that it is exportable")
             });

@@ -420,3 +420,40 @@ fn a_report_names_the_logs_of_regions_and_their_gaps() {
         "{basis}"
     );
 }
+
+#[test]
+#[rustfmt::skip]
+fn a_report_judges_only_what_its_own_log_can_know_of_a_keyring_that_changes_its_home() {
+    let moved = |day, operation| AuditRecord {
+        key: String::new(),
+        keyring: "a".to_owned(),
+        ..on(day, operation, 0, "")
+    };
+    let (down, up, used) = (moved(110, "StepDown"), moved(150, "StepUp"), on(160, "Encrypt", 1, ""));
+    let (received, taken) = (moved(10, "ReceiveKeyring"), on(150, "TakeOver", 0, ""));
+    let suspended = on(120, "ReceiveKey", 0, "ACTIVE -> SUSPENDED");
+    let changed = on(145, "ReceiveKey", 0, "ACTIVE -> ACTIVE");
+    check(
+        Query::RetiredKeys,
+        &[
+            (0, &[received.clone(), up.clone(), used.clone()]),
+            (0, &[received, taken, used.clone()]),
+            (0, &[created(100, 0), down.clone(), up.clone(), used.clone()]),
+            (1, &[created(100, 0), down.clone(), suspended, up.clone(), used]),
+        ],
+    );
+    check(
+        Query::Rotations,
+        &[
+            (0, &[created(100, 30), down.clone()]),
+            (0, &[created(100, 30), moved(110, "Fence")]),
+            (0, &[created(100, 60), down.clone(), changed, up.clone()]),
+            (1, &[created(100, 5), down.clone()]),
+            (1, &[created(100, 60), down, up]),
+        ],
+    );
+    assert_eq!(
+        exceptions(Query::Coverage, &[created(10, 0), moved(110, "Fence")]),
+        ["another cluster took keyring a over, and only its log has the later changes"]
+    );
+}

@@ -2,7 +2,9 @@
 
 mod attend;
 mod follow;
+mod pair;
 mod parting;
+mod status;
 mod vote;
 
 pub(super) use attend::attend;
@@ -11,15 +13,14 @@ use super::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::parse;
 use crate::session::Session;
-use crate::show::regions::{home_json, home_text, region_json, regions_text};
-use crate::waiting::Waiting;
+use crate::show::regions::{region_json, regions_text};
 use clap::Subcommand;
 use conclave_client::v1;
 use conclave_core::Fingerprint;
 use conclave_core::limits::LEASE_MS;
 use conclave_core::regions::{Link, Offer};
 use conclave_input::{Input, Kind};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use vote::{Ballot, ballot};
@@ -31,6 +32,11 @@ Examples:
   custodians, at home:      conclave region approve eu FINGERPRINT
   at home:                  conclave region share payments eu --lease 5m
 
+Two data centres:
+  in the region, once:      conclave region pair --web kms4.example.net:7301
+  custodians of both, once: conclave region approve-pair FINGERPRINT
+  at home:                  conclave region switch-over eu
+
 The lease is both how long a region serves without home, and how long a change at home may wait (manual: Regions).";
 
 const FIRST_REQUEST_LOOKS: usize = 20;
@@ -39,7 +45,7 @@ const OFFER: Kind = Kind::new("the offer of a region", 64 * 1024);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
-    /// At home, show each region with its leases and its lag. In a region, show its home
+    /// At home, show each region with its leases and its lag. In a region, show its home. In both, show the pair
     #[command(after_help = "Example:\n  conclave region status")]
     Status,
     /// Make this cluster a region, and print the offer for its home
@@ -106,8 +112,17 @@ pub(crate) enum RegionCommand {
     /// In a region, decide as a custodian that a new or restored home gets the keys that it lacks
     #[command(after_help = parting::HAND_BACK_HELP)]
     HandBack(parting::HandBackArgs),
-    /// In a region whose home is lost for good, decide as a custodian that the region keeps home's keyrings
-    #[command(after_help = "Example:\n  conclave region take-over")]
+    /// In a region, propose that it forms a pair with its home, so that the two can exchange their roles
+    #[command(after_help = pair::PAIR_HELP)]
+    Pair(pair::PairArgs),
+    /// In either site, approve the proposed pair as a custodian
+    #[command(after_help = pair::APPROVE_HELP)]
+    ApprovePair(pair::ApproveArgs),
+    /// At the home of a pair, make the standby home
+    #[command(after_help = pair::SWITCH_HELP)]
+    SwitchOver(pair::SwitchArgs),
+    /// In a region whose home is lost, decide as a custodian that the region keeps home's keyrings
+    #[command(after_help = parting::TAKE_OVER_HELP)]
     TakeOver {
         #[command(flatten)]
         share: SendArgs,
@@ -117,16 +132,19 @@ pub(crate) enum RegionCommand {
 #[rustfmt::skip]
 pub(crate) async fn run(command: RegionCommand, session: &Session) -> Result<(), CliError> {
     match command {
-        RegionCommand::Status => status(session).await,
+        RegionCommand::Status => status::show(session).await,
         RegionCommand::Follow(args) => follow::run(session, &args).await,
         RegionCommand::Add { region, offer, quota, without_credentials } => add(session, region, &offer, (quota, without_credentials)).await,
         RegionCommand::Approve { region, fingerprint, share } => approve(session, region, fingerprint, &share).await,
         RegionCommand::Share { keyring, region, lease } => share(session, keyring, region, lease).await,
         RegionCommand::Unshare { keyring, region } => unshare(session, keyring, region).await,
-        RegionCommand::Wait => wait(session).await,
+        RegionCommand::Wait => status::wait(session).await,
         RegionCommand::Remove { region, force } => remove(session, region, force).await,
         RegionCommand::Leave(args) => parting::leave(session, &args).await,
         RegionCommand::HandBack(args) => parting::hand_back(session, &args).await,
+        RegionCommand::Pair(args) => pair::propose(session, args).await,
+        RegionCommand::ApprovePair(args) => pair::approve(session, &args).await,
+        RegionCommand::SwitchOver(args) => pair::switch_over(session, args).await,
         RegionCommand::TakeOver { share } => parting::take_over(session, &share).await,
     }
 }
@@ -252,42 +270,37 @@ async fn unshare(session: &Session, keyring: String, region: String) -> Result<(
 }
 
 async fn remove(session: &Session, region: String, force: bool) -> Result<(), CliError> {
-    let text = format!("Region {region} cannot use any key of this cluster any more.");
+    let client = session.client()?;
+    // A caller who may remove a region need not be allowed to see it.
+    let before = client.get_regions(v1::GetRegionsRequest {}).await;
+    let text = removal_text(&region, &before.unwrap_or_default());
     let request = v1::RemoveRegionRequest {
         region,
         force,
         ..Default::default()
     };
-    session.client()?.remove_region(request).await?;
+    client.remove_region(request).await?;
     done(session, &text)
+}
+
+fn removal_text(region: &str, before: &v1::GetRegionsResponse) -> String {
+    let text = format!("Region {region} cannot use any key of this cluster any more.");
+    let is_standby =
+        |it: &&v1::Pair| it.state() == v1::PairState::Paired && it.other_name == region;
+    match before.pair.as_ref().filter(is_standby) {
+        None => text,
+        Some(pair) => format!(
+            "{text}\nThe pair has ended, but that site's callers still count here, and its rules on * stay. To stop its certificates and \
+             credentials, run:\n  conclave region leave {}",
+            hex::encode(&pair.other_cluster_id)
+        ),
+    }
 }
 
 fn done(session: &Session, text: &str) -> Result<(), CliError> {
     session
         .output
         .print(|| text.to_owned(), || json!({ "done": true }))
-}
-
-async fn status(session: &Session) -> Result<(), CliError> {
-    let client = session.client()?;
-    let all = client.get_regions(v1::GetRegionsRequest {}).await?;
-    let id = hex::encode(
-        client
-            .cluster_status(v1::ClusterStatusRequest::default())
-            .await?
-            .cluster_id,
-    );
-    let text = || match (&all.home, all.regions.as_slice()) {
-        (None, []) => "This cluster has no regions, and follows no home.".to_owned(),
-        (Some(home), []) => home_text(home),
-        (None, regions) => regions_text(regions),
-        (Some(home), regions) => format!("{}\n\n{}", home_text(home), regions_text(regions)),
-    };
-    let regions = || all.regions.iter().map(region_json).collect::<Value>();
-    session.output.print(
-        || format!("{}\n\nThe id of this cluster is {id}.", text()),
-        || json!({ "cluster_id": id, "regions": regions(), "home": all.home.as_ref().map(home_json) }),
-    )
 }
 
 fn show_link(session: &Session, region: &v1::Region) -> Result<(), CliError> {
@@ -312,24 +325,6 @@ fn show_link(session: &Session, region: &v1::Region) -> Result<(), CliError> {
         ),
     };
     session.output.print(text, || region_json(region))
-}
-
-async fn wait(session: &Session) -> Result<(), CliError> {
-    let client = session.client()?;
-    let mut waiting = Waiting::new(2 * Duration::from_millis(*LEASE_MS.end()), session.output);
-    loop {
-        let regions = client.get_regions(v1::GetRegionsRequest {}).await?.regions;
-        let waits = |region: &&v1::Region| region.keyrings.iter().any(|it| it.wait_left_ms > 0);
-        let names: Vec<_> = regions
-            .iter()
-            .filter(waits)
-            .map(|it| format!("region {}", it.name))
-            .collect();
-        if names.is_empty() {
-            return done(session, "No change waits for a region.");
-        }
-        waiting.pause(&names.join(", ")).await?;
-    }
 }
 
 fn lease(text: &str) -> Result<prost_types::Duration, String> {

@@ -84,10 +84,11 @@ pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
 
 pub(crate) fn home_text(home: &v1::Home) -> String {
     let cluster = hex::encode(&home.cluster_id);
+    if home.has_fenced {
+        return fence_text(&cluster);
+    }
     if home.taken_over {
-        return format!(
-            "This cluster has taken over from cluster {cluster}, whose certificates and credentials still count here."
-        );
+        return takeover_text(&cluster);
     }
     let mut lines = vec![
         format!(
@@ -144,6 +145,23 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
     lines.join("\n")
 }
 
+fn fence_text(other: &str) -> String {
+    format!(
+        "This cluster is fenced: cluster {other} has taken its shared keyrings over.
+This cluster keeps their keys, but neither uses nor changes them.
+  To make it the standby of that cluster, run there:  conclave region pair --web ADDRESSES_OF_THAT_CLUSTER
+  If the takeover was wrong, its custodians run here: conclave region take-over"
+    )
+}
+
+fn takeover_text(other: &str) -> String {
+    format!(
+        "This cluster has taken over from cluster {other}, whose certificates and credentials still count here.
+  To make that cluster the standby, once it runs: conclave region pair --web ADDRESSES_OF_THIS_CLUSTER
+  To end the trust in it for good:                conclave region leave {other}"
+    )
+}
+
 pub(crate) fn region_json(it: &v1::Region) -> Value {
     json!({
         "name": it.name,
@@ -176,6 +194,7 @@ pub(crate) fn home_json(it: &v1::Home) -> Value {
         "problem": it.problem,
         "answered_at": it.answered_at.as_ref().map(|it| time(Some(it))),
         "taken_over": it.taken_over,
+        "has_fenced": it.has_fenced,
         "approvals_missing": it.approvals_missing,
         "follow_approvals_missing": it.follow_approvals_missing,
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),

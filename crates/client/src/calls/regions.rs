@@ -3,7 +3,7 @@
 use super::unary;
 
 unary! { region:
-    /// At home, returns the regions. In a region, returns its home.
+    /// At home, returns the regions. In a region, returns its home. Also returns the pair, if there is one.
     get_regions = GET_REGIONS(GetRegionsRequest) -> GetRegionsResponse;
     /// Makes the cluster a region, and returns the offer for its home.
     follow_home = FOLLOW_HOME(FollowHomeRequest) -> Home;
@@ -19,10 +19,16 @@ unary! { region:
     remove_region = REMOVE_REGION(RemoveRegionRequest) -> RemoveRegionResponse;
     /// In a region, erases home's keyrings.
     leave_home = LEAVE_HOME(LeaveHomeRequest) -> LeaveHomeResponse;
-    /// In a region whose home is lost, decides as a custodian that the region keeps home's keyrings.
+    /// In a region whose home is lost, decides as a custodian that the region keeps home's keyrings. In a fenced cluster, takes them back.
     take_over = TAKE_OVER(TakeOverRequest) -> Home;
     /// In a region, decides as a custodian that a new or restored home gets the keys that it lacks.
     hand_back = HAND_BACK(HandBackRequest) -> KeptKeysResponse;
     /// In a region, decides as a custodian that the region erases home's keyrings, even if they are the last copy.
     erase_kept_keys = ERASE_KEPT_KEYS(EraseKeptKeysRequest) -> KeptKeysResponse;
+    /// In a region, proposes to form a pair with its home. After a takeover, proposes that the old home becomes the standby.
+    propose_pair = PROPOSE_PAIR(ProposePairRequest) -> Pair;
+    /// In either site, approves the proposed pair as a custodian.
+    approve_pair = APPROVE_PAIR(ApprovePairRequest) -> Pair;
+    /// At the home of a pair, makes the standby home. Returns when the new home has answered.
+    switch_over = SWITCH_OVER(SwitchOverRequest) -> Pair;
 }

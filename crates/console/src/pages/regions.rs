@@ -4,7 +4,7 @@ use crate::call::{Call, ask};
 use crate::error::PageError;
 use crate::frame;
 use conclave_evidence::words::{self, count, number};
-use conclave_proto::v1::{self, RegionState, SharedKeyringState};
+use conclave_proto::v1::{self, PairState, RegionState, SharedKeyringState};
 use maud::{Markup, html};
 use tonic::Code;
 
@@ -39,7 +39,7 @@ impl Call<'_> {
                     " " code { "conclave audit list --region" } " reads both logs."
                 }
             }
-            @if all.home.as_ref().is_some_and(|it| !it.taken_over) {
+            @if all.home.as_ref().is_some_and(|it| !it.taken_over && !it.has_fenced) {
                 p { "This cluster is a region. Who has changed the shared keys is in the log of its home." }
             }
         }
@@ -54,7 +54,7 @@ fn has_no_lease(keyring: &v1::SharedKeyring) -> bool {
     keyring.state() == SharedKeyringState::Shared && keyring.lease_left_ms == 0
 }
 
-/// Nothing, unless a keyring is shared.
+/// Nothing, unless a keyring is shared, or the cluster has a role.
 pub(super) fn leases(all: &v1::GetRegionsResponse) -> Markup {
     let of_regions = all
         .regions
@@ -63,6 +63,7 @@ pub(super) fn leases(all: &v1::GetRegionsResponse) -> Markup {
     let of_home = all
         .home
         .iter()
+        .filter(|it| !it.has_fenced)
         .flat_map(|it| &it.keyrings)
         .map(|it| ("this one", it));
     let rows: Vec<_> = of_regions.chain(of_home).collect();
@@ -73,9 +74,15 @@ pub(super) fn leases(all: &v1::GetRegionsResponse) -> Markup {
             words::length(ms)
         }
     };
+    let roles = [
+        all.pair.as_ref().and_then(pair),
+        all.home.as_ref().and_then(takeover),
+    ];
+    let roles: Vec<_> = roles.into_iter().flatten().collect();
     html! {
+        @if !rows.is_empty() || !roles.is_empty() { h2 { "Regions" } }
+        @for role in &roles { p { (role) } }
         @if !rows.is_empty() {
-            h2 { "Regions" }
             table {
                 (frame::heads(&["Region", "Keyring", "Lease left", "Lag"]))
                 tbody {
@@ -86,6 +93,58 @@ pub(super) fn leases(all: &v1::GetRegionsResponse) -> Markup {
             }
         }
     }
+}
+
+fn pair(pair: &v1::Pair) -> Option<Markup> {
+    let (own, other) = (&pair.name, &pair.other_name);
+    let (tone, word, text) = match pair.state() {
+        PairState::Unspecified | PairState::TakenOver => return None,
+        PairState::Paired if pair.is_home => (
+            "good",
+            "home",
+            format!("This site, {own}, is home. Site {other} is the standby."),
+        ),
+        PairState::Paired => (
+            "good",
+            "standby",
+            format!("Site {other} is home. This site, {own}, is the standby."),
+        ),
+        PairState::Switching => (
+            "warn",
+            "switching",
+            format!("This site, {own}, is switching over to site {other}."),
+        ),
+        PairState::Proposed => (
+            "warn",
+            "proposed",
+            format!(
+                "A pair with site {other} waits for the custodians of both sites, here for {} more. They run `conclave custody attend`.",
+                pair.approvals_missing
+            ),
+        ),
+    };
+    Some(html! { (frame::state(tone, word)) " " (frame::with_code(&text)) })
+}
+
+fn takeover(other: &v1::Home) -> Option<Markup> {
+    let (tone, word, text) = if other.has_fenced {
+        (
+            "bad",
+            "fenced",
+            "Another cluster has taken the shared keyrings over, so this one neither uses nor changes them. `conclave region pair` there \
+             makes this cluster the standby. If the takeover was wrong, this cluster's custodians run `conclave region take-over`.",
+        )
+    } else if other.taken_over {
+        (
+            "warn",
+            "taken over",
+            "This cluster has taken over from another, whose callers still count here. `conclave region pair` makes that cluster the \
+             standby, and `conclave region leave` ends the trust in it.",
+        )
+    } else {
+        return None;
+    };
+    Some(html! { (frame::state(tone, word)) " " (frame::with_code(text)) })
 }
 
 fn lease(keyring: &v1::SharedKeyring) -> Markup {

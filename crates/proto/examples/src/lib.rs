@@ -26,6 +26,10 @@ static VALUES: &[(&str, &[u8])] = &[
         "ApproveRegionRequest.fingerprint",
         b"0123456789abcdef0123456789abcdef",
     ),
+    (
+        "ApprovePairRequest.fingerprint",
+        b"0123456789abcdef0123456789abcdef",
+    ),
     ("HandBackRequest.fingerprint", &[1; 16]),
     ("BackupDestination.name", b"s3://backups/kms"),
     ("job_id", &[1; 16]),
@@ -81,6 +85,7 @@ static VALUES: &[(&str, &[u8])] = &[
     ("set_id", &[1; 16]),
     ("share", &[1; 113]),
     ("signature", &[1; 64]),
+    ("site", b"eu-central-1"),
     ("target", b"demo/cloud"),
     ("threshold", b"2"),
     ("vote", b"filled"),
@@ -115,7 +120,7 @@ const OPTIONAL: &str = "groups aad activate_at algorithm attempt_id by_hand cons
     any_salt_length oaep_hash as_vault lease quota_percent without_credentials expected same_as without_waiting without_versions \
     wait_for_regions expected_key_id states set_labels remove_labels release_name replace_secrets overlap \
     destination has_older_backups machine place on_member takes_turns failing erases_after_ms through_revision leftovers \
-    issued notes authority revocation_list approvals create_key for_tokens oldest_backup_records";
+    issued notes authority revocation_list approvals create_key for_tokens oldest_backup_records other_name";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

@@ -130,17 +130,28 @@ async fn visible_callers(
 
 /// Each cluster counts only its own uses.
 async fn warn_of_regions(client: &Client, keyring: Option<&str>, session: &Session) {
-    let all = client.get_regions(v1::GetRegionsRequest {}).await;
-    let has_keys = |it: &v1::Region| {
-        it.keyrings
+    let all = client
+        .get_regions(v1::GetRegionsRequest {})
+        .await
+        .unwrap_or_default();
+    let regions = all
+        .regions
+        .iter()
+        .map(|it| (format!("in region {}", it.name), &it.keyrings));
+    let home = all
+        .home
+        .iter()
+        .filter(|it| !it.has_fenced)
+        .map(|it| ("at home".to_owned(), &it.keyrings));
+    for (place, keyrings) in regions.chain(home) {
+        if keyrings
             .iter()
             .any(|it| keyring.is_none_or(|name| name == it.name))
-    };
-    for region in all.into_iter().flat_map(|it| it.regions).filter(has_keys) {
-        session.output.warning(&format!(
-            "the uses and callers in region {} are not shown: run this command there, too",
-            region.name
-        ));
+        {
+            session.output.warning(&format!(
+                "the uses and callers {place} are not shown: run this command there, too"
+            ));
+        }
     }
 }
 

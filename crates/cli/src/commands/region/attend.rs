@@ -1,13 +1,14 @@
 //! The decisions about regions that `conclave custody attend` puts to a custodian.
 
-use super::approve;
 use super::parting::{give_back, take_over};
+use super::{approve, pair};
 use crate::commands::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::pair::consequences;
 use crate::show::regions::home_text;
 use crate::{fleet, output, parse, terminal};
-use conclave_client::v1::{self, RegionState, SharedKeyringState};
+use conclave_client::v1::{self, PairState, RegionState, SharedKeyringState};
 
 /// Returns what still waits. A fingerprint must come from the other cluster's people, so the custodian types it.
 pub(crate) async fn attend(
@@ -39,9 +40,58 @@ pub(crate) async fn attend(
             None => left.push(what),
         }
     }
-    let Some(home) = all.home.filter(|it| !it.taken_over) else {
-        return Ok(left);
+    if let Some(proposal) = all.pair.filter(|it| it.state() == PairState::Proposed) {
+        left.extend(attend_pair(session, share, &proposal).await?);
+    }
+    if let Some(home) = all.home.filter(|it| it.has_fenced || !it.taken_over) {
+        left.extend(attend_home(session, share, &home, threshold).await?);
+    }
+    Ok(left)
+}
+
+async fn attend_pair(
+    session: &Session,
+    share: &SendArgs,
+    proposal: &v1::Pair,
+) -> Result<Option<String>, CliError> {
+    if proposal.decision.is_empty() || proposal.approvals_missing == 0 {
+        return Ok(None);
+    }
+    let shown = format!(
+        "{}\n\nRead this site's fingerprint to the other site's custodians: {}",
+        consequences(proposal),
+        proposal.fingerprint
+    );
+    let left = format!(
+        "a pair with site {} waits for approval",
+        proposal.other_name
+    );
+    let typed = ask(&shown, "Type the fingerprint that they read to you").await?;
+    let fingerprint = match typed.as_deref().map(parse::fingerprint) {
+        Some(Ok(fingerprint)) => fingerprint,
+        Some(Err(rule)) => return Ok(Some(format!("{left}: {rule}"))),
+        None => return Ok(Some(left)),
     };
+    let is_as_shown = async |now: &v1::Pair| {
+        if now.decision == proposal.decision {
+            return Ok(());
+        }
+        Err(CliError::NothingDone {
+            problem: "the proposal has changed since you saw it".to_owned(),
+            remedy: "run the command again",
+        })
+    };
+    pair::vote(session, &fingerprint, share, is_as_shown).await?;
+    Ok(None)
+}
+
+async fn attend_home(
+    session: &Session,
+    share: &SendArgs,
+    home: &v1::Home,
+    threshold: u32,
+) -> Result<Vec<String>, CliError> {
+    let mut left = Vec::new();
     if home.follow_approvals_missing > 0 {
         left.push("a custodian wants this region to trust another home or authority: get its certificate from home's people, and run `conclave region follow --approve`".to_owned());
     }
@@ -64,14 +114,24 @@ pub(crate) async fn attend(
     }
     // An outage of home is no reason to ask. So one custodian begins with `region take-over`.
     if (1..threshold).contains(&home.approvals_missing) {
-        let what = "a custodian has decided that this region takes over from its home, which nobody can undo".to_owned();
-        let shown = format!("{}\n\n{what}", home_text(&home));
-        match ask(&shown, "If home is lost for good, type yes")
+        let (what, question) = if home.has_fenced {
+            (
+                "a custodian has decided that this cluster takes its keyrings back",
+                "If the takeover was wrong, type yes",
+            )
+        } else {
+            (
+                "a custodian has decided that this region takes over from its home",
+                "If home is lost, type yes",
+            )
+        };
+        let shown = format!("{}\n\n{what}", home_text(home));
+        match ask(&shown, question)
             .await?
             .filter(|it| terminal::is_yes(it))
         {
             Some(_) => take_over(session, share).await?,
-            None => left.push(what),
+            None => left.push(what.to_owned()),
         }
     }
     Ok(left)

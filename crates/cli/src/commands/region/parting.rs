@@ -31,6 +31,26 @@ Example:
 Link the region to its home first. There, `conclave region status` shows the fingerprint. When as many custodians have decided as an unseal
 needs, the command waits until home has all keys (manual: A lost home).";
 
+pub(super) const TAKE_OVER_HELP: &str = "\
+Example:
+  conclave region take-over
+
+As many custodians run it as an unseal needs. They need not wait for the end of the lease, but the deciding vote is refused while home
+answers. The old home stops these keyrings when it hears of the takeover: it is then fenced. In a fenced cluster, the command takes the
+keyrings back. If both sites run, use `conclave region switch-over`, which loses nothing (manual: A lost home).";
+
+const TAKEN_OVER: &str = "\
+Home's keyrings and rules are this cluster's own now. Until the old home hears of this, it may still use and change them. Next:
+  1. Repeat the last revocations, which this cluster may have missed.
+  2. Take a backup: `conclave backup take`.
+  3. Link the other regions to this cluster.
+  4. When the old home runs again, make it the standby: `conclave region pair --web ADDRESSES_OF_THIS_CLUSTER`.";
+
+const TAKEN_BACK: &str = "\
+This cluster uses and changes its keyrings again. The other cluster still has their keys, and may have versions that this one lacks. Next:
+  1. Repeat the revocations that were made there.
+  2. If you still trust that cluster, make it the standby: `conclave region pair --web ADDRESSES_OF_THIS_CLUSTER`.";
+
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
     /// The id of home's cluster
@@ -147,15 +167,24 @@ pub(super) async fn give_back(
 
 pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(), CliError> {
     let share = share.open(session).await?;
-    let followed = session
+    let all = session
         .client()?
         .get_regions(v1::GetRegionsRequest {})
-        .await?
-        .home;
-    if let Some(home) = followed.as_ref().filter(|it| !it.taken_over) {
-        check_takeover(session, home)?;
+        .await?;
+    let is_fenced = all.home.as_ref().is_some_and(|it| it.has_fenced);
+    if let Some(home) = all.home.as_ref().filter(|it| is_fenced || !it.taken_over) {
+        let is_refused = |it: &v1::SharedKeyring| it.state() == v1::SharedKeyringState::Refused;
+        // A standby also takes over the rules on `*`.
+        if !is_fenced && all.pair.is_none() && home.keyrings.iter().all(is_refused) {
+            return Err(CliError::NothingDone {
+                problem: "this region has no keyring of its home".to_owned(),
+                remedy: "take over in another region, or run `conclave region leave`",
+            });
+        }
+        // The custodian sees what the takeover saves.
+        session.output.note(&home_text(home));
     }
-    let decision = decision_text(&Decision::TakeOver, followed.as_ref());
+    let decision = decision_text(&Decision::TakeOver, all.home.as_ref());
     let Ballot {
         client,
         set_id,
@@ -170,40 +199,12 @@ pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(),
             ..Default::default()
         })
         .await?;
-    let text = || {
-        match home.approvals_missing {
-        0 => "Home's keyrings and rules are this cluster's own now. Take a backup: `conclave backup take`.".to_owned(),
+    let text = || match home.approvals_missing {
+        0 if is_fenced => TAKEN_BACK.to_owned(),
+        0 => TAKEN_OVER.to_owned(),
         missing => counted(missing),
-    }
     };
     session.output.print(text, || home_json(&home))
-}
-
-/// A takeover cannot be undone, so the custodian sees what it saves.
-fn check_takeover(session: &Session, home: &v1::Home) -> Result<(), CliError> {
-    let keyrings = || {
-        home.keyrings
-            .iter()
-            .filter(|it| it.state() != v1::SharedKeyringState::Refused)
-    };
-    let (problem, remedy) = match keyrings().map(|it| it.lease_left_ms).max() {
-        None => (
-            "this region has no keyring of its home".to_owned(),
-            "take over in another region, or run `conclave region leave`",
-        ),
-        Some(0) => {
-            session.output.note(&home_text(home));
-            return Ok(());
-        }
-        Some(left_ms) => (
-            format!(
-                "this region has a lease for {} s more",
-                left_ms.div_ceil(1_000)
-            ),
-            "make sure that home stays off, and wait until the lease has ended",
-        ),
-    };
-    Err(CliError::NothingDone { problem, remedy })
 }
 
 /// Refuses another home than the named one.

@@ -32,6 +32,7 @@ Examples:
   conclaved dev --data ~/conclave   keeps the keys for the next start
   conclaved dev --nodes 3 --port 0  for tests: three nodes on free ports
   conclaved dev --regions 2         a home and two regions, which use the keys of `demo`
+  conclaved dev --regions 1 --pair  two sites that can exchange their roles
   conclaved dev --apply keys.toml   with the keys and rules of your application
   conclaved dev --vault --aws       with variables for the clients of Vault and AWS KMS, and for curl
 
@@ -57,6 +58,9 @@ pub(crate) struct DevArgs {
     /// Also runs this many regions: region1, region2, and so on. Each has its ports 10 above those of the cluster before it.
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=3))]
     regions: u16,
+    /// Pairs home, under the name main, with region1, so that `conclave region switch-over region1` works.
+    #[arg(long)]
+    pair: bool,
     /// Make the keys, aliases and rules in this file, as `conclave apply` does. `require` rules are left out.
     #[arg(long, value_name = "FILE")]
     apply: Option<PathBuf>,
@@ -98,6 +102,10 @@ fn destruction_wait(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub(crate) async fn run(args: &DevArgs) -> Result<()> {
+    ensure!(
+        !args.pair || args.regions > 0,
+        "a pair needs a region: add --regions 1"
+    );
     let stop = told_to_stop()?;
     let seed = args.apply.as_deref().map(Seed::read).transpose()?;
     let files = Files::open(args)?;
@@ -124,6 +132,10 @@ pub(crate) async fn run(args: &DevArgs) -> Result<()> {
         };
         let keyrings = seed.iter().flat_map(Seed::keyrings);
         let for_clients = clients::exports(&files, args, keyrings.collect()).await?;
+        if let Some((name, region)) = regions.first().filter(|_| args.pair) {
+            people::patiently(|| regions::pair(&files, region)).await?;
+            people::patiently(|| regions::link(&files, name, region)).await?;
+        }
         io::stdout().write_all(greeting(&files, args, &for_clients, &warnings)?.as_bytes())?;
         let dismissed = nodes.iter().map(|it| Box::pin(it.node.dismissed()));
         anyhow::bail!(select_all(dismissed).await.0)

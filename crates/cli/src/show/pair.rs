@@ -1,0 +1,111 @@
+//! Shows a pair of sites, or the proposal for one, with the next step.
+
+use crate::output::one_line;
+use conclave_client::v1::{self, PairState};
+use serde_json::{Value, json};
+
+/// Empty after a takeover, because the text of the other cluster says more.
+pub(crate) fn pair_text(pair: &v1::Pair) -> String {
+    let (own, other) = (&pair.name, &pair.other_name);
+    let mut lines = match pair.state() {
+        PairState::Unspecified | PairState::TakenOver => return String::new(),
+        PairState::Proposed => proposal_lines(pair),
+        PairState::Paired if pair.is_home => {
+            vec![format!(
+                "This site, {own}, is home. Site {other} is the standby."
+            )]
+        }
+        PairState::Paired => vec![format!(
+            "Site {other} is home. This site, {own}, is the standby."
+        )],
+        PairState::Switching => vec![format!(
+            "This site, {own}, is switching over to site {other}. Changes wait until that site has stepped up."
+        )],
+    };
+    if !pair.problem.is_empty() {
+        lines.push(format!(
+            "The last call to the other site has failed: {}",
+            one_line(&pair.problem)
+        ));
+    }
+    lines.join("\n")
+}
+
+/// What a custodian must know before an approval.
+pub(crate) fn consequences(pair: &v1::Pair) -> String {
+    let mut lines = vec![
+        heading(pair),
+        "The two sites then trust each other as the nodes of one cluster do:".to_owned(),
+        "  - They have one set of rules on *, which home changes. A name means the same caller in both.".to_owned(),
+        "  - Each accepts the certificates and credentials of the other.".to_owned(),
+        "  - An administrator can make the standby home, without custodians.".to_owned(),
+    ];
+    lines.extend(joining_rules(pair));
+    lines.join("\n")
+}
+
+pub(crate) fn pair_json(it: &v1::Pair) -> Value {
+    let state = it.state().as_str_name().trim_start_matches("PAIR_STATE_");
+    json!({
+        "state": state.to_lowercase(),
+        "name": it.name,
+        "other_name": it.other_name,
+        "other_cluster_id": hex::encode(&it.other_cluster_id),
+        "is_home": it.is_home,
+        "epoch": it.epoch,
+        "fingerprint": it.fingerprint,
+        "decision": it.decision,
+        "approvals_missing": it.approvals_missing,
+        "joining_rules": it.joining_rules,
+        "problem": it.problem,
+    })
+}
+
+/// Leaves out the other site's fingerprint, which a custodian must get from that site's people.
+fn proposal_lines(pair: &v1::Pair) -> Vec<String> {
+    let (own, other) = (&pair.fingerprint, &pair.other_name);
+    let own = if own.is_empty() {
+        "(ask an unsealed node)"
+    } else {
+        own
+    };
+    let mut lines = vec![
+        heading(pair),
+        format!("Fingerprint of this site, for the pair: {own}"),
+    ];
+    lines.extend(joining_rules(pair));
+    lines.push(String::new());
+    if pair.decision.is_empty() {
+        lines.push(format!("Site {other} has not answered yet. Its nodes must be unsealed, and both clusters need feature level 4."));
+        return lines;
+    }
+    lines.push(match pair.approvals_missing {
+        0 => "This site's custodians have approved. The pair forms by itself when those of the other site have, too.".to_owned(),
+        missing => format!(
+            "Custodians of this site who must still approve: {missing}. They get the fingerprint of site {other} from its custodians, and run:\n  \
+             conclave region approve-pair FINGERPRINT_OF_THE_OTHER_SITE"
+        ),
+    });
+    lines.push(format!(
+        "The custodians of site {other} get this site's fingerprint from ours, and run there:\n  conclave region approve-pair {own}"
+    ));
+    lines
+}
+
+fn heading(pair: &v1::Pair) -> String {
+    let role = if pair.is_home { "home" } else { "the standby" };
+    format!(
+        "A pair with site {} (cluster {}) is proposed. This site will be {role}.",
+        pair.other_name,
+        hex::encode(&pair.other_cluster_id)
+    )
+}
+
+fn joining_rules(pair: &v1::Pair) -> impl Iterator<Item = String> {
+    let rules = &pair.joining_rules;
+    let heading = (!rules.is_empty())
+        .then(|| "These rules of the standby will count in both sites:".to_owned());
+    heading
+        .into_iter()
+        .chain(rules.iter().map(|it| format!("  {}", one_line(it))))
+}
