@@ -28,8 +28,9 @@ class Relay:
         far_host, port = target.rsplit(":", 1)
 
         async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            far_reader, far_writer = await asyncio.open_connection(far_host, int(port))
-            await asyncio.gather(self._carry(reader, far_writer), self._carry(far_reader, writer))
+            with contextlib.suppress(ConnectionRefusedError), contextlib.closing(writer):
+                far_reader, far_writer = await asyncio.open_connection(far_host, int(port))
+                await asyncio.gather(self._carry(reader, far_writer), self._carry(far_reader, writer))
 
         server = await asyncio.start_server(connect, host, 0)
         return f"{host}:{server.sockets[0].getsockname()[1]}"
