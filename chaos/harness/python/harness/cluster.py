@@ -14,7 +14,7 @@ from typing import Any
 
 from .ports import free_port
 from .process import Process
-from .programs import PATIENCE_S, Command, Done, Failed, clock, run
+from .programs import PATIENCE_S, PROGRAMS, Command, Done, Failed, clock, run, search_path
 
 
 @dataclass
@@ -75,7 +75,14 @@ class Cluster:
 
 @contextmanager
 def dev_cluster(
-    folder: Path | None = None, *, nodes: int = 1, regions: int = 0, port: int | None = None, log: str = "error", behind_s: int = 0
+    folder: Path | None = None,
+    *,
+    nodes: int = 1,
+    regions: int = 0,
+    port: int | None = None,
+    log: str = "error",
+    behind_s: int = 0,
+    programs: Path = PROGRAMS,
 ) -> Iterator[Cluster]:
     """Runs an unsealed cluster with its files in `folder/cluster`. The default is a temporary folder.
 
@@ -88,10 +95,11 @@ def dev_cluster(
             # With `--port 0`, another test could take a port between two starts. `conclaved dev --help` has the offsets.
             offsets = (100 * kind + 10 * region + node for kind in range(6) for region in range(regions + 1) for node in range(nodes))
             line += f" --nodes {nodes} --port {port or free_port(*offsets)}"
-        process = stack.enter_context(Process(line, folder / "conclaved.log", clock(behind_s)))
+        variables = clock(behind_s) | ({} if programs == PROGRAMS else search_path(programs))
+        process = stack.enter_context(Process(line, folder / "conclaved.log", variables))
         greeting = process.says(r"(?m)^# Ready.*\n").said
         exports = {name: shlex.split(value)[0] for name, value in re.findall(r"(?m)^export (CONCLAVE_\w+)=(.*)", greeting)}
-        cluster = Cluster(folder, clock(behind_s) | exports, behind_s)
+        cluster = Cluster(folder, variables | exports, behind_s)
         cluster.process = process
         yield cluster
         # A cluster that tests share never sees their exceptions, so it always shows its errors.

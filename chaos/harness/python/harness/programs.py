@@ -58,4 +58,8 @@ def words(command: Command) -> list[str]:
 
 
 def environment(variables: Variables) -> dict[str, str]:
-    return {"PATH": f"{PROGRAMS}:{os.environ['PATH']}:/usr/sbin", **(variables or {})}
+    return {**search_path(PROGRAMS), **(variables or {})}
+
+
+def search_path(programs: Path) -> dict[str, str]:
+    return {"PATH": f"{programs}:{os.environ['PATH']}:/usr/sbin"}
