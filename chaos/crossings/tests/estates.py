@@ -88,10 +88,15 @@ class Estate(ExitStack):
     def opens(self, name: str) -> bool:
         return self.opened(name) == set(self.ciphertexts)
 
-    def add_region(self, lease: str = "1h") -> None:
-        self.home.link("eu", self["eu"])
-        self.home.share("pay", "eu", lease)
-        until(lambda: self.opens("eu"), "the region serves")
+    def add_region(self, lease: str = "1h", name: str = "eu") -> None:
+        self.home.link(name, self[name])
+        self.home.share("pay", name, lease)
+        until(lambda: self.opens(name), "the region serves")
+
+    def add_standby(self) -> None:
+        """The sites of the pair call each other `main` and `twin`."""
+        self.add_region(name="twin")
+        self["twin"].pair_with(self.home, home=self.home)
 
     def back_up(self, name: str) -> None:
         site = self[name]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from cryptography import x509
 from estates import Estate
 from harness import PATIENCE_S, documents, listens, run, split, until
+from scenes import PLAINTEXT
 
 CUSTODIANS = "alice", "bob"
 
@@ -211,6 +212,97 @@ REGIONS = [
         ],
         (lose_version,),
         has_home=False,
+    ),
+]
+
+# A pair
+
+
+def propose_pair() -> Row:
+    line = "region pair --web {twin.addresses[web]} --other-name main"
+    return Row(line, lambda it: it["twin"].pair().get("state") == "proposed", at="twin")
+
+
+def approve_pair(has_formed) -> list:
+    """One custodian of each site decides nothing, and neither do all custodians of one site."""
+
+    def lacks(at: str, count: int):
+        return lambda it: [it[at].pair()[name] for name in ("state", "approvals_missing")] == ["proposed", count]
+
+    return [
+        *(note(f"keys_of_{at}", lambda it, at=at: until(it[at].pair_fingerprint)) for at in ("home", "twin")),
+        *vote("region approve-pair {keys_of_home}", lacks("twin", 1), lacks("twin", 0), at="twin", by_id=True),
+        *vote("region approve-pair {keys_of_twin}", lacks("home", 1), lambda it: until(lambda: has_formed(it)), by_id=True),
+    ]
+
+
+def is_home(home: str, standby: str):
+    return lambda it: it[home].is_home_of(it[standby])
+
+
+def rotate(at: str):
+    """Both sites must open what the new version encrypts."""
+
+    def step(estate: Estate) -> None:
+        estate[at]("key rotate pay/first")
+        estate.encrypt(at)
+        until(lambda: estate.opens("home") and estate.opens("twin"), "both sites have the new version")
+
+    return step
+
+
+def switch_over(at: str, to: str, name: str) -> Row:
+    """If the command was cut, the sites finish the switchover without it."""
+
+    def holds(estate: Estate) -> bool:
+        until(lambda: "switching" not in (estate[it].pair()["state"] for it in (at, to)), "the switchover ends")
+        return estate[to].is_home_of(estate[at])
+
+    return Row(f"region switch-over {name}", holds, at=at)
+
+
+def fence_home(estate: Estate) -> None:
+    """Home has a version that the other site lacks. That one takes over, and makes a version of its own."""
+    estate["twin"].cut_off(estate.home)
+    estate.home.attempt("key rotate pay/first --timeout 1s")
+    answer = until(lambda: estate.home.vault(estate.token, "pay/encrypt/first", plaintext=PLAINTEXT, key_version=2))
+    estate.ciphertexts.append(answer.json()["data"]["ciphertext"])
+    estate.stop("home")
+    estate["twin"].follow(estate.home)
+    estate["twin"].vote("region take-over")
+    estate["twin"]("key rotate pay/first")
+    estate.encrypt("twin")
+    estate.start("home")
+    until(estate.home.is_fenced, "home hears of the takeover")
+    assert not estate.opened("home"), "a fenced home serves"
+
+
+def is_whole_again(estate: Estate) -> bool:
+    return estate["twin"].is_home_of(estate.home) and estate.opens("twin") and estate.opens("home")
+
+
+def add_twin(estate: Estate) -> None:
+    estate.add_region(name="twin")
+
+
+TWIN = note("twin", lambda it: it["twin"])
+TO_TWIN, TO_HOME = switch_over("home", "twin", "twin"), switch_over("twin", "home", "main")
+WAY_BACK = [TWIN, propose_pair(), *approve_pair(is_whole_again), TO_HOME, rotate("home")]
+# `test_pair.py` restores the sites of a pair.
+PAIRS = [
+    Procedure("pair", [TWIN, propose_pair(), *approve_pair(is_home("home", "twin"))], (add_twin,), restores=None),
+    Procedure("switch over and back", [TO_TWIN, TO_HOME], (Estate.add_standby,), restores=None),
+    Procedure(
+        "change in each home", [TO_TWIN, rotate("twin"), TO_HOME, rotate("home")], (Estate.add_standby,), has_home=False, restores=None
+    ),
+    Procedure("the way back", WAY_BACK, (Estate.add_standby, fence_home), has_home=False, restores=None),
+    Procedure("the way back without a pair", WAY_BACK, (add_twin, fence_home), has_home=False, restores=None),
+    Procedure(
+        "take the keyrings back",
+        vote("region take-over", lambda it: not it.opened("home"), lambda it: not it.home.is_fenced() and it.opened("home")),
+        (Estate.add_standby, fence_home),
+        has_home=False,
+        restores=None,
     ),
 ]
 
@@ -544,4 +636,4 @@ CERTIFICATES = [
     ),
 ]
 
-PROCEDURES = REGIONS + CUSTODY + MEMBERS + CERTIFICATES
+PROCEDURES = REGIONS + PAIRS + CUSTODY + MEMBERS + CERTIFICATES

@@ -107,6 +107,27 @@ class Site:
     def share(self, keyring: str, name: str, lease: str) -> None:
         until(lambda: self.attempt(f"region share {keyring} {name} --lease {lease}").returncode == 0, "home hears the region")
 
+    def pair_with(self, other: "Site", home: "Site") -> None:
+        """This site proposes. It is the region, or it has taken over."""
+        self(f"region pair --web {self.addresses['web']} --other-name main")
+        fingerprints = [until(it.pair_fingerprint) for it in (other, self)]
+        for site, fingerprint in zip((self, other), fingerprints, strict=True):
+            site.vote(f"region approve-pair {fingerprint}")
+        until(lambda: home.is_home_of(other if home is self else self), lambda: f"the pair forms: {self.pair()}, {other.pair()}")
+
+    def pair(self) -> dict:
+        return self("region status").get("pair") or {}
+
+    def pair_fingerprint(self) -> str | None:
+        """None until the other site has answered."""
+        return pair["fingerprint"] if (pair := self.pair()).get("decision") else None
+
+    def is_home_of(self, standby: "Site") -> bool:
+        return [(it.get("state"), it.get("is_home")) for it in (self.pair(), standby.pair())] == [("paired", True), ("paired", False)]
+
+    def is_fenced(self) -> bool:
+        return bool((self.status() or {}).get("has_fenced"))
+
     def status(self) -> dict:
         return self("region status")["home"]
 

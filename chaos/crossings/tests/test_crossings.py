@@ -1,4 +1,4 @@
-"""Runs each row in five situations. Success must mean that the whole effect holds, and all that the row does not end must still open.
+"""Runs each row in each situation. Success must mean that the whole effect holds, and all that the row does not end must still open.
 
 The effect of a row is what it changes when nothing disturbs it.
 """
@@ -57,6 +57,21 @@ def undisturbed() -> tuple[list[Scene], dict]:
     return scenes, {it.row: Effect(after[it] - before[it], before[it] - after[it], before[it] & after[it]) for it in scenes}
 
 
+def fence(home: Site, twin: Site) -> None:
+    """The standby takes over while it calls a wrong port, and then finds home again."""
+    home("region wait")
+    twin.cut_off(home)
+    twin.vote("region take-over")
+    twin.follow(home)
+    until(home.is_fenced, "home hears of the takeover")
+
+
+def go_back(home: Site, twin: Site, keyrings: set[str]) -> None:
+    twin.pair_with(home, home=twin)
+    until(lambda: home.leased() >= keyrings, "the old home has the keyrings again")
+    twin("region switch-over main")
+
+
 class Crossings(unittest.TestCase):
     def setUp(self):
         self.effects = undisturbed()[1]
@@ -108,6 +123,60 @@ class Crossings(unittest.TestCase):
             is_done[it] or it.act()
         for it, facts in stage.facts(scenes).items():
             self.judge(it, facts, True)
+
+    def scenes_in_a_pair(self) -> tuple[Stage, Site, list[Scene]]:
+        cli = self.enterContext(dev_cluster(regions=1))
+        stage, twin = Stage(Site.of(cli)), Site.of(cli, "region1")
+        scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends])
+        for it in scenes:
+            it.with_approval("region share {ring} region1 --lease 1h")
+        twin.pair_with(stage.home, home=stage.home)
+        return stage, twin, scenes
+
+    def judge_both_sites(self, stage: Stage, twin: Site, scenes: list[Scene]):
+        until(lambda: twin.leased() >= {it.ring for it in scenes}, "the standby has all leases")
+        stage.home("region wait")
+        for it, facts in stage.facts(scenes).items():
+            self.judge(it, facts, True)
+            with self.subTest(it.row.name):
+                self.assertEqual(it.uses(twin), it.uses(stage.home) - {"admin opens the data key"}, "the sites differ")
+
+    @slow
+    def test_before_a_switchover_and_a_takeover(self):
+        """The old home erases its copy on the way back. So all facts have then come from the other site."""
+        stage, twin, scenes = self.scenes_in_a_pair()
+        for it in scenes:
+            self.assertTrue(it.act(), f"{it.row.name}: {getattr(it, 'error', None)}")
+        stage.home("region switch-over region1")
+        twin("region switch-over main")
+        self.judge_both_sites(stage, twin, scenes)
+        fence(stage.home, twin)
+        go_back(stage.home, twin, {it.ring for it in scenes})
+        self.judge_both_sites(stage, twin, scenes)
+
+    @slow
+    def test_in_a_standby(self):
+        """The standby passes a row on to home, or refuses it."""
+        stage, twin, scenes = self.scenes_in_a_pair()
+        stage.home("region switch-over region1")
+        refused = [it for it in scenes if not it.act()]
+        twin("region switch-over main")
+        for it in refused:
+            with self.subTest(it.row.name):
+                self.assertIn("home", str(it.error))
+            it.act()
+        self.judge_both_sites(stage, twin, scenes)
+
+    @slow
+    def test_in_a_fenced_home(self):
+        """The way back would lose what a fenced home acknowledges."""
+        stage, twin, scenes = self.scenes_in_a_pair()
+        fence(stage.home, twin)
+        refused = [it for it in scenes if not it.act(timeout="2s")]
+        go_back(stage.home, twin, {it.ring for it in scenes})
+        for it in refused:
+            it.act()
+        self.judge_both_sites(stage, twin, scenes)
 
     @slow
     def test_interrupted_after_each_piece_that_the_client_sends(self):

@@ -7,7 +7,7 @@ import unittest
 
 from estates import Estate
 from harness import slow, until
-from procedures import PROCEDURES, Procedure, Row
+from procedures import PAIRS, PROCEDURES, TO_HOME, TO_TWIN, Procedure, Row, rotate
 
 CHOSEN = [it for it in PROCEDURES if any(re.search(os.environ.get("ROWS", ""), row.name) for row in it.rows)]
 
@@ -90,6 +90,14 @@ class Procedures(unittest.TestCase):
             self.follow(procedure, cross)
 
         self.each((it for it in CHOSEN if it.has_home), situation)
+
+    def test_in_a_pair_which_then_switches_over_and_back(self):
+        def situation(procedure: Procedure) -> None:
+            self.estate.add_standby()
+            self.follow(procedure, self.succeed)
+            self.follow(Procedure("switch", [TO_TWIN, rotate("twin"), TO_HOME, rotate("home")]), self.succeed)
+
+        self.each((it for it in CHOSEN if it.has_home and it not in PAIRS), situation)
 
     def test_interrupted_after_each_piece_that_the_client_sends(self):
         def cross(row: Row) -> None:
