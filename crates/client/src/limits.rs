@@ -70,5 +70,7 @@ macro_rules! limited {
 }
 
 pub(crate) use limited;
-/// After this long, a client with regions finds out again which cluster is nearest.
+/// After this long, a client with regions finds out again which cluster is nearest, and whether the first cluster answers reads.
 pub(crate) const NEAREST_KNOWN_FOR: Duration = Duration::from_secs(30);
+/// A home and its 16 regions.
+pub(crate) const SITES_MAX: usize = 17;

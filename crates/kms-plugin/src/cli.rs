@@ -12,7 +12,8 @@ Examples:
 
 Connection: from the environment, as for `conclave`: CONCLAVE_ENDPOINTS with commas between the
 nodes, CONCLAVE_CA, CONCLAVE_CERT and CONCLAVE_CERT_KEY. Its principal needs the role user on the
-keyring of the key.";
+keyring of the key. To fail over to a second site, also set CONCLAVE_ENDPOINTS_2, CONCLAVE_CA_2, and
+the id of its cluster in CONCLAVE_REGION_2.";
 
 /// The command line.
 #[derive(Debug, Parser)]
@@ -30,7 +31,7 @@ pub(crate) struct Cli {
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     #[arg(default_value = "purpose=kubernetes-secrets")]
     pub(crate) context: Vec<(String, String)>,
-    /// Only prove that the key can be used, and print the key id that Kubernetes will see
+    /// Only prove that the key can be used in each site, and print the key id that Kubernetes will see
     #[arg(long)]
     pub(crate) check: bool,
 }

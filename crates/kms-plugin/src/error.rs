@@ -12,6 +12,8 @@ pub(crate) enum PluginError {
     Client(#[from] ClientError),
     #[error("{}", .0.message())]
     Refused(#[from] Status),
+    #[error("the site at {nodes} cannot serve the key: {problem}")]
+    OtherSite { nodes: String, problem: String },
     #[error(
         "another process listens at {path}; what to do: stop the other plugin, or choose another --socket"
     )]

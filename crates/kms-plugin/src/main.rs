@@ -53,16 +53,31 @@ fn main() -> ExitCode {
 }
 
 async fn run(cli: Cli) -> Result<(), PluginError> {
-    let mut config = ClientConfig::from_environment()?.with_deadline(USE_MAX);
-    config.attempt = ATTEMPT_MAX;
-    let context = cli.context.into_iter().collect();
-    let door = Door::new(Services(Client::connect(config)?), cli.key, context);
-    if cli.check {
-        let key_id = door.prove(&Presented::default()).await?;
-        drop(writeln!(io::stdout(), "{key_id}"));
-        return Ok(());
+    let connect = |mut config: ClientConfig| {
+        config.attempt = ATTEMPT_MAX;
+        Client::connect(config.with_deadline(USE_MAX))
+    };
+    let first = connect(ClientConfig::from_environment()?)?;
+    let others = ClientConfig::regions_from_environment()?.into_iter();
+    let others = others.map(connect).collect::<Result<Vec<_>, _>>()?;
+    let door = |client| {
+        let context = cli.context.iter().cloned().collect();
+        Door::new(Services(client), cli.key.clone(), context)
+    };
+    if !cli.check {
+        return serve(door(first.with_regions(others)), &cli.socket).await;
     }
-    serve(door, &cli.socket).await
+    // Each site alone, so that a mistake shows before the first site fails.
+    let key_id = door(first).prove(&Presented::default()).await?;
+    for other in others {
+        let nodes = other.endpoints().collect::<Vec<_>>().join(",");
+        if let Err(error) = door(other).prove(&Presented::default()).await {
+            let problem = error.message().to_owned();
+            return Err(PluginError::OtherSite { nodes, problem });
+        }
+    }
+    drop(writeln!(io::stdout(), "{key_id}"));
+    Ok(())
 }
 
 /// Serves until a signal ends the process.

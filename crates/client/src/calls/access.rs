@@ -4,9 +4,9 @@ use super::unary;
 
 unary! { access:
     /// Adds and removes rules of one keyring, or rules on `*`.
-    change_rules = CHANGE_RULES(ChangeRulesRequest) -> ChangeRulesResponse;
+    change_rules = CHANGE_RULES(ChangeRulesRequest) -> ChangeRulesResponse => at_home();
     /// One page of the rules that the caller may see.
-    list_rules = LIST_RULES(ListRulesRequest) -> ListRulesResponse;
+    list_rules = LIST_RULES(ListRulesRequest) -> ListRulesResponse => at_home();
     /// Says whether the rules allow an act, and why.
     test_access = TEST_ACCESS(TestAccessRequest) -> TestAccessResponse;
     /// One page of the proposals that the caller has made or can approve.
@@ -18,9 +18,9 @@ unary! { access:
     /// One page of the issuers that rules name, and their keys.
     list_issuers = LIST_ISSUERS(ListIssuersRequest) -> ListIssuersResponse;
     /// Replaces the public keys of an issuer.
-    refresh_issuer = REFRESH_ISSUER(RefreshIssuerRequest) -> Issuer;
+    refresh_issuer = REFRESH_ISSUER(RefreshIssuerRequest) -> Issuer => at_home();
     /// Makes a shared secret, and the rule that you must add for it.
-    draw_credential = DRAW_CREDENTIAL(DrawCredentialRequest) -> DrawCredentialResponse;
+    draw_credential = DRAW_CREDENTIAL(DrawCredentialRequest) -> DrawCredentialResponse => at_home();
     /// Lets the caller add one passkey in the console.
     invite_passkey = INVITE_PASSKEY(InvitePasskeyRequest) -> InvitePasskeyResponse;
     /// Lets one of the caller's passkeys work for another year.
@@ -34,9 +34,9 @@ unary! { access:
     /// The caller's principal.
     who_am_i = WHO_AM_I(WhoAmIRequest) -> WhoAmIResponse;
     /// Deprecated: use [`change_rules`](Self::change_rules). Gives a principal a role.
-    grant = GRANT(GrantRequest) -> GrantResponse;
+    grant = GRANT(GrantRequest) -> GrantResponse => at_home();
     /// Deprecated: use [`change_rules`](Self::change_rules). Takes a role back.
-    revoke = REVOKE(RevokeRequest) -> RevokeResponse;
+    revoke = REVOKE(RevokeRequest) -> RevokeResponse => at_home();
     /// Deprecated: use [`list_rules`](Self::list_rules). The roles that the caller may see.
     list_grants = LIST_GRANTS(ListGrantsRequest) -> ListGrantsResponse;
 }

@@ -14,10 +14,11 @@ pub use audit::AuditTail;
 pub use cluster::BackupStream;
 pub use uses::{DataKey, DataKeyPair, Decrypted, SharedSecret};
 
-/// Writes a method for each unary call of one service.
+/// Writes a method for each unary call of one service. After `=>` comes the function of `Route` for the call, and the field that it reads.
 macro_rules! unary {
     ($service:ident: $(
-        $(#[$doc:meta])* $method:ident = $rpc:ident($request:ident) -> $answer:ident $(, $client:ident)?;
+        $(#[$doc:meta])* $method:ident = $rpc:ident($request:ident) -> $answer:ident $(, $client:ident)?
+            $(=> $route:ident($($field:ident)?))?;
     )+) => {
         impl $crate::Client {
             $(
@@ -35,7 +36,8 @@ macro_rules! unary {
                         client: &$crate::Client,
                         request: $crate::v1::$request,
                     ) -> $crate::client::Call<'_, $crate::v1::$answer> {
-                        client.call(conclave_proto::methods::$service::$rpc, request)
+                        let route = None$(.or($crate::client::route::Route::$route($(&request.$field)?)))?;
+                        client.call_by(route, conclave_proto::methods::$service::$rpc, request)
                     }
                     let client = self;
                     $(let client = &client.$client();)?

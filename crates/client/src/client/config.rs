@@ -3,7 +3,7 @@
 use crate::channel::check_endpoint;
 use crate::client::login::{Login, Proof, contains_secret};
 use crate::error::ClientError;
-use crate::limits::{ATTEMPT_MAX, CONNECTIONS_MAX, DEADLINE_DEFAULT, ENDPOINTS_MAX};
+use crate::limits::{ATTEMPT_MAX, CONNECTIONS_MAX, DEADLINE_DEFAULT, ENDPOINTS_MAX, SITES_MAX};
 use conclave_env::os::OsEntropy;
 use conclave_env::{Entropy, Network, RemoteIdentity};
 use conclave_tls::{TlsDialer, TlsNetwork};
@@ -11,6 +11,9 @@ use conclave_types::ClusterId;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The variables that no site takes from the first.
+const OF_ONE_SITE: [&str; 3] = ["CONCLAVE_ENDPOINTS", "CONCLAVE_REGION", "CONCLAVE_WEB"];
 
 /// The configuration of a client.
 #[derive(Clone)]
@@ -67,6 +70,44 @@ impl ClientConfig {
     /// [`ClientError::Variable`] names one that is not set, [`ClientError::Tls`] says what is wrong with a file.
     pub fn from_environment() -> Result<Self, ClientError> {
         Self::from_variables(conclave_input::variable)
+    }
+
+    /// Reads the other sites from the environment, for [`Client::with_regions`](crate::Client::with_regions). Empty if there is none.
+    ///
+    /// The variables of the second site end in `_2`, and so on up to `_17`. A site needs `CONCLAVE_ENDPOINTS_2`, and its cluster's id
+    /// in `CONCLAVE_REGION_2` or, for logins, `CONCLAVE_WEB_2`. Each other variable of [`ClientConfig::from_environment`] counts for
+    /// all sites, unless a site has its own, such as `CONCLAVE_CA_2`.
+    ///
+    /// # Errors
+    /// [`ClientError::Tls`] names a variable that a site lacks, or says what is wrong with a file.
+    pub fn regions_from_environment() -> Result<Vec<Self>, ClientError> {
+        Self::regions_from_variables(conclave_input::variable)
+    }
+
+    fn regions_from_variables(
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Vec<Self>, ClientError> {
+        let own = |name: &str, site: usize| variable(&format!("{name}_{site}"));
+        let is_named = |site: &usize| {
+            let mut names = OF_ONE_SITE.iter().chain(&["CONCLAVE_CA"]);
+            names.any(|name| own(name, *site).is_some())
+        };
+        let read = |site| {
+            let given = |name: &str| {
+                own(name, site).or_else(|| variable(name).filter(|_| !OF_ONE_SITE.contains(&name)))
+            };
+            let logs_in = given("CONCLAVE_TOKEN_FILE").or_else(|| given("CONCLAVE_SVID"));
+            let [endpoints, region, web] = OF_ONE_SITE;
+            let needed = [endpoints, if logs_in.is_some() { web } else { region }];
+            // Without this check, the mistake would show only when the first site fails.
+            if let Some(name) = needed.into_iter().find(|name| given(name).is_none()) {
+                let problem =
+                    format!("the variable {name}_{site} is not set, and site {site} needs it");
+                return Err(ClientError::Tls { problem });
+            }
+            Self::from_variables(given)
+        };
+        (2..=SITES_MAX).filter(is_named).map(read).collect()
     }
 
     fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Result<Self, ClientError> {
@@ -291,6 +332,33 @@ mod tests {
             "CONCLAVE_CERT_KEY",
         ]);
         assert!(all.contains("cannot read /nowhere"), "{all}");
+    }
+
+    #[test]
+    fn another_site_takes_only_the_files_from_the_first() {
+        let problem = |more: &str| {
+            let all = format!("ENDPOINTS REGION WEB CA CERT CERT_KEY {more}");
+            let variable = |name: &str| {
+                let name = name.strip_prefix("CONCLAVE_")?;
+                let is_set = all.split(' ').any(|it| it == name);
+                is_set.then(|| match name {
+                    "REGION_2" => "ab".repeat(16),
+                    _ => format!("/nowhere/{name}"),
+                })
+            };
+            let sites = ClientConfig::regions_from_variables(variable);
+            sites.map_or_else(|it| it.to_string(), |it| format!("{} sites", it.len()))
+        };
+        for (more, expected) in [
+            ("", "0 sites"),
+            ("CA_3", "CONCLAVE_ENDPOINTS_3 is not set"),
+            ("ENDPOINTS_17", "CONCLAVE_REGION_17 is not set"),
+            ("ENDPOINTS_2 TOKEN_FILE", "CONCLAVE_WEB_2 is not set"),
+            ("ENDPOINTS_2 REGION_2", "cannot read /nowhere/C"),
+            ("ENDPOINTS_2 WEB_2 TOKEN_FILE CA_2", "/nowhere/CA_2"),
+        ] {
+            assert!(problem(more).contains(expected), "{}", problem(more));
+        }
     }
 
     #[test]

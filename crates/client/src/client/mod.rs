@@ -2,9 +2,11 @@
 
 pub(crate) mod config;
 mod discovery;
+mod failover;
 pub(crate) mod login;
 mod regions;
 mod renewal;
+pub(crate) mod route;
 mod uses;
 
 use crate::channel::{Networks, Node};
@@ -12,6 +14,7 @@ use crate::client::config::ClientConfig;
 use crate::client::discovery::Discovery;
 use crate::client::regions::Clusters;
 use crate::client::renewal::Renewal;
+use crate::client::route::Route;
 use crate::error::{CallFailure, ClientError};
 use crate::limits::{ATTEMPTS_MAX, BALANCER_TRIES, REQUEST_BYTES_MAX, limited};
 use crate::pool::Pool;
@@ -25,6 +28,7 @@ use prost::Message;
 use std::error::Error as _;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::client::Grpc;
@@ -48,6 +52,8 @@ pub struct Client {
     discovery: Option<Arc<Discovery>>,
     /// Only with regions.
     clusters: Option<Arc<Clusters>>,
+    /// Only for one cluster's turn at a call: whether the call may have taken effect there.
+    left_open: Option<Arc<AtomicBool>>,
     networks: Arc<Networks>,
     renewal: Option<Arc<Renewal>>,
     entropy: Arc<dyn Entropy>,
@@ -93,6 +99,7 @@ impl Client {
             discovery: learns_members.then(|| Arc::new(Discovery::new(given.clone()))),
             given,
             clusters: None,
+            left_open: None,
             networks,
             renewal,
             entropy,
@@ -169,6 +176,7 @@ impl Client {
             given,
             discovery: None,
             clusters: None,
+            left_open: None,
             ..self.clone()
         }
     }
@@ -234,21 +242,39 @@ impl Client {
     pub(crate) fn call<Q: ApiRequest, A: Message + Default + 'static>(
         &self,
         method: Method<Q, A>,
+        message: Q,
+    ) -> Call<'_, A> {
+        self.call_by(None, method, message)
+    }
+
+    /// Like [`Client::call`]. With regions, the route says which other clusters may answer.
+    pub(crate) fn call_by<Q: ApiRequest, A: Message + Default + 'static>(
+        &self,
+        route: Option<Route>,
+        method: Method<Q, A>,
         mut message: Q,
     ) -> Call<'_, A> {
         message.identify(|| self.request_id().to_vec());
         let (bytes, message) = (message.encoded_len(), Zeroizing::new(message));
-        let answer = self.call_erased(method.erase(), Outgoing::new(message), bytes);
+        let answer = self.call_erased(route, method.erase(), Outgoing::new(message), bytes);
         Box::pin(async { answer.await.map(Received::into_message) })
     }
 
     /// All unary calls share this code (docs/adr/0047).
     fn call_erased(
         &self,
+        route: Option<Route>,
         method: AnyMethod,
         message: Outgoing,
         bytes: usize,
     ) -> Call<'_, Received> {
+        if let Some((clusters, route)) = self.clusters.as_ref().zip(route) {
+            let ask = move |client: Self| -> Call<'static, Received> {
+                let message = message.clone();
+                Box::pin(async move { client.call_erased(None, method, message, bytes).await })
+            };
+            return Box::pin(clusters.call(self, route, ask));
+        }
         let invoke = move |channel, request| async move {
             check_length(bytes)?;
             let answer = method.call(limited!(Grpc<_>, channel), request).await;
@@ -315,9 +341,18 @@ impl Client {
             } else {
                 0
             };
+            let failure = || CallFailure::from_status(&status, node.address(), attempt);
+            if verdict != Verdict::Final && leaves_open(&status) {
+                open = Some(more_telling(open, failure()));
+            } else if status.source().is_none() {
+                told = Some(failure());
+            }
+            let has_tried_all = attempt as usize >= pool.len();
             let may_be_balancer =
                 pool.len() == 1 && is_out_of_service(&status) && node.reconnect(reconnects);
-            let give_up = if may_be_balancer && hopeless > 0 {
+            let give_up = if self.ends_turn(open.is_some(), has_tried_all) {
+                true
+            } else if may_be_balancer && hopeless > 0 {
                 hopeless >= BALANCER_TRIES || attempt >= ATTEMPTS_MAX || Instant::now() >= end
             } else {
                 verdict == Verdict::Final
@@ -325,15 +360,9 @@ impl Client {
                     || attempt >= ATTEMPTS_MAX
                     || !self.pause_before(&pool, attempt, end).await
             };
-            let failure = || CallFailure::from_status(&status, node.address(), attempt);
-            if verdict != Verdict::Final && leaves_open(&status) {
-                open = Some(more_telling(open, failure()));
-            } else if status.source().is_none() {
-                told = Some(failure());
-            }
             // A node that is down must not hide that the others refuse the certificate.
             is_refused = is_about_certificate(&status) || (is_refused && verdict != Verdict::Final);
-            let is_due = is_refused && (give_up || attempt as usize >= pool.len());
+            let is_due = is_refused && (give_up || has_tried_all);
             if let Some((renewal, round)) = login.take_if(|_| is_due) {
                 match Box::pin(renewal.replace(round, status.code(), end)).await {
                     Ok(()) if Instant::now() < end => {
@@ -345,18 +374,7 @@ impl Client {
                 }
             }
             if give_up {
-                // The last attempt may say "nothing was done", but an earlier one may have done something.
-                // And what a node said tells more than a node that cannot be reached.
-                let earlier = if status.code() == Code::Unauthenticated {
-                    open
-                } else {
-                    open.or(told).filter(|_| verdict != Verdict::Final)
-                };
-                let failure = CallFailure {
-                    attempts: attempt,
-                    ..earlier.unwrap_or_else(failure)
-                };
-                return Err(ClientError::Call(Box::new(failure)));
+                return Err(most_telling(failure(), verdict, open, told));
             }
         }
     }
@@ -385,6 +403,25 @@ impl Client {
         }
         Instant::now() < end
     }
+}
+
+/// The last attempt may say "nothing was done", but an earlier one may have done something. And what a node said tells more than a node
+/// that cannot be reached.
+fn most_telling(
+    last: CallFailure,
+    verdict: Verdict,
+    open: Option<CallFailure>,
+    told: Option<CallFailure>,
+) -> ClientError {
+    let earlier = if last.code == Code::Unauthenticated || last.reason == Reason::AskHome {
+        open
+    } else {
+        open.or(told).filter(|_| verdict != Verdict::Final)
+    };
+    ClientError::Call(Box::new(CallFailure {
+        attempts: last.attempts,
+        ..earlier.unwrap_or(last)
+    }))
 }
 
 /// The last attempt is short, and its silence says less than which region a change waits for.

@@ -1,4 +1,4 @@
-//! Sends each use of a key to the nearest cluster, and to another if that one cannot serve it.
+//! The clusters of a client with regions. Each use of a key goes to the nearest, and to another if that one cannot serve it.
 
 use super::Client;
 use super::uses::AnyUse;
@@ -11,38 +11,54 @@ use futures::future::select_ok;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Code;
-use zeroize::Zeroize as _;
+use zeroize::Zeroizing;
 
-const HOME: usize = 0;
-/// A region lacks keys that are not shared, and for a moment those that are new.
-const ONLY_AT_HOME: [Reason; 4] = [
-    Reason::AskHome,
-    Reason::KeyNotFound,
-    Reason::VersionNotFound,
-    Reason::DataKeyNotFound,
-];
+/// Home, until a switchover or a takeover. Its keyrings that are not shared never move.
+pub(super) const FIRST: usize = 0;
 
 pub(super) struct Clusters {
-    /// Home first.
     all: Vec<Client>,
     nearest: AtomicUsize,
     /// When the last race began, and the race if it is not the first.
     race: OnceCell<Mutex<(Instant, JoinSet<()>)>>,
+    /// The cluster that has answered the last read or change in place of the first, and since when.
+    stand_in: Mutex<Option<(usize, Instant)>>,
+}
+
+/// Why another cluster may serve a use.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lack {
+    /// The other site of a pair has no rules for a keyring that is not shared.
+    Rule,
+    /// A region lacks keys that are not shared, and for a moment those that are new.
+    Key,
+    /// The cluster is down, has no lease, or is not home.
+    Service,
 }
 
 impl Client {
-    /// This client of a home, with clients of its regions. A use of a key goes to the cluster that answers first, and to the others if
-    /// that cluster has no lease, is down, or lacks the key. All other calls go to home.
+    /// This client of a home, with clients of its regions.
+    ///
+    /// A use of a key goes to the cluster that answers first, and to the others if that cluster has no lease, is down, or lacks the
+    /// key. Reads and changes of keys go to this client's cluster, and to the others if it is down or is no longer home. A change goes
+    /// on only if it has certainly done nothing. A read that a region answers is no acknowledgement of a change.
+    /// `docs/operate/failover.md` has the details.
     #[must_use]
     pub fn with_regions(&self, regions: impl IntoIterator<Item = Self>) -> Self {
+        let all: Vec<_> = std::iter::once(self.clone()).chain(regions).collect();
+        if all.len() == 1 {
+            return self.clone();
+        }
         let clusters = Clusters {
-            all: std::iter::once(self.clone()).chain(regions).collect(),
-            nearest: AtomicUsize::new(HOME),
+            all,
+            nearest: AtomicUsize::new(FIRST),
             race: OnceCell::new(),
+            stand_in: Mutex::default(),
         };
         Self {
             clusters: Some(Arc::new(clusters)),
@@ -60,50 +76,65 @@ impl Clusters {
     ) -> Result<Reply, ClientError> {
         let end = Instant::now() + caller.deadline;
         let nearest = self.nearest(caller).await;
-        let mut order = std::iter::once(nearest)
-            .chain((HOME..self.all.len()).filter(|it| *it != nearest))
-            .peekable();
-        let (mut failure, mut has_moved) = (None, false);
-        while let Some(place) = order.next() {
+        let (mut kept, mut kept_weight, mut has_moved) = (None, 0, false);
+        for (asked, place) in (1..).zip(self.order(nearest)) {
             let left = end.saturating_duration_since(Instant::now());
-            let client = Client {
-                deadline: if order.peek().is_some() {
-                    left / 2
-                } else {
-                    left
-                },
-                traceparent: caller.traceparent.clone(),
-                ..self.all[place].clone()
-            };
+            let is_last = asked == self.all.len();
+            let client = self.client(place, caller, if is_last { left } else { left / 2 });
             let answer = client.use_key_here(request).await;
-            if place != HOME && answer.as_ref().is_ok_and(lacks_item) {
-                v1::UseReply {
-                    result: answer.ok(),
-                    ..Default::default()
-                }
-                .zeroize();
-                continue;
-            }
-            let is_out = answer.as_ref().is_err_and(is_out_of_service);
-            let lacks_key = place != HOME
-                && answer
-                    .as_ref()
-                    .is_err_and(|error| ONLY_AT_HOME.iter().any(|it| error.reason() == *it));
-            if !is_out && !lacks_key {
+            // After a switchover, the first cluster may lack a key that this client has just made.
+            let is_final =
+                |lack: &Lack| place == FIRST && *lack != Lack::Service && self.stand_in().is_none();
+            let Some(lack) = lack_of(&answer).filter(|it| !is_final(it)) else {
                 if has_moved {
                     self.nearest.store(place, Ordering::Relaxed);
                 }
                 return answer;
-            }
-            has_moved |= is_out && place == nearest;
-            // Only home can say that a key does not exist.
-            failure = if place == HOME {
-                answer.err()
-            } else {
-                failure.or(answer.err())
             };
+            has_moved |= place == nearest && answer.as_ref().is_err_and(is_out_of_service);
+            let answer = answer.map(wiped_when_dropped);
+            // Only the first cluster can say that a key does not exist.
+            let weight = match (place, lack) {
+                (FIRST, Lack::Rule | Lack::Key) => 3,
+                (_, Lack::Rule) => 2,
+                (FIRST, Lack::Service) => 1,
+                (_, Lack::Key | Lack::Service) => 0,
+            };
+            if weight > kept_weight {
+                (kept, kept_weight) = (Some(answer), weight);
+            }
         }
-        Err(failure.expect("home was asked"))
+        let mut reply = kept.expect("the first cluster was asked")?;
+        Ok(reply.result.take().expect("it was kept with its result"))
+    }
+
+    /// All places: `start`, and then the others in their order.
+    pub(super) fn order(&self, start: usize) -> Vec<usize> {
+        let others = (FIRST..self.all.len()).filter(|it| *it != start);
+        std::iter::once(start).chain(others).collect()
+    }
+
+    /// A client of one cluster, for a call of `caller`.
+    pub(super) fn client(&self, place: usize, caller: &Client, deadline: Duration) -> Client {
+        Client {
+            deadline,
+            traceparent: caller.traceparent.clone(),
+            clusters: None,
+            ..self.all[place].clone()
+        }
+    }
+
+    /// Reads begin there. So they see this client's changes, and do not wait for a first cluster that is down.
+    pub(super) fn stand_in(&self) -> Option<usize> {
+        let (place, since) = (*self.stand_in.lock())?;
+        (since.elapsed() < NEAREST_KNOWN_FOR).then_some(place)
+    }
+
+    /// `start` is the stand-in at which the call began. Such a call does not renew it, so the first cluster gets another chance.
+    pub(super) fn note_answer(&self, place: usize, start: Option<usize>) {
+        if start != Some(place) {
+            *self.stand_in.lock() = (place != FIRST).then(|| (place, Instant::now()));
+        }
     }
 
     /// Only a call starts a race, so an idle client sends nothing.
@@ -132,20 +163,32 @@ impl Clusters {
     }
 }
 
-/// A batch succeeds as a call, even if the region can serve none of its items.
-fn lacks_item(reply: &Reply) -> bool {
-    let is_elsewhere = |error: &v1::ItemError| {
-        let mut reasons = ONLY_AT_HOME.iter().chain(&[Reason::LeaseEnded]);
-        reasons.any(|it| error.reason.as_str() == *it)
-    };
-    macro_rules! any_of {
-        ($($Kind:ident in $module:ident),+) => {
-            $(matches!(reply, Reply::$Kind(batch) if batch.results.iter().any(|item| {
-                matches!(&item.result, Some(v1::$module::result::Result::Error(error)) if is_elsewhere(error))
-            })))||+
+fn wiped_when_dropped(reply: Reply) -> Zeroizing<v1::UseReply> {
+    Zeroizing::new(v1::UseReply {
+        result: Some(reply),
+        ..Default::default()
+    })
+}
+
+/// A batch succeeds as a call, even if the cluster can serve none of its items.
+fn lack_of(answer: &Result<Reply, ClientError>) -> Option<Lack> {
+    macro_rules! of_items {
+        ($reply:ident: $($Kind:ident in $module:ident),+) => {
+            $(if let Reply::$Kind(batch) = $reply {
+                let lacks = batch.results.iter().filter_map(|item| match &item.result {
+                    Some(v1::$module::result::Result::Error(error)) => lack_for(&error.reason),
+                    Some(v1::$module::result::Result::Ok(_)) | None => None,
+                });
+                return lacks.max();
+            })+
         };
     }
-    any_of! {
+    let reply = match answer {
+        Ok(reply) => reply,
+        Err(error) if is_out_of_service(error) => return Some(Lack::Service),
+        Err(error) => return lack_for(error.reason()),
+    };
+    of_items! { reply:
         BatchEncrypt in batch_encrypt_response,
         BatchDecrypt in batch_decrypt_response,
         BatchDecryptForeign in batch_decrypt_response,
@@ -155,12 +198,28 @@ fn lacks_item(reply: &Reply) -> bool {
         BatchGenerateMac in batch_generate_mac_response,
         BatchVerifyMac in batch_verify_mac_response
     }
+    None
 }
 
-fn is_out_of_service(error: &ClientError) -> bool {
+fn lack_for(reason: &str) -> Option<Lack> {
+    [
+        (Reason::PermissionDenied, Lack::Rule),
+        (Reason::KeyNotFound, Lack::Key),
+        (Reason::VersionNotFound, Lack::Key),
+        (Reason::DataKeyNotFound, Lack::Key),
+        (Reason::AskHome, Lack::Service),
+        (Reason::LeaseEnded, Lack::Service),
+    ]
+    .into_iter()
+    .find_map(|(known, lack)| (reason == known).then_some(lack))
+}
+
+pub(super) fn is_out_of_service(error: &ClientError) -> bool {
+    // Conclave always gives a reason. Without one, the connection has broken.
+    let broken = [Code::Unknown, Code::Internal, Code::Cancelled];
     matches!(error, ClientError::Login(_))
-        || matches!(
-            error.code(),
-            Some(Code::Unavailable | Code::DeadlineExceeded)
-        )
+        || error.code().is_some_and(|code| {
+            [Code::Unavailable, Code::DeadlineExceeded].contains(&code)
+                || (broken.contains(&code) && error.reason().is_empty())
+        })
 }

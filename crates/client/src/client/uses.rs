@@ -1,5 +1,6 @@
 //! Sends uses of keys, on a session or as single calls. Below [`Client::use_key`], all kinds of use share one code.
 
+use super::route::Route;
 use super::{Call, Client};
 use crate::channel::Node;
 use crate::error::ClientError;
@@ -34,10 +35,16 @@ impl Client {
     }
 
     fn use_key_anywhere<'a>(&'a self, request: &'a AnyUse) -> Call<'a, Reply> {
-        match &self.clusters {
-            None => self.use_key_here(request),
-            Some(clusters) => Box::pin(clusters.use_key(self, request)),
-        }
+        let Some(clusters) = &self.clusters else {
+            return self.use_key_here(request);
+        };
+        let Some(route) = request.route() else {
+            return Box::pin(clusters.use_key(self, request));
+        };
+        let ask = move |client: Self| -> Call<'a, Reply> {
+            Box::pin(async move { client.use_key_here(request).await })
+        };
+        Box::pin(clusters.call(self, route, ask))
     }
 
     /// Uses share one stream, unless they are large or the client is configured for single calls. Tries
@@ -60,6 +67,19 @@ impl Client {
                 Some(reply.await?.and_then(check))
             }
         }))
+    }
+}
+
+impl AnyUse {
+    /// Only home serves these uses, and two homes must not register one data key.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "regions serve all others")]
+    fn route(&self) -> Option<Route> {
+        match &self.0 {
+            use_request::Use::GenerateDataKey(it) if it.register => Route::change(&it.key),
+            use_request::Use::RegisterDataKey(it) => Route::change(&it.key),
+            use_request::Use::ExportKey(it) => Route::change(&it.key),
+            _ => None,
+        }
     }
 }
 

@@ -29,7 +29,12 @@ impl Cluster {
                 let problem = format!("the module cannot start its thread: {error}");
                 Error::explained(ck::CKR_FUNCTION_FAILED, problem)
             })?;
-        let connect = async { Client::connect(ClientConfig::from_environment()?) };
+        let connect = async {
+            let first = Client::connect(ClientConfig::from_environment()?)?;
+            let others = ClientConfig::regions_from_environment()?.into_iter();
+            let others: CallResult<Vec<_>> = others.map(Client::connect).collect();
+            Ok(first.with_regions(others?))
+        };
         let client = run(&runtime, connect)?;
         Ok(Self { client, runtime })
     }
