@@ -84,12 +84,11 @@ impl Command {
                 let levels = writes.iter().map(Write::since).chain(sharing);
                 levels.fold(Level::SECOND, Level::max)
             }
-            Body::Link(LinkEvent::HandBack { .. })
-            | Body::BackupJob { .. }
-            | Body::Evict(_)
-            | Body::ShortenDestructions { .. } => Level::FOURTH,
-            Body::Link(event) if event.has_credential_keys() => Level::FOURTH,
-            Body::CustodianCertificate { .. } | Body::Link(_) => Level::THIRD,
+            Body::BackupJob { .. } | Body::Evict(_) | Body::ShortenDestructions { .. } => {
+                Level::FOURTH
+            }
+            Body::Link(event) => event.since(),
+            Body::CustodianCertificate { .. } => Level::THIRD,
             Body::Form { .. } | Body::FormAt { .. } | Body::Tick | Body::Compare => Level::FIRST,
         }
     }

@@ -196,6 +196,9 @@ pub const REGIONS_MAX: usize = 16;
 pub const SHARES_MAX: usize = 128;
 /// One second to one day.
 pub const LEASE_MS: RangeInclusive<u64> = 1_000..=86_400_000;
+pub const LEASE_DEFAULT_MS: u64 = 60_000;
+/// Home gives a switchover up if the standby has not caught up within this time.
+pub const SWITCHOVER_MS: u64 = 4_000;
 /// A region ends its lease one such part early. So its clock may be 5 % slower than home's.
 pub const LEASE_MARGIN_PARTS: u64 = 16;
 /// A lease must last for this many round trips between a region and its home.

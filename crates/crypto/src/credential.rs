@@ -54,7 +54,12 @@ impl ServiceKey {
         self.keys.parts(keyrings)
     }
 
-    /// `None` unless [`Self::parts`] has made them.
+    /// What the other site of a pair needs to verify all credentials, and to give regions their parts.
+    pub fn entire(&self) -> Vec<PrivateMaterial> {
+        self.keys.entire()
+    }
+
+    /// `None` unless [`Self::parts`] or [`Self::entire`] has made them.
     pub fn from_parts(parts: &[PrivateMaterial]) -> Option<Self> {
         CredentialKeys::from_parts(parts).map(Self::of)
     }

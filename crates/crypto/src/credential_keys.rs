@@ -17,6 +17,8 @@ const COMMON_LABEL: &[u8] = b"conclave/1/credential-common";
 const EVERY_KEYRING: &str = "*";
 /// The other 11 bytes of a name are random.
 const TAG_BYTES: usize = 5;
+/// Begins the one part of an entire key by keyring. Parts of other kinds have other lengths.
+const ENTIRE: [u8; 1] = [1];
 const HALF_BYTES: usize = 16;
 
 type Tag = [u8; TAG_BYTES];
@@ -84,10 +86,6 @@ impl CredentialKeys {
         &self,
         keyrings: impl Iterator<Item = &'a str>,
     ) -> Vec<PrivateMaterial> {
-        let part = |tag: &[u8], key: &Secret<32>| {
-            let bytes = Zeroizing::new([tag, key.expose()].concat());
-            PrivateMaterial::from_slice(&bytes).expect("a tag and a key are short")
-        };
         match self {
             Self::Whole(key) => vec![part(&[], key)],
             Self::ByKeyring(key) => {
@@ -100,7 +98,15 @@ impl CredentialKeys {
         }
     }
 
-    /// `None` unless [`Self::parts`] has made them.
+    /// For the other site of a pair: the key itself, as one part.
+    pub(crate) fn entire(&self) -> Vec<PrivateMaterial> {
+        match self {
+            Self::ByKeyring(key) => vec![part(&ENTIRE, key)],
+            Self::Whole(_) | Self::Shared { .. } => self.parts(std::iter::empty()),
+        }
+    }
+
+    /// `None` unless [`Self::parts`] or [`Self::entire`] has made them.
     pub(crate) fn from_parts(parts: &[PrivateMaterial]) -> Option<Self> {
         let split = |part: &PrivateMaterial| {
             let (tag, key) = part.expose().split_first_chunk::<TAG_BYTES>()?;
@@ -109,6 +115,10 @@ impl CredentialKeys {
         let (first, others) = parts.split_first()?;
         if let (Ok(whole), []) = (Secret::from_slice(first.expose()), others) {
             return Some(Self::Whole(whole));
+        }
+        let entire = first.expose().strip_prefix(&ENTIRE);
+        if let (Some(Ok(key)), []) = (entire.map(Secret::from_slice), others) {
+            return Some(Self::ByKeyring(key));
         }
         let (every, common) = split(first)?;
         Some(Self::Shared {
@@ -126,6 +136,11 @@ impl CredentialKeys {
             } => keyrings.values().chain([common]).collect(),
         }
     }
+}
+
+fn part(tag: &[u8], key: &Secret<32>) -> PrivateMaterial {
+    let bytes = Zeroizing::new([tag, key.expose()].concat());
+    PrivateMaterial::from_slice(&bytes).expect("a tag and a key are short")
 }
 
 fn under<const N: usize>(

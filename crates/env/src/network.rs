@@ -276,14 +276,14 @@ pub trait Network: Send + Sync + 'static {
         Trust::default()
     }
 
-    /// In a region: lets listeners for clients accept the principals of home, and [`Self::connect_home`] its nodes. After an error, the
-    /// earlier trust stays.
-    fn trust_home(&self, _home: Option<(ClusterId, &Trust)>) -> io::Result<()> {
+    /// In a region: lets listeners for clients accept the principals of home and of its other site, and [`Self::connect_home`] their
+    /// nodes. After an error, the earlier trust stays.
+    fn trust_homes(&self, _homes: &[(ClusterId, &Trust)]) -> io::Result<()> {
         Ok(())
     }
 
-    /// In a region: connects to the web port of a node of home, as a stranger.
-    async fn connect_home(&self, _address: &str) -> io::Result<Io> {
+    /// In a region: connects to the web port of a node of one of these clusters, as a stranger.
+    async fn connect_home(&self, _home: ClusterId, _address: &str) -> io::Result<Io> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

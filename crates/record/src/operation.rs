@@ -46,6 +46,7 @@ names! {
         RegionRoot, RegionErased, LeaseEnded,
         FollowHome, LeaveHome, ReceiveKeyring, DropKeyring, ReceiveKey, ReceiveRules, ApproveTakeover, TakeOver,
         ApproveHandBack, HandBackKey, ApproveErasure, ApproveHome,
+        ProposePair, ApprovePair, FormPair, SwitchOver, StepDown, StepUp, Fence,
 
         // The cluster.
         FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive, ReloadConfiguration,

@@ -3,6 +3,7 @@
 mod credentials;
 mod notice;
 mod observing;
+mod pair;
 mod regions;
 pub(crate) mod tombstones;
 mod writes;

@@ -382,7 +382,6 @@ pub const FIRST_CERTIFICATE_FAREWELL: Duration = Duration::from_secs(1);
 /// Key versions in one JWKS.
 pub const JWKS_KEYS_MAX: usize = 256;
 
-pub(crate) const LEASE_DEFAULT_MS: u64 = 60_000;
 pub(crate) const QUOTA_PERCENT_DEFAULT: u8 = 10;
 /// How often a node of home looks at the leases. A change may wait for twice this much longer than a lease.
 pub(crate) const LEASE_LOOK_INTERVAL: Duration = Duration::from_millis(25);
@@ -397,6 +396,16 @@ pub(crate) const LINK_HOLD_PARTS: u64 = 8;
 pub(crate) const LINK_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) const LINK_BURST: u32 = 100;
 pub(crate) const LINK_REQUEST_BYTES_MAX: usize = 96 * 1024;
+/// Leaves room for the signatures.
+pub(crate) const ANNOUNCED_BYTES_MAX: usize = 90 * 1024;
+/// How often a node calls the other site of its pair.
+pub(crate) const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// The same while a pair is proposed, and after a takeover.
+pub(crate) const ANNOUNCE_URGENT_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the call for a switchover waits for the new home.
+pub(crate) const SWITCHOVER_PATIENCE: Duration = Duration::from_secs(8);
+/// A vote for a takeover takes home for lost if it does not answer in this time.
+pub(crate) const HOME_SILENT_AFTER: Duration = Duration::from_secs(5);
 pub(crate) const LINK_REPLY_BYTES_MAX: usize = 32 << 20;
 pub(crate) const LINK_WINDOW_BYTES: u32 = 4 << 20;
 /// A region commits home's changes in entries of about this size.

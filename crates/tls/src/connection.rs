@@ -37,7 +37,7 @@ impl Peer {
         chain: Option<&[CertificateDer<'_>]>,
         side: Side,
         (judged_by, credentials): (Arc<Tls>, &Credentials),
-        home: Option<Arc<Home>>,
+        homes: &[Arc<Home>],
     ) -> Result<Self, String> {
         let chain = chain.unwrap_or_default();
         let certificate = chain.first().ok_or("no certificate")?;
@@ -48,7 +48,8 @@ impl Peer {
             (&side, &subject.identity),
             (Side::Client, RemoteIdentity::Principal(_))
         );
-        let home = home.filter(|it| is_client && it.is_named_in(certificate));
+        let is_its = |it: &&Arc<Home>| is_client && it.is_named_in(certificate);
+        let home = homes.iter().find(is_its).cloned();
         if let (Some(_), Authentication::Certificate(key)) = (&home, subject.authentication) {
             subject.authentication = Authentication::HomeCertificate(key);
         } else if !credentials.is_same_cluster(own, &subject) {
@@ -108,12 +109,9 @@ impl Peer {
                 return denied(format!("the certificate of {} has ended", self.subject));
             }
             let current = changes.borrow_and_update().clone();
-            if self
-                .home
-                .as_ref()
-                .map(Arc::as_ptr)
-                .is_some_and(|it| credentials.home.lock().as_ref().map(Arc::as_ptr) != Some(it))
-            {
+            let is_trusted =
+                |home| (credentials.homes.lock().iter()).any(|it| Arc::ptr_eq(it, home));
+            if !self.home.as_ref().is_none_or(is_trusted) {
                 let text = "home's authorities or revocation lists have changed: connect again";
                 return io::Error::new(io::ErrorKind::ConnectionAborted, text);
             }

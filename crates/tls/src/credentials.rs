@@ -32,7 +32,7 @@ pub(crate) struct Credentials {
     pub(crate) renewed: Mutex<Renewed>,
     pub(crate) refused: OnceLock<RefusedCertificates>,
     /// For a node of a region.
-    pub(crate) home: Mutex<Option<Arc<Home>>>,
+    pub(crate) homes: Mutex<Vec<Arc<Home>>>,
     /// For a client that calls a region of its own cluster.
     pub(crate) region: OnceLock<ClusterId>,
     /// Where others call this node.
@@ -56,7 +56,7 @@ impl Credentials {
             logins: Mutex::default(),
             renewed: Mutex::default(),
             refused: OnceLock::new(),
-            home: Mutex::default(),
+            homes: Mutex::default(),
             region: OnceLock::new(),
             addresses: Mutex::default(),
             site: Mutex::default(),

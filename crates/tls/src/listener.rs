@@ -143,10 +143,10 @@ impl Listener {
     async fn greet_with_tls(&self, tcp: TcpStream, address: SocketAddr) -> Result<Io, String> {
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
         let tls = self.credentials.current();
-        let home = self.credentials.home.lock().clone();
-        let home = home.filter(|_| self.audience != Audience::Peers);
+        let mut homes = self.credentials.homes.lock().clone();
+        homes.retain(|_| self.audience != Audience::Peers);
         let shaken = caller::serve(tcp, |tcp| {
-            self.shake_hands(tcp, address, (&tls, home.clone()))
+            self.shake_hands(tcp, address, (&tls, homes.clone()))
         });
         let mut stream = shaken.await.map_err(|error| {
             // A client without any certificate, such as a health check, has not tried to log in.
@@ -172,7 +172,7 @@ impl Listener {
             stream.get_ref().1.peer_certificates(),
             Side::Client,
             (tls, &self.credentials),
-            home,
+            &homes,
         );
         let peer = match peer.and_then(|peer| self.check_audience(peer)) {
             Ok(peer) => peer,
@@ -268,7 +268,7 @@ impl Listener {
         &self,
         tcp: TcpStream,
         address: SocketAddr,
-        trust: (&Tls, Option<Arc<Home>>),
+        trust: (&Tls, Vec<Arc<Home>>),
     ) -> io::Result<TlsStream<TcpStream>> {
         let network = network_of(address.ip());
         let greeting = in_time(LazyConfigAcceptor::new(Acceptor::default(), tcp)).await?;
@@ -299,7 +299,7 @@ impl Listener {
     fn config_for(
         &self,
         greeting: &ClientHello<'_>,
-        (tls, home): (&Tls, Option<Arc<Home>>),
+        (tls, homes): (&Tls, Vec<Arc<Home>>),
     ) -> Arc<ServerConfig> {
         let site = self.credentials.site.lock().clone();
         let provider = if self.requires_post_quantum() || offers_hybrid(greeting) {
@@ -315,7 +315,7 @@ impl Listener {
                 self.audience,
                 (
                     self.credentials.logins.lock().clone(),
-                    home,
+                    homes,
                     renewed.unwrap_or_default(),
                 ),
                 provider,

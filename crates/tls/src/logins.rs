@@ -66,7 +66,7 @@ fn verify(
 pub(crate) struct Callers {
     /// The authorities of the files, and the authority of logins. `None` on the port for strangers, where the service verifies.
     trusted: Option<(Arc<dyn ClientCertVerifier>, Option<LoginAuthority>)>,
-    home: Option<Arc<Home>>,
+    homes: Vec<Arc<Home>>,
     renewed: Renewed,
     /// Some clients show a certificate only if its issuer is among these names.
     hints: Vec<DistinguishedName>,
@@ -83,7 +83,7 @@ impl Callers {
     pub(crate) fn strangers() -> Self {
         Self {
             trusted: None,
-            home: None,
+            homes: Vec::new(),
             renewed: Renewed::default(),
             hints: Vec::new(),
             algorithms: provider().signature_verification_algorithms,
@@ -93,19 +93,20 @@ impl Callers {
     pub(crate) fn principals(
         files: Arc<dyn ClientCertVerifier>,
         logins: Option<LoginAuthority>,
-        home: Option<Arc<Home>>,
+        homes: Vec<Arc<Home>>,
         renewed: Renewed,
     ) -> Self {
         let own = [DistinguishedName::in_sequence(&login_authority_name())];
-        let of_home = home.as_ref().map(|it| it.clients.root_hint_subjects());
+        let of_homes = homes.iter().flat_map(|it| it.clients.root_hint_subjects());
+        let hints = files
+            .root_hint_subjects()
+            .iter()
+            .chain(&own)
+            .chain(of_homes);
+        let hints = hints.cloned().collect();
         Self {
-            hints: [
-                files.root_hint_subjects(),
-                &own,
-                of_home.unwrap_or_default(),
-            ]
-            .concat(),
-            home,
+            hints,
+            homes,
             renewed,
             trusted: Some((files, logins)),
             ..Self::strangers()
@@ -144,7 +145,7 @@ impl ClientCertVerifier for Callers {
         let Some((files, logins)) = &self.trusted else {
             return Ok(ClientCertVerified::assertion());
         };
-        if let Some(home) = self.home.as_ref().filter(|it| it.is_named_in(certificate)) {
+        if let Some(home) = self.homes.iter().find(|it| it.is_named_in(certificate)) {
             return home.clients.verify_client_cert(certificate, others, now);
         }
         if !is_of_login(certificate) {

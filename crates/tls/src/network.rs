@@ -258,7 +258,7 @@ impl TlsNetwork {
             certificates,
             Side::Server(server_name(address)?),
             (tls, &self.credentials),
-            None,
+            &[],
         )
         .map_err(|reason| denied(format!("{address} is refused: {reason}")))?;
         let remote = peer.remote(address.to_owned());
@@ -316,17 +316,23 @@ impl Network for TlsNetwork {
         }
     }
 
-    fn trust_home(&self, home: Option<(ClusterId, &Trust)>) -> io::Result<()> {
-        let mut known = self.credentials.home.lock();
-        if known.as_ref().map(|it| (it.cluster, &it.trust)) != home {
-            let new = home.map(|(cluster, trust)| Home::new(cluster, trust));
-            *known = new.transpose()?.map(Arc::new);
-        }
+    fn trust_homes(&self, homes: &[(ClusterId, &Trust)]) -> io::Result<()> {
+        let mut known = self.credentials.homes.lock();
+        // Connections last as long as the trust that has let them in.
+        let renew = |&(cluster, trust): &(ClusterId, &Trust)| {
+            let mut all = known.iter();
+            match all.find(|it| it.cluster == cluster && it.trust == *trust) {
+                Some(same) => Ok(same.clone()),
+                None => Home::new(cluster, trust).map(Arc::new),
+            }
+        };
+        *known = homes.iter().map(renew).collect::<io::Result<_>>()?;
         Ok(())
     }
 
-    async fn connect_home(&self, address: &str) -> io::Result<Io> {
-        let home = self.credentials.home.lock().clone();
+    async fn connect_home(&self, cluster: ClusterId, address: &str) -> io::Result<Io> {
+        let homes = self.credentials.homes.lock().clone();
+        let home = homes.into_iter().find(|it| it.cluster == cluster);
         let home = home.ok_or_else(|| denied("no authority of home is known".to_owned()))?;
         let admit = |stream| admit_home(address, home.cluster, stream);
         self.routes.dial(address, home.dialing.clone(), admit).await
@@ -340,7 +346,7 @@ impl Network for TlsNetwork {
         let client = TlsConnector::from(tls.client.clone()).connect(name, near);
         let server = TlsAcceptor::from(tls.server(
             Audience::Peers,
-            (None, None, Arc::default()),
+            (None, Vec::new(), Arc::default()),
             provider(),
         ))
         .accept(far);
@@ -359,7 +365,7 @@ impl Network for TlsNetwork {
             Some(&chain),
             Side::Client,
             (self.credentials.current(), &self.credentials),
-            None,
+            &[],
         );
         Some(peer.and_then(|peer| {
             peer.judge().map_err(|error| error.to_string())?;

@@ -113,14 +113,14 @@ impl Tls {
     pub(crate) fn server(
         &self,
         audience: Audience,
-        (logins, home, renewed): (Option<LoginAuthority>, Option<Arc<Home>>, Renewed),
+        (logins, homes, renewed): (Option<LoginAuthority>, Vec<Arc<Home>>, Renewed),
         provider: Arc<CryptoProvider>,
     ) -> Arc<ServerConfig> {
         let files = self.trust.clients.clone();
         let callers = match audience {
             Audience::Peers => files,
             Audience::Clients | Audience::KmipClients | Audience::OldClients => {
-                Arc::new(Callers::principals(files, logins, home, renewed))
+                Arc::new(Callers::principals(files, logins, homes, renewed))
             }
             Audience::Strangers | Audience::Browsers => Arc::new(Callers::strangers()),
         };

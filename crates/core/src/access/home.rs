@@ -33,6 +33,22 @@ pub(super) struct HomeRules {
     pub(super) changed: Revision,
 }
 
+/// The keyrings that another cluster changes, although their rules are among this cluster's own. A standby also has `*` here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Elsewhere {
+    keyrings: BTreeSet<String>,
+    addresses: String,
+}
+
+impl Elsewhere {
+    pub(crate) fn new<'a>(keyrings: impl Iterator<Item = &'a str>, addresses: String) -> Self {
+        Self {
+            keyrings: keyrings.map(str::to_owned).collect(),
+            addresses,
+        }
+    }
+}
+
 impl HomeRules {
     /// `None` if the region's own rules decide.
     pub(super) fn decide(
@@ -71,13 +87,43 @@ impl Access {
 
     /// In a region, the refusal of an act that only home can do.
     pub fn ask_home(&self, act: Act) -> Option<Forbidden> {
-        let why = Why::AskHome(self.home()?.addresses.clone());
+        let elsewhere = self.elsewhere.as_ref().map(|it| &it.addresses);
+        let addresses = self.home().map(|it| &it.addresses).or(elsewhere)?;
+        let why = Why::AskHome(addresses.clone());
         Some(Forbidden { act, why })
     }
 
-    /// Whether this is a region, and the keyring is home's.
+    /// In a region, the rules that follow home's.
+    pub(crate) fn followed(&self) -> &Self {
+        self.of_home().unwrap_or(self)
+    }
+
+    /// Whether this is a standby or a fenced cluster.
+    pub(crate) fn leaves_any(&self) -> bool {
+        self.elsewhere.is_some()
+    }
+
+    /// In a standby or a fenced cluster: refuses the act if another cluster changes this keyring, or `*`.
+    pub(crate) fn check_is_here(&self, act: Act, keyring: &str) -> Result<(), Forbidden> {
+        let elsewhere = self.elsewhere.as_ref();
+        match elsewhere.filter(|it| it.keyrings.contains(keyring)) {
+            Some(it) => Err(Forbidden {
+                act,
+                why: Why::AskHome(it.addresses.clone()),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn leave_to(&mut self, elsewhere: Option<Elsewhere>) {
+        self.elsewhere = elsewhere.map(Box::new);
+    }
+
+    /// Whether another cluster is home for the keyring.
     pub fn is_of_home(&self, keyring: &str) -> bool {
-        self.home().is_some_and(|it| it.keyrings.contains(keyring))
+        let elsewhere = self.elsewhere.as_ref().map(|it| &it.keyrings);
+        let keyrings = self.home().map(|it| &it.keyrings).or(elsewhere);
+        keyrings.is_some_and(|it| it.contains(keyring))
     }
 
     pub(super) fn home(&self) -> Option<&HomeRules> {

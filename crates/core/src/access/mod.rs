@@ -22,6 +22,7 @@ pub use account::{Account, ConsoleStep, Passkey, PublicPasskey};
 pub(crate) use approval::panels;
 pub use approval::{ApprovalStep, Export, ExportedTo};
 pub use change::RulesChange;
+pub(crate) use home::Elsewhere;
 pub use login_step::{KeySet, LoginStep, Verified};
 pub use logins::Logins;
 pub(crate) use meter::{Allowance, DAY_MS, Full, MINUTE_MS, window};
@@ -60,6 +61,7 @@ pub struct Access {
     /// The rules of credentials, for callers who send no name.
     credentials: BTreeMap<CredentialId, BTreeSet<Rule>>,
     side: Side,
+    elsewhere: Option<Box<Elsewhere>>,
 }
 
 impl Access {
@@ -75,6 +77,9 @@ impl Access {
         }
         let refuse = |why| Forbidden { act, why };
         call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
+        if act == Act::ExportKey {
+            self.check_is_here(act, target.keyring)?;
+        }
         let (mut allows, mut denies, mut unmet, mut outside) = (None, None, None, None);
         let mut is_closed = false;
         for rule in self

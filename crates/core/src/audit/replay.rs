@@ -34,7 +34,8 @@ impl Handling {
             | ChangeRules | RevokePasskeys | AbandonHandover
             | ReceiveKey | ReceiveRules | DropKeyring | LeaveHome | TakeOver => Self::MadeAgain,
 
-            ForgetPersonalData | EraseKeyMaterial | DeliverKey | RaiseLevel => Self::AlwaysMadeAgain,
+            ForgetPersonalData | EraseKeyMaterial | DeliverKey | RaiseLevel
+            | FormPair | StepDown | StepUp | Fence => Self::AlwaysMadeAgain,
 
             SetKeyRotation | CreateAlias | UpdateAlias | DeleteAlias | RequestRewrap | SetRewrapPolicy
             | RefreshIssuer | AddPasskey | RenewPasskey
@@ -54,6 +55,7 @@ impl Handling {
             | CertificateIssued | CertificateSeen | CertificateRevoked | TrustChanged | LoginsFailed
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
             | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | ApproveHome | UpdateKey
+            | ProposePair | ApprovePair | SwitchOver
             | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups
             | RestoreCluster | ReinstateKey | UpgradeCluster | AdoptKey | ReloadConfiguration => Self::Nothing,
         }

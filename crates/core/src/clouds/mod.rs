@@ -101,6 +101,13 @@ impl Clouds {
         })
     }
 
+    /// For a keyring that this cluster erases, because another has it.
+    pub(crate) fn forget_keyring(&mut self, shared: &mut Shared, keyring: &str) {
+        for target in self.targets_in(keyring).cloned().collect::<Vec<_>>() {
+            self.remove_target(shared, &target);
+        }
+    }
+
     /// Wakes the bridge after a change of a key that has copies.
     pub(crate) fn note_change_of(&mut self, shared: &mut Shared, entry: Entry, key: &str) {
         let Some(key) = &KeyName::new(key).ok().filter(|_| !self.targets.is_empty()) else {

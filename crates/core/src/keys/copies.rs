@@ -141,6 +141,21 @@ impl Keys {
         }
     }
 
+    /// For a switchover or a fence: another cluster changes the keyring from now on, or this one does.
+    pub(crate) fn set_of_home(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        keyring: &KeyringName,
+        is_of_home: bool,
+    ) {
+        for (_, name) in self.all_of(keyring) {
+            self.update(shared, entry, &name, |key, _| {
+                key.info.fields_mut().later.is_of_home = is_of_home;
+            });
+        }
+    }
+
     /// For a restore: what home has stopped since the backup stays stopped, also after a takeover.
     pub(crate) fn receive_again(
         &mut self,

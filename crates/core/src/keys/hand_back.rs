@@ -137,12 +137,13 @@ impl Keys {
     }
 
     /// Adds the versions that this cluster lacks. A key that it lacks as a whole comes DISABLED, because its rules do not come with it.
+    /// That of a former home comes SUSPENDED, because nobody can have stopped it elsewhere.
     pub(crate) fn take_back(
         &mut self,
         shared: &mut Shared,
         (custodians, access): (&Custodians, &Access),
         (entry, keyring): (Entry, &KeyringName),
-        copy: &KeyCopy,
+        (copy, is_of_former_home): (&KeyCopy, bool),
     ) -> Result<(), Refusal> {
         let (id, known) = (copy.info.id, self.by_id(copy.info.id));
         let lacking = copy
@@ -155,9 +156,14 @@ impl Keys {
         let Some(last) = new.last() else {
             return Ok(());
         };
+        let stop = if is_of_former_home {
+            Transition::Suspend
+        } else {
+            Transition::Disable
+        };
         let mut key = known
             .cloned()
-            .unwrap_or_else(|| self.returned_key(entry, copy, &new, last));
+            .unwrap_or_else(|| self.returned_key((entry, stop), copy, &new, last));
         for (number, version) in new.iter() {
             check_version(custodians, &key, number, version)?;
             key.versions.insert(number, version.clone());
@@ -239,7 +245,7 @@ impl Keys {
     /// The key without its versions. If another key has its name, it gets the name of a released key.
     fn returned_key(
         &self,
-        entry: Entry,
+        (entry, stop): (Entry, Transition),
         copy: &KeyCopy,
         new: &Versions,
         last: VersionNumber,
@@ -253,7 +259,7 @@ impl Keys {
             info.primary = last;
         }
         let life = unscheduled(info.life());
-        info.set_life(life.after(Transition::Disable).unwrap_or(life));
+        info.set_life(life.after(stop).unwrap_or(life));
         (info.activate_at, info.destruction, info.revision) = (None, None, entry.revision);
         info.fields_mut().later.is_of_home = false;
         let versions = Versions::default();

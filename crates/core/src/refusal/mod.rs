@@ -7,6 +7,7 @@ mod keys;
 mod limits;
 mod malformation;
 mod members;
+mod pair;
 mod regions;
 mod uses;
 
@@ -17,6 +18,7 @@ pub use keys::{ChangedRefusal, DataKeyRefusal, LoanRefusal, NameRefusal};
 pub use limits::{LimitedThing, SharedThing};
 pub use malformation::Malformation;
 pub use members::MemberRefusal;
+pub use pair::PairRefusal;
 pub use regions::RegionRefusal;
 pub use uses::UseRefusal;
 
@@ -317,5 +319,11 @@ fn impossible(transition: Transition) -> String {
             "only a DISABLED key or version can be enabled".to_owned()
         }
         None => "its destruction is not scheduled".to_owned(),
+    }
+}
+
+impl From<PairRefusal> for Refusal {
+    fn from(refusal: PairRefusal) -> Self {
+        RegionRefusal::Pair(refusal).into()
     }
 }

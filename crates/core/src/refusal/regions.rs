@@ -1,5 +1,6 @@
 //! Refusals about regions.
 
+use super::pair::PairRefusal;
 use crate::ids::ClusterId;
 use crate::level::Level;
 use crate::limits::{REGIONS_MAX, SHARED_KEY_BYTES_MAX, SHARES_MAX};
@@ -83,7 +84,9 @@ pub enum RegionRefusal {
     NoHome,
     #[error("this cluster knows cluster {0} as its home: run `conclave region leave` first")]
     HasHome(ClusterId),
-    #[error("home still grants leases to this region, so it is not lost")]
+    #[error(
+        "home still grants leases to this region, so it is not lost: to move home, run `conclave region switch-over` there"
+    )]
     HomeAnswers,
     #[error("home has sent something that does not fit the region's copy: {0}")]
     Misfit(String),
@@ -135,6 +138,8 @@ pub enum RegionRefusal {
         "the region trusts an authority that home does not have: repeat `conclave region follow` with home's present authority alone, and add the new offer at home. If the region has keys, its custodians repeat it with `--approve`"
     )]
     ForeignAuthority,
+    #[error(transparent)]
+    Pair(PairRefusal),
 }
 
 impl RegionRefusal {

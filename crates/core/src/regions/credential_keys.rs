@@ -1,10 +1,9 @@
 //! What a region gets to verify home's credentials, if home has keys by keyring (docs/internals/format/link.md).
 
-use super::messages::Update;
-use super::step::LinkEvent;
 use crate::codec::Later;
 use crate::ids::{CredentialId, Revision};
 use crate::limits::{RULES_MAX, SHARES_MAX, TEXT_BYTES_MAX};
+use crate::names::KeyringName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -27,6 +26,17 @@ pub struct CredentialKeys {
     /// They prove the credentials in `old`, and no others.
     pub previous: Vec<Vec<u8>>,
     pub old: BTreeSet<CredentialId>,
+    pub later: Later<CredentialKeysFields>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CredentialKeysFields {
+    /// Those of the keys in `current` after the first, so that a region can pass them on after a takeover.
+    pub keyrings: Vec<KeyringName>,
+    /// They prove the credentials that the [`super::OtherSite`] has made.
+    pub inherited: Vec<Vec<u8>>,
+    /// See [`super::Regions::origin_of_keys`].
+    pub origin: [u8; 16],
     pub later: Later<()>,
 }
 
@@ -35,15 +45,9 @@ impl CredentialKeys {
         let is_bounded = |keys: &Vec<Vec<u8>>| {
             keys.len() <= SHARES_MAX + 1 && keys.iter().all(|it| it.len() <= TEXT_BYTES_MAX)
         };
-        is_bounded(&self.current) && is_bounded(&self.previous) && self.old.len() <= RULES_MAX
-    }
-}
-
-impl LinkEvent {
-    /// Whether the event has keys by keyring, or names them.
-    pub(crate) fn has_credential_keys(&self) -> bool {
-        let are_keys = |it: &Update| matches!(it, Update::CredentialKeys(_));
-        matches!(self, Self::Receive { updates, .. } if updates.iter().any(are_keys))
-            || matches!(self, Self::Renew { request, .. } if request.later != Later::default())
+        let all = [&self.current, &self.previous, &self.later.inherited];
+        all.into_iter().all(is_bounded)
+            && self.old.len() <= RULES_MAX
+            && self.later.keyrings.len() <= SHARES_MAX
     }
 }

@@ -1,9 +1,10 @@
 //! What a region knows of its home. Home's keys are in [`crate::Keys`], and home's rules in [`crate::Access`].
 
 use super::credential_keys::CredentialKeys;
-use super::messages::{Contact, Position, Request, RequestFields};
+use super::messages::{Contact, OtherSite, Position, Request, RequestFields};
+use super::pair::Partner;
 use super::votes::Votes;
-use crate::codec::Later;
+use crate::codec::{self, Later};
 use crate::custody::Signatures;
 use crate::ids::{ClusterId, Fingerprint, Revision};
 use crate::names::KeyringName;
@@ -27,13 +28,16 @@ pub struct Home {
     /// Take the place of `service_key`. They have their own row, too.
     #[serde(skip)]
     pub credential_keys: Option<Arc<CredentialKeys>>,
+    /// It has its own row, too.
+    #[serde(skip)]
+    pub other: Option<Arc<OtherSite>>,
     pub quota_percent: u8,
     pub keyrings: BTreeMap<KeyringName, Position>,
     pub refused: BTreeSet<KeyringName>,
     /// Counts the changes of the copy.
     pub count: u64,
     pub takeover: Votes,
-    /// The keyrings are this cluster's own now. Home's certificates and credentials still count.
+    /// The keyrings are this cluster's own now, by a takeover or as the home of a pair. Home's certificates and credentials still count.
     pub has_taken_over: bool,
     pub(crate) listed: Revision,
     pub(crate) above: Revision,
@@ -51,6 +55,23 @@ pub struct HomeFields {
     pub vouched_authorities: BTreeSet<[u8; 32]>,
     /// The last entry at which people named a new authority. No earlier lease counts.
     pub trusted: Revision,
+    pub partner: Option<Box<Partner>>,
+    /// Both clusters have one set of rules on `*`, and home's rules stand among this cluster's own. This outlasts the pair.
+    pub shares_rules: bool,
+    /// See [`super::Moved::epoch`].
+    pub epoch: u64,
+    /// The keyrings that this cluster has taken over, until the former home is its standby.
+    pub taken: BTreeSet<KeyringName>,
+    /// The last entry that has made this cluster home.
+    pub home_since: Revision,
+    /// See [`Home::salt`].
+    pub(crate) salt: Option<Revision>,
+    /// See [`Home::first`].
+    first: Option<ClusterId>,
+    /// See [`Home::copy_of`].
+    first_shares: BTreeMap<KeyringName, Revision>,
+    /// Keyrings that home will share again, after this cluster has handed them back. Nobody may create them here meanwhile.
+    pub(crate) reserved: BTreeSet<KeyringName>,
     later: Later<()>,
 }
 
@@ -97,6 +118,97 @@ impl Home {
         self.keyrings.values().any(|it| it.share == Revision(0))
     }
 
+    /// The keys of the link are derived from this.
+    pub fn salt(&self) -> Revision {
+        self.later.salt.unwrap_or(self.since)
+    }
+
+    /// The home at which the link began. The offer names it, also after a switchover.
+    pub fn first(&self) -> ClusterId {
+        self.later.first.unwrap_or(self.cluster)
+    }
+
+    /// Names the copy of a keyring, by the share that has brought it. A lease is for one copy, and so outlasts a switchover.
+    pub fn copy_of(&self, keyring: &KeyringName) -> Option<Revision> {
+        let share = self.keyrings.get(keyring)?.share;
+        let first = self.later.first_shares.get(keyring);
+        Some(first.copied().unwrap_or(share))
+    }
+
+    /// Returns whether there was such a keyring.
+    pub(crate) fn forget(&mut self, keyring: &KeyringName) -> bool {
+        self.later.first_shares.remove(keyring);
+        self.keyrings.remove(keyring).is_some()
+    }
+
+    /// Makes the copies unusable, until a home has shown that it has their keys.
+    pub(crate) fn keep_keyrings(&mut self) {
+        self.later.first_shares.clear();
+        for position in self.keyrings.values_mut() {
+            *position = Position {
+                whole: position.whole,
+                ..Position::default()
+            };
+        }
+    }
+
+    /// For a former home that becomes the standby.
+    pub(crate) fn reserve(&mut self, keyrings: BTreeSet<KeyringName>) {
+        let positions = keyrings.iter().map(|it| (it.clone(), Position::default()));
+        self.keyrings = positions.collect();
+        (self.later.reserved, self.later.epoch) = (keyrings, 0);
+    }
+
+    /// The copies go on under the shares of a new home.
+    pub(crate) fn rename_shares(&mut self, shares: &BTreeMap<KeyringName, Revision>) {
+        for (keyring, share) in shares {
+            if let Some(position) = self.keyrings.get_mut(keyring) {
+                let first = self.later.first_shares.entry(keyring.clone());
+                first.or_insert(position.share);
+                *position = Position::at(*share);
+            }
+        }
+    }
+
+    /// Exchanges home and the other site, if this is the named cluster. False if neither is.
+    pub(crate) fn turn_to(&mut self, cluster: ClusterId) -> bool {
+        if let Some(other) = self.other.clone().filter(|it| it.cluster == cluster) {
+            self.later.first = Some(self.first());
+            let contact = Contact {
+                api: self.contact.api.clone(),
+                trust: other.trust.clone(),
+            };
+            self.other = Some(Arc::new(OtherSite {
+                cluster: std::mem::replace(&mut self.cluster, cluster),
+                web: std::mem::replace(&mut self.web, other.web.clone()),
+                trust: std::mem::replace(&mut self.contact, contact).trust,
+            }));
+        }
+        self.cluster == cluster
+    }
+
+    /// Returns the keyrings that were home's.
+    pub(crate) fn become_home(&mut self, now: Revision) -> BTreeSet<KeyringName> {
+        (self.has_taken_over, self.later.decisions) = (true, Decisions::default());
+        (self.later.first_shares, self.later.reserved) = Default::default();
+        self.later.home_since = now;
+        std::mem::take(&mut self.keyrings).into_keys().collect()
+    }
+
+    pub(crate) fn become_region(&mut self) {
+        (self.has_taken_over, self.takeover) = (false, Votes::default());
+        (self.listed, self.above) = (Revision(0), Revision(0));
+        (self.later.taken, self.later.first_shares, self.refused) = Default::default();
+    }
+
+    /// From now on, this cluster announces that it has these keyrings.
+    pub(crate) fn note_takeover(&mut self, now: Revision, keyrings: BTreeSet<KeyringName>) {
+        (self.later.taken, self.later.home_since) = (keyrings, now);
+        if let Some(partner) = &mut self.later.partner {
+            (partner.epoch, partner.handover) = (partner.epoch.saturating_add(1), None);
+        }
+    }
+
     pub fn trust(&self) -> &Trust {
         &self.contact.trust
     }
@@ -116,10 +228,14 @@ impl Home {
 
     /// The parts of a request that say how far the copy is.
     pub(crate) fn request(&self) -> Request {
-        let credential_keys = self.credential_keys.as_ref().map(|it| it.id);
+        let (keys, partner) = (self.credential_keys.as_ref(), self.later.partner.as_ref());
         Request {
             later: Later(RequestFields {
-                credential_keys: credential_keys.unwrap_or_default(),
+                credential_keys: keys.map(|it| it.id).unwrap_or_default(),
+                origin_of_keys: keys.map(|it| it.later.origin).unwrap_or_default(),
+                epoch: self.later.epoch,
+                other: self.other.as_deref().map(codec::digest).unwrap_or_default(),
+                pair: partner.map(|it| (it.id, it.epoch)),
                 ..RequestFields::default()
             }),
             listed: self.listed,

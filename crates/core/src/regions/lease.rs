@@ -87,6 +87,17 @@ impl Leases {
         self.granted = now;
     }
 
+    /// These leases at a new home, whose log has other revisions. Any lease that may still run counts as granted now.
+    #[must_use]
+    pub fn handed_over(&self, now: Revision) -> Self {
+        let mut leases = Self::new(self.longest_ms(), now);
+        leases.set_length(self.length_ms, now);
+        if self.have_ended() {
+            leases.expire(now);
+        }
+        leases
+    }
+
     pub fn confirm(&mut self, through: Revision) {
         self.confirmed = self.confirmed.max(through);
     }

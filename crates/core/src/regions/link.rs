@@ -3,6 +3,7 @@
 use super::lease::Leases;
 use super::messages::{Contact, Offer};
 use super::votes::Votes;
+use super::voucher::Voucher;
 use crate::audit::Note;
 use crate::codec::Later;
 use crate::custody::Signatures;
@@ -51,6 +52,14 @@ pub struct LinkFields {
     /// The entry that added the region. Signatures name it, so they count for no later link.
     pub(super) proposed: Revision,
     pub signatures: Signatures,
+    /// For the standby, and for a link that has come with a switchover.
+    pub voucher: Option<Box<Voucher>>,
+    /// Of the switchover that has brought the link here, or 0. A region that names another has the revisions of an earlier home.
+    pub epoch: u64,
+    /// Whether the region had confirmed everything before this switchover.
+    pub(super) was_whole: bool,
+    /// Whether the region knows the addresses of both sites of the pair.
+    pub(super) knows_standby: bool,
     later: Later<()>,
 }
 
@@ -79,6 +88,8 @@ pub enum LinkState {
     Removed,
     /// Home was restored from a backup. The region may have newer keys than home, so it gets neither a lease nor an order to erase.
     Broken,
+    /// The region has made the keyrings its own.
+    TakenOver,
 }
 
 /// One keyring in one region.
@@ -90,7 +101,15 @@ pub struct Share {
     pub leases: Leases,
     /// All nodes of the region have erased what was destroyed up to here.
     pub erased: Revision,
-    pub(super) later: Later<()>,
+    pub later: Later<ShareFields>,
+}
+
+/// The fields that a share has since the fourth level.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareFields {
+    /// Above 0 if the region had the keyring before this cluster became its home. Such shares come together, and differ in this number.
+    inherited: u16,
+    later: Later<()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,10 +136,31 @@ impl Share {
         self.state == ShareState::Open
     }
 
+    /// No other share of this cluster has the same.
+    pub fn key(&self) -> (Revision, u16) {
+        (self.id, self.later.inherited)
+    }
+
+    /// The region has had no material that was destroyed up to this revision.
+    pub fn since(&self) -> Revision {
+        if self.later.inherited > 0 {
+            Revision(0)
+        } else {
+            self.id
+        }
+    }
+
+    /// This share at a new home.
+    pub(super) fn inherited(mut self, now: Revision, number: u16) -> Self {
+        (self.id, self.erased, self.later.inherited) = (now, Revision(0), number);
+        self.leases = self.leases.handed_over(now);
+        self
+    }
+
     /// What remains of this share when home forgets it.
     pub(super) fn former(&self, name: &RegionName, keyring: &KeyringName, now: TimeMs) -> Place {
         let kind = PlaceKind::FormerRegion(keyring.clone());
-        Place::new(kind, name.to_string(), self.id, now).erased_through(self.erased)
+        Place::new(kind, name.to_string(), self.since(), now).erased_through(self.erased)
     }
 
     /// Whether the region may use the keyring now, or after its next request.
@@ -165,6 +205,43 @@ impl Link {
         self.later.proposed
     }
 
+    /// Makes a link that no custodians vote on, and forgets what it knew by the log of another home.
+    pub(super) fn begin_again(&mut self, now: Revision) {
+        (self.id, self.state) = (self.offer.fingerprint(), LinkState::Linked);
+        (self.listed, self.later.proposed, self.heard_at) = (now, now, None);
+        (self.root, self.recorded, self.root_record) = Default::default();
+        (self.later.signatures, self.reported) = Default::default();
+        self.offer.later.keeps.clear();
+    }
+
+    /// Whether the custodians have approved this region as the other site of a pair.
+    pub fn is_to_other_site(&self) -> bool {
+        let voucher = self.later.voucher.as_ref();
+        voucher.is_some_and(|it| it.proof.offer.fingerprint() == self.offer.fingerprint())
+    }
+
+    /// The decision of this cluster's custodians on which the link rests. A node must also verify a voucher.
+    pub fn decided(&self, name: &RegionName) -> (String, &Signatures) {
+        match &self.later.voucher {
+            Some(it) => (it.proof.decision.clone(), &it.proof.signatures),
+            None => (self.decision(name), &self.later.signatures),
+        }
+    }
+
+    /// What a site signs when it hands this link over.
+    pub fn vouched_form(&self) -> Vec<u8> {
+        let (id, flag) = (self.offer.fingerprint(), [u8::from(self.has_credentials)]);
+        [b"conclave/1/link-voucher".as_slice(), &id.0, &flag].concat()
+    }
+
+    pub(crate) fn unbound(&self) -> u64 {
+        self.unbound
+    }
+
+    pub fn open_shares(&self) -> impl Iterator<Item = (&KeyringName, &Share)> {
+        self.shares.iter().filter(|(_, share)| share.is_open())
+    }
+
     /// The line that custodians sign for this link. Its fingerprint is computed from the keys, because a forged row could have any id.
     pub fn decision(&self, name: &RegionName) -> String {
         let with = if self.has_credentials {
@@ -192,7 +269,7 @@ impl Link {
 
     /// The keyrings that are shared now, and the last change of this list.
     pub fn open_keyrings(&self) -> (Revision, Vec<KeyringName>) {
-        let open = self.shares.iter().filter(|(_, it)| it.is_open());
+        let open = self.open_shares();
         (self.listed, open.map(|(name, _)| name.clone()).collect())
     }
 

@@ -29,7 +29,9 @@ impl Regions {
         if self.home.as_ref().is_some_and(|it| !it.has_taken_over) {
             return Err(RegionRefusal::IsRegion);
         }
-        if offer.home != cluster || offer.region == cluster {
+        // A region that has followed a switchover still names its first home.
+        let other = self.partner().map(|it| it.proof.offer.region);
+        if (offer.home != cluster && Some(offer.home) != other) || offer.region == cluster {
             let (asked, this) = (offer.home, cluster);
             return Err(RegionRefusal::OtherHome { asked, this });
         }
@@ -78,7 +80,7 @@ impl Regions {
                 }
             }
             LinkState::Linked => {}
-            LinkState::Removed | LinkState::Broken => {
+            LinkState::Removed | LinkState::Broken | LinkState::TakenOver => {
                 return Err(RegionRefusal::NotLinked(name.clone()).into());
             }
         }
@@ -107,7 +109,7 @@ impl Regions {
         if force && link.shares.values().any(Share::is_running) {
             return Err(RegionRefusal::MayServe(name.clone()));
         }
-        if link.state != LinkState::Broken {
+        if !matches!(link.state, LinkState::Broken | LinkState::TakenOver) {
             link.state = LinkState::Removed;
         }
         link.record_root(shared, entry, name);
@@ -244,6 +246,15 @@ impl Regions {
                 share.state = ShareState::Ended(now);
                 share.leases.grant(now);
             }
+            self.put_link(shared, &name, Some(link));
+        }
+    }
+
+    /// The shares stay, so that changes still wait for the last leases.
+    pub(crate) fn note_takeover(&mut self, shared: &mut Shared, id: Fingerprint) {
+        if let Some((name, link)) = self.link(id) {
+            let (name, mut link) = (name.clone(), link.clone());
+            link.state = LinkState::TakenOver;
             self.put_link(shared, &name, Some(link));
         }
     }

@@ -3,6 +3,7 @@
 use super::credential_keys::{CredentialKeys, CredentialKeysId};
 use super::feed::Cursor;
 use super::lease::Grant;
+use super::pair::Handover;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs, VersionNumber};
 use crate::keys::{DataKey, KeyCopy};
@@ -106,6 +107,14 @@ pub struct Request {
 pub struct RequestFields {
     /// Of the last [`Update::CredentialKeys`].
     pub credential_keys: CredentialKeysId,
+    /// See [`super::Regions::origin_of_keys`].
+    pub origin_of_keys: [u8; 16],
+    /// Of the last [`Moved`].
+    pub epoch: u64,
+    /// The digest of the last [`OtherSite`], or zero.
+    pub other: [u8; 16],
+    /// From a standby: the id and the epoch of its pair.
+    pub pair: Option<(Fingerprint, u64)>,
     pub later: Later<()>,
 }
 
@@ -161,6 +170,30 @@ pub enum Update {
     Position(KeyringName, Position),
     /// Takes the place of [`Self::ServiceKey`].
     CredentialKeys(Box<CredentialKeys>),
+    OtherSite(Option<Box<OtherSite>>),
+    /// Home has formed the pair that has this id.
+    Paired(Fingerprint),
+    /// For the standby.
+    StepUp(Box<Handover>),
+    Moved(Moved),
+}
+
+/// A cluster whose callers count as home's: the other site of home's pair, or the home from which it has taken over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherSite {
+    pub cluster: ClusterId,
+    /// Empty if it cannot become home.
+    pub web: Vec<String>,
+    pub trust: Trust,
+}
+
+/// The link has a new home.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moved {
+    pub home: ClusterId,
+    pub epoch: u64,
+    /// The new id of each share. `None` if the region may lack something, and must copy its keyrings again.
+    pub shares: Option<BTreeMap<KeyringName, Revision>>,
 }
 
 /// Where home's callers find home, and who signs their certificates.
@@ -209,6 +242,24 @@ impl Offer {
     }
 }
 
+impl Position {
+    /// A copy that has everything of the entry that made the share.
+    pub(crate) fn at(share: Revision) -> Self {
+        Self {
+            share,
+            rules: Revision(0),
+            cursor: Cursor::Following(share, None),
+            whole: share,
+        }
+    }
+}
+
+impl OtherSite {
+    pub(crate) fn is_bounded(&self) -> bool {
+        are_addresses(&self.web) && is_trust_bounded(&self.trust)
+    }
+}
+
 impl HandBack {
     /// Names the key of home for which a region wraps material.
     pub fn fingerprint_of(receiving_key: &[u8]) -> Fingerprint {
@@ -238,6 +289,26 @@ impl Update {
     /// Whether only the next [`Self::Position`] depends on this update.
     pub fn is_item(&self) -> bool {
         matches!(self, Self::Key(_) | Self::DataKey(..))
+    }
+
+    pub(super) fn since(&self) -> Level {
+        match self {
+            Self::CredentialKeys(_)
+            | Self::OtherSite(_)
+            | Self::Paired(_)
+            | Self::StepUp(_)
+            | Self::Moved(_) => Level::FOURTH,
+            Self::Contact(_)
+            | Self::ServiceKey(_)
+            | Self::Shares { .. }
+            | Self::Rules { .. }
+            | Self::KeySet { .. }
+            | Self::Above { .. }
+            | Self::EndLogins
+            | Self::Key(_)
+            | Self::DataKey(..)
+            | Self::Position(..) => Level::THIRD,
+        }
     }
 
     /// The key of an item.

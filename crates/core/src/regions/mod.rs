@@ -1,15 +1,19 @@
 //! Regions: other clusters that use keyrings of this one under a lease, or the home that this cluster follows (docs/adr/0061). A cluster
 //! has links or follows a home, never both. Without either, nothing here runs.
 
+mod announcement;
 mod credential_keys;
 mod decision;
 mod feed;
+mod fence;
 mod hand_back;
+mod handover;
 mod home;
 mod lease;
 mod link;
 mod links;
 mod messages;
+mod pair;
 mod quotas;
 mod renewals;
 mod reply;
@@ -17,26 +21,32 @@ mod rows;
 mod step;
 mod tracking;
 mod votes;
+mod voucher;
 
+pub use announcement::{Announcement, Answer, Claim, PairEvent};
 pub use conclave_types::Trust;
-pub use credential_keys::{CredentialKeys, CredentialKeysId};
+pub use credential_keys::{CredentialKeys, CredentialKeysFields, CredentialKeysId};
 pub(crate) use decision::authorities;
 pub use decision::{Decision, authority_digests};
 pub use feed::{Cursor, Item};
+pub use fence::Fence;
 pub(crate) use hand_back::kept_items;
 pub use home::{Decisions, Home};
 pub use lease::{Grant, Lease, Leases, Timer};
-pub use link::{Link, LinkState, Share, ShareState};
+pub use link::{Link, LinkState, Share, ShareFields, ShareState};
 pub(crate) use links::unbound;
 pub use messages::{
-    Contact, Grants, HandBack, Offer, OfferFields, Position, PossessionProof, Reply, Request,
-    RequestFields, Update, is_trust_bounded,
+    Contact, Grants, HandBack, Moved, Offer, OfferFields, OtherSite, Position, PossessionProof,
+    Reply, Request, RequestFields, Update, is_trust_bounded,
 };
+pub use pair::{Handover, Partner, Proposal, Site};
 pub(crate) use rows::{REGION_ROW, RegionsLoader};
-pub use step::{LinkEvent, RegionStep};
+pub use step::{LinkEvent, PairWish, RegionStep};
 pub(crate) use votes::Ballot;
 pub use votes::{Proof, Vote, Votes};
+pub use voucher::{PairProof, Voucher};
 
+use crate::custody::Signatures;
 use crate::ids::{Fingerprint, Revision};
 use crate::limits::FEED_ITEMS_MAX;
 use crate::names::{KeyringName, RegionName};
@@ -53,6 +63,8 @@ pub struct Regions {
     feeds: BTreeMap<KeyringName, Feed>,
     home: Option<Home>,
     reserved: Option<Reserved>,
+    proposal: Option<Proposal>,
+    fence: Option<Fence>,
 }
 
 impl Regions {
@@ -64,14 +76,43 @@ impl Regions {
         self.links.iter().find(|(_, it)| it.id == fingerprint)
     }
 
-    /// The linked regions, each with the decision that has linked it.
-    pub fn linked(&self) -> impl Iterator<Item = (String, &Link)> {
+    /// The decisions by which other clusters get keys from this one. Each comes once.
+    pub fn linked(&self) -> impl Iterator<Item = (String, &Signatures)> {
         let linked = self.links.iter();
         let linked = linked.filter(|(_, it)| it.state == LinkState::Linked);
-        linked.map(|(name, link)| (link.decision(name), link))
+        let pair = self.partner().map(|it| &it.proof);
+        let pair = pair.map(|it| (it.decision.clone(), &it.signatures));
+        let all = linked.map(|(name, link)| link.decided(name)).chain(pair);
+        all.collect::<BTreeMap<_, _>>().into_iter()
     }
 
-    /// Also after a takeover, as long as home's callers count here.
+    /// It may have ended: see [`crate::State::pair_proposal`].
+    pub(crate) fn proposal(&self) -> Option<&Proposal> {
+        self.proposal.as_ref()
+    }
+
+    pub fn fence(&self) -> Option<&Fence> {
+        self.fence.as_ref()
+    }
+
+    /// The name and the offer of a cluster whose announcements count.
+    pub fn announcer(&self, id: Fingerprint) -> Option<(&RegionName, &Offer)> {
+        let counts = |it: &Link| !matches!(it.state, LinkState::Proposed(_) | LinkState::Removed);
+        let link = self.link(id).filter(|(_, it)| counts(it));
+        let by = self.fence.as_ref().and_then(|it| it.by.as_ref());
+        let by = by.filter(|(_, it)| it.fingerprint() == id);
+        (link.map(|(name, it)| (name, &it.offer)))
+            .or(self.partner_with(id).map(|it| (&it.name, &it.proof.offer)))
+            .or(by.map(|(name, offer)| (name, offer)))
+    }
+
+    /// The other site of the pair, if it has this link.
+    pub fn partner_with(&self, id: Fingerprint) -> Option<&Partner> {
+        self.partner()
+            .filter(|it| it.proof.offer.fingerprint() == id)
+    }
+
+    /// Also after a takeover, as long as home's callers count here. In a pair, this is the other site.
     pub fn home(&self) -> Option<&Home> {
         self.home.as_ref()
     }
@@ -114,7 +155,7 @@ impl Regions {
     /// The regions that may still have material that was destroyed at this revision.
     pub fn unerased(&self, keyring: &str, destroyed: Revision) -> Vec<RegionName> {
         let shares = self.shares().filter(|(_, it, _)| it.as_str() == keyring);
-        let left = shares.filter(|(.., it)| it.id < destroyed && it.erased < destroyed);
+        let left = shares.filter(|(.., it)| it.since() < destroyed && it.erased < destroyed);
         left.map(|(name, ..)| name.clone()).collect()
     }
 

@@ -22,6 +22,7 @@ impl Regions {
             LinkState::Linked | LinkState::Removed => Ok((name, link)),
             LinkState::Proposed(_) => Err(RegionRefusal::NotLinked(name.clone())),
             LinkState::Broken => Err(RegionRefusal::HomeRestored),
+            LinkState::TakenOver => Err(RegionRefusal::NotLinked(name.clone())),
         }
     }
 
@@ -43,6 +44,12 @@ impl Regions {
         let (name, link) = self.served(request.link)?;
         let (name, mut link) = (name.clone(), link.clone());
         check_level(shared, request.level)?;
+        if request.later.epoch != link.later.epoch {
+            return Err(Refusal::Conflict);
+        }
+        if self.standby().is_some() && !link.later.knows_standby {
+            link.later.knows_standby = request.later.other == self.digest_of_other(&link);
+        }
         link.reported.level = link.reported.level.max(request.level);
         link.reported.contact = request.contact;
         link.heard_at = Some(entry.time);

@@ -3,9 +3,11 @@
 use super::Regions;
 use super::credential_keys::CredentialKeys;
 use super::feed::{Feed, Item};
+use super::fence::Fence;
 use super::home::Home;
 use super::link::Link;
-use super::messages::Contact;
+use super::messages::{Contact, OtherSite};
+use super::pair::Proposal;
 use crate::access::Access;
 use crate::codec::{self, Later};
 use crate::ids::{Revision, TimeMs};
@@ -31,6 +33,9 @@ enum Row {
     HomeRule(Rule),
     Reserved,
     CredentialKeys,
+    OtherSite,
+    Proposal,
+    Fence,
 }
 
 impl Row {
@@ -134,8 +139,24 @@ impl Regions {
         if keys != self.home().and_then(|it| it.credential_keys.as_ref()) {
             Row::CredentialKeys.put(rows, keys.map(Arc::as_ref));
         }
+        let other = home.as_ref().and_then(|it| it.other.as_deref());
+        if other != self.home().and_then(|it| it.other.as_deref()) {
+            Row::OtherSite.put(rows, other);
+        }
         Row::Home.put(rows, home.as_ref());
         self.home = home;
+    }
+
+    pub(crate) fn put_proposal(&mut self, rows: &mut Rows, proposal: Option<Proposal>) {
+        if proposal != self.proposal {
+            Row::Proposal.put(rows, proposal.as_ref());
+            self.proposal = proposal;
+        }
+    }
+
+    pub(crate) fn put_fence(&mut self, rows: &mut Rows, fence: Option<Fence>) {
+        Row::Fence.put(rows, fence.as_ref());
+        self.fence = fence;
     }
 
     pub(crate) fn save_home_rule(rows: &mut Rows, rule: &Rule, is_there: bool) {
@@ -160,6 +181,15 @@ impl Regions {
             if let Some(keys) = home.credential_keys.as_deref() {
                 add(Row::CredentialKeys, encode(keys));
             }
+            if let Some(other) = home.other.as_deref() {
+                add(Row::OtherSite, encode(other));
+            }
+        }
+        if let Some(proposal) = &self.proposal {
+            add(Row::Proposal, encode(proposal));
+        }
+        if let Some(fence) = &self.fence {
+            add(Row::Fence, encode(fence));
         }
         if let Some(reserved) = &self.reserved {
             add(Row::Reserved, encode(reserved));
@@ -179,6 +209,7 @@ pub(crate) struct RegionsLoader {
     regions: Regions,
     contact: Option<Contact>,
     credential_keys: Option<CredentialKeys>,
+    other: Option<OtherSite>,
     rules: Vec<Rule>,
 }
 
@@ -189,6 +220,8 @@ impl RegionsLoader {
             feeds,
             home,
             reserved,
+            proposal,
+            fence,
         } = &mut self.regions;
         match row.name(|it| codec::decode(it.strip_prefix(REGION_ROW)?).ok())? {
             Row::Link(name) => drop(links.insert(name, row.only_field()?)),
@@ -202,6 +235,9 @@ impl RegionsLoader {
             Row::CredentialKeys => self.credential_keys = Some(row.only_field()?),
             Row::HomeRule(rule) => self.rules.push(rule),
             Row::Reserved => *reserved = Some(row.only_field()?),
+            Row::OtherSite => self.other = Some(row.only_field()?),
+            Row::Proposal => *proposal = Some(row.only_field()?),
+            Row::Fence => *fence = Some(row.only_field()?),
         }
         Ok(())
     }
@@ -225,6 +261,7 @@ impl RegionsLoader {
         }
         if let (Some(home), Some(contact)) = (&mut regions.home, self.contact) {
             (home.contact, home.credential_keys) = (contact, self.credential_keys.map(Arc::new));
+            home.other = self.other.map(Arc::new);
         }
         Ok((self.regions, self.rules))
     }

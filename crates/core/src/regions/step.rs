@@ -1,7 +1,8 @@
 //! What people and nodes can do about regions.
 
+use super::announcement::PairEvent;
 use super::decision::Decision;
-use super::messages::{Offer, Request, Update, are_addresses, is_trust_bounded};
+use super::messages::{Contact, Offer, Request, Update, are_addresses, is_trust_bounded};
 use super::votes::{Proof, Vote};
 use crate::codec::Later;
 use crate::custody::CustodianSignature;
@@ -65,13 +66,31 @@ pub enum RegionStep {
     },
     /// In a region. Each of these decisions can give keys away or lose them, so no administrator makes it alone (P3).
     Decide(Decision, Proof),
+    /// In a pair, only changes this site's addresses.
+    ProposePair(Box<PairWish>),
+    /// Names the other site.
+    ApprovePair(Fingerprint, Proof),
+    /// Names the site that shall be home.
+    SwitchOver(RegionName),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PairWish {
+    pub web: Vec<String>,
+    pub other_name: Option<RegionName>,
+    /// The node adds these.
+    pub offer: Offer,
+    pub contact: Contact,
 }
 
 /// What a node commits for a link. It has no audit record of its own, because it comes every few seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkEvent {
     /// At home. The node has verified the request and its checkpoint, which covers `records`.
-    Renew { request: Box<Request>, records: u64 },
+    Renew {
+        request: Box<Request>,
+        records: u64,
+    },
     /// At home. All grants up to `through` have ended.
     Expire {
         link: Fingerprint,
@@ -79,13 +98,31 @@ pub enum LinkEvent {
         through: Revision,
     },
     /// In a region. A conflict if the copy has changed since the node asked for these updates.
-    Receive { count: u64, updates: Vec<Update> },
+    Receive {
+        count: u64,
+        updates: Vec<Update>,
+    },
     /// At home. The material of the items is under this cluster's KEK.
     HandBack {
         link: Fingerprint,
         keyring: KeyringName,
         items: Vec<Update>,
     },
+    Pair(Box<PairEvent>),
+}
+
+impl LinkEvent {
+    pub(crate) fn since(&self) -> Level {
+        match self {
+            Self::Renew { request, .. } if request.later != Later::default() => Level::FOURTH,
+            Self::Receive { updates, .. } => {
+                let levels = updates.iter().map(Update::since);
+                levels.fold(Level::THIRD, Level::max)
+            }
+            Self::Renew { .. } | Self::Expire { .. } => Level::THIRD,
+            Self::HandBack { .. } | Self::Pair(_) => Level::FOURTH,
+        }
+    }
 }
 
 impl RegionStep {
@@ -104,6 +141,9 @@ impl RegionStep {
             Self::TakeOver(_) => of(Op::ApproveTakeover, Act::Unseal),
             Self::Sign { .. } => of(Op::ApproveRegion, Act::Unseal).since(Level::FOURTH),
             Self::Decide(decision, _) => of(operation_of(decision), Act::Unseal).since(Level::FOURTH),
+            Self::ProposePair(_) => of(Op::ProposePair, Act::ManageMembers).since(Level::FOURTH),
+            Self::ApprovePair(..) => of(Op::ApprovePair, Act::Unseal).since(Level::FOURTH),
+            Self::SwitchOver(_) => of(Op::SwitchOver, Act::ManageMembers).since(Level::FOURTH),
         };
         let keeps_keys = matches!(self, Self::Add { offer, .. } if offer.later != Later::default());
         let it = it.since(if keeps_keys { Level::FOURTH } else { Level::THIRD });
@@ -151,6 +191,11 @@ impl RegionStep {
             Self::Leave => "leave home".to_owned(),
             Self::TakeOver(_) => Decision::TakeOver.to_string(),
             Self::Decide(decision, _) => decision.to_string(),
+            Self::ProposePair(wish) => {
+                format!("propose a pair, with this site at {}", wish.web.join(", "))
+            }
+            Self::ApprovePair(other, _) => format!("approve the pair with fingerprint {other}"),
+            Self::SwitchOver(site) => format!("make site {site} home"),
         }
     }
 
@@ -165,10 +210,15 @@ impl RegionStep {
             Self::Follow { web, trust, .. } => are_addresses(web) && is_trust_bounded(trust),
             Self::Sign { signature, .. } => signature.ssh.len() <= CUSTODIAN_SIGNATURE_BYTES_MAX,
             Self::Decide(decision, proof) => {
-                !matches!(proof, Proof::Signed(_, it) if it.ssh.len() > CUSTODIAN_SIGNATURE_BYTES_MAX)
+                proof.is_bounded()
                     && !matches!(decision, Decision::Follow { web, trust, .. } if !are_addresses(web) || !is_trust_bounded(trust))
             }
-            Self::Approve { .. }
+            Self::ProposePair(it) => {
+                are_addresses(&it.web) && it.offer.is_bounded() && it.contact.is_bounded()
+            }
+            Self::ApprovePair(_, proof) => proof.is_bounded(),
+            Self::SwitchOver(_)
+            | Self::Approve { .. }
             | Self::Remove { .. }
             | Self::Unshare { .. }
             | Self::Leave

@@ -40,10 +40,19 @@ impl Regions {
                 items.extend(id.and_then(|id| Some((keys.data_key(id)?.key, Item::DataKey(id)))));
             }
         }
+        // A cluster that steps up changes each key, and its regions have them all.
+        let new = self.shares().take_while(|_| !items.is_empty());
+        let new = new.filter(|(.., it)| it.id == now && it.since() < now);
+        let mut new: BTreeSet<_> = new.map(|(_, it, _)| it.clone()).collect();
+        new.retain(|it| {
+            self.shares()
+                .all(|(_, of, share)| of != it || share.id == now)
+        });
+        let is_new = |keyring: &KeyringName| new.contains(keyring);
         let mut changed = BTreeMap::new();
         for (key, item) in items {
             let keyring = keys.by_id(key).map(|it| it.info.name.keyring());
-            if let Some(keyring) = keyring.filter(|it| self.feeds.contains_key(it)) {
+            if let Some(keyring) = keyring.filter(|it| self.feeds.contains_key(it) && !is_new(it)) {
                 self.put_item(shared, &keyring, item, now);
                 changed.insert(keyring, now);
             }

@@ -4,7 +4,7 @@ use crate::audit::Note;
 use crate::custody::{CustodianSignature, Custodians, Custody, Signatures, custodian_statement};
 use crate::entry::Entry;
 use crate::ids::{ClusterId, SetId, TimeMs};
-use crate::limits::PROPOSAL_LIFE_MS;
+use crate::limits::{CUSTODIAN_SIGNATURE_BYTES_MAX, PROPOSAL_LIFE_MS};
 use crate::names::PrincipalName;
 use crate::refusal::{Refusal, RegionRefusal};
 use conclave_record::Signature;
@@ -24,6 +24,12 @@ pub enum Proof {
     /// Counts only in a cluster that does not require signatures.
     Unsigned(Vote),
     Signed(SetId, CustodianSignature),
+}
+
+impl Proof {
+    pub(super) fn is_bounded(&self) -> bool {
+        !matches!(self, Self::Signed(_, it) if it.ssh.len() > CUSTODIAN_SIGNATURE_BYTES_MAX)
+    }
 }
 
 /// One vote, with everything that is needed to check it.
@@ -76,6 +82,15 @@ impl Votes {
             signatures.insert(ballot.voter.clone(), signature.clone());
         }
         Ok(self.missing(custody, now) == 0)
+    }
+
+    /// Whether a vote of this custodian would make the decision.
+    pub fn waits_only_for(&self, voter: &PrincipalName, custody: &Custody, now: TimeMs) -> bool {
+        let has_voted = self
+            .0
+            .get(voter)
+            .is_some_and(|it| counts(*it, custody, now));
+        self.missing(custody, now) <= usize::from(!has_voted)
     }
 
     pub fn missing(&self, custody: &Custody, now: TimeMs) -> usize {

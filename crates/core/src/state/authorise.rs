@@ -54,6 +54,8 @@ impl State {
         let Actor::Principal(principal, authentication) = actor else {
             let it = change.describe();
             return match it.by {
+                // A node may have proposed this before its cluster stepped down.
+                _ if self.check_is_here(&it, change).is_err() => Err(Refusal::Conflict),
                 By::Node | By::PermittedOrNode => self.check_due(entry, change),
                 By::Permitted | By::Anybody => Err(Refusal::PermissionDenied(it.act.into())),
             };
@@ -124,6 +126,7 @@ impl State {
         if is_custodian && it.act == Act::Unseal {
             return Err(refuse(Why::NotCertified));
         }
+        self.check_is_here(&it, change)?;
         let targets = self.targets(&it);
         if targets.is_empty() {
             self.access.decide_anywhere(call, it.act)?;
@@ -143,6 +146,21 @@ impl State {
                 .map_err(|it| Forbidden { why: why(), ..it })?;
         }
         Ok(())
+    }
+
+    /// In a standby or a fenced cluster: refuses a change that only home makes. Of the changes on `*`, these are the rules and the keys
+    /// of issuers.
+    fn check_is_here(&self, it: &Descriptor<'_>, change: &Change) -> Result<(), Forbidden> {
+        if !self.access.leaves_any() {
+            return Ok(());
+        }
+        let is_above = matches!(
+            change,
+            Change::Rules(_) | Change::Login(LoginStep::Refresh { .. })
+        );
+        let keyrings = self.targets(it).into_iter().map(|target| target.keyring);
+        let mut keyrings = keyrings.filter(|keyring| is_above || *keyring != Scope::All.keyring());
+        keyrings.try_for_each(|keyring| self.access.check_is_here(it.act, keyring))
     }
 
     /// Future and former custodians have no role. They may only confirm or discard their own share.

@@ -54,7 +54,7 @@ impl State {
             copies.extend(self.copies_at(&it, (*id, place), erasures));
         }
         for (name, keyring, share) in self.regions.shares() {
-            if keyring.as_str() == key.info.name.keyring_str() && share.id < it.destroyed {
+            if keyring.as_str() == key.info.name.keyring_str() && share.since() < it.destroyed {
                 let is_erased = share.erased >= it.destroyed;
                 let status = if is_erased { Erased } else { Pending };
                 copies.extend(region(name.as_str(), (status, None)));

@@ -25,15 +25,20 @@ impl State {
         vote: (&PrincipalName, &Proof),
         note: &mut Note,
     ) -> Result<(), Refusal> {
-        // The new custodians inherit the links that exist when their shares are made.
+        self.check_no_new_shares(vote.1)?;
+        let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
+        self.regions.approve(&mut self.shared, link, &mut ballot)
+    }
+
+    /// The new custodians inherit the links that exist when their shares are made.
+    pub(super) fn check_no_new_shares(&self, proof: &Proof) -> Result<(), HandoverRefusal> {
         let handover = self.custodians.succession().handover.as_ref();
         let replaces_shares =
             handover.filter(|it| it.kind != HandoverKind::RotateKek && !it.approved_by.is_empty());
-        if let (Some(handover), Proof::Signed(..)) = (replaces_shares, vote.1) {
-            return Err(HandoverRefusal::UnderWay(handover.id).into());
+        match (replaces_shares, proof) {
+            (Some(handover), Proof::Signed(..)) => Err(HandoverRefusal::UnderWay(handover.id)),
+            _ => Ok(()),
         }
-        let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
-        self.regions.approve(&mut self.shared, link, &mut ballot)
     }
 
     pub(super) fn decide_in_region(
@@ -43,6 +48,9 @@ impl State {
         vote: (&PrincipalName, &Proof),
         note: &mut Note,
     ) -> Result<(), Refusal> {
+        if let (Some(fence), Decision::TakeOver) = (self.regions.fence(), decision) {
+            return self.vote_to_take_back(entry, fence.clone(), vote, note);
+        }
         let mut home = self.followed()?.clone();
         let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
         if !count(&mut home, decision, &mut ballot)? {
@@ -84,6 +92,11 @@ impl State {
         }
         self.custodians.require_signatures(&mut self.shared, new)?;
         self.regions.end_votes(&mut self.shared);
+        self.put_proposal(None);
+        if let Some(mut fence) = self.regions.fence().cloned() {
+            fence.votes = Votes::default();
+            self.put_fence(Some(fence));
+        }
         if let Some(mut home) = self.regions.home().cloned() {
             (home.takeover, home.later.decisions) = (Votes::default(), Decisions::default());
             self.put_home(home);

@@ -1,4 +1,4 @@
-//! In a region: keeps the copy of home's keys and rules.
+//! In a region: follows a home, and keeps the copy of its keys.
 
 use super::State;
 use crate::audit::Note;
@@ -6,76 +6,14 @@ use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{ClusterId, Revision};
 use crate::level::Level;
-use crate::limits::{
-    KEY_SET_BYTES_MAX, RULES_MAX, RULES_PER_CHANGE_MAX, SHARES_MAX, TEXT_BYTES_MAX,
-};
+use crate::limits::{KEY_SET_BYTES_MAX, SHARES_MAX, TEXT_BYTES_MAX};
 use crate::names::KeyringName;
-use crate::refusal::{Refusal, RegionRefusal};
-use crate::regions::{
-    Decisions, Home, Position, Regions, Reply, Trust, Update, authorities, authority_digests,
-    unbound,
-};
-use crate::rules::{EVERY, Rule, Scope};
+use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
+use crate::regions::{Decisions, Home, Position, Trust, Update, authorities, authority_digests};
 use conclave_record::AuditOperation as Op;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 impl State {
-    /// The updates that bring this state to home's. Rules that take rights away come first, so no step allows more than home did.
-    pub fn updates_of(&self, reply: Reply) -> Vec<Update> {
-        let Some(ours) = self.access.of_home() else {
-            return Vec::new();
-        };
-        let mut changes = Vec::new();
-        for (keyring, theirs) in &reply.rules {
-            let keyring = keyring.as_ref().map_or(EVERY, KeyringName::as_str);
-            let removed = ours.rules_on(keyring).filter(|it| !theirs.contains(it));
-            changes.extend(removed.map(|it| (it, false)));
-            changes.extend(
-                theirs
-                    .iter()
-                    .filter(|it| !ours.contains(it))
-                    .map(|it| (it, true)),
-            );
-        }
-        changes.sort_by_key(|(rule, is_added)| rule.is_permissive() == *is_added);
-        let rules = changes.chunks(RULES_PER_CHANGE_MAX).map(|chunk| {
-            let those = |is_added| chunk.iter().filter(move |it| it.1 == is_added);
-            let [add, remove] = [true, false].map(|it| those(it).map(|it| it.0.clone()).collect());
-            Update::Rules { add, remove }
-        });
-        let seen = unbound(changes.iter().filter(|it| !it.1).map(|it| it.0));
-        let expected = self
-            .regions
-            .home()
-            .map(|it| it.unbound.saturating_add(seen));
-        let has_missed =
-            |it: &Update| matches!(it, Update::Above { unbound, .. } if Some(*unbound) != expected);
-        let ended = reply
-            .updates
-            .iter()
-            .any(has_missed)
-            .then_some(Update::EndLogins);
-        let mut updates: Vec<_> = ended.into_iter().chain(rules).collect();
-        if reply.rules.iter().any(|(keyring, _)| keyring.is_none()) {
-            let (ours, theirs) = (self.logins.key_sets_of(ours), &reply.key_sets);
-            let issuers: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
-            let different = issuers
-                .into_iter()
-                .filter(|it| ours.get(*it) != theirs.get(*it));
-            updates.extend(different.map(|it| Update::KeySet {
-                issuer: it.clone(),
-                keys: theirs.get(it).cloned(),
-            }));
-        }
-        // A keyring that home has taken away must not outlast the rules that guarded it. And an old key must be
-        // restricted before the rule of a new credential comes.
-        let (first, last): (Vec<_>, _) = reply
-            .updates
-            .into_iter()
-            .partition(|it| matches!(it, Update::Shares { .. } | Update::CredentialKeys(_)));
-        first.into_iter().chain(updates).chain(last).collect()
-    }
-
     pub(super) fn followed(&self) -> Result<&Home, RegionRefusal> {
         let home = self.regions.home().filter(|it| !it.has_taken_over);
         home.ok_or(RegionRefusal::NoHome)
@@ -134,20 +72,19 @@ impl State {
         self.custody().ok_or(Refusal::NoCustody)?;
         let mut home = match self.regions.home() {
             _ if Some(cluster) == self.cluster => return Err(RegionRefusal::FollowsItself.into()),
+            _ if self.regions.fence().is_some() => return Err(PairRefusal::Fenced.into()),
             _ if !self.regions.links().is_empty() => return Err(RegionRefusal::IsHome.into()),
             Some(it) if it.cluster == cluster && !it.has_taken_over => it.clone(),
             Some(old) if !old.keyrings.is_empty() && self.level() >= Level::FOURTH => {
-                let keep = |it: &Position| Position {
-                    whole: it.whole,
-                    ..Position::default()
-                };
-                let kept = old
-                    .keyrings
-                    .iter()
-                    .map(|(name, it)| (name.clone(), keep(it)));
-                let mut home = Home::new(cluster, entry.revision);
-                (home.keyrings, home.rules_changed) = (kept.collect(), entry.revision);
+                let (mut home, shared_rules) =
+                    (Home::new(cluster, entry.revision), old.later.shares_rules);
+                (home.keyrings, home.rules_changed) = (old.keyrings.clone(), entry.revision);
+                home.keep_keyrings();
                 self.logins.end_logins_of_home(&mut self.shared);
+                self.put_proposal(None);
+                if shared_rules {
+                    self.part_rules(entry, &mut home);
+                }
                 home
             }
             Some(other) => return Err(RegionRefusal::HasHome(other.cluster).into()),
@@ -183,6 +120,9 @@ impl State {
         home.later.decisions.end_those_on_the_copy();
         let (mut done, mut skips) = (Ok(()), false);
         for update in updates {
+            if home.has_taken_over {
+                break;
+            }
             if skips {
                 skips = !matches!(update, Update::Position(..));
             } else if let Err(refusal) = self.update(entry, &mut home, update) {
@@ -197,23 +137,13 @@ impl State {
         done
     }
 
-    /// Makes the rules follow the regions, also after loading.
-    pub(super) fn follow_with_rules(&mut self) {
-        match self.regions.home() {
-            Some(home) if !home.has_taken_over => {
-                self.access
-                    .follow(home.keyrings.keys(), &home.contact.api, home.rules_changed);
-            }
-            home => drop(self.access.stop_following(home.is_some())),
-        }
-    }
-
     pub(super) fn put_home(&mut self, mut home: Home) {
         home.count = home.count.saturating_add(1);
         self.regions.put_home(&mut self.shared.rows, Some(home));
         self.follow_with_rules();
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each update")]
     fn update(&mut self, entry: Entry, home: &mut Home, update: &Update) -> Result<(), Refusal> {
         let misfit = |what: &str| Err(RegionRefusal::Misfit(what.to_owned()).into());
         match update {
@@ -232,6 +162,9 @@ impl State {
             } if keyrings.len() <= SHARES_MAX => {
                 (home.listed, home.quota_percent) = (*revision, *quota_percent);
                 self.list_shares(entry, home, keyrings);
+                if *revision > Revision(0) {
+                    home.later.reserved.clear();
+                }
             }
             Update::Rules { add, remove } if self.are_home_rules(home, add, remove) => {
                 self.receive_rules(entry, home, add, remove);
@@ -239,18 +172,14 @@ impl State {
             Update::KeySet { issuer, keys }
                 if keys.as_ref().is_none_or(|it| it.len() <= KEY_SET_BYTES_MAX) =>
             {
-                if let Some(rules) = self.access.of_home() {
-                    self.logins.receive_key_set(
-                        &mut self.shared,
-                        rules,
-                        entry,
-                        issuer,
-                        keys.as_deref(),
-                    )?;
-                }
+                let (shared, rules) = (&mut self.shared, self.access.followed());
+                (self.logins).receive_key_set(shared, rules, entry, issuer, keys.as_deref())?;
             }
             Update::Above { revision, unbound } => {
                 (home.above, home.unbound) = (*revision, *unbound);
+            }
+            Update::EndLogins if home.later.shares_rules => {
+                self.logins.end_all(&mut self.shared, entry.time);
             }
             Update::EndLogins => self.logins.end_logins_of_home(&mut self.shared),
             Update::Key(copy) if home.keyrings.contains_key(&copy.info.name.keyring()) => {
@@ -274,7 +203,14 @@ impl State {
                 Some(ours) if ours.share == position.share => ours.clone_from(position),
                 Some(_) | None => return misfit("a keyring that is not shared"),
             },
+            Update::OtherSite(other) if other.as_ref().is_none_or(|it| it.is_bounded()) => {
+                home.other = other.clone().map(Into::into);
+            }
+            Update::Paired(id) => self.become_standby(entry, home, *id),
+            Update::StepUp(handover) => self.step_up(entry, home, handover),
+            Update::Moved(moved) => Self::follow_new_home(home, moved)?,
             Update::ServiceKey(_)
+            | Update::OtherSite(_)
             | Update::CredentialKeys(_)
             | Update::Shares { .. }
             | Update::Rules { .. }
@@ -284,33 +220,6 @@ impl State {
             }
         }
         Ok(())
-    }
-
-    fn receive_rules(
-        &mut self,
-        entry: Entry,
-        home: &mut Home,
-        add: &BTreeSet<Rule>,
-        remove: &BTreeSet<Rule>,
-    ) {
-        self.change_home_rules(entry, home, remove, add);
-        let [added_rules, removed_rules] =
-            [add, remove].map(|it| it.iter().map(Rule::to_string).collect());
-        let note = Note {
-            added_rules,
-            removed_rules,
-            ..Note::default()
-        };
-        self.shared.record_event(entry, Op::ReceiveRules, note);
-    }
-
-    fn are_home_rules(&self, home: &Home, add: &BTreeSet<Rule>, remove: &BTreeSet<Rule>) -> bool {
-        let held = self.access.of_home().map_or(0, crate::Access::len);
-        add.len().saturating_add(remove.len()) <= RULES_PER_CHANGE_MAX
-            && (add.is_empty() || held <= RULES_MAX.saturating_mul(2))
-            && add
-                .iter()
-                .all(|it| is_on(home, it) && it.to_string().parse().as_ref() == Ok(it))
     }
 
     fn list_shares(
@@ -325,8 +234,9 @@ impl State {
             }
         }
         home.refused.clear();
-        home.service_key.take_if(|_| shares.is_empty());
-        home.credential_keys.take_if(|_| shares.is_empty());
+        if shares.is_empty() && home.later.partner.is_none() {
+            (home.service_key, home.credential_keys) = (None, None);
+        }
         for (keyring, share) in shares {
             if home.keyrings.contains_key(keyring) {
                 continue;
@@ -352,31 +262,5 @@ impl State {
                 self.shared.record_event(entry, Op::ReceiveKeyring, note);
             }
         }
-    }
-
-    pub(super) fn change_home_rules(
-        &mut self,
-        entry: Entry,
-        home: &mut Home,
-        remove: &BTreeSet<Rule>,
-        add: &BTreeSet<Rule>,
-    ) {
-        home.rules_changed = entry.revision;
-        for rule in remove.iter().chain(add) {
-            self.access.set_home_rule(rule, add.contains(rule));
-            Regions::save_home_rule(&mut self.shared.rows, rule, add.contains(rule));
-        }
-        self.forget_counts(remove);
-        if let Some(rules) = self.access.of_home() {
-            self.logins.end_logins_of(&mut self.shared, rules, remove);
-        }
-    }
-}
-
-/// Whether a rule of home can stand in this region.
-pub(super) fn is_on(home: &Home, rule: &Rule) -> bool {
-    match rule.scope.home() {
-        Scope::Keyring(keyring) => home.keyrings.contains_key(&keyring),
-        Scope::All | Scope::Key(_) => true,
     }
 }

@@ -5,6 +5,7 @@
 //! with the applied log id.
 
 mod adopt;
+mod announcements;
 mod approvals;
 mod authorise;
 mod changes;
@@ -13,8 +14,11 @@ mod decide;
 mod decisions;
 mod eviction;
 mod facts;
+mod fence;
 mod following;
+mod home_rules;
 mod imports;
+mod pairing;
 mod parting;
 mod proposals;
 mod read;
@@ -27,6 +31,7 @@ mod rows;
 mod service;
 mod shared_entry;
 mod sharing;
+mod switchover;
 #[cfg(test)]
 mod tests;
 mod update;

@@ -1,7 +1,7 @@
 //! In a region: the ways in which the copy of home's keys ends. The region erases it, hands it back to a new home, or takes it over.
 
 use super::State;
-use super::following::is_on;
+use super::home_rules::is_on;
 use crate::audit::{Note, Replay, Replayed};
 use crate::entry::Entry;
 use crate::erasure::Cause;
@@ -10,7 +10,7 @@ use crate::lifecycle::KeyState;
 use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
 use crate::refusal::{Refusal, RegionRefusal};
-use crate::regions::{Decisions, Home, Regions};
+use crate::regions::{Home, Regions};
 use crate::rules::{EVERY, Rule, Scope};
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
@@ -48,7 +48,13 @@ impl State {
                 return Ok(self.keys.receive_again(&mut self.shared, entry, record, to));
             }
             Op::LeaveHome => self.leave_quietly(entry),
+            Op::TakeOver if home.has_taken_over => return Ok(Replayed::Needless),
             Op::TakeOver => self.take_over(entry, home),
+            Op::FormPair => {
+                self.join_rules(entry);
+                home.later.shares_rules = true;
+                self.put_home(home);
+            }
             Op::DropKeyring => {
                 let keyring =
                     KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
@@ -93,14 +99,13 @@ impl State {
         home: &mut Home,
         keyring: &KeyringName,
     ) {
-        if home.keyrings.remove(keyring).is_some() {
+        if home.forget(keyring) {
+            self.clouds
+                .forget_keyring(&mut self.shared, keyring.as_str());
             self.keys
                 .erase_keyring(&mut self.shared, (entry, cause), keyring);
-            let rules = self.access.of_home().into_iter();
-            let rules = rules
-                .flat_map(|it| it.rules_on(keyring.as_str()))
-                .cloned()
-                .collect();
+            let rules = self.access.followed().rules_on(keyring.as_str());
+            let rules = rules.cloned().collect();
             self.change_home_rules(entry, home, &rules, &BTreeSet::new());
         }
     }
@@ -115,13 +120,14 @@ impl State {
         self.change_home_rules(entry, &mut Home::default(), &rules, &BTreeSet::new());
         self.logins.end_logins_of_home(&mut self.shared);
         self.regions.put_home(&mut self.shared.rows, None);
+        self.put_proposal(None);
         self.follow_with_rules();
         // No revision may go back.
         self.access.settle(EVERY, Some(entry.revision));
     }
 
     /// Home's rules join this cluster's own, also those on `*`.
-    pub(super) fn take_over(&mut self, entry: Entry, mut home: Home) {
+    pub(super) fn join_rules(&mut self, entry: Entry) {
         let theirs = self.access.stop_following(true);
         let mut by_home: BTreeMap<Scope, BTreeSet<Rule>> = BTreeMap::new();
         for rule in theirs.rules() {
@@ -136,7 +142,19 @@ impl State {
             self.commit_rules(entry.revision, &BTreeSet::new(), rules);
         }
         self.access.settle(EVERY, Some(entry.revision));
-        for keyring in std::mem::take(&mut home.keyrings).keys() {
+    }
+
+    pub(super) fn take_over(&mut self, entry: Entry, mut home: Home) {
+        self.join_rules(entry);
+        let knows_pairs = self.level() >= Level::FOURTH;
+        // The row of level 3 has no room for the entry.
+        let now = if knows_pairs {
+            entry.revision
+        } else {
+            crate::Revision(0)
+        };
+        let keyrings = home.become_home(now);
+        for keyring in &keyrings {
             self.keys.take_over(&mut self.shared, entry, keyring);
             let (kind, name) = (
                 PlaceKind::FormerRegion(keyring.clone()),
@@ -146,7 +164,10 @@ impl State {
                 .note_former(Place::new(kind, name, crate::Revision(0), entry.time));
         }
         self.keys.count_without_backup(&self.custodians);
-        (home.has_taken_over, home.later.decisions) = (true, Decisions::default());
+        if knows_pairs {
+            home.note_takeover(now, keyrings);
+        }
+        self.put_proposal(None);
         self.put_home(home);
     }
 }

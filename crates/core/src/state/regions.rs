@@ -9,7 +9,7 @@ use crate::ids::{DataKeyId, Fingerprint};
 use crate::keys::{DataKey, Holding};
 use crate::level::Level;
 use crate::members::Seat;
-use crate::names::KeyringName;
+use crate::names::{KeyringName, RegionName};
 use crate::outcome::{Outcome, WriteResult};
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
 use crate::regions::{
@@ -21,9 +21,12 @@ impl State {
     /// At home. Call this only on a state that has the request's entry. Key material is still under this cluster's KEK.
     pub fn reply(&self, request: &Request) -> Result<Reply, RegionRefusal> {
         let (_, link) = self.regions.served(request.link)?;
+        if request.later.epoch != link.later.epoch {
+            return Err(RegionRefusal::UnknownLink);
+        }
         let cluster = self.cluster.unwrap_or_default();
         let subjects = (cluster, &self.access, &self.logins, &self.keys);
-        Ok(self.regions.reply(subjects, link, request))
+        Ok(self.regions.reply(subjects, (link, self.level()), request))
     }
 
     /// In a region: what a request says of the state, and the count of changes of the copy. The node adds the rest.
@@ -63,7 +66,7 @@ impl State {
                 self.approve_link(entry, (name, *link), (actor.principal()?, &Proof::Unsigned(*vote)), note)?,
             RegionStep::Sign { name, link, set, signature } =>
                 self.approve_link(entry, (name, *link), (actor.principal()?, &Proof::Signed(*set, signature.clone())), note)?,
-            RegionStep::Remove { name, force } => regions.remove(shared, entry, name, *force)?,
+            RegionStep::Remove { name, force } => self.remove_region(entry, name, *force)?,
             RegionStep::Share { name, link, keyring, lease_ms } => {
                 regions.check_quotas((&self.access, &self.meters), (name, keyring), entry.time)?;
                 regions.share(shared, (entry, &self.keys), (name, *link), (keyring, *lease_ms))?;
@@ -74,6 +77,27 @@ impl State {
             RegionStep::TakeOver(vote) =>
                 self.decide_in_region(entry, &Decision::TakeOver, (actor.principal()?, &Proof::Unsigned(*vote)), note)?,
             RegionStep::Decide(decision, proof) => self.decide_in_region(entry, decision, (actor.principal()?, proof), note)?,
+            RegionStep::ProposePair(wish) => self.propose_pair(entry, wish)?,
+            RegionStep::ApprovePair(other, proof) => self.approve_pair(entry, *other, (actor.principal()?, proof), note)?,
+            RegionStep::SwitchOver(site) => self.begin_switchover(entry, site)?,
+        }
+        Ok(())
+    }
+
+    /// Also ends the region's pair, or its proposal.
+    fn remove_region(
+        &mut self,
+        entry: Entry,
+        name: &RegionName,
+        force: bool,
+    ) -> Result<(), Refusal> {
+        self.regions.remove(&mut self.shared, entry, name, force)?;
+        let is_partner = self.regions.partner().is_some_and(|it| it.name == *name);
+        if self.regions.fence().is_none() && is_partner {
+            self.end_pair();
+        } else if (self.pair_proposal()).is_some_and(|it| !it.is_own && it.ours.other_name == *name)
+        {
+            self.put_proposal(None);
         }
         Ok(())
     }
@@ -86,7 +110,8 @@ impl State {
                 Err(Refusal::Malformed(Malformation::Text))
             }
             LinkEvent::Renew { request, records } => {
-                regions.renew(shared, (entry, &mut self.keys), request, *records)
+                let renewed = regions.renew(shared, (entry, &mut self.keys), request, *records);
+                renewed.map(|()| self.step_down_for(entry, request))
             }
             LinkEvent::Expire {
                 link,
@@ -99,6 +124,7 @@ impl State {
                 keyring,
                 items,
             } => self.take_back(entry, *link, keyring, items),
+            LinkEvent::Pair(event) => self.apply_pair_event(entry, event),
         };
         Outcome::Written(done.map(Into::into))
     }
@@ -113,10 +139,12 @@ impl State {
     ) -> Result<(), Refusal> {
         self.check_level(Level::FOURTH)?;
         self.regions.check_hand_back(link, keyring)?;
+        let is_former_home = self.regions.partner_with(link).is_some();
         let (keys, shared, place) = (&mut self.keys, &mut self.shared, (entry, keyring));
         for item in items {
             if let Update::Key(copy) = item {
-                keys.take_back(shared, (&self.custodians, &self.access), place, copy)?;
+                let subjects = (&self.custodians, &self.access);
+                keys.take_back(shared, subjects, place, (copy, is_former_home))?;
                 if let Some(name) = keys.take_back_compromises(shared, &self.access, place, copy) {
                     self.clouds.note_change_of(shared, entry, name.as_str());
                 }

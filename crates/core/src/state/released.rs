@@ -46,6 +46,8 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "RegionRefusal.37 NeedsCustodians: unit",
     // Only after a handover of level 4.
     "LoginRefusal.7 OldCredential: struct Rule(6)",
+    // Only steps and events of level 4 get this.
+    "RegionRefusal.41 Pair: enum PairRefusal",
     // Only nodes give these.
     "NameRefusal.3 WrapsObjects: tuple(2)",
     "RegionRefusal.29 KeepsKeys: unit",

@@ -62,6 +62,7 @@ impl State {
         self.logins.end_all(&mut self.shared, self.time);
         self.clouds.end_orders(entry.revision);
         self.regions.break_links(&mut self.shared, entry.revision);
+        self.put_proposal(None);
         if let Some(backup) = backup {
             self.custodians.note_backup(&mut self.shared, backup);
         }
@@ -225,8 +226,14 @@ impl State {
         match operation {
             Op::ChangeRules => self.change_rules_again(entry, record),
 
-            Op::ReceiveKey | Op::ReceiveRules | Op::DropKeyring | Op::LeaveHome | Op::TakeOver => {
-                self.follow_again(entry, record, operation)
+            Op::ReceiveKey
+            | Op::ReceiveRules
+            | Op::DropKeyring
+            | Op::LeaveHome
+            | Op::TakeOver
+            | Op::FormPair => self.follow_again(entry, record, operation),
+            Op::StepDown | Op::StepUp | Op::Fence => {
+                self.change_owner_again(entry, record, operation)
             }
             Op::DeliverKey => self
                 .clouds

@@ -28,8 +28,10 @@ impl State {
         }
         let home = later.regions.home().filter(|it| it.since <= applied)?;
         let known = self.regions.home().filter(|it| it.since == home.since);
+        // Only a pair makes a home a region again.
+        let has_stepped_down = home.later.shares_rules;
         known
-            .is_none_or(|it| it.has_taken_over && !home.has_taken_over)
+            .is_none_or(|it| it.has_taken_over && !home.has_taken_over && !has_stepped_down)
             .then(|| "it follows a home that this cluster has left".to_owned())
     }
 }
@@ -43,5 +45,5 @@ fn is_older(one: &Custody, other: &Custody) -> bool {
 
 fn has_ended(link: &Link) -> bool {
     let is_emptied = link.state == LinkState::Removed && link.open_keyrings().1.is_empty();
-    is_emptied || link.state == LinkState::Broken
+    is_emptied || matches!(link.state, LinkState::Broken | LinkState::TakenOver)
 }

@@ -62,6 +62,8 @@ impl State {
         }
         self.track(entry, first_row);
         self.logins.end_all(&mut self.shared, entry.time);
+        // This site's link has other keys now, and the other site must not get the new service key.
+        self.end_pair();
         // They are under a key of the previous secret. Home sends them again over the next link.
         if let Ok(mut home) = self.followed().cloned() {
             (home.service_key, home.credential_keys) = (None, None);

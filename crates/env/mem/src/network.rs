@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
-use conclave_types::{Authentication, TimeMs, Trust};
+use conclave_types::{Authentication, ClusterId, TimeMs, Trust};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -112,7 +112,7 @@ impl Network for MemNetwork {
         }
     }
 
-    async fn connect_home(&self, address: &str) -> io::Result<Io> {
+    async fn connect_home(&self, _: ClusterId, address: &str) -> io::Result<Io> {
         let stranger = self.seen_by(RemoteIdentity::Stranger(Arc::default()));
         stranger.connect(address, Expect::AnyNode).await
     }

@@ -28,14 +28,15 @@ impl NodeContext {
             let number = state.custodians().service_number_for(id);
             let is_of_home = state.access().is_credential_of_home(id);
             let home = state.regions().home();
-            let home = home.filter(|it| is_of_home || it.has_taken_over);
-            let of_home = home.and_then(|it| unsealed.key_of_home(it, id, number));
+            let home = home.filter(|it| is_of_home || it.has_taken_over || it.later.shares_rules);
+            let of_home = home.map(|it| unsealed.keys_of_home(it, id, number));
             (number, !is_of_home, of_home)
         });
         let own = unsealed.service_key(number);
         let own = own.ok_or_else(|| self.service_key_replaced())?;
         let keys = may_be_own.then_some(own).into_iter();
-        let proved = keys.chain(of_home.as_deref()).find_map(verify);
+        let of_home = of_home.iter().flatten().flatten().map(|it| &**it);
+        let proved = keys.chain(of_home).find_map(verify);
         Ok(proved.map(|holder| Party::with_credential(holder, number, source.to_owned())))
     }
 

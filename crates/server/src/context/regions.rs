@@ -6,10 +6,10 @@ use crate::error::{Pending, ServiceError};
 use crate::limits::{PENDING_ANSWER_MAX, REGIONS_LOOK_PAUSE};
 use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{Home, Lease, Offer, OfferFields, Share, Timer};
+use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
 use conclave_core::{
-    Act, KeyringName, Later, Level, Refusal, RegionName, Revision, Scope, State, Target, TimeMs,
-    UptimeMs, UseRecord, Written,
+    Act, ClusterId, KeyringName, Later, Level, Refusal, RegionName, Revision, Scope, State, Target,
+    TimeMs, UptimeMs, UseRecord, Written,
 };
 use conclave_crypto::link::RegionKeys;
 use conclave_raft::Replica;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 #[derive(Default)]
 pub(crate) struct Links {
-    /// In a region. Each lease is for the share of this revision.
+    /// In a region, and at the home of a pair. Each lease is for [one copy](Home::copy_of).
     pub(crate) leases: RwLock<BTreeMap<KeyringName, (Revision, Lease)>>,
     /// In a region: why the last request has failed.
     pub(crate) problem: Mutex<Option<String>>,
@@ -29,8 +29,10 @@ pub(crate) struct Links {
     pub(crate) answers: Mutex<(u64, Option<TimeMs>)>,
     /// In a region: whether home has last said that it did not give the region's keyrings.
     pub(crate) keeps_keys: AtomicBool,
-    /// At home, by [`Share::id`].
-    pub(crate) watches: Mutex<BTreeMap<Revision, Watch>>,
+    /// Why the last announcement to the other site has failed.
+    pub(crate) announcing: Mutex<Option<String>>,
+    /// At home, by [`Share::key`].
+    pub(crate) watches: Mutex<BTreeMap<(Revision, u16), Watch>>,
 }
 
 /// What a node of home has seen of one share.
@@ -44,11 +46,8 @@ pub(crate) struct Watch {
 impl NodeContext {
     /// In a region: how long this node may still use the keyring.
     pub(crate) fn lease_left_ms(&self, home: &Home, keyring: &KeyringName) -> u64 {
-        let (leases, share) = (
-            self.links.leases.read(),
-            home.keyrings.get(keyring).map(|it| it.share),
-        );
-        let lease = leases.get(keyring).filter(|(of, _)| Some(*of) == share);
+        let (leases, copy) = (self.links.leases.read(), home.copy_of(keyring));
+        let lease = leases.get(keyring).filter(|(of, _)| Some(*of) == copy);
         lease.map_or(0, |(_, lease)| lease.left_ms(self.env.clock.uptime()))
     }
 
@@ -59,10 +58,14 @@ impl NodeContext {
         caller: &Caller,
         record: &UseRecord,
     ) -> Result<(), ServiceError> {
-        let Some(home) = state.regions().home() else {
+        let regions = state.regions();
+        if regions.home().is_none() && regions.fence().is_none() {
             return Ok(());
-        };
-        if record.key.is_none() && caller.call(state).is_of_home {
+        }
+        if let Some(home) = regions.home()
+            && record.key.is_none()
+            && caller.call(state).is_of_home
+        {
             // A rule on any keyring may have allowed this use.
             self.check_any_lease(state, caller)?;
             return home
@@ -80,6 +83,11 @@ impl NodeContext {
         state: &State,
         keyring: &KeyringName,
     ) -> Result<(), ServiceError> {
+        let fence = state.regions().fence();
+        if let Some(fence) = fence.filter(|it| it.keyrings.contains_key(keyring)) {
+            let (what, home) = (format!("keyring {keyring}"), fence.whereabouts());
+            return Err(ServiceError::LeaseEnded { what, home });
+        }
         match state.regions().home() {
             Some(home)
                 if home.keyrings.contains_key(keyring)
@@ -121,15 +129,25 @@ impl NodeContext {
             .regions()
             .home()
             .ok_or(Refusal::from(RegionRefusal::NoHome))?;
+        let (mut offer, keys) = self.offer_to(state, unsealed, (home.first(), home.salt()))?;
+        if state.level() >= Level::FOURTH {
+            offer.later.keeps = home.keyrings.keys().cloned().collect();
+        }
+        Ok((offer, keys))
+    }
+
+    /// This cluster's offer to a home, from the keys that this salt gives.
+    pub(crate) fn offer_to(
+        &self,
+        state: &State,
+        unsealed: &Unsealed,
+        (home, salt): (ClusterId, Revision),
+    ) -> Result<(Offer, Arc<RegionKeys>), ServiceError> {
         self.check_service_key(state, unsealed)?;
-        let keys = unsealed.region_keys(home, self.config.incarnation)?;
-        let keeps = home
-            .keyrings
-            .keys()
-            .filter(|_| state.level() >= Level::FOURTH);
+        let keys = unsealed.region_keys(salt, self.config.incarnation)?;
         let offer = Offer {
             region: self.config.cluster,
-            home: home.cluster,
+            home,
             level: state.level(),
             signing_key: keys.signing_key(),
             receiving_key: keys.receiving_key(),
@@ -138,10 +156,7 @@ impl NodeContext {
                 .ok_or(ServiceError::NoCustody)?
                 .audit_verifier_key
                 .clone(),
-            later: Later(OfferFields {
-                keeps: keeps.cloned().collect(),
-                later: Later::default(),
-            }),
+            later: Later::default(),
         };
         Ok((offer, keys))
     }
@@ -242,7 +257,7 @@ impl NodeContext {
     /// At home: how long the change waits if the region stays silent.
     pub(crate) fn wait_left_ms(&self, share: &Share, change: Revision) -> u64 {
         let (watches, unseen) = (self.links.watches.lock(), Timer::default());
-        let timer = watches.get(&share.id).map_or(&unseen, |it| &it.timer);
+        let timer = watches.get(&share.key()).map_or(&unseen, |it| &it.timer);
         timer.left_ms(&share.leases, change, self.env.clock.uptime())
     }
 }

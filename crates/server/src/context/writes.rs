@@ -46,6 +46,8 @@ impl NodeContext {
             let replica = self.replica.get()?;
             // Without an audit record, because some nodes may not be able to read the change.
             replica.with_state(|state| state.check_level(change.since()))?;
+            self.await_switchover(caller, &replica, || change.reach())
+                .await;
             let checked = replica
                 .with_state(|state| state.check_write(&caller.call(state), caller.request, change));
             let refusal = match checked {

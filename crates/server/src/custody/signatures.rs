@@ -29,12 +29,8 @@ pub(super) fn with_inherited_links(
     check_anchor(cluster, root_key, now)?;
     if let Some(signers) = &mut custody.later.later.signers {
         signers.inherited = context.replica.get()?.with_state(|state| {
-            let signed = state.regions().linked().filter(|(decision, link)| {
-                now.has_decided(
-                    (cluster, approval::verify),
-                    decision,
-                    &link.later.signatures,
-                )
+            let signed = state.regions().linked().filter(|(decision, signatures)| {
+                now.has_decided((cluster, approval::verify), decision, signatures)
             });
             signed.map(|(it, _)| sha256(it.as_bytes())).collect()
         });

@@ -102,6 +102,7 @@ impl ServiceError {
             Self::EarlierPending(_)        => (Unavailable,        Reason::RegionsPending,        None),
             Self::OtherMaterial { .. }     => (FailedPrecondition, Reason::MaterialMismatch,      None),
             Self::LeaseEnded { .. }        => (Unavailable,        Reason::LeaseEnded,            None),
+            Self::Switching(_)             => (Unavailable,        Reason::RegionsPending,        None),
             Self::OnlyAtHome(_)            => (FailedPrecondition, Reason::AskHome,               None),
             Self::Stopping                 => (Unavailable,        Reason::NodeStopping,          None),
             Self::Outdated                 => (Unavailable,        Reason::NodeOutdated,          None),

@@ -237,6 +237,10 @@ pub enum ServiceError {
         "this node of a region has no lease for {what}: nothing was done, try another node, or home at {home}"
     )]
     LeaseEnded { what: String, home: String },
+    #[error(
+        "the switchover has begun, but site {0} has not answered as home yet: repair the link, and repeat the call. If a site is lost, take over in the other"
+    )]
+    Switching(conclave_core::RegionName),
     #[error("{0}")]
     OnlyAtHome(String),
     #[error("this node is stopping: try another one")]

@@ -12,7 +12,7 @@ use crate::material::LogToSign;
 use conclave_core::limits::USES_REPORTED_MAX;
 use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Reply, Request, Update};
 use conclave_core::{
-    Body, Command, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs, UptimeMs,
+    Body, ClusterId, Command, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs, UptimeMs,
     VersionNumber,
 };
 use conclave_proto::peer::v1::RenewRequest;
@@ -33,6 +33,8 @@ pub(super) struct Follower {
     is_stalled: bool,
     /// The requests that have failed in a row since a node of home said that it was sealed on purpose.
     failures_since_seal: usize,
+    /// The last turn has failed at home. The other site of its pair may be home now.
+    tries_other_site: bool,
     uses: UseScan,
 }
 
@@ -48,7 +50,7 @@ impl Follower {
     /// Makes this node accept home's callers, or no longer.
     pub(super) fn trust(&mut self, context: &NodeContext, home: Option<&Home>) {
         let since = home
-            .filter(|it| !it.has_taken_over)
+            .filter(|it| !it.has_taken_over || it.later.partner.is_some())
             .map(|it| (it.since, it.later.trusted))
             .unwrap_or_default();
         if self.since != since {
@@ -61,11 +63,17 @@ impl Follower {
             context.links.answers.lock().1 = None;
             context.links.keeps_keys.store(false, Ordering::Relaxed);
         }
-        if let Err(error) = context
-            .env
-            .network
-            .trust_home(home.map(|it| (it.cluster, it.trust())))
-        {
+        if home.is_some_and(|it| it.has_taken_over) {
+            (self.connection, self.failures_since_seal) = (None, 0);
+            context.links.problem.lock().take();
+            context.links.keeps_keys.store(false, Ordering::Relaxed);
+        }
+        let other = home.and_then(|it| it.other.as_deref());
+        let homes = home.map(|it| (it.cluster, it.trust())).into_iter();
+        let homes: Vec<_> = homes
+            .chain(other.map(|it| (it.cluster, &it.trust)))
+            .collect();
+        if let Err(error) = context.env.network.trust_homes(&homes) {
             note_problem(
                 context,
                 Some(format!("home's authorities cannot be used: {error}")),
@@ -83,10 +91,22 @@ impl Follower {
         replica: &Replica,
         home: &Home,
     ) -> Duration {
+        let other = home.other.as_deref().filter(|it| !it.web.is_empty());
+        if let Some(other) = other.filter(|_| std::mem::take(&mut self.tries_other_site)) {
+            // A standby refuses, which says nothing about home.
+            drop(
+                self.renew(context, replica, home, (other.cluster, &other.web))
+                    .await,
+            );
+            return Duration::ZERO;
+        }
         let asked = if home.keeps_keys_of_another() {
             self.hand_back(context, replica, home).await
         } else {
-            match self.renew(context, replica, home).await {
+            match self
+                .renew(context, replica, home, (home.cluster, &home.web))
+                .await
+            {
                 Err(it) if it.notice == Some(Notice::KeepsKeys) => {
                     self.hand_back(context, replica, home).await
                 }
@@ -99,6 +119,7 @@ impl Follower {
             note_problem(context, None);
             return Duration::ZERO;
         };
+        self.tries_other_site = other.is_some();
         if self.failures_since_seal > 0 || problem.notice == Some(Notice::Sealed) {
             self.failures_since_seal += 1;
         }
@@ -118,23 +139,24 @@ impl Follower {
     ) -> Result<(), Problem> {
         context.links.keeps_keys.store(true, Ordering::Relaxed);
         self.connection = None;
-        let connection = self.connect(context, home).await?;
+        let connection = self
+            .connect(context, home, (home.cluster, &home.web))
+            .await?;
         Pass::new(context, replica, home, connection)
             .run()
             .boxed()
             .await
     }
 
-    async fn connect(&mut self, context: &NodeContext, home: &Home) -> Result<Connection, Problem> {
-        self.dialled += 1;
-        // The nodes of a region begin at different nodes of home.
-        let place = self.dialled + usize::try_from(context.config.node.0 % 1_000).unwrap_or(0);
-        let address = home.web.get(place % home.web.len().max(1));
-        Connection::open(
-            context,
-            address.ok_or_else(|| "home has no address".to_owned())?,
-        )
-        .await
+    async fn connect(
+        &mut self,
+        context: &NodeContext,
+        home: &Home,
+        site: (ClusterId, &[String]),
+    ) -> Result<Connection, Problem> {
+        // The other site is tried between two addresses of home.
+        self.dialled += usize::from(site.0 == home.cluster);
+        Connection::open_any(context, site, self.dialled).await
     }
 
     async fn renew(
@@ -142,16 +164,17 @@ impl Follower {
         context: &NodeContext,
         replica: &Replica,
         home: &Home,
+        site: (ClusterId, &[String]),
     ) -> Result<(), Problem> {
         context.unsealed()?;
         // After any failure, the next turn tries another node of home.
         let mut connection = match self
             .connection
             .take()
-            .filter(|it| home.web.contains(&it.address))
+            .filter(|it| it.leads_to(site.0, site.1))
         {
             Some(connection) => connection,
-            None => self.connect(context, home).await?,
+            None => self.connect(context, home, site).await?,
         };
         let wants_changes = self.is_stalled || replica.status().role == Role::Leader;
         let mut uses = self.uses.clone();
@@ -164,9 +187,21 @@ impl Follower {
                 Vec::new()
             };
         };
-        let (request, count) = signed(context, replica, fill).await?;
+        let (request, count) = signed(context, replica, home, fill).await?;
         let asked = context.env.clock.uptime();
         let mut reply = connection.renew(request).await?;
+        if let [Update::Moved(_) | Update::StepUp(_)] = reply.updates.as_slice() {
+            receive(context, replica, home, (reply, count)).await?;
+            context
+                .catch_up(replica, Instant::now() + LINK_COMMIT_PATIENCE)
+                .await?;
+            // A new home knows of no use in this cluster.
+            (self.connection, self.uses) = (Some(connection), UseScan::default());
+            return Ok(());
+        }
+        if connection.cluster != home.cluster {
+            return Err("the other site answers as home".to_owned().into());
+        }
         note_answer(context);
         let took_ms = context.env.clock.uptime().0.saturating_sub(asked.0);
         let round_trip_ms = took_ms.saturating_sub(reply.held_ms).max(1);
@@ -225,6 +260,7 @@ impl UseScan {
 async fn signed(
     context: &NodeContext,
     replica: &Replica,
+    asked_of: &Home,
     fill: impl FnOnce(&State, &mut Request),
 ) -> Result<(RenewRequest, u64), ServiceError> {
     let unsealed = context
@@ -233,6 +269,10 @@ async fn signed(
     let (mut request, keys, count, log, home) = replica.with_state(|state| {
         let (offer, keys) = context.offer(state, &unsealed)?;
         let (mut request, count) = state.request(offer.fingerprint()).map_err(Refusal::from)?;
+        // The revisions of one home must not reach another.
+        if request.later.epoch != asked_of.later.epoch {
+            return Err(Refusal::Conflict.into());
+        }
         fill(state, &mut request);
         let home = state.regions().home().cloned().unwrap_or_default();
         Ok::<_, ServiceError>((request, keys, count, LogToSign::of(state), home))
@@ -258,8 +298,12 @@ async fn receive(
     }
     {
         let unsealed = context.unsealed()?;
-        let keys = unsealed.region_keys(home, context.config.incarnation)?;
-        unsealed.unwrap_reply(&*context.env.entropy, &mut reply, (&keys, home.cluster))?;
+        let keys = unsealed.region_keys(home.salt(), context.config.incarnation)?;
+        unsealed.unwrap_reply(
+            &*context.env.entropy,
+            &mut reply,
+            (&keys, home.cluster, home.first()),
+        )?;
     }
     // If the copy has changed, `apply` refuses these updates.
     let mut left = replica
@@ -335,21 +379,19 @@ fn take_leases(
         let Some(home) = state
             .regions()
             .home()
-            .filter(|it| it.since == asked_of.since)
+            .filter(|it| (it.since, it.later.epoch) == (asked_of.since, asked_of.later.epoch))
+            .filter(|it| !it.has_taken_over && it.later.home_since == asked_of.later.home_since)
         else {
             return;
         };
         let mut leases = context.links.leases.write();
-        leases.retain(|keyring, (share, _)| {
-            home.keyrings
-                .get(keyring)
-                .is_some_and(|it| it.share == *share)
-        });
+        leases.retain(|keyring, (copy, _)| home.copy_of(keyring) == Some(*copy));
         for (keyring, &(share, grant)) in grants {
             if let Some(position) = home.keyrings.get(keyring).filter(|it| it.share == share) {
+                let copy = home.copy_of(keyring).unwrap_or(share);
                 let (_, lease) = leases
                     .entry(keyring.clone())
-                    .or_insert((share, Lease::default()));
+                    .or_insert((copy, Lease::default()));
                 lease.renew(grant, asked, position.whole);
             }
         }

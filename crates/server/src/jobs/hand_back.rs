@@ -25,7 +25,7 @@ pub(crate) async fn home_has_all_keys(
 ) -> bool {
     let passes = home.web.iter().map(|address| {
         async move {
-            let connection = Connection::open(context, address).await?;
+            let connection = Connection::open(context, home.cluster, address).await?;
             Pass::new(context, replica, home, connection)
                 .only_compare()
                 .await
@@ -127,7 +127,11 @@ impl<'a> Pass<'a> {
             return Ok(());
         }
         let decided = &self.home.later.decisions;
-        if !decided.may_hand_back || decided.receiver != HandBack::fingerprint_of(&receiving_key) {
+        let pair = self.home.later.partner.as_ref().map(|it| &it.proof);
+        let pair =
+            pair.filter(|it| it.names_its_offer() && it.offer.receiving_key == receiving_key);
+        let is_named = decided.receiver == HandBack::fingerprint_of(&receiving_key);
+        if pair.is_none() && !(decided.may_hand_back && is_named) {
             let wrong = if decided.may_hand_back {
                 "the cluster that answers has another fingerprint than the custodians have named, and "
             } else {
@@ -147,14 +151,16 @@ impl<'a> Pass<'a> {
             ..Reply::default()
         };
         let custody = self.replica.with_state(|state| state.custody().cloned());
-        let decision =
-            Decision::HandBack(decided.receiver).text(self.home.cluster, self.home.since);
+        let named = Decision::HandBack(decided.receiver).text(self.home.cluster, self.home.since);
+        let (decision, signatures) = pair.map_or((&named, &decided.signatures), |it| {
+            (&it.decision, &it.signatures)
+        });
         let (custody, unsealed) = (
             custody.ok_or(ServiceError::NoCustody)?,
             self.context.unsealed()?,
         );
         unsealed
-            .check_decided(&custody, &decision, &decided.signatures)
+            .check_decided(&custody, decision, signatures)
             .await?;
         unsealed.wrap_items(&*self.context.env.entropy, &mut wrapped, &receiving_key)?;
         drop(unsealed);

@@ -6,8 +6,9 @@ use crate::limits::{
     LINK_CALL_MAX, LINK_CONNECT_MAX, LINK_FAILED_PAUSE, LINK_KEEPALIVE_INTERVAL,
     LINK_KEEPALIVE_TIMEOUT, LINK_REPLY_BYTES_MAX, LINK_WINDOW_BYTES,
 };
+use conclave_core::ClusterId;
 use conclave_core::limits::TEXT_BYTES_MAX;
-use conclave_core::regions::{Home, Reply, Request, authority_digests};
+use conclave_core::regions::{Answer, Home, Reply, Request, authority_digests};
 use conclave_crypto::link::RegionKeys;
 use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
@@ -16,11 +17,12 @@ use std::error::Error;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 pub(super) struct Connection {
     client: LinkServiceClient<Channel>,
-    pub(super) address: String,
+    pub(super) cluster: ClusterId,
+    address: String,
     /// The shortest so far.
     pub(super) round_trip_ms: Option<u64>,
 }
@@ -34,11 +36,32 @@ pub(super) struct Problem {
 }
 
 impl Connection {
-    pub(super) async fn open(context: &NodeContext, address: &str) -> Result<Self, Problem> {
+    /// Each `turn` leads to the next address. The nodes of a cluster begin at different ones.
+    pub(super) async fn open_any(
+        context: &NodeContext,
+        (cluster, addresses): (ClusterId, &[String]),
+        turn: usize,
+    ) -> Result<Self, Problem> {
+        let place = turn + usize::try_from(context.config.node.0 % 1_000).unwrap_or(0);
+        let address = addresses.get(place % addresses.len().max(1));
+        let address = address.ok_or_else(|| "home has no address".to_owned())?;
+        Self::open(context, cluster, address).await
+    }
+
+    pub(super) async fn open(
+        context: &NodeContext,
+        cluster: ClusterId,
+        address: &str,
+    ) -> Result<Self, Problem> {
         let (network, target) = (context.env.network.clone(), address.to_owned());
         let connector = tower::service_fn(move |_: http::Uri| {
             let (network, address) = (network.clone(), target.clone());
-            async move { network.connect_home(&address).await.map(TokioIo::new) }
+            async move {
+                network
+                    .connect_home(cluster, &address)
+                    .await
+                    .map(TokioIo::new)
+            }
         });
         let endpoint = Endpoint::from_static("http://home")
             .connect_timeout(LINK_CONNECT_MAX)
@@ -55,9 +78,19 @@ impl Connection {
         })?;
         Ok(Self {
             client: LinkServiceClient::new(channel).max_decoding_message_size(LINK_REPLY_BYTES_MAX),
+            cluster,
             address: address.to_owned(),
             round_trip_ms: None,
         })
+    }
+
+    pub(super) fn leads_to(&self, cluster: ClusterId, addresses: &[String]) -> bool {
+        self.cluster == cluster && addresses.contains(&self.address)
+    }
+
+    pub(super) async fn announce(&mut self, request: RenewRequest) -> Result<Answer, Problem> {
+        let answer = answer_of(&self.address, self.client.announce(request)).await?;
+        Answer::decode(&answer.reply).map_err(|it| problem_at(&self.address, &it.to_string()))
     }
 
     pub(super) async fn renew(&mut self, request: RenewRequest) -> Result<Reply, Problem> {
@@ -118,9 +151,13 @@ async fn answer_of<T>(
     match timeout(LINK_CALL_MAX, call).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => {
-            let why = status
-                .source()
-                .map_or_else(|| status.message().to_owned(), cause);
+            let why = match status.source() {
+                Some(source) => cause(source),
+                None if status.code() == Code::Unimplemented => {
+                    "it is too old for this: upgrade it".to_owned()
+                }
+                None => status.message().to_owned(),
+            };
             Err(Problem {
                 notice: Notice::of(&status),
                 ..problem_at(address, &why)

@@ -1,6 +1,7 @@
 //! The background jobs of a node: form the cluster, tick, rotate keys, re-wrap data keys, erase destroyed keys, watch the HSM,
 //! follow the archive, keep the leases of regions, raise the level, leave the cluster, and recover the storage.
 
+mod announce;
 mod archive;
 mod credentials;
 mod eviction;
@@ -69,6 +70,8 @@ pub(crate) fn spawn(
         stopping.clone(),
     ));
     tasks.spawn(leases::keep_leases(context.clone(), stopping.clone()));
+    tasks.spawn(leases::keep_own_leases(context.clone(), stopping.clone()));
+    tasks.spawn(announce::announce(context.clone(), stopping.clone()));
     tasks.spawn(warn_daily(context.clone(), stopping.clone()));
 }
 

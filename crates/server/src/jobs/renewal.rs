@@ -107,7 +107,7 @@ async fn verify_links(context: &NodeContext, replica: &Replica) {
         let links = state
             .regions()
             .linked()
-            .map(|(decision, it)| (decision, it.later.signatures.clone()));
+            .map(|(decision, signatures)| (decision, signatures.clone()));
         (
             state.custody().filter(|it| it.signers().is_some()).cloned(),
             links.collect::<Vec<_>>(),

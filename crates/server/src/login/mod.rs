@@ -150,9 +150,15 @@ fn verify(
 
 impl Issuer {
     fn find(state: &State, access: &Access, url: &str) -> Result<Self, LoginProblem> {
-        let cluster = state.cluster().unwrap_or_default().to_string();
-        let named = |it: Option<&str>| (it.unwrap_or(&cluster).to_owned(), it.map(str::to_owned));
-        let audiences: BTreeMap<_, _> = access.audiences(url).map(named).collect();
+        // Without an audience, a token is for this cluster, or for the other site of its pair.
+        let other = state.regions().home().filter(|it| it.later.shares_rules);
+        let clusters = [state.cluster(), other.map(|it| it.cluster)];
+        let named = |audience: Option<&str>| {
+            let audience = audience.map(str::to_owned);
+            let names = clusters.into_iter().flatten();
+            names.map(move |it| (audience.clone().unwrap_or(it.to_string()), audience.clone()))
+        };
+        let audiences: BTreeMap<_, _> = access.audiences(url).flat_map(named).collect();
         if audiences.is_empty() {
             return Err(LoginProblem::issuer(url));
         }

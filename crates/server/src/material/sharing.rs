@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use conclave_core::keys::KeyCopy;
 use conclave_core::limits::POSSESSION_PROOFS_MAX;
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{Home, PossessionProof, Reply, Update};
+use conclave_core::regions::{PossessionProof, Reply, Update};
 use conclave_core::{
     ClusterId, Fingerprint, Key, KeyInfo, Keys, Protection, Refusal, Revision, VersionNumber,
     Wrapped,
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// What an unsealed node of a region has for its link.
 #[derive(Default)]
 pub(super) struct Linked {
-    /// By [`Home::since`].
+    /// By [`conclave_core::regions::Home::salt`].
     keys: Mutex<Option<(Revision, Arc<RegionKeys>)>>,
 }
 
@@ -29,20 +29,16 @@ impl Unsealed {
     /// A restored cluster has another `incarnation`, so it never speaks for the cluster from which it was copied.
     pub(crate) fn region_keys(
         &self,
-        home: &Home,
+        since: Revision,
         incarnation: ClusterId,
     ) -> Result<Arc<RegionKeys>, ServiceError> {
         let mut known = self.linked.keys.lock();
-        if let Some((_, keys)) = known.as_ref().filter(|(since, _)| *since == home.since) {
+        if let Some((_, keys)) = known.as_ref().filter(|(it, _)| *it == since) {
             return Ok(keys.clone());
         }
-        let salt = [
-            incarnation.as_bytes().as_slice(),
-            &home.since.0.to_be_bytes(),
-        ]
-        .concat();
+        let salt = [incarnation.as_bytes().as_slice(), &since.0.to_be_bytes()].concat();
         let keys = Arc::new(RegionKeys::new(&self.service.current.secret, &salt).map_err(failed)?);
-        Ok(known.insert((home.since, keys)).1.clone())
+        Ok(known.insert((since, keys)).1.clone())
     }
 
     /// At home: the keys for which a region wraps what it hands back. The salt is shorter than that of any region.
@@ -153,12 +149,13 @@ impl Unsealed {
         Ok(key)
     }
 
-    /// Moves the material in a reply of the cluster `home` under this cluster's keys. What was locked in there stays locked in.
+    /// Moves the material in a reply of the cluster `home` under this cluster's keys. What was locked in there stays locked in. The keys
+    /// of credentials are stored for the region's `first` home.
     pub(crate) fn unwrap_reply(
         &self,
         entropy: &dyn Entropy,
         reply: &mut Reply,
-        (keys, home): (&RegionKeys, ClusterId),
+        (keys, home, first): (&RegionKeys, ClusterId, ClusterId),
     ) -> Result<(), ServiceError> {
         let has_secret = |it: &Update| {
             matches!(
@@ -175,7 +172,7 @@ impl Unsealed {
             .decapsulate(&reply.encapsulated)
             .map_err(|_| misfit("the reply"))?;
         for update in &mut reply.updates {
-            self.store_credential_keys((entropy, &key), home, update)
+            self.store_credential_keys((entropy, &key), (home, first), update)
                 .map_err(|_| misfit("the service key"))?;
         }
         self.each_version(reply, |ours, name, wrapped| {

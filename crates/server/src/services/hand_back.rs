@@ -7,7 +7,7 @@ use crate::limits::LINK_COMMIT_PATIENCE;
 use crate::material::Unsealed;
 use conclave_core::keys::{Holding, KeyCopy};
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{HandBack, LinkEvent, Reply, Update};
+use conclave_core::regions::{HandBack, Home, LinkEvent, Reply, Update};
 use conclave_core::{Body, Command, Fingerprint, Level, Outcome, Refusal, State};
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
@@ -38,7 +38,17 @@ impl LinkApi {
         let unsealed = context.signer(&replica, deadline).await?;
         context.catch_up(&replica, deadline).await?;
         replica.with_state(|state| context.check_service_key(state, &unsealed))?;
-        let keys = unsealed.hand_back_keys(asked.link)?;
+        // The custodians of a former home have approved the keys of this site's offer.
+        let salt = replica.with_state(|state| {
+            let regions = state.regions();
+            regions
+                .partner_with(asked.link)
+                .and(regions.home().map(Home::salt))
+        });
+        let keys = match salt {
+            Some(salt) => unsealed.region_keys(salt, context.config.incarnation)?,
+            None => unsealed.hand_back_keys(asked.link)?.into(),
+        };
         if asked.encapsulated.is_empty() {
             let mut reply = replica.with_state(|state| {
                 state
@@ -74,7 +84,11 @@ impl LinkApi {
             encapsulated,
             ..Reply::default()
         };
-        unsealed.unwrap_reply(&*context.env.entropy, &mut wrapped, (&keys, offer.region))?;
+        unsealed.unwrap_reply(
+            &*context.env.entropy,
+            &mut wrapped,
+            (&keys, offer.region, offer.region),
+        )?;
         let event = LinkEvent::HandBack {
             link,
             keyring,

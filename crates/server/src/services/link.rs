@@ -8,9 +8,9 @@ use crate::error::ServiceError;
 use crate::limits::{
     LINK_BURST, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS, LINK_INTERVAL,
 };
-use conclave_core::members::Seat;
+use conclave_core::custody::Signatures;
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::regions::{self, Contact, Link, LinkEvent, Reply, Update, authority_digests};
+use conclave_core::regions::{self, Link, LinkEvent, Reply, Update, authority_digests};
 use conclave_core::{Body, Command, Custody, Fingerprint, Outcome, Refusal, State};
 use conclave_crypto::link;
 use conclave_crypto::succession::verify_checkpoint;
@@ -31,6 +31,7 @@ pub(crate) struct LinkApi {
 pub(super) struct Served {
     pub(super) link: Link,
     decision: String,
+    signatures: Signatures,
     custody: Custody,
 }
 
@@ -47,6 +48,14 @@ impl LinkService for LinkApi {
         request: Request<RenewRequest>,
     ) -> Result<Response<HandBackReply>, Status> {
         Ok(Response::new(self.take_back(request.get_ref()).await?))
+    }
+
+    async fn announce(
+        &self,
+        request: Request<RenewRequest>,
+    ) -> Result<Response<RenewReply>, Status> {
+        let reply = self.hear(request.get_ref()).await?.encode().into();
+        Ok(Response::new(RenewReply { reply }))
     }
 }
 
@@ -75,20 +84,51 @@ impl LinkApi {
     }
 
     async fn answer(&self, signed: &RenewRequest) -> Result<Reply, ServiceError> {
+        let request = regions::Request::decode(&signed.request).ok();
+        let request = request
+            .filter(regions::Request::is_bounded)
+            .ok_or_else(|| {
+                ServiceError::invalid("request", "this node cannot read it: upgrade home")
+            })?;
+        let replica = self.context.replica.get()?;
+        let answered = self.answer_as_home(replica.clone(), &request, signed).await;
+        // This site may have stepped down, also in the entry of this very request.
+        if answered.is_err()
+            && let Some(reply) = self.hand_over(&replica, (&request, signed)).await?
+        {
+            return Ok(reply);
+        }
+        answered
+    }
+
+    async fn answer_as_home(
+        &self,
+        replica: Replica,
+        request: &regions::Request,
+        signed: &RenewRequest,
+    ) -> Result<Reply, ServiceError> {
         let context = &self.context;
-        let replica = context.replica.get()?;
-        let (request, served) = verified(context, &replica, signed)?;
+        let served = signer_of(context, &replica, (request.link, &signed.request), signed)?;
         let checkpoint = verify_checkpoint(&served.link.offer.audit_key, &request.checkpoint);
         let (records, _) = checkpoint.map_err(|why| ServiceError::invalid("checkpoint", why))?;
         // A region that asks too often must not fill the log. A refusal would cost a busy region its connection.
         self.rate.wait(request.link, Duration::MAX).await;
         let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         context.signer(&replica, deadline).await?;
+        let moved = |state: &State| state.regions().moved(context.config.cluster, request);
+        if replica.with_state(moved).is_some() {
+            context.catch_up(&replica, deadline).await?;
+            let moved = replica.with_state(moved).ok_or(Refusal::Conflict)?;
+            return Ok(Reply {
+                updates: vec![Update::Moved(moved)],
+                ..Reply::default()
+            });
+        }
         let is_known = |state: &State| {
             state
                 .regions()
                 .link(request.link)
-                .is_none_or(|(_, it)| it.has_given_all(&request))
+                .is_none_or(|(_, it)| it.has_given_all(request))
         };
         if !replica.with_state(is_known) {
             context.catch_up(&replica, deadline).await?;
@@ -111,9 +151,9 @@ impl LinkApi {
         renewed?;
         context.catch_up(&replica, deadline).await?;
 
-        let held_ms = self.hold(&replica, &request).await;
+        let held_ms = self.hold(&replica, request).await;
         let (reply, contact) =
-            replica.with_state(|state| (state.reply(&request), contact(context, state)));
+            replica.with_state(|state| (state.reply(request), context.contact(state)));
         let mut reply = Reply {
             held_ms,
             ..reply.map_err(Refusal::from)?
@@ -121,7 +161,7 @@ impl LinkApi {
         if request.wants_changes && contact.digest() != request.contact {
             reply.updates.push(Update::Contact(contact));
         }
-        self.wrap_secrets(&served, &request, reply).await
+        self.wrap_secrets(&served, request, reply).await
     }
 
     /// Only here does material leave home. So this node checks the custodians' signatures itself, whatever the state says of the link.
@@ -135,6 +175,7 @@ impl LinkApi {
             Served {
                 link,
                 decision,
+                signatures,
                 custody,
             },
             unsealed,
@@ -142,8 +183,9 @@ impl LinkApi {
         // A removed region only reports that it has erased its keys.
         if !reply.grants.is_empty() || reply.updates.iter().any(Update::is_item) {
             unsealed
-                .check_decided(custody, decision, &link.later.signatures)
+                .check_decided(custody, decision, signatures)
                 .await?;
+            check_vouched(link)?;
         }
         // A region without a keyring has no use for credentials.
         let needs_keys = request.wants_changes
@@ -151,7 +193,12 @@ impl LinkApi {
             && !request.keyrings.is_empty()
             && link.has_credentials;
         // After the reply, so that the keys are not older than its rules.
-        let lacking = |state: &State| unsealed.lacking_keys(state, request);
+        let lacking = |state: &State| {
+            let now = state.regions().link(request.link);
+            // The standby gets more, and this node has verified only the link that it saw first.
+            now.filter(|(_, it)| it.later.voucher == link.later.voucher)?;
+            unsealed.lacking_keys(state, request)
+        };
         let replica = self.context.replica.get()?;
         let lacking = needs_keys.then(|| replica.with_state(lacking)).flatten();
         unsealed.wrap_reply(
@@ -175,7 +222,11 @@ impl LinkApi {
         let has_news = |state: &State| {
             let regions = state.regions();
             let link = regions.link(request.link);
-            link.is_none_or(|(_, it)| regions.has_news(it, request))
+            // Home steps down only in the entry of a request.
+            let is_awaited = |it| regions.is_standby(it) && state.is_switching(state.time());
+            link.is_none_or(|(_, it)| regions.has_news(it, request) || is_awaited(it))
+                || (request.wants_changes
+                    && link.is_some_and(|(_, it)| regions.has_pair_news(it, request)))
                 || self.context.seal.reason().is_some()
         };
         let began = self.context.env.clock.uptime();
@@ -187,23 +238,23 @@ impl LinkApi {
     }
 }
 
-/// A stranger learns nothing, not even whether a link exists.
-fn verified(
-    context: &NodeContext,
-    replica: &Replica,
-    signed: &RenewRequest,
-) -> Result<(regions::Request, Served), ServiceError> {
-    let request = regions::Request::decode(&signed.request)
-        .ok()
-        .filter(regions::Request::is_bounded);
-    let request = request.ok_or_else(|| {
-        ServiceError::invalid("request", "this node cannot read it: upgrade home")
-    })?;
-    let served = signer_of(context, replica, (request.link, &signed.request), signed)?;
-    Ok((request, served))
+/// Refuses a link that has come with a switchover, unless the site that the custodians have approved has signed it.
+pub(super) fn check_vouched(link: &Link) -> Result<(), ServiceError> {
+    let is_right = link.later.voucher.as_ref().is_none_or(|it| {
+        let signed = || {
+            link::verify(
+                &it.proof.offer.signing_key,
+                &link.vouched_form(),
+                &it.signature,
+            )
+        };
+        it.proof.names_its_offer() && (link.is_to_other_site() || signed().is_ok())
+    });
+    let unsigned = || Refusal::from(RegionRefusal::Unsigned).into();
+    is_right.then_some(()).ok_or_else(unsigned)
 }
 
-/// A link that home serves, if its region has signed the message.
+/// A link that home serves, if its region has signed the message. A stranger learns nothing, not even whether a link exists.
 pub(super) fn signer_of(
     context: &NodeContext,
     replica: &Replica,
@@ -212,9 +263,11 @@ pub(super) fn signer_of(
 ) -> Result<Served, Refusal> {
     let served = replica.with_state(|state| {
         let (name, link) = state.regions().link(id)?;
+        let (decision, signatures) = link.decided(name);
         Some(Served {
             link: link.clone(),
-            decision: link.decision(name),
+            decision,
+            signatures: signatures.clone(),
             custody: state.custody()?.clone(),
         })
     });
@@ -222,8 +275,9 @@ pub(super) fn signer_of(
         .filter(|it| link::verify(&it.link.offer.signing_key, message, &signed.signature).is_ok());
     let served = served.ok_or(RegionRefusal::UnknownLink)?;
     replica.with_state(|state| state.regions().served(id).map(drop))?;
-    if served.custody.signers().is_some() && served.link.heard_at.is_none() {
-        check_authorities(context, &served.link, signed)?;
+    let is_new = served.link.heard_at.is_none() && served.link.later.voucher.is_none();
+    if served.custody.signers().is_some() && is_new {
+        check_authorities(context, replica, &served.link, signed)?;
     }
     Ok(served)
 }
@@ -231,6 +285,7 @@ pub(super) fn signer_of(
 /// The region's administrator has named home's authorities. With one of their own, they could pose as home and as its callers.
 fn check_authorities(
     context: &NodeContext,
+    replica: &Replica,
     link: &Link,
     signed: &RenewRequest,
 ) -> Result<(), RegionRefusal> {
@@ -241,20 +296,14 @@ fn check_authorities(
         &signed.authorities_signature,
     )
     .is_ok();
-    let ours = authority_digests(&context.env.network.trust());
+    let mut ours = authority_digests(&context.env.network.trust());
+    // A region that has followed a switchover began at the other site.
+    let other = |state: &State| Some(authority_digests(state.regions().home()?.trust()));
+    ours.extend(replica.with_state(other).unwrap_or_default());
     let is_ours = |it: &[u8]| it.try_into().is_ok_and(|it: &[u8; 32]| ours.contains(it));
     if is_signed && signed.authorities.chunks(32).all(is_ours) {
         Ok(())
     } else {
         Err(RegionRefusal::ForeignAuthority)
-    }
-}
-
-pub(super) fn contact(context: &NodeContext, state: &State) -> Contact {
-    let serves = |it: &&Seat| it.has_joined() && !it.member.is_tiebreaker;
-    let seats = state.members().seats().values().filter(serves);
-    Contact {
-        api: seats.map(|it| it.member.api.clone()).collect(),
-        trust: context.env.network.trust(),
     }
 }

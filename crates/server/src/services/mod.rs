@@ -2,6 +2,7 @@
 
 mod access;
 mod aliases;
+mod announcements;
 mod audit;
 mod backup;
 mod backup_jobs;
@@ -34,6 +35,8 @@ mod naming;
 mod node_status;
 mod page;
 mod page_token;
+mod pair;
+mod pair_status;
 mod parting;
 mod passkeys;
 mod peer_gate;

@@ -1,18 +1,20 @@
 //! In a region: the calls that end its copy of home's keys. None of them erases what may be the last copy, unless the custodians decide so.
 
-use super::region_status::{missing, versions_of_home};
+use super::pair_status::missing;
+use super::region_status::versions_of_home;
 use super::regions::RegionApi;
 use super::votes::Voted;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::jobs::home_has_all_keys;
-use crate::limits::{LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, REGIONS_LOOK_PAUSE};
+use crate::limits::{HOME_SILENT_AFTER, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, REGIONS_LOOK_PAUSE};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Decision, Home, Proof, RegionStep, Votes};
 use conclave_core::{ClusterId, Fingerprint, Refusal, State};
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 impl RegionApi {
@@ -40,17 +42,25 @@ impl RegionApi {
         let proof = self.read_vote(caller, voted, step).await?;
         // A sealed node has no lease, whatever has become of home.
         self.0.unsealed()?;
-        let is_leased = |state: &State| {
-            state
-                .regions()
-                .home()
-                .is_some_and(|it| self.0.has_any_lease(it))
+        // Custodians may vote ahead, and need not wait until the lease has ended.
+        let decides_under_a_lease = |state: &State| {
+            let home = state.regions().home().filter(|it| self.0.has_any_lease(it));
+            let voter = &caller.principal;
+            (home.zip(state.custody())).is_some_and(|(it, custody)| {
+                it.takeover.waits_only_for(voter, custody, state.time())
+            })
         };
-        if self.0.replica.get()?.with_state(is_leased) {
+        let replica = self.0.read(caller, Linearizable).await?;
+        if replica.with_state(decides_under_a_lease) && self.is_renewed(HOME_SILENT_AFTER).await {
             return Err(Refusal::from(RegionRefusal::HomeAnswers).into());
         }
+        let was_fenced = replica.with_state(|state| state.regions().fence().is_some());
         self.take(caller, step(proof)).await?;
-        self.home()
+        let taken_back = wire::Home {
+            taken_over: true,
+            ..wire::Home::default()
+        };
+        (self.home()).or_else(|error| was_fenced.then_some(taken_back).ok_or(error))
     }
 
     pub(super) async fn vote_for_hand_back(
@@ -118,7 +128,8 @@ impl RegionApi {
         // A sealed node cannot ask home, and another node may be unsealed.
         self.0.unsealed()?;
         let proofs = [
-            self.is_renewed().boxed(),
+            self.is_renewed(LINK_HOLD_MAX + LINK_COMMIT_PATIENCE)
+                .boxed(),
             home_has_all_keys(&self.0, &replica, &home).boxed(),
         ];
         let has_keys = FuturesUnordered::from_iter(proofs).any(std::future::ready);
@@ -129,12 +140,9 @@ impl RegionApi {
     }
 
     /// Home renews leases only if it has given all of the region's keyrings. An old lease proves nothing: it outlasts home.
-    async fn is_renewed(&self) -> bool {
+    async fn is_renewed(&self, within: Duration) -> bool {
         let links = &self.0.links;
-        let (before, end) = (
-            links.answers.lock().0,
-            Instant::now() + LINK_HOLD_MAX + LINK_COMMIT_PATIENCE,
-        );
+        let (before, end) = (links.answers.lock().0, Instant::now() + within);
         while links.answers.lock().0 == before {
             if links.problem.lock().is_some() || Instant::now() >= end {
                 return false;

@@ -1,5 +1,6 @@
 //! How the regions and the home of this cluster are, for `GetRegions`, for a node's status, and for metrics.
 
+use super::pair_status::{fence_status, missing, pair_status};
 use crate::context::NodeContext;
 use crate::time::timestamp;
 use base64::Engine as _;
@@ -17,19 +18,21 @@ impl NodeContext {
             regions: links
                 .map(|(name, link)| region_status(self, state, name, link))
                 .collect(),
-            home: home_status(self, state),
+            home: home_status(self, state).filter(|it| !it.taken_over || !state.is_paired()),
+            pair: pair_status(self, state),
         }
     }
 
     /// Everybody may see a node's status, so these name no keyring.
     pub(super) fn region_warnings(&self, state: &State) -> Vec<String> {
-        let wire::GetRegionsResponse { regions, home } = self.regions(state);
+        let wire::GetRegionsResponse { regions, home, .. } = self.regions(state);
         let lacks_lease = |it: &wire::SharedKeyring| {
             it.state() == SharedKeyringState::Shared && it.lease_left_ms == 0
         };
         let of_regions = regions.iter().filter_map(|it| {
             let what = match it.state() {
                 RegionState::Broken => "lost its link when this cluster was restored",
+                RegionState::TakenOver => "has taken over",
                 RegionState::Removed => "is removed, but has not said that it has erased its keys",
                 RegionState::Linked if !it.kept_keyrings.is_empty() => {
                     "has keys that this cluster may lack"
@@ -45,6 +48,9 @@ impl NodeContext {
             ))
         });
         let of_home = home.and_then(|it| {
+            if it.has_fenced {
+                return Some("this cluster is fenced, and does not serve the keyrings that another has taken over: see `conclave region status`".to_owned());
+            }
             if it
                 .keyrings
                 .iter()
@@ -76,6 +82,7 @@ pub(super) fn region_status(
         LinkState::Linked => (RegionState::Linked, 0),
         LinkState::Removed => (RegionState::Removed, 0),
         LinkState::Broken => (RegionState::Broken, 0),
+        LinkState::TakenOver => (RegionState::TakenOver, 0),
     };
     let (shares, kept) = (
         link.shares.iter(),
@@ -133,7 +140,7 @@ fn share_status(
         .links
         .watches
         .lock()
-        .get(&share.id)
+        .get(&share.key())
         .and_then(|it| it.behind);
     wire::SharedKeyring {
         name: keyring.to_string(),
@@ -152,6 +159,9 @@ fn share_status(
 }
 
 pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::Home> {
+    if let Some(fence) = state.regions().fence() {
+        return Some(fence_status(state, fence));
+    }
     let home = state.regions().home()?;
     let offer = context
         .unsealed()
@@ -205,6 +215,7 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
         keyrings,
         answered_at: context.links.answers.lock().1.map(timestamp),
         taken_over: home.has_taken_over,
+        has_fenced: false,
         since_revision: home.since.0,
         follow_approvals_missing: Some(&home.later.decisions.follow)
             .filter(|it| **it != Votes::default())
@@ -226,11 +237,4 @@ pub(super) fn versions_of_home(state: &State, keyring: &str) -> u64 {
         .filter(|it| it.info.is_of_home());
     let versions = keys.flat_map(|it| it.versions.iter());
     versions.filter(|(_, it)| it.wrapped.is_some()).count() as u64
-}
-
-pub(super) fn missing(state: &State, votes: &Votes) -> u32 {
-    let missing = state
-        .custody()
-        .map_or(0, |it| votes.missing(it, state.time()));
-    missing.try_into().unwrap_or(u32::MAX)
 }

@@ -5,10 +5,10 @@ use super::votes::Voted;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::limits::{LEASE_DEFAULT_MS, QUOTA_PERCENT_DEFAULT};
+use crate::limits::QUOTA_PERCENT_DEFAULT;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_core::limits::{LEASE_MS, MEMBERS_MAX, QUOTA_PERCENT};
+use conclave_core::limits::{LEASE_DEFAULT_MS, LEASE_MS, MEMBERS_MAX, QUOTA_PERCENT};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Decision, HandBack, Offer, Proof, RegionStep, ShareState, Trust};
 use conclave_core::{
@@ -49,6 +49,9 @@ calls! {
     hand_back(HandBackRequest)             -> KeptKeysResponse       = vote_for_hand_back;
     erase_kept_keys(EraseKeptKeysRequest)  -> KeptKeysResponse       = vote_for_erasure;
     take_over(TakeOverRequest)             -> Home                   = vote_for_takeover;
+    propose_pair(ProposePairRequest)       -> Pair                   = propose;
+    approve_pair(ApprovePairRequest)       -> Pair                   = vote_for_pair;
+    switch_over(SwitchOverRequest)         -> Pair                   = switch;
 }
 
 impl RegionApi {
@@ -73,6 +76,7 @@ impl RegionApi {
                 for (shown, link) in all.regions.iter_mut().zip(state.regions().links().values()) {
                     if let (false, Ok(unsealed)) =
                         (shown.kept_keyrings.is_empty(), self.0.unsealed())
+                        && !link.is_to_other_site()
                         && self.0.check_service_key(state, &unsealed).is_ok()
                     {
                         let keys = unsealed.hand_back_keys(link.id)?;
@@ -107,12 +111,7 @@ impl RegionApi {
         let home = ClusterId::from_slice(&asked.cluster_id)
             .ok_or_else(|| ServiceError::invalid("cluster_id", "must have 16 bytes"))?;
         let (web, authorities) = (asked.web_addresses, asked.authorities);
-        if !(1..=MEMBERS_MAX).contains(&web.len()) || !web.iter().all(|it| is_address(it)) {
-            return Err(ServiceError::invalid(
-                "web_addresses",
-                format!("give 1 to {MEMBERS_MAX} addresses, each `host:port`"),
-            ));
-        }
+        check_addresses(&web)?;
         if authorities.is_empty() || !authorities.iter().all(|it| conclave_tls::is_authority(it)) {
             return Err(ServiceError::invalid(
                 "authorities",
@@ -200,12 +199,7 @@ impl RegionApi {
         let proof = self
             .read_vote(caller, voted, |it| step(Fingerprint::default(), it))
             .await?;
-        let link = hex::decode(asked.fingerprint.trim())
-            .ok()
-            .and_then(|it| Fingerprint::from_slice(&it));
-        let link = link.ok_or_else(|| {
-            ServiceError::invalid("fingerprint", "must have 32 hexadecimal digits")
-        })?;
+        let link = fingerprint(&asked.fingerprint)?;
         self.take(caller, step(link, proof)).await?;
         self.region(&name, None)
     }
@@ -369,6 +363,20 @@ fn offer(text: &str) -> Result<Offer, ServiceError> {
             "is not the whole output of `conclave region follow`",
         )
     })
+}
+
+pub(super) fn fingerprint(text: &str) -> Result<Fingerprint, ServiceError> {
+    let bytes = hex::decode(text.trim()).ok();
+    let read = bytes.and_then(|it| Fingerprint::from_slice(&it));
+    read.ok_or_else(|| ServiceError::invalid("fingerprint", "must have 32 hexadecimal digits"))
+}
+
+pub(super) fn check_addresses(web: &[String]) -> Result<(), ServiceError> {
+    if (1..=MEMBERS_MAX).contains(&web.len()) && web.iter().all(|it| is_address(it)) {
+        return Ok(());
+    }
+    let rule = format!("give 1 to {MEMBERS_MAX} addresses, each `host:port`");
+    Err(ServiceError::invalid("web_addresses", rule))
 }
 
 fn is_address(text: &str) -> bool {

@@ -8,7 +8,8 @@ use crate::error::ServiceError::{self, UnknownDataKey, UnknownKeyId};
 use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
 use crate::material::Unsealed;
 use crate::telemetry::{Stage, Stopwatch};
-use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, UseRecord};
+use conclave_core::keys::DataKeyUse;
+use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, Scope, UseRecord};
 use conclave_raft::Replica;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -144,6 +145,20 @@ impl NodeContext {
                 if number % TURNLESS_MESSAGES_MAX == 0 {
                     yield_now().await;
                 }
+            }
+            let registers = |it: &&Decided<'_, '_>| {
+                matches!(it.record.data_key.as_deref(), Some(DataKeyUse::Register(_)))
+            };
+            let key = decided
+                .iter()
+                .find(registers)
+                .and_then(|it| it.record.key.as_ref());
+            if let Some(keyring) = key.map(|it| it.name.keyring())
+                && (self
+                    .await_switchover(caller, &replica, || Some(Scope::Keyring(keyring.clone()))))
+                .await
+            {
+                continue;
             }
             // After the decisions: a key never gets a name back, and a state that has the key also has its ceremony.
             if !caller.resolved.lock().is_empty() {

@@ -1,0 +1,65 @@
+//! Refusals about a pair of sites.
+
+use crate::ids::ClusterId;
+use crate::limits::RULES_PER_CHANGE_MAX;
+use crate::names::{KeyName, KeyringName, RegionName};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+#[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PairRefusal {
+    #[error(
+        "no pair is proposed, or the proposal has ended: run `conclave region pair` in the region, or in the site that has taken over"
+    )]
+    NoProposal,
+    #[error("the other site has not answered the proposal: `conclave region status` says why")]
+    NoAnswer,
+    #[error(
+        "the other site has another fingerprint: get it from `conclave region status` in that site, not in this one"
+    )]
+    OtherFingerprint,
+    #[error(
+        "the region has more than {RULES_PER_CHANGE_MAX} rules on * that home lacks: add some of them at home, or remove them here"
+    )]
+    TooManyRules,
+    #[error(
+        "the other site still accepts the callers of cluster {0}, and a pair has two sites: there, end that pair, and run `conclave region leave {0}`"
+    )]
+    KnowsAnother(ClusterId),
+    #[error(
+        "region {0} has proposed a pair first: wait a day until its proposal ends, or remove it"
+    )]
+    Rival(RegionName),
+    #[error(
+        "a region has the name {0} already, so no site can have it: pair with another `--other-name`, or remove that region"
+    )]
+    NameTaken(RegionName),
+    #[error(
+        "the former home still shares keyring {1} with region {0}, and a standby has no regions: there, run `conclave region remove {0}`"
+    )]
+    StillShares(RegionName, KeyringName),
+    #[error(
+        "another site has taken over from this cluster: there, run `conclave region pair` (manual: A lost home)"
+    )]
+    Fenced,
+    #[error("this cluster has no standby: pair it with a region first (manual: Switch over)")]
+    NoStandby,
+    #[error("the sites of this pair are {0} and {1}: name one of them")]
+    OtherSite(RegionName, RegionName),
+    #[error(
+        "region {0} is not linked, or has not erased a keyring that it has lost: approve it, wait for it, or remove it with `--force`"
+    )]
+    Unsettled(RegionName),
+    #[error(
+        "site {0} lacks keyring {1}, which another region has: run `conclave region share {1} {0}`"
+    )]
+    LacksKeyring(RegionName, KeyringName),
+    #[error(
+        "only this site knows the copies at cloud target {0}, so its keyring cannot move: remove the target, or unshare the keyring"
+    )]
+    CloudTarget(KeyName),
+    #[error(
+        "region {0} has not caught up in time, so this site stays home: see `conclave region status`, run `conclave region wait`, and try again"
+    )]
+    Lags(RegionName),
+}

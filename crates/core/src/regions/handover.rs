@@ -1,0 +1,189 @@
+//! At the home of a pair: whether it can step down, and how its links go to the other site (docs/adr/0079).
+
+use super::Regions;
+use super::link::{Link, LinkState, Share, ShareState};
+use super::pair::{Handover, Partner};
+use super::voucher::Voucher;
+use crate::entry::Entry;
+use crate::ids::Revision;
+use crate::names::{KeyringName, RegionName};
+use crate::refusal::PairRefusal;
+use crate::shared::Shared;
+use std::collections::BTreeMap;
+
+impl Regions {
+    pub fn partner(&self) -> Option<&Partner> {
+        self.home.as_ref()?.later.partner.as_deref()
+    }
+
+    /// At the home of a pair: the link of the standby.
+    pub fn standby(&self) -> Option<(&Partner, &Link)> {
+        let partner = self.partner()?;
+        let link = self.links.get(&partner.name)?;
+        (link.is_to_other_site() && link.state == LinkState::Linked).then_some((partner, link))
+    }
+
+    pub fn is_standby(&self, link: &Link) -> bool {
+        self.standby().is_some_and(|(_, it)| it.id == link.id)
+    }
+
+    /// Refuses a switchover for a reason that does not pass by itself.
+    pub(crate) fn check_handover(&self) -> Result<(&Partner, &Link), PairRefusal> {
+        let (partner, standby) = self.standby().ok_or(PairRefusal::NoStandby)?;
+        if self.fence.is_some() {
+            return Err(PairRefusal::Fenced);
+        }
+        if self.links.contains_key(&partner.own_name) && partner.own_name != partner.name {
+            return Err(PairRefusal::NameTaken(partner.own_name.clone()));
+        }
+        for (name, link) in &self.links {
+            let has_ended = |it: &Share| matches!(it.state, ShareState::Ended(_));
+            if link.state != LinkState::Linked || link.shares.values().any(has_ended) {
+                return Err(PairRefusal::Unsettled(name.clone()));
+            }
+        }
+        // A cluster cannot be home for one keyring and a region for another.
+        let is_there = |it: &&KeyringName| standby.shares.get(*it).is_some_and(Share::is_open);
+        match self.feeds.keys().find(|it| !is_there(it)) {
+            Some(keyring) => Err(PairRefusal::LacksKeyring(
+                partner.name.clone(),
+                keyring.clone(),
+            )),
+            None => Ok((partner, standby)),
+        }
+    }
+
+    /// The first region for which a switchover must wait. The standby needs all changes. Any other region must be unable to miss one,
+    /// because nobody would wait for it afterwards. While it serves, it must also know where to find the new home.
+    pub fn holds_up_handover(&self) -> Option<&RegionName> {
+        let is_ready = |link: &Link| {
+            let is_settled = |(keyring, share): (&KeyringName, &Share)| {
+                let (leases, changed) = (&share.leases, self.changed(keyring, share));
+                leases.has_settled(changed) && (link.later.knows_standby || leases.have_ended())
+            };
+            if self.is_standby(link) {
+                self.is_whole(link)
+            } else {
+                link.open_shares().all(is_settled)
+            }
+        };
+        let waiting = self.links.iter().find(|(_, link)| !is_ready(link));
+        waiting.map(|(name, _)| name)
+    }
+
+    /// Forgets all links, and returns them as the standby needs them. This cluster takes the standby's place, and keeps its own part of
+    /// each quota.
+    pub(crate) fn hand_over(
+        &mut self,
+        shared: &mut Shared,
+        now: Revision,
+        partner: &Partner,
+    ) -> Handover {
+        let parts = self.links.values().map(|it| it.quota_percent);
+        let own_percent = parts.fold(100, u8::saturating_sub);
+        let mut links = BTreeMap::new();
+        for (name, link) in &self.links {
+            let (mut name, mut link) = (name.clone(), link.clone());
+            link.later.was_whole = self.is_whole(&link);
+            link.shares.retain(|_, it| it.is_open());
+            if name == partner.name {
+                (name, link.quota_percent) = (partner.own_name.clone(), own_percent);
+                // This cluster's nodes have given themselves leases.
+                link.shares.values_mut().for_each(|it| it.leases.grant(now));
+            }
+            links.insert(name, link);
+        }
+        for name in self.links.keys().cloned().collect::<Vec<_>>() {
+            self.put_link(shared, &name, None);
+        }
+        let epoch = partner.epoch.saturating_add(1);
+        Handover { epoch, links }
+    }
+
+    /// Takes the links of the site that has stepped down.
+    pub(crate) fn inherit(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        partner: &Partner,
+        handover: &Handover,
+    ) {
+        let mut numbers = 1..=u16::MAX;
+        for (name, theirs) in &handover.links {
+            let mut link = theirs.clone();
+            if *name == partner.name {
+                link.offer.clone_from(&partner.proof.offer);
+            }
+            link.begin_again(entry.revision);
+            (link.offer.level, link.later.epoch) = (shared.level, handover.epoch);
+            link.later.knows_standby = true;
+            link.later.voucher = Some(Box::new(Voucher {
+                proof: partner.proof.clone(),
+                signature: (theirs.later.voucher.as_ref())
+                    .map_or_else(Vec::new, |it| it.signature.clone()),
+            }));
+            for (share, number) in link.shares.values_mut().zip(&mut numbers) {
+                *share = share.inherited(entry.revision, number);
+            }
+            self.put_link(shared, name, Some(link));
+        }
+    }
+
+    /// At a home that has taken over: links the former home as the standby. It first hands back its keys of the `kept` keyrings.
+    pub(crate) fn reinstate(
+        &mut self,
+        shared: &mut Shared,
+        (entry, partner): (Entry, &Partner),
+        kept: impl Iterator<Item = KeyringName>,
+        shares: impl Iterator<Item = (KeyringName, u64)>,
+    ) {
+        let own = self.home.as_ref().map(|it| it.quota_percent);
+        let parts = self.links.values().map(|it| it.quota_percent).chain(own);
+        let percent = parts.fold(100, u8::saturating_sub).max(1);
+        let mut link = Link::new(partner.proof.offer.clone(), percent, true, entry.revision);
+        link.begin_again(entry.revision);
+        link.offer.later.keeps = kept.collect();
+        for ((keyring, lease_ms), number) in shares.zip(1..=u16::MAX) {
+            let share = Share::new(entry.revision, lease_ms);
+            link.shares
+                .insert(keyring, share.inherited(entry.revision, number));
+        }
+        self.make_standby(shared, partner, link);
+    }
+
+    pub(crate) fn make_standby(&mut self, shared: &mut Shared, partner: &Partner, mut link: Link) {
+        for (name, mut other) in self.links.clone() {
+            other.later.knows_standby = false;
+            self.put_link(shared, &name, Some(other));
+        }
+        link.has_credentials = true;
+        link.later.voucher = Some(Box::new(Voucher {
+            proof: partner.proof.clone(),
+            signature: Vec::new(),
+        }));
+        self.put_link(shared, &partner.name, Some(link));
+    }
+
+    /// Forgets the chosen links, although their regions may still have keys.
+    pub(crate) fn abandon(
+        &mut self,
+        shared: &mut Shared,
+        entry: Entry,
+        is_chosen: impl Fn(&Link) -> bool,
+    ) {
+        for (name, link) in self.links.clone() {
+            if is_chosen(&link) {
+                for (keyring, share) in &link.shares {
+                    shared.note_former(share.former(&name, keyring, entry.time));
+                }
+                self.put_link(shared, &name, None);
+            }
+        }
+    }
+
+    /// Whether the region has confirmed all changes of all its keyrings.
+    fn is_whole(&self, link: &Link) -> bool {
+        let mut shares = link.open_shares();
+        shares.all(|(keyring, it)| it.leases.confirmed() >= self.changed(keyring, it))
+    }
+}

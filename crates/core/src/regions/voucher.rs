@@ -1,0 +1,35 @@
+//! Why a cluster may give keys to a link that its own custodians have not voted on (docs/adr/0079).
+
+use super::messages::Offer;
+use crate::custody::Signatures;
+use crate::ids::Fingerprint;
+use serde::{Deserialize, Serialize};
+
+/// The decision of this cluster's custodians for a pair.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PairProof {
+    /// Of the other site.
+    pub offer: Offer,
+    pub decision: String,
+    pub signatures: Signatures,
+}
+
+/// Takes the place of the custodians' decision for a link: they have approved the other site, and that site has signed the link.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Voucher {
+    pub proof: PairProof,
+    /// Of [`super::Link::vouched_form`]. The link to the other site itself needs none.
+    pub signature: Vec<u8>,
+}
+
+impl PairProof {
+    /// Whether the decision is about this offer. A forged row could have any.
+    pub fn names_its_offer(&self) -> bool {
+        let prefix = Self::decision_prefix(self.offer.fingerprint());
+        self.decision.starts_with(&prefix)
+    }
+
+    pub(super) fn decision_prefix(fingerprint: Fingerprint) -> String {
+        format!("pair with the site that has fingerprint {fingerprint}, ")
+    }
+}

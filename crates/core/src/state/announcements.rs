@@ -1,0 +1,184 @@
+//! What this cluster announces to the other site, and what it does with the announcements and answers that it gets (docs/adr/0079).
+
+use super::State;
+use crate::codec::Later;
+use crate::entry::Entry;
+use crate::ids::{Fingerprint, Revision};
+use crate::level::Level;
+use crate::refusal::{Malformation, Refusal};
+use crate::regions::{Announcement, Answer, Claim, PairEvent, Proposal, Site};
+
+impl State {
+    /// The node adds the link and the contact. `None` if there is nobody to call.
+    pub fn announcement(&self) -> Option<Announcement> {
+        let (home, partner) = (self.regions.home()?, self.regions.partner());
+        let proposal = self.pair_proposal().filter(|it| it.is_own);
+        let shared = self.regions.standby().map(|(_, it)| it.open_keyrings().1);
+        let taken = home.later.taken.iter().cloned();
+        let claim = Claim {
+            keyrings: taken.chain(shared.into_iter().flatten()).collect(),
+            since: home.later.home_since,
+            epoch: partner.map(|it| it.epoch),
+            has_taken_over: !home.later.taken.is_empty(),
+        };
+        let claims = !claim.keyrings.is_empty() && self.regions.fence().is_none();
+        let is_standby = partner.is_some() && !home.has_taken_over;
+        (claims || is_standby || proposal.is_some()).then(|| Announcement {
+            claim: claims.then_some(claim),
+            web: partner.map(|it| it.own_web.clone()).unwrap_or_default(),
+            site: proposal.map(|it| it.ours.clone()),
+            approved: proposal.filter(|it| it.is_approved).and_then(Proposal::id),
+            ..Announcement::default()
+        })
+    }
+
+    pub fn answer_to(&self, link: Fingerprint) -> Answer {
+        let is_its = |it: &&Proposal| {
+            let theirs = it.theirs.as_ref();
+            !it.is_own && theirs.is_some_and(|it| it.offer.fingerprint() == link)
+        };
+        let home = self.regions.home();
+        Answer {
+            pair: self.regions.partner_with(link).map(|it| it.id),
+            site: (self.pair_proposal().filter(is_its)).map(|it| it.ours.clone()),
+            contact: home.map(|it| it.contact.digest()).unwrap_or_default(),
+            later: Later::default(),
+        }
+    }
+
+    /// Whether the event would change anything. Sites repeat their announcements, and a node commits only news.
+    pub fn is_news(&self, event: &PairEvent) -> Result<bool, Refusal> {
+        self.check_level(Level::FOURTH)?;
+        if !event.is_bounded() {
+            return Err(Refusal::Malformed(Malformation::Text));
+        }
+        Ok(match event {
+            PairEvent::Claimed(link, claim) => self.is_new_claim(*link, claim),
+            PairEvent::Reachable(link, contact, web) => {
+                let is_standby = self.regions.standby().is_some_and(|(_, it)| it.id == *link);
+                self.regions.home().is_some_and(|home| {
+                    let has_moved = !web.is_empty() && *web != home.web;
+                    is_standby
+                        && (has_moved || contact.as_ref().is_some_and(|it| *it != home.contact))
+                })
+            }
+            PairEvent::Proposed {
+                theirs, approved, ..
+            } => self.is_new_proposal(theirs, *approved)?,
+            PairEvent::Answered((pair, proposed), answer) => {
+                let is_new = |it: &Proposal| {
+                    let is_formed = it.ours.is_home && it.is_approved && it.id() == answer.pair;
+                    is_formed || (answer.site.is_some() && answer.site != it.theirs)
+                };
+                self.own_proposal(*proposed).is_some_and(is_new) || self.has_ended(*pair, answer)
+            }
+        })
+    }
+
+    pub(super) fn apply_pair_event(
+        &mut self,
+        entry: Entry,
+        event: &PairEvent,
+    ) -> Result<(), Refusal> {
+        if !self.is_news(event)? {
+            return Ok(());
+        }
+        match event {
+            PairEvent::Claimed(link, claim) => self.hear_claim(entry, *link, claim),
+            PairEvent::Reachable(_, contact, web) => {
+                let mut home = self.regions.home().ok_or(Refusal::Conflict)?.clone();
+                home.contact = contact.clone().unwrap_or(home.contact);
+                if !web.is_empty() {
+                    home.web.clone_from(web);
+                }
+                self.put_home(home);
+            }
+            PairEvent::Proposed {
+                theirs,
+                approved,
+                offer,
+                salt,
+                contact,
+            } => {
+                let ours = Site {
+                    offer: offer.clone(),
+                    contact: contact.clone(),
+                    web: Vec::new(),
+                    other_name: self.check_proposal(theirs)?.clone(),
+                    since: entry.revision,
+                    epoch: self.regions.partner().map_or(0, |it| it.epoch),
+                    is_home: !theirs.is_home,
+                    rules: std::collections::BTreeSet::new(),
+                    keyrings: self.keyrings_to_hand_back(),
+                    later: Later::default(),
+                };
+                let new = || Proposal::new(ours, false, *salt, entry.time);
+                let mut proposal = self.proposal_of(theirs).cloned().unwrap_or_else(new);
+                proposal.theirs = Some(theirs.clone());
+                if proposal.is_approved && proposal.id() == *approved {
+                    return self.form_pair(entry, &proposal);
+                }
+                self.put_proposal(Some(proposal));
+            }
+            PairEvent::Answered((pair, _), answer) if self.has_ended(*pair, answer) => {
+                self.end_pair();
+            }
+            PairEvent::Answered((_, proposed), answer) => {
+                let mut proposal = self
+                    .own_proposal(*proposed)
+                    .ok_or(Refusal::Conflict)?
+                    .clone();
+                let Some(site) = &answer.site else {
+                    return self.reinstate(entry, &proposal);
+                };
+                if proposal.theirs.as_ref().map(Site::digest) != Some(site.digest()) {
+                    proposal = Proposal::new(proposal.ours, true, proposal.salt, proposal.at);
+                }
+                proposal.theirs = Some(site.clone());
+                self.put_proposal(Some(proposal));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_new_proposal(
+        &self,
+        theirs: &Site,
+        approved: Option<Fingerprint>,
+    ) -> Result<bool, Refusal> {
+        let link = theirs.offer.fingerprint();
+        // A node that lags may repeat a proposal that has ended.
+        let is_formed =
+            (self.regions.partner_with(link)).is_some_and(|it| theirs.since <= it.proposed);
+        let known = self.pair_proposal().and_then(|it| it.theirs.as_ref());
+        let is_older =
+            known.is_some_and(|it| it.offer.fingerprint() == link && theirs.since < it.since);
+        if is_formed || is_older {
+            return Ok(false);
+        }
+        self.check_proposal(theirs)?;
+        Ok(self.proposal_of(theirs).is_none_or(|it| {
+            it.theirs.as_ref() != Some(theirs) || (it.is_approved && it.id() == approved)
+        }))
+    }
+
+    /// The proposal of the other site, unless something has changed on which custodians decide.
+    fn proposal_of(&self, theirs: &Site) -> Option<&Proposal> {
+        self.pair_proposal().filter(|it| {
+            !it.is_own
+                && it.theirs.as_ref().map(Site::digest) == Some(theirs.digest())
+                && it.ours.keyrings == self.keyrings_to_hand_back()
+        })
+    }
+
+    fn own_proposal(&self, since: Option<Revision>) -> Option<&Proposal> {
+        let proposal = self.pair_proposal();
+        proposal.filter(|it| it.is_own && Some(it.ours.since) == since)
+    }
+
+    /// In a standby: whether home has ended the pair.
+    fn has_ended(&self, pair: Option<Fingerprint>, answer: &Answer) -> bool {
+        let partner = self.regions.partner().filter(|it| Some(it.id) == pair);
+        partner.is_some() && answer.pair.is_none() && self.followed().is_ok()
+    }
+}

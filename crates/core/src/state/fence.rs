@@ -1,0 +1,157 @@
+//! A home hears that another cluster has its keyrings now, and stops them. Its custodians can take them back (docs/adr/0079).
+
+use super::State;
+use crate::audit::{Note, Replay, Replayed};
+use crate::entry::Entry;
+use crate::ids::Fingerprint;
+use crate::limits::LEASE_DEFAULT_MS;
+use crate::names::{KeyringName, PrincipalName};
+use crate::refusal::Refusal;
+use crate::regions::{Ballot, Claim, Decision, Fence, LinkState, Proof};
+use conclave_record::{AuditOperation as Op, AuditRecord};
+use std::collections::BTreeSet;
+
+impl State {
+    pub(super) fn is_new_claim(&self, id: Fingerprint, claim: &Claim) -> bool {
+        let fence = self.regions.fence();
+        let is_fenced =
+            |it: &KeyringName| fence.is_some_and(|fence| fence.keyrings.contains_key(it));
+        let stops_more = || !self.claimed(id, claim).iter().all(is_fenced);
+        let Some(partner) = self.regions.partner_with(id) else {
+            let link = self.regions.link(id);
+            return link.is_some_and(|(_, it)| it.state != LinkState::TakenOver) || stops_more();
+        };
+        let is_new = match (claim.epoch, self.followed()) {
+            (Some(epoch), _) if epoch != partner.epoch => epoch > partner.epoch,
+            // The other site has taken over, although this one had stepped down for it.
+            (_, Ok(home)) => {
+                claim.has_taken_over && !home.keyrings.is_empty() && !home.keeps_keys_of_another()
+            }
+            (Some(_), Err(_)) => false,
+            (None, Err(_)) => stops_more(),
+        };
+        is_new && claim.since > partner.proposed
+    }
+
+    pub(super) fn hear_claim(&mut self, entry: Entry, id: Fingerprint, claim: &Claim) {
+        let Some((name, offer)) = self.regions.announcer(id) else {
+            return;
+        };
+        let (name, offer, keyrings) = (name.clone(), offer.clone(), self.claimed(id, claim));
+        let home = self
+            .regions
+            .home()
+            .filter(|_| self.regions.partner_with(id).is_some());
+        if let Some(mut home) = home.cloned() {
+            if let Some(partner) = &mut home.later.partner {
+                partner.epoch = partner.epoch.max(claim.epoch.unwrap_or(0));
+                (partner.handover, partner.switching_until) = Default::default();
+            }
+            // A standby has nothing to stop. But the new home knows nothing of its copy.
+            let is_standby = !home.has_taken_over;
+            home.keep_keyrings();
+            self.put_home(home);
+            if is_standby {
+                return;
+            }
+        }
+        let known = self.regions.fence().cloned();
+        let mut fence = known.unwrap_or_else(|| Fence::new(entry.revision));
+        let link = self.regions.link(id).map(|(_, it)| it);
+        let new = keyrings
+            .iter()
+            .filter(|it| !fence.keyrings.contains_key(*it));
+        let new: Vec<_> = new.collect();
+        for keyring in &new {
+            let share = link.and_then(|it| it.shares.get(*keyring));
+            let lease_ms = share.map_or(LEASE_DEFAULT_MS, |it| it.leases.length_ms());
+            fence.keyrings.insert((*keyring).clone(), lease_ms);
+        }
+        let words = format!("site {name} has taken the keyring over");
+        self.change_owner(entry, new.into_iter(), Op::Fence, &words);
+        self.regions.note_takeover(&mut self.shared, id);
+        fence.by = Some((name, offer));
+        self.put_fence(Some(fence));
+    }
+
+    /// Counts a custodian's vote in a fenced cluster.
+    pub(super) fn vote_to_take_back(
+        &mut self,
+        entry: Entry,
+        mut fence: Fence,
+        vote: (&PrincipalName, &Proof),
+        note: &mut Note,
+    ) -> Result<(), Refusal> {
+        let decision = Decision::TakeOver.text(fence.cluster(), fence.since);
+        let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
+        let unkept = &mut crate::custody::Signatures::new();
+        if !fence.votes.add(&mut ballot, &decision, unkept)? {
+            self.put_fence(Some(fence));
+            return Ok(());
+        }
+        (self.regions).abandon(&mut self.shared, entry, |it| {
+            it.state == LinkState::TakenOver
+        });
+        for keyring in fence.keyrings.keys() {
+            self.keys.take_over(&mut self.shared, entry, keyring);
+        }
+        let words = format!("taken back from cluster {}", fence.cluster());
+        self.change_owner(entry, fence.keyrings.keys(), Op::StepUp, &words);
+        let home = self.regions.home();
+        if let Some(mut home) = home.filter(|it| it.cluster == fence.cluster()).cloned() {
+            home.note_takeover(entry.revision, fence.keyrings.into_keys().collect());
+            self.put_home(home);
+        }
+        self.regions.put_proposal(&mut self.shared.rows, None);
+        self.put_fence(None);
+        Ok(())
+    }
+
+    /// For a restore. A cluster that had stepped down comes back fenced, because it has missed what the other site has done.
+    pub(super) fn change_owner_again(
+        &mut self,
+        entry: Entry,
+        record: &AuditRecord,
+        operation: Op,
+    ) -> Replay {
+        let keyring =
+            KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
+        let known = self.regions.fence().cloned();
+        let mut fence = known.unwrap_or_else(|| Fence::new(entry.revision));
+        let followed = self.followed().ok().cloned();
+        match (operation == Op::StepUp, followed) {
+            (true, Some(home)) => self.take_over(entry, home),
+            (true, None) => {
+                if fence.keyrings.remove(&keyring).is_some() {
+                    self.keys.take_over(&mut self.shared, entry, &keyring);
+                }
+            }
+            (false, Some(_)) => return Ok(Replayed::Needless),
+            (false, None) => {
+                (self.keys).set_of_home(&mut self.shared, entry, &keyring, true);
+                fence.keyrings.insert(keyring, LEASE_DEFAULT_MS);
+            }
+        }
+        self.put_fence(Some(fence));
+        Ok(Replayed::Done)
+    }
+
+    /// A fence without keyrings is none.
+    pub(super) fn put_fence(&mut self, fence: Option<Fence>) {
+        let fence = fence.filter(|it| !it.keyrings.is_empty());
+        self.regions.put_fence(&mut self.shared.rows, fence);
+        self.follow_with_rules();
+    }
+
+    /// A region can stop only the keyrings that it has got. A restore ends all shares, but the region has not heard of that.
+    fn claimed(&self, id: Fingerprint, claim: &Claim) -> BTreeSet<KeyringName> {
+        let link = self.regions.link(id).map(|(_, it)| it);
+        let has_got = |keyring: &&KeyringName| {
+            let share = link.and_then(|it| it.shares.get(*keyring));
+            let is_restored = link.is_some_and(|it| it.state == LinkState::Broken);
+            self.regions.partner_with(id).is_some()
+                || share.is_some_and(|it| it.is_open() || is_restored)
+        };
+        claim.keyrings.iter().filter(has_got).cloned().collect()
+    }
+}

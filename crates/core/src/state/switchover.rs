@@ -1,0 +1,161 @@
+//! The sites of a pair exchange their roles, and the other regions follow (docs/adr/0079).
+
+use super::State;
+use crate::audit::Note;
+use crate::entry::Entry;
+use crate::ids::{Revision, TimeMs};
+use crate::limits::{REGIONS_MAX, SWITCHOVER_MS};
+use crate::names::{KeyringName, RegionName};
+use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
+use crate::regions::{Handover, Home, Moved, Position, Request};
+use crate::rules::{Act, EVERY};
+use conclave_record::AuditOperation as Op;
+use std::collections::BTreeMap;
+
+impl State {
+    /// Whether this cluster is home, and waits for its standby to catch up.
+    pub fn is_switching(&self, now: TimeMs) -> bool {
+        let partner = self.regions.partner();
+        partner.is_some_and(|it| now.max(self.time) < it.switching_until)
+    }
+
+    /// The standby has nothing to do if its home is named.
+    pub(super) fn begin_switchover(
+        &mut self,
+        entry: Entry,
+        site: &RegionName,
+    ) -> Result<(), Refusal> {
+        let mut home = self.regions.home().cloned().unwrap_or_default();
+        let is_home = home.has_taken_over;
+        let partner = home.later.partner.as_mut().ok_or(PairRefusal::NoStandby)?;
+        if *site != partner.name && *site != partner.own_name {
+            let names = (partner.own_name.clone(), partner.name.clone());
+            return Err(PairRefusal::OtherSite(names.0, names.1).into());
+        }
+        if self.regions.fence().is_some() {
+            return Err(PairRefusal::Fenced.into());
+        }
+        if is_home == (*site == partner.own_name) {
+            return Ok(());
+        }
+        if let Some(refusal) = self.access.ask_home(Act::ManageMembers) {
+            return Err(refusal.into());
+        }
+        self.check_switchover()?;
+        partner.switching_until = entry.time.plus(SWITCHOVER_MS);
+        self.put_home(home);
+        Ok(())
+    }
+
+    /// Refuses a switchover for a reason that does not pass by itself.
+    pub fn check_switchover(&self) -> Result<(), PairRefusal> {
+        let (_, standby) = self.regions.check_handover()?;
+        // Only this cluster knows the copies, and a destruction must see them.
+        let mut targets = self.clouds.targets().keys();
+        let is_shared = |name: &KeyringName| standby.open_shares().any(|(it, _)| it == name);
+        let target = targets.find(|it| is_shared(&it.keyring()));
+        target.map_or(Ok(()), |it| Err(PairRefusal::CloudTarget(it.clone())))
+    }
+
+    /// After a request of a region: steps down if it shows that the standby has everything.
+    pub(super) fn step_down_for(&mut self, entry: Entry, request: &Request) {
+        let Some((partner, link)) = self.regions.standby() else {
+            return;
+        };
+        let keys = self.regions.origin_of_keys(self.cluster, link);
+        let is_ready = self.is_switching(entry.time)
+            && (request.link, request.level) == (link.id, self.level())
+            && request.later.pair == Some((partner.id, partner.epoch))
+            && request.listed == link.open_keyrings().0
+            && request.above == self.access.changed(EVERY).max(self.logins.refreshed())
+            && (request.keyrings.is_empty() || request.later.origin_of_keys == keys)
+            && self.regions.holds_up_handover().is_none()
+            && self.check_switchover().is_ok();
+        let Some(mut home) = self.regions.home().filter(|_| is_ready).cloned() else {
+            return;
+        };
+        let mut partner = partner.clone();
+        let positions = link.open_shares();
+        home.keyrings = positions
+            .map(|(keyring, share)| (keyring.clone(), Position::at(share.id)))
+            .collect();
+        let handover = (self.regions).hand_over(&mut self.shared, entry.revision, &partner);
+        if let Some(own) = handover.links.get(&partner.own_name) {
+            (home.quota_percent, home.unbound) = (own.quota_percent, own.unbound());
+        }
+        let words = format!(
+            "site {} is home from epoch {}",
+            partner.name, handover.epoch
+        );
+        self.change_owner(entry, home.keyrings.keys(), Op::StepDown, &words);
+        (partner.epoch, partner.switching_until) = (handover.epoch, TimeMs(0));
+        partner.handover = Some(handover);
+        home.later.partner = Some(partner.into());
+        home.become_region();
+        self.put_home(home);
+    }
+
+    /// In the standby. Any other handover than the next one is a late copy.
+    pub(super) fn step_up(&mut self, entry: Entry, home: &mut Home, handover: &Handover) {
+        let is_next = |epoch: u64| epoch.checked_add(1) == Some(handover.epoch);
+        let has_all = handover.links.values().all(|link| {
+            let mut keyrings = link.shares.keys();
+            keyrings.all(|it| home.keyrings.contains_key(it))
+        });
+        let fits = has_all && !home.keeps_keys_of_another() && handover.links.len() <= REGIONS_MAX;
+        let partner = home.later.partner.as_deref_mut();
+        let Some(partner) = partner.filter(|it| fits && is_next(it.epoch)) else {
+            return;
+        };
+        partner.epoch = handover.epoch;
+        let words = format!(
+            "site {} has stepped down for epoch {}",
+            partner.name, partner.epoch
+        );
+        // Before the keyrings have shares, so that no primary version is held back.
+        self.change_owner(entry, home.keyrings.keys(), Op::StepUp, &words);
+        (self.regions).inherit(&mut self.shared, entry, partner, handover);
+        home.become_home(entry.revision);
+    }
+
+    /// In a region whose link has a new home. The revisions of the copy mean nothing there.
+    pub(super) fn follow_new_home(home: &mut Home, moved: &Moved) -> Result<(), Refusal> {
+        if !home.turn_to(moved.home) {
+            return Err(
+                RegionRefusal::Misfit("a home that it has not announced".to_owned()).into(),
+            );
+        }
+        let has_all = |shares: &&BTreeMap<KeyringName, Revision>| {
+            !home.keeps_keys_of_another() && home.keyrings.keys().all(|it| shares.contains_key(it))
+        };
+        match moved.shares.as_ref().filter(has_all) {
+            Some(shares) => home.rename_shares(shares),
+            None => home.keep_keyrings(),
+        }
+        (home.later.epoch, home.listed, home.above) = (moved.epoch, Revision(0), Revision(0));
+        if let Some(partner) = &mut home.later.partner {
+            partner.handover = None;
+        }
+        Ok(())
+    }
+
+    /// Makes keyrings this cluster's own, or another's, with a record for each.
+    pub(super) fn change_owner<'a>(
+        &mut self,
+        entry: Entry,
+        keyrings: impl Iterator<Item = &'a KeyringName>,
+        operation: Op,
+        words: &str,
+    ) {
+        for keyring in keyrings {
+            let is_of_home = operation != Op::StepUp;
+            (self.keys).set_of_home(&mut self.shared, entry, keyring, is_of_home);
+            let note = Note {
+                keyring: keyring.to_string(),
+                ..Note::of(words.to_owned())
+            };
+            self.shared.record_event(entry, operation, note);
+        }
+        self.keys.count_without_backup(&self.custodians);
+    }
+}

@@ -1,0 +1,117 @@
+//! `LinkService` in a pair: hears the other site's announcements, and gives the standby what it needs to step up (docs/adr/0079).
+
+use super::link::{LinkApi, check_vouched};
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::LINK_COMMIT_PATIENCE;
+use conclave_core::refusal::RegionRefusal;
+use conclave_core::regions::{
+    Announcement, Answer, Home, PairEvent, Reply, Request, Site, Update, Voucher,
+};
+use conclave_core::{Refusal, Revision, State};
+use conclave_crypto::link;
+use conclave_proto::peer::v1::RenewRequest;
+use conclave_raft::Replica;
+use std::time::Duration;
+use tokio::time::Instant;
+
+impl LinkApi {
+    /// A sealed node hears a claim, too. So a home is usually fenced before it can use a key.
+    pub(super) async fn hear(&self, signed: &RenewRequest) -> Result<Answer, ServiceError> {
+        let (context, replica) = (&self.context, self.context.replica.get()?);
+        let heard = Announcement::decode(&signed.request).map_err(|_| {
+            ServiceError::invalid("request", "this node cannot read it: upgrade this cluster")
+        })?;
+        let (id, message) = (heard.link, Announcement::signed_form(&signed.request));
+        let key = replica.with_state(|it| Some(it.regions().announcer(id)?.1.signing_key));
+        let is_its_own = heard.site.iter().all(|it| it.offer.fingerprint() == id);
+        key.filter(|it| is_its_own && link::verify(it, &message, &signed.signature).is_ok())
+            .ok_or(Refusal::from(RegionRefusal::UnknownLink))?;
+        self.rate.wait(id, Duration::MAX).await;
+        (context.catch_up(&replica, Instant::now() + LINK_COMMIT_PATIENCE)).await?;
+
+        if let Some(claim) = heard.claim {
+            (context.commit_news(&replica, PairEvent::Claimed(id, claim))).await?;
+        }
+        let reachable = PairEvent::Reachable(id, heard.contact, heard.web);
+        context.commit_news(&replica, reachable).await?;
+        if let Some(theirs) = heard.site {
+            let proposed = proposed(context, &replica, theirs, heard.approved)?;
+            context.commit_news(&replica, proposed).await?;
+        }
+        Ok(replica.with_state(|state| state.answer_to(id)))
+    }
+
+    /// In a site that has stepped down: the reply for the standby, until it has stepped up. This node vouches only for links that it would
+    /// serve itself.
+    pub(super) async fn hand_over(
+        &self,
+        replica: &Replica,
+        (request, signed): (&Request, &RenewRequest),
+    ) -> Result<Option<Reply>, ServiceError> {
+        let found = replica.with_state(|state| {
+            let partner = state.regions().partner_with(request.link)?;
+            let handover = partner.handover.as_ref()?;
+            let (key, before) = (
+                &partner.proof.offer.signing_key,
+                handover.epoch.checked_sub(1)?,
+            );
+            link::verify(key, &signed.request, &signed.signature).ok()?;
+            (request.later.pair == Some((partner.id, before))).then_some(())?;
+            let salt = state.regions().home()?.salt();
+            Some((handover.clone(), salt, state.custody()?.clone()))
+        });
+        let Some((mut handover, salt, custody)) = found else {
+            return Ok(None);
+        };
+        let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
+        let unsealed = self.context.signer(replica, deadline).await?;
+        let keys = unsealed.region_keys(salt, self.context.config.incarnation)?;
+        for (name, link) in &mut handover.links {
+            let (decision, signatures) = link.decided(name);
+            let checked = unsealed
+                .check_decided(&custody, &decision, signatures)
+                .await;
+            let signature = match checked.and_then(|()| check_vouched(link)) {
+                Ok(()) => keys
+                    .sign(&link.vouched_form())
+                    .map_err(ServiceError::KeyNotMade)?,
+                Err(ServiceError::Refused(_)) => Vec::new(),
+                Err(error) => return Err(error),
+            };
+            link.later.voucher = Some(Box::new(Voucher {
+                signature,
+                ..Voucher::default()
+            }));
+        }
+        Ok(Some(Reply {
+            updates: vec![Update::StepUp(handover.into())],
+            ..Reply::default()
+        }))
+    }
+}
+
+/// The other site's proposal, with this cluster's part of it.
+fn proposed(
+    context: &NodeContext,
+    replica: &Replica,
+    theirs: Site,
+    approved: Option<conclave_core::Fingerprint>,
+) -> Result<PairEvent, ServiceError> {
+    let (unsealed, applied) = (context.unsealed()?, Revision(replica.applied().borrow().0));
+    replica.with_state(|state: &State| {
+        let home = state.regions().home();
+        let salt = home
+            .map(Home::salt)
+            .or(state.pair_proposal().map(|it| it.salt));
+        let salt = salt.unwrap_or(applied);
+        let first = home.map_or(theirs.offer.region, Home::first);
+        Ok(PairEvent::Proposed {
+            offer: context.offer_to(state, &unsealed, (first, salt))?.0,
+            contact: context.contact(state),
+            theirs,
+            approved,
+            salt,
+        })
+    })
+}

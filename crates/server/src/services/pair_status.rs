@@ -1,0 +1,84 @@
+//! How the pair of this cluster is, and its fence.
+
+use crate::context::NodeContext;
+use conclave_core::regions::{Fence, Home, Proposal, Votes};
+use conclave_core::{KeyringName, State};
+use conclave_proto::v1::{self as wire, PairState, SharedKeyringState};
+
+pub(super) fn pair_status(context: &NodeContext, state: &State) -> Option<wire::Pair> {
+    let problem = context.links.announcing.lock().clone().unwrap_or_default();
+    if let Some(proposal) = state.pair_proposal() {
+        let shown = proposal_status(context, state, proposal);
+        return Some(wire::Pair { problem, ..shown });
+    }
+    let (home, partner) = (state.regions().home()?, state.regions().partner()?);
+    let shown = if !state.is_paired() {
+        PairState::TakenOver
+    } else if state.is_switching(state.time()) || partner.handover.is_some() {
+        PairState::Switching
+    } else {
+        PairState::Paired
+    };
+    Some(wire::Pair {
+        state: shown.into(),
+        name: partner.own_name.to_string(),
+        other_name: partner.name.to_string(),
+        other_cluster_id: home.cluster.as_bytes().to_vec(),
+        is_home: home.has_taken_over && state.regions().fence().is_none(),
+        epoch: partner.epoch,
+        problem,
+        ..wire::Pair::default()
+    })
+}
+
+/// The fingerprint is that of this node's own keys, because a forged row could have any offer.
+fn proposal_status(context: &NodeContext, state: &State, proposal: &Proposal) -> wire::Pair {
+    let Proposal { ours, theirs, .. } = proposal;
+    let unsealed = context.unsealed();
+    let offer =
+        unsealed.and_then(|it| context.offer_to(state, &it, (ours.offer.home, proposal.salt)));
+    let other = theirs.as_ref().map(|it| it.offer.region);
+    let other = other.or(state.regions().home().map(|it: &Home| it.cluster));
+    wire::Pair {
+        state: PairState::Proposed.into(),
+        name: (theirs.as_ref().map(|it| it.other_name.to_string())).unwrap_or_default(),
+        other_name: ours.other_name.to_string(),
+        other_cluster_id: other.unwrap_or_default().as_bytes().to_vec(),
+        is_home: ours.is_home,
+        epoch: ours.epoch,
+        fingerprint: (offer.map(|(it, _)| it.fingerprint().to_string())).unwrap_or_default(),
+        decision: proposal.decision().unwrap_or_default(),
+        approvals_missing: if proposal.is_approved {
+            0
+        } else {
+            missing(state, &proposal.votes)
+        },
+        joining_rules: proposal.joining_rules(),
+        problem: String::new(),
+    }
+}
+
+/// A fenced cluster is shown like a region that keeps its keys, so its custodians take over in the same way.
+pub(super) fn fence_status(state: &State, fence: &Fence) -> wire::Home {
+    let kept = |name: &KeyringName| wire::SharedKeyring {
+        name: name.to_string(),
+        state: SharedKeyringState::Kept.into(),
+        ..wire::SharedKeyring::default()
+    };
+    wire::Home {
+        cluster_id: fence.cluster().as_bytes().to_vec(),
+        problem: format!("home is {}", fence.whereabouts()),
+        keyrings: fence.keyrings.keys().map(kept).collect(),
+        approvals_missing: missing(state, &fence.votes),
+        since_revision: fence.since.0,
+        has_fenced: true,
+        ..wire::Home::default()
+    }
+}
+
+pub(super) fn missing(state: &State, votes: &Votes) -> u32 {
+    let missing = state
+        .custody()
+        .map_or(0, |it| votes.missing(it, state.time()));
+    missing.try_into().unwrap_or(u32::MAX)
+}
