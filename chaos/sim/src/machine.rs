@@ -316,6 +316,7 @@ impl Machine {
                 .clone()
                 .expect("the machine is in use")
         };
+        self.wires.certify(host(self.id), config.cluster);
         let started = Node::start(env, config).await;
         started.map_err(|error| error.to_string())
     }

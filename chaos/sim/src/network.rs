@@ -6,7 +6,7 @@ use super::plan::Plan;
 use super::shared::elapsed;
 use async_trait::async_trait;
 use conclave_core::regions::Trust;
-use conclave_core::{Authentication, NodeId, PrincipalName};
+use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName};
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use conclave_tls::subject_of;
 use futures::StreamExt as _;
@@ -53,6 +53,8 @@ struct Inner {
     rate: Option<u64>,
     /// The host to which nobody can open a connection.
     walled: Option<String>,
+    /// The cluster that each host's certificate names.
+    clusters: BTreeMap<String, ClusterId>,
     hash: Sha256,
 }
 
@@ -119,6 +121,10 @@ impl Wires {
             .filter(|it| it.caller.get() == Some(&node));
         let late = lines.filter(|it| it.late_until.set(until).is_ok());
         late.inspect(|it| it.reader.wake()).count()
+    }
+
+    pub(crate) fn certify(&self, host: String, cluster: ClusterId) {
+        self.0.lock().clusters.insert(host, cluster);
     }
 
     fn is_walled(&self, address: &str) -> bool {
@@ -353,9 +359,13 @@ impl Network for SimNetwork {
         }
     }
 
-    async fn connect_home(&self, address: &str) -> io::Result<Io> {
+    async fn connect_home(&self, home: ClusterId, address: &str) -> io::Result<Io> {
         let stranger = Self::new(RemoteIdentity::Stranger(Arc::default()), self.wires.clone());
-        stranger.connect(address, Expect::AnyNode).await
+        let io = stranger.connect(address, Expect::AnyNode).await?;
+        if self.wires.0.lock().clusters.get(host_of(address)) != Some(&home) {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
+        Ok(io)
     }
 
     fn presenting(&self, chain: &[Vec<u8>], _: &[u8]) -> io::Result<Arc<dyn Network>> {

@@ -59,6 +59,10 @@ pub enum Stream {
     Clerk,
     /// How far the members are apart.
     Distance,
+    /// When the sites of a pair exchange their roles.
+    Switchovers,
+    /// The keys that only these sites have.
+    Ledger,
 }
 
 pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
@@ -82,6 +86,8 @@ pub fn rng(seed: u64, stream: Stream) -> ChaCha8Rng {
         Stream::Regions => 16,
         Stream::Clerk => 17,
         Stream::Distance => 18,
+        Stream::Switchovers => 19,
+        Stream::Ledger => 20,
         Stream::Client(client) => 1_000 + client,
         Stream::ClientEntropy(client) => 2_000 + client,
         Stream::Node(node, life) => 10_000 + node * 100_000 + life,
@@ -105,7 +111,12 @@ impl Wish {
     /// One seed in eight has regions.
     pub(crate) fn has_regions(&self) -> bool {
         let is_drawn = self.profile == Profile::Drawn && self.disks.is_none() && self.seed % 8 == 6;
-        is_drawn || self.profile == Profile::Regions
+        is_drawn || matches!(self.profile, Profile::Regions | Profile::Pair)
+    }
+
+    /// A third of the runs with regions have a pair.
+    pub(crate) fn has_pair(&self) -> bool {
+        self.profile == Profile::Pair || (self.seed / 8).is_multiple_of(3)
     }
 }
 
@@ -127,6 +138,8 @@ pub enum Profile {
     Everything,
     /// A home and two regions, with the faults of their links.
     Regions,
+    /// The same, and home and one region switch over.
+    Pair,
     /// Members that are 300 to 400 ms apart, with the `[raft]` settings of the manual, and without faults.
     Far,
 }
@@ -224,9 +237,9 @@ fn millis(rng: &mut ChaCha8Rng, range: std::ops::RangeInclusive<u64>) -> Duratio
 
 impl Plan {
     /// Regions need level 3, and links that are quick enough for short leases. An upgrade takes the nine machines in turn, those of home
-    /// first, so that home could rise before its regions. The spare machine has the new version.
-    pub(crate) fn for_regions(self) -> Self {
-        let upgrades = if self.upgrades.is_empty() || self.old_level < Level::THIRD {
+    /// first, so that home could rise before its regions. The spare machine has the new version. A pair needs level 4.
+    pub(crate) fn for_regions(self, has_pair: bool) -> Self {
+        let upgrades = if has_pair || self.upgrades.is_empty() || self.old_level < Level::THIRD {
             Vec::new()
         } else {
             let seconds = [4, 5, 6, 12, 13, 14, 15, 16, 17, 0];
@@ -468,7 +481,7 @@ fn draw_faults(rng: &mut ChaCha8Rng, profile: Profile) -> Vec<(FaultKind, u32)> 
     kinds.shuffle(rng);
     let count = match profile {
         Profile::Drawn => rng.random_range(kinds.len() / 3..=kinds.len()),
-        Profile::Calm | Profile::Regions | Profile::Far => 0,
+        Profile::Calm | Profile::Regions | Profile::Pair | Profile::Far => 0,
         Profile::Everything => kinds.len(),
     };
     kinds.truncate(count);

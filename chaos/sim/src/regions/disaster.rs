@@ -1,6 +1,7 @@
 //! The end of a run with regions: home or a region is lost, and is restored from a backup that was taken under faults. The operators
 //! follow docs/operate/a-lost-home.md.
 
+use super::admin::Admin;
 use super::founding::{Cluster, follow, unseal, until_done};
 use super::keys::{self, DESTROYED, LATE, LEAKED, ROTATED, STEADY, UNSHARED, encrypt};
 use super::parting::{Decision, forget, leave, link_again, take_over};
@@ -176,7 +177,7 @@ impl<'a> Disaster<'a> {
         };
         until_done(world, || admin.mark_key_compromised(request.clone())).await;
         keys::create(world, &admin, LATE).await;
-        keys::rotate(world, &admin).await;
+        keys::rotate(&Admin::new(world)).await;
         for key in [LATE, ROTATED] {
             until_done(world, || encrypt(world, &app, REGION, key)).await;
         }

@@ -1,8 +1,8 @@
 //! The faults of a run with regions: cut and stalled links, paused and crashed nodes, new leaders, and clocks with different rates.
 
-use super::{CALLERS, HOME, World};
+use super::{CALLERS, Cut, HOME, STANDBY, Site, World};
 use crate::disaster::switch_off;
-use crate::machine::{Machine, Order, host};
+use crate::machine::{Order, host};
 use crate::plan::{Stream, rng};
 use conclave_env::Clock as _;
 use rand::seq::IndexedRandom as _;
@@ -10,6 +10,7 @@ use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::slice;
 use std::time::Duration;
 use turmoil::Sim;
 
@@ -55,6 +56,8 @@ pub(super) struct Faults {
     next: Duration,
     /// At most one for each link, and one for the nodes of each site.
     active: BTreeMap<(usize, bool), (Duration, Undo)>,
+    /// See [`Cut`].
+    is_cut: bool,
     pub(super) counts: BTreeMap<String, u64>,
 }
 
@@ -83,6 +86,7 @@ impl Faults {
             rates,
             next,
             active,
+            is_cut: false,
             counts,
         }
     }
@@ -113,6 +117,30 @@ impl Faults {
         if is_on && at >= self.next {
             self.next = at + Duration::from_millis(self.rng.random_range(500..=4_000));
             self.begin(world, sim);
+        }
+    }
+
+    /// Begins a fault in the middle of some switchovers, and cuts the first home off for a takeover.
+    pub(super) fn aim_at_pair(&mut self, world: &World, sim: &Sim<'_>) {
+        let (roles, mut notes) = (world.roles.lock(), world.notes.lock());
+        if roles.have_changed && self.rng.random_ratio(1, 3) {
+            self.next = Duration::ZERO;
+        }
+        if notes.cut == Cut::AtStepDown && roles.has_no_home() {
+            notes.cut = Cut::Now;
+        }
+        if self.is_cut == (notes.cut == Cut::Now) {
+            return;
+        }
+        self.is_cut = !self.is_cut;
+        let line = format!("home is cut off: {}", self.is_cut);
+        world.trace.line(sim.elapsed(), &line);
+        for (home, there) in between(&world.sites[..=HOME], &world.sites[STANDBY..]) {
+            if self.is_cut {
+                sim.partition(home, there);
+            } else {
+                sim.repair(home, there);
+            }
         }
     }
 
@@ -213,18 +241,24 @@ fn hold(sim: &Sim<'_>, links: Vec<(String, String)>) -> Undo {
     Undo::Release(links)
 }
 
-/// From each node of home to each node of the region.
+/// From each node of home to each node of the region. In a pair, [`STANDBY`] means the site that is not home, and both sites are
+/// home to the other region.
 fn links(world: &World, region: usize) -> Vec<(String, String)> {
-    let to_region = |home: &Machine| {
-        let home = host(home.id);
-        world.sites[region]
-            .machines
-            .iter()
-            .map(move |it| (home.clone(), host(it.id)))
+    let site = |place: usize| slice::from_ref(&world.sites[place]);
+    if region == STANDBY {
+        between(site(world.home()), site(world.standby()))
+    } else if world.has_pair {
+        between(&world.sites[..=STANDBY], site(region))
+    } else {
+        between(site(HOME), site(region))
+    }
+}
+
+fn between(these: &[Site], those: &[Site]) -> Vec<(String, String)> {
+    let hosts = |sites: &[Site]| -> Vec<String> {
+        let machines = sites.iter().flat_map(|it| &it.machines);
+        machines.map(|it| host(it.id)).collect()
     };
-    world.sites[HOME]
-        .machines
-        .iter()
-        .flat_map(to_region)
-        .collect()
+    let from = |one: String| hosts(those).into_iter().map(move |it| (one.clone(), it));
+    hosts(these).into_iter().flat_map(from).collect()
 }

@@ -1,8 +1,9 @@
 //! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
 
+use super::admin::Admin;
 use super::keys::{KEYRINGS, KEYS, LEAKED, PORTAL_RULE, create};
 use super::votes::{approval, ceremony_requires_signatures, forge_approvals};
-use super::{HOME, World};
+use super::{HOME, STANDBY, World};
 use crate::machine::{Machine, web};
 use crate::shared::elapsed;
 use conclave_checker::shares::{confirmation, submission};
@@ -65,32 +66,32 @@ pub(super) async fn found(world: &World) -> Vec<Vec<ShareFile>> {
         share_all(world, &region, home).await;
     }))
     .await;
-    world.notes.lock().is_founded = true;
     shares
 }
 
+/// Home may not have heard the region yet, or still wait for an erasure. In a pair, [`STANDBY`] means the site that is not home.
 pub(super) async fn share(
     world: &World,
-    admin: &Client,
+    admin: &Admin<'_>,
     site: usize,
     (keyring, lease): (&str, Duration),
 ) {
-    let mut request = v1::ShareKeyringRequest {
-        request_id: admin.request_id().into(),
-        region: world.sites[site].name.to_owned(),
-        keyring: keyring.to_owned(),
-        lease: lease.try_into().ok(),
-    };
-    // Home may not have heard the region yet, or still wait for an erasure. It remembers a refusal.
-    while let Err(error) = admin.share_keyring(request.clone()).await {
-        world
-            .trace
-            .line(elapsed(), &format!("share {keyring}: {error}"));
-        if error.reason() == "REGION_STATE" {
-            request.request_id = admin.request_id().into();
-        }
-        sleep(5 * PAUSE).await;
-    }
+    let shared = admin.change(None, async |admin, request_id| {
+        let site = if site == STANDBY {
+            world.standby()
+        } else {
+            site
+        };
+        let request = v1::ShareKeyringRequest {
+            request_id,
+            region: world.sites[site].name.to_owned(),
+            keyring: keyring.to_owned(),
+            lease: lease.try_into().ok(),
+            ..Default::default()
+        };
+        admin.share_keyring(request).await
+    });
+    shared.await;
 }
 
 /// The request must be the same each time.
@@ -101,17 +102,17 @@ pub(super) async fn until_done<T, F: Future<Output = Result<T, ClientError>>>(
     loop {
         match call().await {
             Ok(answer) => return answer,
-            Err(error) => {
-                world.trace.line(
-                    elapsed(),
-                    &format!("again after {}: {error}", error.reason()),
-                );
-                if error.reason() == "REGIONS_PENDING" {
-                    world.count("change pending for a region");
-                }
-            }
+            Err(error) => note_failure(world, &error),
         }
         sleep(PAUSE).await;
+    }
+}
+
+pub(super) fn note_failure(world: &World, error: &ClientError) {
+    let line = format!("a call fails with {}: {error}", error.reason());
+    world.trace.line(elapsed(), &line);
+    if error.reason() == "REGIONS_PENDING" {
+        world.count("change pending for a region");
     }
 }
 
@@ -218,7 +219,7 @@ pub(super) async fn link(world: &World, region: &Cluster<'_>, home: &Cluster<'_>
 }
 
 pub(super) async fn share_all(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
-    let admin = home.client(world, "admin");
+    let admin = Admin::of(world, home);
     join_all(KEYRINGS.map(|keyring| share(world, &admin, region.site, (keyring, world.lease))))
         .await;
 }

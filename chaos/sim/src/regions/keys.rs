@@ -1,7 +1,8 @@
 //! The keys of a run with regions, their versions, and their use.
 
+use super::World;
+use super::admin::Admin;
 use super::founding::until_done;
-use super::{HOME, World};
 use crate::imports::Import;
 use crate::machine::Order;
 use conclave_client::{Client, ClientError, v1};
@@ -60,20 +61,23 @@ pub(super) async fn create(world: &World, admin: &Client, name: &str) {
     until_done(world, || admin.create_key(request.clone())).await;
 }
 
-pub(super) async fn rotate(world: &World, admin: &Client) {
-    let request = v1::RotateKeyRequest {
-        request_id: admin.request_id().into(),
-        name: ROTATED.to_owned(),
-        ..Default::default()
-    };
-    until_done(world, || admin.rotate_key(request.clone())).await;
+pub(super) async fn rotate(admin: &Admin<'_>) {
+    let rotated = admin.change(None, async |admin, request_id| {
+        let request = v1::RotateKeyRequest {
+            request_id,
+            name: ROTATED.to_owned(),
+            ..Default::default()
+        };
+        admin.rotate_key(request).await
+    });
+    rotated.await;
 }
 
 /// Begins to import the next version, if a node of home runs. Nobody waits for the result.
 pub(super) fn import(world: &World) {
     let name = KeyName::new(ROTATED).expect("our own names are valid");
     let order = Order::Import(name, Import::Version);
-    if world.sites[HOME]
+    if world.sites[world.home()]
         .machines
         .iter()
         .any(|it| it.order(order.clone()))

@@ -1,13 +1,20 @@
 //! A run with a home and two regions. Callers use keys everywhere, while an admin at home takes rights away, and links and nodes fail.
+//! In some runs, home and one region are a pair, and exchange their roles.
 
+mod admin;
 mod disaster;
 mod faults;
 mod founding;
+mod hsm;
 mod keys;
+mod ledger;
 mod levels;
 mod names;
 mod opening;
+mod pair;
 mod parting;
+mod roles;
+mod takeover;
 mod verdict;
 mod votes;
 mod workload;
@@ -25,22 +32,30 @@ use conclave_core::{ClusterId, Level, PrincipalName};
 use conclave_env::RemoteIdentity;
 use conclave_mem::MemEntropy;
 use faults::Faults;
+use futures::future::join;
 use parking_lot::Mutex;
 use rand::Rng as _;
+use roles::Roles;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::sleep;
 use turmoil::Sim;
 
 /// How a report says that its run had regions.
 pub const WITH_REGIONS: &str = "run with regions";
 
 const CALLERS: &str = "callers";
+/// The first home.
 const HOME: usize = 0;
+/// The region that forms a pair with it.
+const STANDBY: usize = 1;
 /// The machine after those of the three clusters.
 const SPARE: u64 = 10;
 /// After the last fault, all changes must be acknowledged, a key must be destroyed, and a lost cluster must be restored in this time.
 const ENDING_MAX: Duration = Duration::from_secs(150);
+/// So long before a run fails for this, the nodes are asked what they wait for.
+const LAST_WORDS: Duration = Duration::from_secs(2);
 
 /// One cluster.
 struct Site {
@@ -57,9 +72,20 @@ struct World {
     /// A lost cluster is restored on it.
     spare: Machine,
     lease: Duration,
+    has_pair: bool,
     wires: Wires,
     trace: Trace,
     notes: Mutex<Notes>,
+    roles: Mutex<Roles>,
+}
+
+/// Whether the first home is cut off from both other sites.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Cut {
+    #[default]
+    None,
+    AtStepDown,
+    Now,
 }
 
 #[derive(Default)]
@@ -69,6 +95,7 @@ struct Notes {
     is_done: bool,
     /// The site whose machines fail for good at the next step.
     lost: Option<usize>,
+    cut: Cut,
     /// How far all clocks of the day have leapt.
     leap: Duration,
     /// The highest level that a node of each site has had.
@@ -112,7 +139,11 @@ fn add_hosts(world: &Arc<World>, sim: &mut Sim<'_>) {
     sim.host(CALLERS, move || {
         let world = world.clone();
         async move {
-            Box::pin(workload::run(&world)).await;
+            let last_words = async {
+                sleep(world.deadline().saturating_sub(LAST_WORDS)).await;
+                pair::trace_status(&world).await;
+            };
+            join(Box::pin(workload::run(&world)), Box::pin(last_words)).await;
             Ok(())
         }
     });
@@ -124,7 +155,7 @@ fn run(
     faults: &mut Faults,
     freeze: fn(Duration),
 ) -> Result<(), Violation> {
-    let healing_from = world.plan.length.saturating_sub(HEALING / 2);
+    let healing_from = world.healing_from();
     loop {
         let at = sim.elapsed();
         freeze(at);
@@ -137,7 +168,7 @@ fn run(
                 (None, false) => (notes.is_founded, notes.leap),
             }
         };
-        if at > healing_from + ENDING_MAX {
+        if at > world.deadline() {
             let detail =
                 "a change, a use, a destruction or a restore did not end after the last fault"
                     .to_owned();
@@ -150,6 +181,10 @@ fn run(
             levels::check(world)?;
             faults.upgrade(world, sim);
         }
+        if is_founded && world.has_pair {
+            roles::check(world, at)?;
+            faults.aim_at_pair(world, sim);
+        }
         faults.step(world, sim, is_founded && at < healing_from);
         sim.step()
             .map_err(|error| broken("nodes_go_on", "P2", format!("a host failed: {error}")))?;
@@ -158,7 +193,8 @@ fn run(
 
 impl World {
     fn draw(wish: &Wish, trace: Trace) -> Self {
-        let plan = Plan::draw(wish).for_regions();
+        let has_pair = wish.has_pair();
+        let plan = Plan::draw(wish).for_regions(has_pair);
         // No seed decides the randomness of ML-KEM.
         let (mut rng, wires) = (rng(plan.seed, Stream::Regions), Wires::new(&plan, false));
         let site = |(name, number): (&'static str, u8)| {
@@ -192,10 +228,30 @@ impl World {
             sites,
             spare,
             lease,
+            has_pair,
             wires,
             trace,
             notes,
+            roles: Mutex::default(),
         }
+    }
+
+    fn healing_from(&self) -> Duration {
+        self.plan.length.saturating_sub(HEALING / 2)
+    }
+
+    fn deadline(&self) -> Duration {
+        self.healing_from() + ENDING_MAX
+    }
+
+    /// The site that is home, or that was home last.
+    fn home(&self) -> usize {
+        self.roles.lock().home
+    }
+
+    /// Without a pair, the first region.
+    fn standby(&self) -> usize {
+        pair::other(self.home())
     }
 
     fn machines(&self) -> impl Iterator<Item = &Machine> {
@@ -206,7 +262,7 @@ impl World {
         self.machines().chain([&self.spare])
     }
 
-    /// With a certificate of home.
+    /// With a certificate of the first home.
     fn caller(&self, principal: &str, site: usize) -> Client {
         self.client(principal, &self.sites[site].machines, site != HOME)
     }
@@ -253,6 +309,7 @@ impl World {
     ) -> Report {
         self.count(WITH_REGIONS);
         if let Some(violation) = &violation {
+            roles::trace_links(self, at);
             self.trace.line(at, &format!("VIOLATION {violation}"));
         }
         let notes = self.notes.lock();

@@ -1,7 +1,7 @@
 //! Judges the logs, the states and the disks at the end of a run with regions.
 
 use super::keys::DESTROYED;
-use super::{HOME, Site, World};
+use super::{HOME, STANDBY, Site, World};
 use crate::invariants::broken;
 use crate::machine::{Machine, state_rows};
 use conclave_checker::invariants::Violation;
@@ -64,17 +64,20 @@ pub(super) fn check_erased(world: &World, blobs: &[Vec<u8>]) {
     }
 }
 
-/// P5: each use has a record where it was made, and home's log has only true roots of the regions' logs.
+/// P5: each use has a record where it was made, and each home's log has only true roots of the regions' logs.
 pub(super) fn check_logs(world: &World) -> Result<(), Violation> {
-    let fail = |detail| Err(broken("one_trail_covers_regions", "P5", detail));
     let logs: Vec<_> = world.sites.iter().map(leaves).collect();
     let records = |site: usize| {
         logs[site]
             .iter()
             .map(|it| AuditRecord::decode(it.as_slice()).expect("a node wrote it"))
     };
-    let roots = records(HOME).filter(|it| it.known_operation() == Ok(AuditOperation::RegionRoot));
-    let roots: Vec<RegionRoot> = roots.filter_map(|it| it.read().ok()).collect();
+    let roots = [HOME, STANDBY].map(|home| {
+        let is_root = |it: &AuditRecord| it.known_operation() == Ok(AuditOperation::RegionRoot);
+        let roots = records(home).filter(is_root);
+        let roots = roots.filter_map(|it| it.read().ok());
+        roots.collect::<Vec<RegionRoot>>()
+    });
     for (place, site) in world.sites.iter().enumerate() {
         let allowed = records(place).filter(|it| it.outcome() == AuditOutcome::Allowed);
         let ids: BTreeSet<_> = allowed.map(|it| it.request_id).collect();
@@ -85,37 +88,47 @@ pub(super) fn check_logs(world: &World) -> Result<(), Violation> {
             .iter()
             .find(|(at, id)| *at == place && !ids.contains(id.as_slice()))
         {
-            return fail(format!(
+            return uncovered(format!(
                 "use {} has no record in {}",
                 hex::encode(id),
                 site.name
             ));
         }
-        let (mut tree, mut leaves) = (AuditTree::default(), logs[place].iter());
-        for root in roots.iter().filter(|it| it.region == site.name) {
-            while let Some(leaf) = (tree.size() < root.records)
-                .then(|| leaves.next())
-                .flatten()
-            {
-                tree.append(leaf);
-            }
-            if verify_checkpoint(&root.verifier_key, &root.checkpoint)
-                != Ok((tree.size(), tree.root()))
-            {
-                return fail(format!(
-                    "home has a root of {} records that {} lacks",
-                    root.records, site.name
-                ));
-            }
-        }
-        if place != HOME && leaves.next().is_some() {
-            return fail(format!(
+        let covered = check_roots(site, &logs[place], &roots[HOME])?;
+        check_roots(site, &logs[place], &roots[STANDBY])?;
+        if place != HOME && covered < logs[place].len() as u64 {
+            return uncovered(format!(
                 "no root at home covers the last records of {}",
                 site.name
             ));
         }
     }
     world.machines().try_for_each(check_rows)
+}
+
+/// Returns how many of the site's records the roots cover.
+fn check_roots(site: &Site, log: &[Vec<u8>], roots: &[RegionRoot]) -> Result<u64, Violation> {
+    let (mut tree, mut leaves) = (AuditTree::default(), log.iter());
+    for root in roots.iter().filter(|it| it.region == site.name) {
+        while let Some(leaf) = (tree.size() < root.records)
+            .then(|| leaves.next())
+            .flatten()
+        {
+            tree.append(leaf);
+        }
+        if verify_checkpoint(&root.verifier_key, &root.checkpoint) != Ok((tree.size(), tree.root()))
+        {
+            return uncovered(format!(
+                "a home has a root of {} records that {} lacks",
+                root.records, site.name
+            ));
+        }
+    }
+    Ok(tree.size())
+}
+
+fn uncovered<T>(detail: String) -> Result<T, Violation> {
+    Err(broken("one_trail_covers_regions", "P5", detail))
 }
 
 pub(super) fn leaves(site: &Site) -> Vec<Vec<u8>> {

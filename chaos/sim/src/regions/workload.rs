@@ -1,18 +1,21 @@
 //! What callers and the admin do in a run with regions, and what callers must never see.
 
+use super::admin::Admin;
 use super::disaster::Disaster;
 use super::founding::{found, share, until_done};
 use super::keys::{
     self, DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt,
 };
+use super::ledger::Ledger;
 use super::opening::is_passing;
-use super::{HOME, World, levels, names, verdict};
+use super::{HOME, STANDBY, World, levels, names, pair, takeover, verdict};
 use crate::leap::A_DAY;
 use crate::machine::Order;
 use crate::plan::{Stream, rng};
 use crate::shared::elapsed;
-use conclave_client::{Client, v1};
-use futures::future::{join, join_all, join5};
+use conclave_client::{Client, ClientError, v1};
+use conclave_crypto::ShareFile;
+use futures::future::{join, join_all, join3, join5};
 use rand::Rng as _;
 use std::cell::Cell;
 use std::time::Duration;
@@ -36,7 +39,45 @@ enum Right {
 type Taken = Cell<Option<u64>>;
 
 pub(super) async fn run(world: &World) {
-    let shares = found(world).await;
+    let shares = Box::pin(found(world)).await;
+    if world.has_pair {
+        Box::pin(run_with_pair(world, &shares)).await;
+    } else {
+        Box::pin(run_with_disaster(world, shares)).await;
+    }
+    world.notes.lock().is_done = true;
+}
+
+async fn run_with_disaster(world: &World, shares: Vec<Vec<ShareFile>>) {
+    let preparation = async {
+        levels::raise(world).await;
+        Disaster::prepare(world, shares).await
+    };
+    let (disaster, ()) = join(preparation, Box::pin(work(world))).await;
+    if let Some(blobs) = judge(world).await {
+        Box::pin(disaster.strike(&blobs)).await;
+    }
+}
+
+async fn run_with_pair(world: &World, shares: &[Vec<ShareFile>]) {
+    let ledger = Ledger::draw(world.plan.seed);
+    world.trace.line(elapsed(), &format!("pair: {ledger:?}"));
+    Box::pin(ledger.share(world, shares)).await;
+    let switchovers = Box::pin(pair::switch_often(world, shares));
+    join3(
+        switchovers,
+        Box::pin(ledger.write(world)),
+        Box::pin(work(world)),
+    )
+    .await;
+    if judge(world).await.is_some() {
+        Box::pin(takeover::end(world, shares)).await;
+    }
+}
+
+/// The faults begin now. Returns when they have ended.
+async fn work(world: &World) {
+    world.notes.lock().is_founded = true;
     let rights = [Right::Key, Right::Rule, Right::Share].map(|it| (it, Taken::default()));
     let admins = join_all(
         rights
@@ -50,18 +91,13 @@ pub(super) async fn run(world: &World) {
             .map(move |(right, taken)| race(world, site, *right, taken))
     });
     let travellers = join_all(sites().map(|site| travel(world, site)));
-    let preparation = async {
-        levels::raise(world).await;
-        Disaster::prepare(world, shares).await
-    };
-    let (disaster, ..) = join5(
-        preparation,
-        admins,
-        join(rotate(world), Box::pin(names::reuse(world))),
-        join_all(racers),
-        travellers,
-    )
-    .await;
+    let names = Box::pin(names::reuse(world));
+    join5(admins, rotate(world), names, join_all(racers), travellers).await;
+}
+
+/// Destroys a key, and judges the disks and the logs. If the logs are right, returns the destroyed material of each region.
+async fn judge(world: &World) -> Option<Vec<Vec<u8>>> {
+    let sites = || 0..world.sites.len();
     for site in sites() {
         let app = world.caller("app", site);
         for key in KEYS {
@@ -78,16 +114,14 @@ pub(super) async fn run(world: &World) {
     {
         sleep(PAUSE).await;
     }
-    match verdict::check_logs(world) {
-        Ok(()) => Box::pin(disaster.strike(&blobs)).await,
-        Err(violation) => world.notes.lock().violation = Some(violation),
-    }
-    world.notes.lock().is_done = true;
+    let checked = verdict::check_logs(world);
+    let checked = checked.map_err(|it| world.notes.lock().violation = Some(it));
+    checked.is_ok().then_some(blobs)
 }
 
 async fn take_and_give(world: &World, right: Right, taken: &Taken) {
     let (admin, mut rng) = (
-        world.caller("admin", HOME),
+        Admin::new(world),
         rng(world.plan.seed, Stream::Client(right as u64)),
     );
     let mut rest = async || sleep(Duration::from_millis(rng.random_range(300..=3_000))).await;
@@ -112,52 +146,38 @@ async fn take_and_give(world: &World, right: Right, taken: &Taken) {
 }
 
 /// With a round, gives the right back. A late copy of a request does nothing, because all copies have one id.
-async fn change(world: &World, admin: &Client, right: Right, round: Option<u64>) {
-    let request_id = admin.request_id().to_vec();
-    let key = v1::TransitionRequest {
-        request_id: request_id.clone(),
-        name: SUSPENDED.to_owned(),
-        ..Default::default()
-    };
-    // Below level 4, a late copy of an update would count again.
-    let is_update = world.plan.upgrades.is_empty() && world.plan.seed.is_multiple_of(2);
+async fn change(world: &World, admin: &Admin<'_>, right: Right, round: Option<u64>) {
     match (right, round) {
-        (Right::Key, _) if is_update => {
-            let state = round.map_or(v1::KeyState::Suspended, |_| v1::KeyState::Active);
-            let request = v1::UpdateKeyRequest {
-                request_id,
-                name: key.name,
-                states: vec![v1::StateGoal {
-                    state: state.into(),
-                    versions: vec![0, 1],
-                    force: false,
-                }],
-                set_labels: [("state".to_owned(), state.as_str_name().to_owned())].into(),
-                ..Default::default()
-            };
-            until_done(world, || admin.update_key(request.clone())).await;
+        (Right::Key, _) => {
+            let changed = admin.change(Some("KEY_STATE"), async |admin, request_id| {
+                change_key(world, admin, request_id, round.is_some()).await
+            });
+            changed.await;
         }
-        (Right::Key, None) => drop(until_done(world, || admin.suspend_key(key.clone())).await),
-        (Right::Key, Some(_)) => drop(until_done(world, || admin.resume_key(key.clone())).await),
         (Right::Rule, _) => {
-            let [add, remove] = [round.is_some(), round.is_none()]
-                .map(|it| Vec::from_iter(it.then(|| PORTAL_RULE.to_owned())));
-            let request = v1::ChangeRulesRequest {
-                request_id,
-                add,
-                remove,
-                ..Default::default()
-            };
-            until_done(world, || admin.change_rules(request.clone())).await;
+            let changed = admin.change(Some("RULE_NOT_FOUND"), async |admin, request_id| {
+                let [add, remove] = [round.is_some(), round.is_none()]
+                    .map(|it| Vec::from_iter(it.then(|| PORTAL_RULE.to_owned())));
+                let request = v1::ChangeRulesRequest {
+                    request_id,
+                    add,
+                    remove,
+                    ..Default::default()
+                };
+                admin.change_rules(request).await
+            });
+            changed.await;
         }
         (Right::Share, None) => {
-            let (region, keyring) = (world.sites[LOSER].name.to_owned(), KEYRINGS[1].to_owned());
-            let request = v1::UnshareKeyringRequest {
-                request_id,
-                region,
-                keyring,
-            };
-            until_done(world, || admin.unshare_keyring(request.clone())).await;
+            let changed = admin.change(Some("REGION_STATE"), async |admin, request_id| {
+                let request = v1::UnshareKeyringRequest {
+                    request_id,
+                    region: world.sites[LOSER].name.to_owned(),
+                    keyring: KEYRINGS[1].to_owned(),
+                };
+                admin.unshare_keyring(request).await
+            });
+            changed.await;
         }
         (Right::Share, Some(round)) => {
             share(world, admin, LOSER, (KEYRINGS[1], world.lease)).await;
@@ -166,8 +186,47 @@ async fn change(world: &World, admin: &Client, right: Right, round: Option<u64>)
             } else {
                 world.lease
             };
-            share(world, admin, 1, (KEYRINGS[0], lease)).await;
+            share(world, admin, STANDBY, (KEYRINGS[0], lease)).await;
         }
+    }
+}
+
+async fn change_key(
+    world: &World,
+    admin: &Client,
+    request_id: Vec<u8>,
+    is_active: bool,
+) -> Result<v1::Key, ClientError> {
+    let name = SUSPENDED.to_owned();
+    // Below level 4, a late copy of an update would count again.
+    if world.plan.upgrades.is_empty() && world.plan.seed.is_multiple_of(2) {
+        let state = if is_active {
+            v1::KeyState::Active
+        } else {
+            v1::KeyState::Suspended
+        };
+        let request = v1::UpdateKeyRequest {
+            request_id,
+            name,
+            states: vec![v1::StateGoal {
+                state: state.into(),
+                versions: vec![0, 1],
+                force: false,
+            }],
+            set_labels: [("state".to_owned(), state.as_str_name().to_owned())].into(),
+            ..Default::default()
+        };
+        return admin.update_key(request).await;
+    }
+    let request = v1::TransitionRequest {
+        request_id,
+        name,
+        ..Default::default()
+    };
+    if is_active {
+        admin.resume_key(request).await
+    } else {
+        admin.suspend_key(request).await
     }
 }
 
@@ -241,7 +300,7 @@ async fn travel(world: &World, from: usize) {
 }
 
 async fn rotate(world: &World) {
-    let admin = world.caller("admin", HOME);
+    let admin = Admin::new(world);
     for turn in (1..).take_while(|_| !world.is_healed()) {
         if turn % 5 == 1 {
             world.sites[HOME].machines[0].order(Order::Reload);
@@ -249,7 +308,7 @@ async fn rotate(world: &World) {
         if turn % 3 == 0 {
             keys::import(world);
         } else {
-            keys::rotate(world, &admin).await;
+            keys::rotate(&admin).await;
         }
         sleep(10 * PAUSE).await;
     }

@@ -81,6 +81,8 @@ enum World {
     Everything,
     /// A home and two regions.
     Regions,
+    /// The same, and home and one region switch over.
+    Pair,
     /// Members that are far apart.
     Far,
 }
@@ -92,6 +94,7 @@ impl World {
             Self::Calm => Profile::Calm,
             Self::Everything => Profile::Everything,
             Self::Regions => Profile::Regions,
+            Self::Pair => Profile::Pair,
             Self::Far => Profile::Far,
         }
     }
@@ -102,6 +105,7 @@ impl World {
             Self::Calm => "calm",
             Self::Everything => "everything",
             Self::Regions => "regions",
+            Self::Pair => "pair",
             Self::Far => "far",
         }
     }

@@ -10,7 +10,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 72] = [
+const RARE: [&str; 73] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -79,6 +79,7 @@ const RARE: [&str; 72] = [
     "use refused without a lease",
     "ciphertext opened in another cluster",
     "destruction certified for regions",
+    "switchover",
     "batch refused",
     "use in a trace",
     "handover in a trace",

@@ -1,0 +1,177 @@
+//! Looks into the sites of a pair after every step: at most one is home, and it has all that was acknowledged.
+
+use super::pair::other;
+use super::{STANDBY, World};
+use crate::invariants::broken;
+use crate::machine::Machine;
+use crate::trace::describe;
+use conclave_checker::invariants::Violation;
+use conclave_core::{AuditOperation as Op, AuditRecord, AuditSequence, KeyName, State};
+use conclave_raft::Replica;
+use prost::Message as _;
+use std::time::Duration;
+
+/// What the sites have committed, as far as any node has applied it.
+#[derive(Default)]
+pub(super) struct Roles {
+    /// The site that is home, or that was home last.
+    pub(super) home: usize,
+    /// From a takeover until the old home has heard of it.
+    pub(super) may_have_two_homes: bool,
+    /// A site has stepped down or up in this step.
+    pub(super) have_changed: bool,
+    is_home: [bool; 2],
+    /// The longest audit log that each site has had. A node with a shorter one lags.
+    records: [u64; 3],
+    acknowledged: Vec<KeyName>,
+    /// The keys that each site must have now, and why.
+    owed: [Vec<(KeyName, Debt)>; 2],
+}
+
+/// Why a site must have a key.
+#[derive(Clone, Copy)]
+pub(super) enum Debt {
+    IsHome,
+    SteppedUp,
+    HasAnswered,
+    IsSecondSite,
+}
+
+impl Debt {
+    /// The invariant, and its reason.
+    fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::IsHome => ("pairs_have_one_home", "is home"),
+            Self::SteppedUp => ("switchovers_lose_nothing", "has become home"),
+            Self::HasAnswered => ("standbys_have_what_they_answer", "has answered the call"),
+            Self::IsSecondSite => ("new_keys_are_in_two_sites", "is the second site"),
+        }
+    }
+}
+
+impl Roles {
+    pub(super) fn acknowledge(&mut self, key: &KeyName) {
+        self.acknowledged.push(key.clone());
+        self.demand(self.home, key, Debt::IsHome);
+    }
+
+    pub(super) fn demand(&mut self, site: usize, key: &KeyName, why: Debt) {
+        self.owed[site].push((key.clone(), why));
+    }
+
+    pub(super) fn has_no_home(&self) -> bool {
+        self.is_home == [false; 2]
+    }
+
+    /// Returns whether the site has become home after the other one.
+    fn note_role(&mut self, site: usize, state: &State) -> bool {
+        let regions = state.regions();
+        let is_home =
+            regions.home().is_none_or(|it| it.has_taken_over) && regions.fence().is_none();
+        let was_home = std::mem::replace(&mut self.is_home[site], is_home);
+        self.have_changed |= is_home != was_home;
+        let is_new = is_home && !was_home && self.home != site;
+        if is_new {
+            self.home = site;
+            let all = self.acknowledged.iter();
+            self.owed[site].extend(all.map(|it| (it.clone(), Debt::SteppedUp)));
+        }
+        is_new
+    }
+}
+
+pub(super) fn check(world: &World, at: Duration) -> Result<(), Violation> {
+    world.roles.lock().have_changed = false;
+    for (place, site) in world.sites.iter().enumerate() {
+        let known = world.roles.lock().records[place];
+        let Some((records, replica)) = newest(&site.machines).filter(|it| it.0 >= known) else {
+            continue;
+        };
+        world.roles.lock().records[place] = records;
+        if records > known {
+            trace_changes(world, at, site.name, (&replica, known));
+        }
+        if place <= STANDBY {
+            replica.with_state(|state| check_site(world, place, state))?;
+        }
+    }
+    let roles = world.roles.lock();
+    if roles.is_home == [true; 2] && !roles.may_have_two_homes {
+        let [new, old] = [roles.home, other(roles.home)].map(|it| world.sites[it].name);
+        let detail = format!("{new} has become home, although {old} has not stepped down");
+        return Err(broken("pairs_have_one_home", "P1", detail));
+    }
+    Ok(())
+}
+
+/// Whether a node of the first home knows that it has lost its keyrings.
+pub(super) fn has_heard_of_takeover(machine: &Machine) -> bool {
+    let has_heard = |state: &State| {
+        let regions = state.regions();
+        regions.fence().is_some()
+            || regions
+                .home()
+                .is_some_and(conclave_core::regions::Home::keeps_keys_of_another)
+    };
+    machine.replica().is_some_and(|it| it.with_state(has_heard))
+}
+
+/// Writes into the trace what each site has committed about its links.
+pub(super) fn trace_links(world: &World, at: Duration) {
+    for site in &world.sites {
+        let line = |text: String| world.trace.line(at, &format!("{} {text}", site.name));
+        let trace = |state: &State| {
+            let regions = state.regions();
+            if let Some(home) = regions.home() {
+                let partner = regions.partner();
+                let partner = partner.map(|it| (it.epoch, it.handover.is_some()));
+                line(format!(
+                    "knows cluster {}: is home {}, epoch and handover {partner:?}, copies {:?}",
+                    home.cluster, home.has_taken_over, home.keyrings
+                ));
+            }
+            for (name, link) in regions.links() {
+                line(format!("links {name}: {:?} {:?}", link.state, link.shares));
+            }
+            if let Some(fence) = regions.fence() {
+                line(format!("is fenced for {:?}", fence.keyrings));
+            }
+        };
+        if let Some((_, replica)) = newest(&site.machines) {
+            replica.with_state(trace);
+        }
+    }
+}
+
+fn check_site(world: &World, site: usize, state: &State) -> Result<(), Violation> {
+    let mut roles = world.roles.lock();
+    if roles.note_role(site, state) && !roles.may_have_two_homes {
+        world.count("switchover");
+    }
+    let owed = std::mem::take(&mut roles.owed[site]);
+    let Some((key, why)) = owed.iter().find(|it| state.keys().get(&it.0).is_none()) else {
+        return Ok(());
+    };
+    let ((invariant, reason), name) = (why.words(), world.sites[site].name);
+    let detail = format!("{name} {reason}, and lacks key {key}, whose creation was acknowledged");
+    Err(broken(invariant, "P2", detail))
+}
+
+/// The replica with the longest audit log, and the length of this log.
+fn newest(machines: &[Machine]) -> Option<(u64, Replica)> {
+    let replicas = machines.iter().filter_map(Machine::replica);
+    let measured = replicas.map(|it| (it.with_state(|state| state.audit().size()), it));
+    measured.max_by_key(|it| it.0)
+}
+
+fn trace_changes(world: &World, at: Duration, site: &str, (replica, from): (&Replica, u64)) {
+    let leaves = replica.audit_records(AuditSequence(from), usize::MAX);
+    for (_, leaf) in leaves.unwrap_or_default() {
+        let record = AuditRecord::decode(leaf.as_slice()).expect("a node wrote it");
+        let is_routine = |it: Op| [Op::Encrypt, Op::Decrypt, Op::RegionRoot].contains(&it);
+        if !record.known_operation().is_ok_and(is_routine) {
+            let line = format!("{site}: {}", describe(&record));
+            world.trace.line(at, &line);
+        }
+    }
+}
