@@ -57,15 +57,6 @@ def undisturbed() -> tuple[list[Scene], dict]:
     return scenes, {it.row: Effect(after[it] - before[it], before[it] - after[it], before[it] & after[it]) for it in scenes}
 
 
-def fence(home: Site, twin: Site) -> None:
-    """The standby takes over while it calls a wrong port, and then finds home again."""
-    home("region wait")
-    twin.cut_off(home)
-    twin.vote("region take-over")
-    twin.follow(home)
-    until(home.is_fenced, "home hears of the takeover")
-
-
 def go_back(home: Site, twin: Site, keyrings: set[str]) -> None:
     twin.pair_with(home, home=twin)
     until(lambda: home.leased() >= keyrings, "the old home has the keyrings again")
@@ -125,13 +116,21 @@ class Crossings(unittest.TestCase):
             self.judge(it, facts, True)
 
     def scenes_in_a_pair(self) -> tuple[Stage, Site, list[Scene]]:
-        cli = self.enterContext(dev_cluster(regions=1))
-        stage, twin = Stage(Site.of(cli)), Site.of(cli, "region1")
+        self.cli = self.enterContext(dev_cluster())
+        stage, twin = Stage(Site.of(self.cli)), Site.of(self.enterContext(dev_cluster()))
+        stage.home.link("twin", twin)
+        twin.pair_with(stage.home, home=stage.home)
         scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends])
         for it in scenes:
-            it.with_approval("region share {ring} region1 --lease 1h")
-        twin.pair_with(stage.home, home=stage.home)
+            it.with_approval("region share {ring} twin --lease 1h")
         return stage, twin, scenes
+
+    def fence(self, home: Site, twin: Site):
+        home("region wait")
+        self.cli.process.pause()
+        twin.vote("region take-over")
+        self.cli.process.resume()
+        until(home.is_fenced, "home hears of the takeover")
 
     def judge_both_sites(self, stage: Stage, twin: Site, scenes: list[Scene]):
         until(lambda: twin.leased() >= {it.ring for it in scenes}, "the standby has all leases")
@@ -147,10 +146,10 @@ class Crossings(unittest.TestCase):
         stage, twin, scenes = self.scenes_in_a_pair()
         for it in scenes:
             self.assertTrue(it.act(), f"{it.row.name}: {getattr(it, 'error', None)}")
-        stage.home("region switch-over region1")
+        stage.home("region switch-over twin")
         twin("region switch-over main")
         self.judge_both_sites(stage, twin, scenes)
-        fence(stage.home, twin)
+        self.fence(stage.home, twin)
         go_back(stage.home, twin, {it.ring for it in scenes})
         self.judge_both_sites(stage, twin, scenes)
 
@@ -158,7 +157,7 @@ class Crossings(unittest.TestCase):
     def test_in_a_standby(self):
         """The standby passes a row on to home, or refuses it."""
         stage, twin, scenes = self.scenes_in_a_pair()
-        stage.home("region switch-over region1")
+        stage.home("region switch-over twin")
         refused = [it for it in scenes if not it.act()]
         twin("region switch-over main")
         for it in refused:
@@ -171,7 +170,7 @@ class Crossings(unittest.TestCase):
     def test_in_a_fenced_home(self):
         """The way back would lose what a fenced home acknowledges."""
         stage, twin, scenes = self.scenes_in_a_pair()
-        fence(stage.home, twin)
+        self.fence(stage.home, twin)
         refused = [it for it in scenes if not it.act(timeout="2s")]
         go_back(stage.home, twin, {it.ring for it in scenes})
         for it in refused:

@@ -81,3 +81,11 @@ class Pair(unittest.TestCase):
         self.estate.restore("home")
         until(lambda: not self.home.pair().get("is_home") or self.home.is_fenced(), "the restored site hears of the new home")
         self.assertTrue(self.estate.opens("twin"))
+
+    @slow
+    def test_an_old_home_that_has_moved_is_fenced_at_its_new_address(self):
+        self.twin.cut_off(self.home)
+        self.twin.vote("region take-over")
+        self.twin.follow(self.home)
+        until(self.home.is_fenced, "home hears of the takeover")
+        self.go_back()
