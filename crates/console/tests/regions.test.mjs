@@ -19,3 +19,14 @@ test("the console shows a region's lease, the root of its log, and a gap", async
   await Promise.all([admin.page.waitForEvent("load"), admin.page.locator("#headline a").click()]);
   await admin.reads(/RegionRoot/);
 });
+
+test("the console of a pair says which site is home", async (t) => {
+  const cluster = await Cluster.start(["--regions", "1", "--pair"]);
+  const browser = await launch(cluster);
+  t.after(() => browser.close().then(() => cluster.stop()));
+  const admin = await Person.enrol(browser, cluster, "admin");
+  await admin.reads(/This site, main, is home\. Site region1 is the standby/, "#regions");
+
+  await cluster.admin("region switch-over region1");
+  await admin.page.locator("#regions").getByText("Site region1 is home").waitFor();
+});

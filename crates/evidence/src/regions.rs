@@ -91,7 +91,7 @@ impl Regions {
         });
         let switchover = self.switchover.map(|it| {
             format!(
-                "This cluster has exchanged its role with another site, last with record {}. Only that site's log has the keys that were \
+                "Keyrings have changed their home, last with record {}. Only the other site's log has the keys that were \
                  created there, and the rotations that were made there, so make a pack there, too.",
                 words::number(it)
             )

@@ -2,6 +2,7 @@
 
 mod archive;
 mod export;
+mod pair;
 mod regions;
 mod watching;
 

@@ -208,7 +208,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             }
             .explain(),
         ),
-        It::OnlyAtHome(_) => It::Outdated,
+        It::OnlyAtHome(_) => It::Switching(region()),
+        It::Switching(_) => It::Outdated,
         It::Outdated | It::Unapproved(_) | It::Denied(_) | It::Refused(_) | It::Share(_) => {
             return None;
         }

@@ -4,11 +4,14 @@ use crate::output::one_line;
 use conclave_client::v1::{self, PairState};
 use serde_json::{Value, json};
 
-/// Empty after a takeover, because the text of the other cluster says more.
 pub(crate) fn pair_text(pair: &v1::Pair) -> String {
     let (own, other) = (&pair.name, &pair.other_name);
     let mut lines = match pair.state() {
-        PairState::Unspecified | PairState::TakenOver => return String::new(),
+        PairState::Unspecified | PairState::TakenOver => {
+            vec![format!(
+                "This site, {own}, and site {other} were a pair, until one of them took over."
+            )]
+        }
         PairState::Proposed => proposal_lines(pair),
         PairState::Paired if pair.is_home => {
             vec![format!(

@@ -85,10 +85,12 @@ pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
 pub(crate) fn home_text(home: &v1::Home) -> String {
     let cluster = hex::encode(&home.cluster_id);
     if home.has_fenced {
-        return fence_text(&cluster);
+        return fence_text(home);
     }
     if home.taken_over {
-        return takeover_text(&cluster);
+        return format!(
+            "This cluster has taken over from cluster {cluster}, or has ended a pair with it.\nThat cluster's certificates and credentials still count here."
+        );
     }
     let mut lines = vec![
         format!(
@@ -145,20 +147,33 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
     lines.join("\n")
 }
 
-fn fence_text(other: &str) -> String {
-    format!(
-        "This cluster is fenced: cluster {other} has taken its shared keyrings over.
-This cluster keeps their keys, but neither uses nor changes them.
-  To make it the standby of that cluster, run there:  conclave region pair --web ADDRESSES_OF_THAT_CLUSTER
-  If the takeover was wrong, its custodians run here: conclave region take-over"
-    )
+/// What people can do after a takeover, in either cluster.
+pub(crate) fn ways_on(home: &v1::Home) -> Option<String> {
+    let ways = if home.has_fenced {
+        "To make this cluster the standby, run in the other:\n  conclave region pair --web ADDRESSES_OF_THAT_CLUSTER\n\
+         If the takeover was wrong, this cluster's custodians take the keyrings back:\n  conclave region take-over"
+            .to_owned()
+    } else {
+        format!(
+            "To make a former home the standby, once it runs:\n  conclave region pair --web ADDRESSES_OF_THIS_CLUSTER\n\
+             To end the trust in that cluster instead:\n  conclave region leave {}",
+            hex::encode(&home.cluster_id)
+        )
+    };
+    (home.has_fenced || home.taken_over).then_some(ways)
 }
 
-fn takeover_text(other: &str) -> String {
+fn fence_text(home: &v1::Home) -> String {
+    // After a restore, only the audit log has told this cluster of the takeover.
+    let other = if home.cluster_id.iter().all(|it| *it == 0) {
+        "another cluster".to_owned()
+    } else {
+        format!("cluster {}", hex::encode(&home.cluster_id))
+    };
+    let keyrings: Vec<_> = home.keyrings.iter().map(|it| it.name.as_str()).collect();
     format!(
-        "This cluster has taken over from cluster {other}, whose certificates and credentials still count here.
-  To make that cluster the standby, once it runs: conclave region pair --web ADDRESSES_OF_THIS_CLUSTER
-  To end the trust in it for good:                conclave region leave {other}"
+        "This cluster is fenced, because {other} has taken over.\nIt keeps these keyrings, but neither uses nor changes them: {}.",
+        keyrings.join(", ")
     )
 }
 

@@ -23,7 +23,8 @@ Examples:
 
 Nobody can take this back: the owner needs a new invitation. Nodes get a new revocation list, and end the connections. For a
 principal, the command also adds the rule of `conclave access revoke` with your own profile, which holds even on a node that is cut
-off. With regions, it fails until this rule holds in all of them. The principal's other rules, logins and credentials stay.";
+off. With regions, it fails until this rule holds in all of them. In a standby, it fails and names the rule to add at home. The
+principal's other rules, logins and credentials stay.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP, group = ArgGroup::new("revoked").required(true))]
@@ -95,6 +96,9 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     let needs_list = ruled.is_err() || revoked.iter().any(is_of_node);
     match ruled {
         Err(error) if error.reason() == Reason::RegionsPending.as_str() => return Err(error),
+        Err(error) if error.reason() == Reason::AskHome.as_str() && is_in_pair(session).await => {
+            return Err(only_home_can_finish(&revoked));
+        }
         Err(error) if authority.ledger.is_recovering() => session.output.warning(&format!(
             "certificates of the lost authority work until `conclave authority recover` ends, because no rule was added: {error}"
         )),
@@ -108,6 +112,29 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     }
     show(&revoked, withdrawn, &authority.ledger, session)?;
     visit.check_all_reached(&authority.ledger)
+}
+
+async fn is_in_pair(session: &Session) -> bool {
+    let Ok(client) = session.client() else {
+        return false;
+    };
+    let all = client.get_regions(v1::GetRegionsRequest {}).await;
+    all.is_ok_and(|it| it.pair.is_some())
+}
+
+/// Home and its regions accept the standby's certificates, and the standby cannot wait until they have its list.
+fn only_home_can_finish(revoked: &[Certificate]) -> CliError {
+    let of_principals = revoked
+        .iter()
+        .filter(|it| matches!(it.identity(), Some(RemoteIdentity::Principal(_))));
+    let keys: BTreeSet<_> = of_principals.map(|it| hex::encode(it.key_id())).collect();
+    CliError::Nodes {
+        problem: format!(
+            "the keys are on this site's revocation list, but it is the standby, so home may still accept them: {}",
+            Vec::from_iter(keys).join(", ")
+        ),
+        remedy: "at home, run `conclave access revoke KEY` for each",
+    }
 }
 
 fn show(

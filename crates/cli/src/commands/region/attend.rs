@@ -100,6 +100,7 @@ async fn attend_home(
         .iter()
         .any(|it| it.state() == SharedKeyringState::Kept)
         && home.approvals_missing == threshold
+        && !home.has_fenced
     {
         let what = "this region has keys that its home lacks, and can hand them back".to_owned();
         let typed = ask(

@@ -47,9 +47,8 @@ Home's keyrings and rules are this cluster's own now. Until the old home hears o
   4. When the old home runs again, make it the standby: `conclave region pair --web ADDRESSES_OF_THIS_CLUSTER`.";
 
 const TAKEN_BACK: &str = "\
-This cluster uses and changes its keyrings again. The other cluster still has their keys, and may have versions that this one lacks. Next:
-  1. Repeat the revocations that were made there.
-  2. If you still trust that cluster, make it the standby: `conclave region pair --web ADDRESSES_OF_THIS_CLUSTER`.";
+This cluster uses and changes its keyrings again. The other cluster still has their keys, and may have versions that this one lacks.
+Repeat the revocations that were made there.";
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
@@ -199,8 +198,21 @@ pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(),
             ..Default::default()
         })
         .await?;
+    // A cluster that takes its keyrings back can tell the other only if it knows its addresses.
     let text = || match home.approvals_missing {
-        0 if is_fenced => TAKEN_BACK.to_owned(),
+        0 if is_fenced
+            && all
+                .home
+                .as_ref()
+                .is_some_and(|it| it.cluster_id == home.cluster_id) =>
+        {
+            format!(
+                "{TAKEN_BACK} The other cluster is fenced when it hears of this. To make it the standby, run `conclave region pair` here."
+            )
+        }
+        0 if is_fenced => format!(
+            "{TAKEN_BACK} The other cluster does not hear of this, and goes on as a second home: seal it."
+        ),
         0 => TAKEN_OVER.to_owned(),
         missing => counted(missing),
     };

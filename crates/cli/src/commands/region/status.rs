@@ -4,9 +4,9 @@ use super::done;
 use crate::error::CliError;
 use crate::session::Session;
 use crate::show::pair::{pair_json, pair_text};
-use crate::show::regions::{home_json, home_text, region_json, regions_text};
+use crate::show::regions::{home_json, home_text, region_json, regions_text, ways_on};
 use crate::waiting::Waiting;
-use conclave_client::v1;
+use conclave_client::v1::{self, PairState};
 use conclave_core::limits::LEASE_MS;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -33,10 +33,10 @@ pub(super) async fn wait(session: &Session) -> Result<(), CliError> {
     let mut waiting = Waiting::new(2 * Duration::from_millis(*LEASE_MS.end()), session.output);
     loop {
         let all = client.get_regions(v1::GetRegionsRequest {}).await?;
-        if let Some(pair) = all
-            .pair
-            .filter(|it| it.state() == v1::PairState::Paired && !it.is_home)
-        {
+        let is_standby = |it: &v1::Pair| {
+            !it.is_home && matches!(it.state(), PairState::Paired | PairState::Switching)
+        };
+        if let Some(pair) = all.pair.filter(is_standby) {
             return Err(CliError::NothingDone {
                 problem: format!(
                     "this site is the standby, so only site {} knows which changes wait",
@@ -61,16 +61,17 @@ pub(super) async fn wait(session: &Session) -> Result<(), CliError> {
 }
 
 fn overview(all: &v1::GetRegionsResponse) -> String {
+    let is_proposed = all
+        .pair
+        .as_ref()
+        .is_some_and(|it| it.state() == PairState::Proposed);
     let parts = [
         all.pair.as_ref().map(pair_text),
         all.home.as_ref().map(home_text),
+        all.home.as_ref().filter(|_| !is_proposed).and_then(ways_on),
         (!all.regions.is_empty()).then(|| regions_text(&all.regions)),
     ];
-    let parts: Vec<_> = parts
-        .into_iter()
-        .flatten()
-        .filter(|it| !it.is_empty())
-        .collect();
+    let parts: Vec<_> = parts.into_iter().flatten().collect();
     if parts.is_empty() {
         return "This cluster has no regions, and follows no home.".to_owned();
     }
