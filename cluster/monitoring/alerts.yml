@@ -168,6 +168,44 @@ groups:
             unless `conclave status` says that it is renewed. Time left: {{ $value | humanizeDuration }}.
           runbook: docs/operate/runbooks/certificate-ends.md
 
+  # The first alert races a lease, which lasts one minute by default.
+  - name: conclave-regions
+    interval: 10s
+    rules:
+      # Each node of a region renews at least every four seconds. `min` ignores a node that is sealed, or cut off from its own cluster.
+      - alert: ConclaveRenewalsStopped
+        expr: min by (job, region) (conclave_region_renewal_age_seconds) > 15
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ if $labels.region }}Region {{ $labels.region }} of cluster{{ else }}Region{{ end }} {{ $labels.job }}
+            has renewed no lease for {{ $value | humanizeDuration }}, and stops when its leases end.
+          runbook: docs/operate/runbooks/renewals-stopped.md
+
+      - alert: ConclaveRegionCutOff
+        expr: max by (job, region) (conclave_region_lease_left_seconds == 0 or conclave_region_lag_seconds > 60)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A region of cluster {{ $labels.job }}, or this cluster as a region, has no lease or lacks a change.
+          runbook: docs/operate/runbooks/region-cut-off.md
+
+      - alert: ConclaveHomeFenced
+        expr: max by (job) (conclave_region_fenced) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Another site has taken over, so cluster {{ $labels.job }} no longer serves its shared keyrings.
+          runbook: docs/operate/runbooks/home-fenced.md
+
+      # A switchover takes seconds. `min` ignores a node that lags.
+      - alert: ConclavePairWithoutHome
+        expr: min by (job) (conclave_pair_state{state="switching"}) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: The switchover of cluster {{ $labels.job }} has not ended, so perhaps no site is home.
+          runbook: docs/operate/runbooks/pair-without-home.md
+
   - name: conclave-uses
     rules:
       # A sealed node fails each use, but the client then calls another node. So only unsealed nodes count.
@@ -184,14 +222,6 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the uses in cluster {{ $labels.job }} fail.'
           runbook: docs/operate/runbooks/uses-fail.md
-
-      - alert: ConclaveRegionCutOff
-        expr: max by (job, region) (conclave_region_lease_left_seconds == 0 or conclave_region_lag_seconds > 60)
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: A region of cluster {{ $labels.job }}, or this cluster as a region, has no lease or lacks a change.
-          runbook: docs/operate/runbooks/region-cut-off.md
 
       # With `unless`, the alert also fires if there were no refusals before.
       - alert: ConclaveRefusalsRise

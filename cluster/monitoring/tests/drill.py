@@ -247,7 +247,8 @@ def main():
             drill.calm()
             print(f"  Repaired, and all alerts have ended ({time.monotonic() - began:.0f} s).", flush=True)
         # The drill has one cluster.
-        expected = ALERTS - {"ConclaveRegionCutOff", "ConclaveLimitNears"}
+        of_regions = {"ConclaveHomeFenced", "ConclavePairWithoutHome", "ConclaveRegionCutOff", "ConclaveRenewalsStopped"}
+        expected = ALERTS - of_regions - {"ConclaveLimitNears"}
         assert arguments.scenes or drill.fired == expected, f"no scene fires {expected - drill.fired}"
 
 

@@ -87,7 +87,7 @@ class Prometheus:
         config = (MONITORING / "prometheus.yml").read_text()
         config = re.sub(r"targets: .*", f"targets: {json.dumps(targets)}", config)
         (directory / "prometheus.yml").write_text(re.sub(r"_interval: .*", "_interval: 500ms", config))
-        (directory / "alerts.yml").write_text(rules)
+        (directory / "alerts.yml").write_text(re.sub(r"interval: .*", "interval: 500ms", rules))
         command = [
             "prometheus",
             f"--config.file={directory}/prometheus.yml",

@@ -10,6 +10,8 @@ from processes import ALERTS, MONITORING, RULES, Cluster, Processes, Prometheus,
 
 ROOT = MONITORING.parents[1]
 CASES = sorted((MONITORING / "tests").glob("*.yml"))
+# The development cluster has no regions. crates/doors/tests/test_failover.py reads these series.
+OF_REGIONS = re.compile(r"conclave_(pair_|region_(?!fenced))")
 
 
 def promtool(*arguments, stdin=""):
@@ -74,7 +76,7 @@ class HealthyCluster(unittest.TestCase):
 
     def without_data(self, queries):
         self.cluster.use()
-        return [it for it in queries if not self.prometheus.query(it)]
+        return [it for it in queries if not OF_REGIONS.search(it) and not self.prometheus.query(it)]
 
     def test_promtool_accepts_the_metrics(self):
         for address in self.cluster.metrics:
@@ -82,11 +84,12 @@ class HealthyCluster(unittest.TestCase):
 
     def test_each_query_of_the_dashboard_returns_data(self):
         until(lambda: self.without_data(dashboard_queries()))
+        for query in filter(OF_REGIONS.search, dashboard_queries()):
+            self.assertFalse(self.prometheus.query(query))
 
     def test_the_nodes_have_each_series_that_the_rules_read(self):
         selectors = set(re.findall(r"(?<!:)\bconclave_\w+(?:\{.*?\})?", RULES))
-        # The development cluster has no revocation list, no archive and no regions.
-        selectors -= {"conclave_region_lease_left_seconds", "conclave_region_lag_seconds"}
+        # The development cluster has no revocation list and no archive.
         selectors -= {'conclave_certificate_left_seconds{kind="crl"}', "conclave_audit_archived_records"}
         # None of its certificates ends soon. chaos/setup/test_day_two.py reads this series.
         selectors -= {"conclave_principal_certificate_left_seconds"}

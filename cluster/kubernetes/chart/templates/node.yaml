@@ -97,9 +97,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 12
-          # Ready means: unsealed, and a leader is known.
+          # Ready means: unsealed, and a leader is known. A region without leases must stay open to its operators, and to drains.
           readinessProbe:
-            httpGet: { path: /ready, port: metrics }
+            httpGet: { path: "/ready?exclude=lease", port: metrics }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3

@@ -1,5 +1,5 @@
-//! The standard health service: the node as a whole serves as long as it runs; `conclave.v1.CryptoService` serves only
-//! while the node is unsealed, has a leader and its storage works.
+//! The standard health service: the node as a whole serves as long as it runs. `conclave.v1.CryptoService` answers like
+//! `/ready`, and `conclave.v1.KeyService` like `/ready?exclude=lease`.
 
 use crate::context::NodeContext;
 use crate::limits::HSM_CHECK_INTERVAL;
@@ -10,6 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 const CRYPTO_SERVICE: &str = "conclave.v1.CryptoService";
+const KEY_SERVICE: &str = "conclave.v1.KeyService";
 
 /// Keeps the answers of the health service and the pulse up to date until the node stops.
 pub(crate) async fn watch(
@@ -20,17 +21,22 @@ pub(crate) async fn watch(
     loop {
         let mut condition = context.condition();
         condition.warnings = context.own_warnings();
-        let serves = condition.is_ready;
+        let services = [
+            (CRYPTO_SERVICE, context.why_not_serving().is_none()),
+            (KEY_SERVICE, condition.is_ready),
+        ];
         context
             .telemetry
             .pulse
             .note(condition, context.pipeline.recorded());
-        let status = if serves {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
-        reporter.set_service_status(CRYPTO_SERVICE, status).await;
+        for (service, serves) in services {
+            let status = if serves {
+                ServingStatus::Serving
+            } else {
+                ServingStatus::NotServing
+            };
+            reporter.set_service_status(service, status).await;
+        }
         if !pause(&mut stopping, HSM_CHECK_INTERVAL).await {
             reporter
                 .set_service_status("", ServingStatus::NotServing)

@@ -4,9 +4,12 @@ use super::recovery::BACKUP_FAULTS;
 use super::room::GROWING;
 use crate::context::NodeContext;
 use crate::limits::RECORDS_WAITING_MAX;
+use conclave_core::State;
 use conclave_env::CredentialKind;
 use conclave_env::network::Port;
-use conclave_proto::v1::{GetRegionsResponse, SharedKeyring, SharedKeyringState};
+use conclave_proto::v1::{
+    GetRegionsResponse, PairState, RegionState, SharedKeyring, SharedKeyringState,
+};
 use conclave_proto::v1::{NodeStatus, RaftRole, Recovery, SealState};
 use conclave_raft::{Agreement, Replica};
 use prometheus_client::encoding::text::encode;
@@ -16,10 +19,30 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use prost_types::Timestamp;
 use std::fmt::Debug;
 
 impl NodeContext {
-    /// Why clients should call another node.
+    /// Why a balancer should send callers to another node, or to another site.
+    pub fn why_not_serving(&self) -> Option<&'static str> {
+        self.why_not_ready().or_else(|| {
+            let replica = self.replica.any()?;
+            replica.with_state(|state| self.why_no_lease(state))
+        })
+    }
+
+    /// Why this node can use no shared keyring. It still serves its cluster's own keyrings, and its operators.
+    pub(crate) fn why_no_lease(&self, state: &State) -> Option<&'static str> {
+        let regions = state.regions();
+        if regions.fence().is_some() {
+            return Some("the cluster is fenced: another site has taken over");
+        }
+        let home = regions.home()?;
+        (!home.has_taken_over && !home.keyrings.is_empty() && !self.has_any_lease(home))
+            .then_some("the node has no lease from home")
+    }
+
+    /// Why clients should call another node of this cluster.
     pub fn why_not_ready(&self) -> Option<&'static str> {
         let Ok(replica) = self.replica.get() else {
             return Some("the node's storage has failed");
@@ -62,7 +85,10 @@ impl NodeContext {
             scrape.raft(replica, &status);
             scrape.audit(self, replica, &status);
             scrape.limits(self, replica);
-            scrape.regions(&replica.with_state(|state| self.regions(state)));
+            let regions = replica.with_state(|state| self.regions(state));
+            scrape.regions(&regions);
+            scrape.renewals(self, &regions, &status);
+            scrape.pair(&regions);
         }
         let mut text = String::new();
         encode(&mut text, &scrape.0).expect("a string takes all");
@@ -185,6 +211,31 @@ impl Scrape {
         self.gauges("region_lease_left_seconds", "Time until a region's first lease ends; in a region, this node's own", "region", leases.chain(own));
         self.gauges("region_lag_seconds", "For how long a region has lacked a change", "region", most(|it| it.lag_ms));
         self.gauges("region_wait_left_seconds", "For how long changes may still wait for a region", "region", most(|it| it.wait_left_ms));
+    }
+
+    fn renewals(&mut self, context: &NodeContext, all: &GetRegionsResponse, status: &NodeStatus) {
+        let now = signed(context.env.clock.now().0 / 1_000);
+        let age = |at: Timestamp| (now - at.seconds).max(0);
+        let shares = |keyrings: &[SharedKeyring]| keyrings.iter().any(|it| it.state() == SharedKeyringState::Shared);
+        let linked = all.regions.iter().filter(|it| it.state() == RegionState::Linked && shares(&it.keyrings));
+        let ages = linked.filter_map(|it| Some((it.name.as_str(), age(it.heard_at?))));
+        let own = all.home.as_ref().filter(|it| !it.taken_over && shares(&it.keyrings)).and_then(|home| {
+            // A home that has just stepped down has leases, but no answer yet.
+            let has_never_renewed = home.keyrings.iter().all(|it| it.lease_left_ms == 0);
+            home.answered_at.map(age).or(has_never_renewed.then(|| signed(status.uptime_ms / 1_000)))
+        });
+        let help = "Time since a region last asked for leases; in a region, since home last answered this node";
+        self.gauges("region_renewal_age_seconds", help, "region", ages.chain(own.map(|it| ("", it))));
+    }
+
+    fn pair(&mut self, all: &GetRegionsResponse) {
+        self.flag("region_fenced", "1 if another site has taken this cluster's shared keyrings over", all.home.as_ref().is_some_and(|it| it.has_fenced));
+        let Some(pair) = &all.pair else { return };
+        let states = [PairState::Proposed, PairState::Paired, PairState::Switching, PairState::TakenOver];
+        let name = |it: PairState| it.as_str_name().trim_start_matches("PAIR_STATE_").to_lowercase();
+        self.gauges("pair_state", "1 for the state of the pair", "state", states.map(|it| (name(it), (it == pair.state()).into())));
+        self.flag("pair_home", "1 if this site is the home of its pair", pair.is_home);
+        self.gauge("pair_epoch", "The epoch, which each switchover and each takeover raises", signed(pair.epoch));
     }
 
     fn limits(&mut self, context: &NodeContext, replica: &Replica) {

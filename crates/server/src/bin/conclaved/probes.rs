@@ -94,10 +94,18 @@ async fn answer(
 ) -> HttpAnswer {
     match (request.method().as_str(), request.uri().path()) {
         ("GET" | "HEAD", "/live") => HttpAnswer::line(200, "the node runs"),
-        ("GET" | "HEAD", "/ready") => match context.why_not_ready() {
-            None => HttpAnswer::line(200, "the node is ready"),
-            Some(why) => HttpAnswer::line(503, why),
-        },
+        ("GET" | "HEAD", "/ready") => {
+            let mut query = request.uri().query().unwrap_or_default().split('&');
+            let why_not = if query.any(|it| it == "exclude=lease") {
+                context.why_not_ready()
+            } else {
+                context.why_not_serving()
+            };
+            match why_not {
+                None => HttpAnswer::line(200, "the node is ready"),
+                Some(why) => HttpAnswer::line(503, why),
+            }
+        }
         ("GET" | "HEAD", "/metrics") => {
             let mut last = last_scrape.lock().await;
             let (made, body) = last
