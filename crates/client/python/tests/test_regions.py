@@ -79,10 +79,17 @@ class Decisions(Case):
         until(lambda: self.encrypt() == ["us"])
 
     def test_a_refusal_is_final(self) -> None:
+        with self.refused(errors.FailedPrecondition, "KEY_STATE"):
+            self.encrypt(us=errors.KeyDisabled("disabled", "KEY_STATE"))
         with self.refused(errors.PermissionDenied, "PERMISSION_DENIED"):
-            self.encrypt(us=DENIED)
+            self.encrypt(us=DENIED, home=DENIED)
         with self.refused(errors.NotFound, "KEY_NOT_FOUND"):
             self.encrypt(us=NO_KEY, home=NO_KEY)
+
+    def test_home_may_have_a_rule_that_the_other_site_of_a_pair_lacks(self) -> None:
+        self.assertEqual(self.encrypt(us=DENIED), ["us", "home"])
+        with self.refused(errors.PermissionDenied, "PERMISSION_DENIED"):
+            self.encrypt(us=DENIED, home=DOWN, eu=DOWN)
 
     def test_if_no_cluster_serves_the_error_is_that_of_home(self) -> None:
         with self.refused(errors.Unavailable, "OUTCOME_UNKNOWN"):

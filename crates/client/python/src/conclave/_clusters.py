@@ -15,7 +15,8 @@ from conclave._limits import NEAREST_KNOWN_FOR_S
 from conclave._pool import Pool
 from conclave.errors import ConclaveError
 
-HOME = 0
+# Home, until a switchover or a takeover. Its keyrings that are not shared never move.
+FIRST = 0
 
 
 class Clusters:
@@ -23,7 +24,9 @@ class Clusters:
 
     def __init__(self, clusters: Sequence[tuple[Pool, Identity]]) -> None:
         self._clusters = clusters
-        self.nearest = HOME
+        self.nearest = FIRST
+        # The cluster that has answered the last read or change in place of the first, and since when.
+        self._stand_in = FIRST, -inf
         self._lock = threading.Lock()
         self._first_race: Future[None] | None = None
         self._race_at = -inf
@@ -38,9 +41,21 @@ class Clusters:
             return self._first_race
 
     def order(self) -> list[int]:
-        """The nearest cluster, then home, then the rest."""
-        nearest = self.nearest
-        return sorted(range(len(self._clusters)), key=lambda place: place != nearest)
+        return self.order_from(self.nearest)
+
+    def order_from(self, start: int) -> list[int]:
+        """All places: `start`, and then the others in their order."""
+        return sorted(range(len(self._clusters)), key=lambda place: place != start)
+
+    def stand_in(self) -> int | None:
+        """Reads begin there. So they see this client's changes, and do not wait for a first cluster that is down."""
+        place, since = self._stand_in
+        return place if place != FIRST and monotonic() - since < NEAREST_KNOWN_FOR_S else None
+
+    def note_answer(self, place: int, start: int | None) -> None:
+        """A call that began at the stand-in does not renew it, so the first cluster gets another chance."""
+        if place != start:
+            self._stand_in = place, monotonic()
 
     def _start_race(self, race_s: float) -> Future[None]:
         """The race is over at the first answer, or when all clusters have failed."""

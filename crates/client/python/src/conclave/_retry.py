@@ -2,7 +2,7 @@
 
 import random
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any
 
@@ -121,6 +121,21 @@ class Failure:
         return error
 
 
+@dataclass(frozen=True)
+class ClusterTurn:
+    """One cluster's turn at a call. It lasts until each node was tried, or for as long as a node may have acted."""
+
+    earlier_rounds: int
+    failures: list[Failure] = field(default_factory=list)
+
+    @property
+    def is_open(self) -> bool:
+        return any(it.leaves_open for it in self.failures)
+
+    def is_over(self, nodes: int) -> bool:
+        return len(self.failures) >= nodes and not self.is_open
+
+
 def most_telling(failures: list[Failure]) -> errors.CallError:
     """The last attempt may say "nothing was done", but an earlier attempt may have done something.
 
@@ -129,7 +144,7 @@ def most_telling(failures: list[Failure]) -> errors.CallError:
     """
     last = failures[-1]
     left_open = [it for it in failures if it.leaves_open]
-    if last.code == grpc.StatusCode.UNAUTHENTICATED:
+    if last.code == grpc.StatusCode.UNAUTHENTICATED or last.reason == "ASK_HOME":
         chosen = left_open or failures
     elif last.verdict == Verdict.FINAL:
         chosen = failures

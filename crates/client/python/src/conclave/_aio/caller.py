@@ -3,7 +3,7 @@
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, TypeVar, cast
 
@@ -20,7 +20,7 @@ from conclave._limits import (
     REQUEST_ID_BYTES,
 )
 from conclave._pool import Connection, Headers, Pool, resolve
-from conclave._retry import NEEDS_OTHER_NODE, OUT_OF_SERVICE, Failure, Verdict, most_telling, pause_s
+from conclave._retry import NEEDS_OTHER_NODE, OUT_OF_SERVICE, ClusterTurn, Failure, Verdict, most_telling, pause_s
 from conclave._threads import start
 from conclave.errors import ConclaveError, ConfigError, LoginError
 
@@ -40,9 +40,12 @@ class Caller:
     pool: Pool
     identity: Identity
     deadline_s: float
+    # Only for a single call, which other clusters may answer too.
+    turn: ClusterTurn | None = field(default=None, kw_only=True)
 
     async def call(self, path: str, request: Message, request_type: type[Message], answer_type: type[Answer]) -> Answer:
-        return answer_type.FromString(await self.send(path, with_request_id(request, request_type), []))
+        failures = self.turn.failures if self.turn else []
+        return answer_type.FromString(await self.send(path, with_request_id(request, request_type), failures))
 
     async def send(self, path: str, request: Message, failures: list[Failure]) -> bytes:
         """All attempts send the same bytes. Adds each failed attempt to `failures`."""
@@ -81,6 +84,9 @@ class Caller:
         """The certificate for the next attempt. May wait for a login."""
         return await _outcome(self.identity.current(), wait_s)
 
+    def without_regions(self) -> "Caller":
+        return self
+
     def close(self) -> None:
         self.pool.close()
 
@@ -93,9 +99,11 @@ class Caller:
     ) -> Result:
         """Tries until an attempt succeeds, the cluster finally refuses, or the time is up."""
         end = monotonic() + self.deadline_s
-        tls = await self.certificate(self.deadline_s)
+        # A login at a cluster that is down must not take the time of the others. It goes on meanwhile.
+        tls = await self.certificate(min(self.deadline_s, attempt_s) if self.turn else self.deadline_s)
         place, nodes = self.pool.current, len(self.pool.endpoints)
-        hopeless, late, is_refused, may_replace = 0, 0, False, True
+        hopeless, is_refused, may_replace = 0, False, True
+        late = self.turn.earlier_rounds * nodes if self.turn else 0
         while True:
             began = monotonic()
             time_s = end - began if nodes == 1 else min(end - began, attempt_s)
@@ -118,7 +126,9 @@ class Caller:
             # An exception keeps this frame alive, and must not keep the connection open.
             del connection
             hopeless = hopeless + 1 if failure.verdict == Verdict.ONLY_ELSEWHERE else 0
-            if rebalance and failure.reason in OUT_OF_SERVICE:
+            if self.turn and self.turn.is_over(nodes):
+                give_up = True
+            elif rebalance and failure.reason in OUT_OF_SERVICE:
                 give_up = hopeless >= BALANCER_CONNECTIONS_MAX or len(failures) >= ATTEMPTS_MAX or monotonic() >= end
             else:
                 give_up = is_final or hopeless >= nodes or not await _pause(len(failures), nodes, end)

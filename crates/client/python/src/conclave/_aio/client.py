@@ -75,7 +75,9 @@ class AsyncClient(_Keys, _Encryption, _Signatures, _Access):
         """Returns this client of a home, with clients of its regions. It shares their connections and their logins.
 
         A use of a key goes to the cluster that answers first, and to the others if that cluster has no lease, is down,
-        or lacks the key. All other calls go to home. The deadline of this client counts for all clusters together.
+        or lacks the key. Reads and changes of keys go to this client's cluster, and to the others if it is down or is
+        no longer home. A change goes on only if it has certainly done nothing. A read that a region answers is no
+        acknowledgement of a change. The deadline of this client counts for all clusters together.
         """
         return self._with(RegionalCaller.of(self._caller, *(it._caller for it in regions)))
 

@@ -8,6 +8,7 @@ from conclave._erasure import Erasure
 from conclave._items import Pairs, as_enum, as_pairs
 from conclave.errors import FailedPrecondition, NotFound
 
+from . import services
 from .base import _Base
 
 ERASED = (v1.KEY_STATE_DESTROY_SCHEDULED, v1.KEY_STATE_DESTROYED)
@@ -130,9 +131,10 @@ class _Keys(_Base):
         Repeat the call until the result has the certificate. A repetition keeps the date. When the call returns, no
         node and no region uses the key any more. Otherwise it raises `Unavailable`, perhaps with `REGIONS_PENDING`.
         """
+        # For a key that is stopped or gone, home waits for the regions, as for a change. A region would not wait.
+        home, request = services.KeyService(self._caller.without_regions()), v1.GetKeyRequest(name=name)
         try:
-            # For a key that is stopped or gone, this call waits for the regions, as a change does.
-            key = await self.get_key(name)
+            key = await home.get_key(request)
         except NotFound:
             return Erasure(name, "no-key")
         if key.state not in ERASED:
@@ -140,7 +142,7 @@ class _Keys(_Base):
                 key = await self.destroy_key(name, after=after, force=True)
             except FailedPrecondition:
                 # Another caller may have been faster.
-                key = await self.get_key(name)
+                key = await home.get_key(request)
                 if key.state not in ERASED:
                     raise
         at = key.destruction.at.ToDatetime(timezone.utc)
