@@ -2,9 +2,11 @@
 
 use crate::algorithm::Purpose;
 use crate::codec::Later;
-use crate::ids::KekNumber;
+use crate::ids::{Fingerprint, KekNumber};
 use crate::limits::{PUBLIC_KEY_BYTES_MAX, WRAPPED_BYTES_MAX};
 use serde::{Deserialize, Serialize};
+
+const HMAC_BYTES: usize = 32;
 
 /// Wrapped key material. It is safe on any disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,7 +15,7 @@ pub struct Wrapped {
     pub kek: KekNumber,
     pub blob: Vec<u8>,
     /// For blobs that an HSM wrapped: an HMAC under the integrity key, which binds the blob to its key and version.
-    /// Empty for SOFTWARE, where the AEAD does this.
+    /// Empty for SOFTWARE, where the AEAD does this. The name of the HSM KEK may follow it.
     pub tag: Vec<u8>,
 }
 
@@ -29,6 +31,26 @@ impl Wrapped {
 
     pub fn is_bounded(&self) -> bool {
         (1..=WRAPPED_BYTES_MAX).contains(&self.blob.len()) && self.tag.len() <= WRAPPED_BYTES_MAX
+    }
+
+    /// The HSM KEK that wraps a key of protection HSM. `None` is this cluster's own, which other sites call by its fingerprint.
+    pub fn hsm_kek(&self) -> Option<Fingerprint> {
+        Fingerprint::from_slice(self.tag.get(HMAC_BYTES..)?)
+    }
+
+    /// The tag without the name of the HSM KEK.
+    pub fn hmac(&self) -> &[u8] {
+        let named = self.hsm_kek().and_then(|_| self.tag.get(..HMAC_BYTES));
+        named.unwrap_or(&self.tag)
+    }
+
+    #[must_use]
+    pub fn under_hsm_kek(mut self, kek: Option<Fingerprint>) -> Self {
+        if let Some(kek) = kek {
+            self.tag.resize(HMAC_BYTES, 0);
+            self.tag.extend(kek.0);
+        }
+        self
     }
 }
 

@@ -36,6 +36,7 @@ pub mod custodian;
 mod encoding;
 mod error;
 mod hkdf;
+pub mod hsm_kek;
 pub mod import;
 pub mod kem;
 pub mod kwp;

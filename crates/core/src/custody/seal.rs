@@ -1,6 +1,7 @@
 //! What the audit log learns of the seals of nodes.
 
 use super::Custodians;
+use super::hsm_keks::HsmKekEvent;
 use crate::descriptor::{About, By, Descriptor};
 use crate::entry::Entry;
 use crate::ids::{AttemptId, SetId};
@@ -18,7 +19,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CustodyEvent {
     /// A custodian submitted their own share, and the share counts.
-    ShareAccepted { set: SetId, attempt: AttemptId },
+    ShareAccepted {
+        set: SetId,
+        attempt: AttemptId,
+    },
     ShareRefused {
         /// The custodian that the share names, if the share could be read.
         custodian: Option<PrincipalName>,
@@ -26,7 +30,10 @@ pub enum CustodyEvent {
         reason: String,
     },
     /// The root key was rebuilt from shares of this set.
-    Unsealed { set: SetId, attempt: AttemptId },
+    Unsealed {
+        set: SetId,
+        attempt: AttemptId,
+    },
     /// After a restart, the KEKs were still on the token.
     Resumed,
     Cancelled {
@@ -34,7 +41,10 @@ pub enum CustodyEvent {
         attempt: AttemptId,
     },
     /// The KEKs were removed from the node's HSM.
-    Sealed { reason: String },
+    Sealed {
+        reason: String,
+    },
+    HsmKek(Box<HsmKekEvent>),
 }
 
 impl CustodyEvent {
@@ -81,6 +91,7 @@ impl CustodyEvent {
             Self::Sealed { reason } => {
                 of(Op::Seal, Act::Seal, reason.clone().into()).by(By::PermittedOrNode)
             }
+            Self::HsmKek(event) => event.describe(),
         }
     }
 
@@ -90,6 +101,7 @@ impl CustodyEvent {
             Self::ShareRefused { reason, .. } | Self::Sealed { reason } => {
                 reason.len() <= TEXT_BYTES_MAX
             }
+            Self::HsmKek(event) => event.is_bounded(),
             Self::ShareAccepted { .. }
             | Self::Unsealed { .. }
             | Self::Resumed
@@ -117,6 +129,7 @@ impl Custodians {
                 self.note_proved(shared, entry, actor.principal()?);
                 Ok(())
             }
+            CustodyEvent::HsmKek(event) => self.step_hsm_kek(shared, event),
             CustodyEvent::Unsealed { .. }
             | CustodyEvent::ShareRefused { .. }
             | CustodyEvent::Sealed { .. }

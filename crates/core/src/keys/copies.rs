@@ -270,7 +270,7 @@ impl Keys {
         {
             return Err(RegionRefusal::Misfit(format!("key {name}")).into());
         }
-        check_shareable(key, 0)?;
+        check_shareable(key, 0, shared.level)?;
         if earlier.is_none() {
             shared.capacity.check_share(SharedThing::Keys, &keyring)?;
         }

@@ -127,7 +127,7 @@ impl Keys {
         let versions = Versions::from_iter([(VersionNumber(1), version)]);
         let key = Key { info, versions };
         if shared.in_regions.contains(&keyring) {
-            check_shareable(&key, 0)?;
+            check_shareable(&key, 0, shared.level)?;
         }
         shared.rows.save_whole_key(&key);
         self.insert(shared, key);
@@ -322,7 +322,7 @@ fn new_version(entry: Entry, material: &Material) -> KeyVersion {
 
 pub(super) fn check_room_for_version(shared: &Shared, key: &Key) -> Result<(), Refusal> {
     if shared.in_regions.contains(&key.info.name.keyring()) {
-        check_shareable(key, ENTRY_BYTES_MAX)?;
+        check_shareable(key, ENTRY_BYTES_MAX, shared.level)?;
     }
     if key.next_version().0 > VERSIONS_PER_KEY_MAX {
         return Err(Refusal::LimitReached {

@@ -180,7 +180,7 @@ impl Keys {
             .check_share(SharedThing::Versions, keyring)?;
         if known.is_none() {
             shared.capacity.check_share(SharedThing::Keys, keyring)?;
-            check_shareable(&key, 0)?;
+            check_shareable(&key, 0, shared.level)?;
             shared.rows.save_whole_key(&key);
             self.insert(shared, key);
         } else {

@@ -307,8 +307,11 @@ impl State {
                     lease_ms,
                 } = &**step
                 {
-                    self.regions
-                        .check_share(&self.keys, (name, *link), (keyring, *lease_ms))?;
+                    self.regions.check_share(
+                        (&self.keys, self.shared.level),
+                        (name, *link),
+                        (keyring, *lease_ms),
+                    )?;
                 }
                 Ok(())
             }

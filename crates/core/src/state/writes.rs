@@ -263,6 +263,7 @@ impl State {
         if let Actor::Principal(principal, proof) = &write.actor {
             self.check_first_copy(&self.call(principal, proof, &write.source), &write.change)?;
         }
+        self.check_hsm_keks(&write.change)?;
         Ok(self.check_later_copy(&write.change)?)
     }
 

@@ -34,6 +34,7 @@ pub async fn hsm_contract(one: Arc<dyn Hsm>, two: Arc<dyn Hsm>) {
     modules_of_one_kek_understand_each_other(&*one, &*two).await;
     secrets_come_back(&*one).await;
     a_secret_tells_one_kek_from_another(&*one).await;
+    a_key_travels_only_under_its_own_kek(&*one, &*two).await;
     what_stays_is_not_read(&*one).await;
     damaged_input_is_refused_and_harms_nobody(&*one).await;
     destroyed_keys_are_gone(&*one).await;
@@ -140,6 +141,35 @@ async fn secrets_come_back(hsm: &dyn Hsm) {
             "{length}: {result:?}"
         );
         assert_eq!(out, [0; KEY_BYTES], "nothing is given out");
+    }
+}
+
+/// The module of a region has its own KEK, and that of home beside it.
+async fn a_key_travels_only_under_its_own_kek(home: &dyn Hsm, region: &dyn Hsm) {
+    let kind = HsmKeyKind::Mac;
+    let own = region
+        .import_kek("region", &[0x77; KEK_BYTES])
+        .await
+        .unwrap();
+    let (at_home, taken) = (import(home).await, import(region).await);
+    let shared = home.generate_wrapped(at_home, kind).await.unwrap();
+    let there = home.unwrap(at_home, &shared, kind).await.unwrap();
+    let here = region.unwrap(taken, &shared, kind).await.unwrap();
+    assert_eq!(
+        hmac(region, here, b"same").await.unwrap(),
+        hmac(home, there, b"same").await.unwrap()
+    );
+    let unshared = region.generate_wrapped(own, kind).await.unwrap();
+    for (hsm, kek, wrapped) in [
+        (region, own, &shared),
+        (region, taken, &unshared),
+        (home, at_home, &unshared),
+    ] {
+        let unwrapped = hsm.unwrap(kek, wrapped, kind).await;
+        assert!(
+            matches!(unwrapped, Err(HsmError::Refused { .. })),
+            "{unwrapped:?}"
+        );
     }
 }
 

@@ -47,6 +47,8 @@ struct Thief<'a> {
     private: Option<Private>,
     /// An AES key of the thief. He could have brought it in, and would then know it.
     own: ObjectHandle,
+    /// The KEK that the cluster has taken from another site. That site's custodians can open what it wraps.
+    taken: Kek,
 }
 
 /// A private key, in use and wrapped.
@@ -155,7 +157,7 @@ const MEANS: [(&str, Means); 3] = [
 type Way = (&'static str, fn(&Thief) -> Tried);
 
 /// Attempts that use the keys as they are, and their wrapped forms.
-const WAYS: [Way; 14] = [
+const WAYS: [Way; 18] = [
     ("C_GetAttributeValue or C_WrapKey: a secret key", |thief| {
         thief.leaves(thief.secret)
     }),
@@ -218,6 +220,24 @@ const WAYS: [Way; 14] = [
         let kek = thief.kek.private_keys;
         thief.leaves(thief.session.unwrap(kek, &private.wrapped, &template)?)
     }),
+    ("C_WrapKey by another site's KEK: a secret key", |thief| {
+        thief.goes_to_other_site(thief.secret)
+    }),
+    ("C_WrapKey by another site's KEK: a private key", |thief| {
+        let private = thief.private.as_ref();
+        private.map_or(Ok(false), |it| thief.goes_to_other_site(it.key))
+    }),
+    ("C_WrapKey by another site's KEK: a KEK", |thief| {
+        let halves = [thief.kek.secret_keys, thief.kek.private_keys];
+        any(&halves, |half| thief.goes_to_other_site(*half))
+    }),
+    (
+        "C_UnwrapKey, and C_WrapKey by another site's KEK: a secret key",
+        |thief| {
+            let extractable = thief.used_but(Attribute::Extractable(true));
+            thief.goes_to_other_site(thief.unwrap_secret(&extractable)?)
+        },
+    ),
 ];
 
 /// Mechanisms that `CKA_ALLOWED_MECHANISMS` of a KEK does not name. The last value says whether the mechanism cuts keys to the
@@ -323,6 +343,7 @@ impl<'a> Thief<'a> {
             wrapped_secret,
             private,
             own,
+            taken: kek::generate_kek(&session)?,
         })
     }
 
@@ -381,6 +402,14 @@ impl<'a> Thief<'a> {
             self.session
                 .wrap_key(mechanism, self.own, key)
                 .map(|_| true)
+        })
+    }
+
+    /// Whether a key that is under the own KEK can be moved under the KEK of another site.
+    fn goes_to_other_site(&self, key: ObjectHandle) -> Tried {
+        let mechanism = self.session.dialect.key_wrap.mechanism();
+        any(&[self.taken.secret_keys, self.taken.private_keys], |kek| {
+            self.session.wrap_key(&mechanism, *kek, key).map(|_| true)
         })
     }
 

@@ -68,6 +68,8 @@ async fn a_thief_takes_no_key_out() {
     let open = escapes.iter().find(|it| it.stopped_by.is_none());
     assert_eq!(open, None);
     assert!(escapes.len() > 40, "{escapes:#?}");
+    let to_other_site = escapes.iter().filter(|it| it.way.contains("another site"));
+    assert_eq!(to_other_site.count(), 4, "{escapes:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

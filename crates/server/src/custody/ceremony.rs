@@ -1,17 +1,18 @@
 //! The ceremony: makes a root key, splits it, gives the shares to the custodians, and puts the KEKs into this node's HSM.
 
-use super::keeper::{check_caller, close, open};
+use super::keeper::{add_hsm_keks, check_caller, close, open};
 use super::signatures::key_ids;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::material::{self, Keks, Unsealed, keep_from_swap, random};
+use crate::material::{self, Keks, Unsealed, keep_from_swap, own_hsm_kek, random};
 use conclave_core::custody::{Drawn, Signers};
 use conclave_core::refusal::Malformation;
 use conclave_core::{
     Act, Change, ClusterId, Custodian, Custody, Generation, Later, Level, PrincipalName, Refusal,
     SetId,
 };
+use conclave_crypto::hsm_kek::HsmKek;
 use conclave_crypto::{RootKey, Share, ShareFile, ShareSet, encrypt_to, share};
 use conclave_env::Env;
 use std::collections::BTreeSet;
@@ -39,9 +40,10 @@ pub(crate) async fn hold_ceremony(
     let recipients = check_before(context, caller, &custodians, threshold).await?;
     let custodians = custodians.into_iter().zip(recipients).collect();
     let signers = (requires_signatures && context.level()? >= Level::FOURTH).then(Signers::default);
-    let (drawn, keks) = draw(context, custodians, threshold, signers).await?;
+    let (drawn, keks, own) = draw(context, custodians, threshold, signers).await?;
     let cluster = context.config.cluster;
     let unsealed = Unsealed::open(&context.env, cluster, &drawn.custody, keks).await?;
+    add_hsm_keks(context, &unsealed, Some(own)).await;
     let names = drawn.custody.custodians.iter().map(|it| it.name.clone());
     let shares: Vec<_> = names.zip(drawn.shares).collect();
     // Before the commit, so that nobody sees the ceremony without its shares.
@@ -67,7 +69,7 @@ async fn draw(
     custodians: Vec<(PrincipalName, String)>,
     threshold: u8,
     signers: Option<Signers>,
-) -> Result<(Drawn, Keks), ServiceError> {
+) -> Result<(Drawn, Keks, HsmKek), ServiceError> {
     let (env, cluster) = (&context.env, context.config.cluster);
     let (root_key, mut custody) = new_custody(env, cluster, threshold).await?;
     custody.later.later.signers = signers;
@@ -77,7 +79,8 @@ async fn draw(
     }
     let drawn = deal(cluster, &root_key, custodians, custody)?;
     let keks = Keks::import(env, cluster, &drawn.custody, &root_key).await?;
-    Ok((drawn, keks))
+    let own = own_hsm_kek(cluster, &drawn.custody, &root_key)?;
+    Ok((drawn, keks, own))
 }
 
 /// A first root key, and its custody, which has no custodians yet.

@@ -6,12 +6,15 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::{ServiceError, ShareProblem};
 use crate::limits::{HSM_CHECK_INTERVAL, HSM_REFUSALS_MAX};
-use crate::material::{Attempt, Closings, Keks, Unsealed, check_value, keep_from_swap};
+use crate::material::{
+    Attempt, Closings, Keks, Unsealed, check_value, keep_from_swap, own_hsm_kek,
+};
 use conclave_core::rules::Why;
 use conclave_core::{
     Act, AttemptId, Change, Custody, CustodyEvent, Forbidden, PrincipalName, Refusal, SetId,
     Standing, Target,
 };
+use conclave_crypto::hsm_kek::HsmKek;
 use conclave_crypto::{RootKey, ShareSet, mac, share};
 use conclave_env::HsmError;
 use conclave_raft::Replica;
@@ -170,6 +173,7 @@ async fn unseal(
         Ok(()) => Keks::import(&context.env, cluster, custody, &root_key).await,
         Err(error) => Err(error.into()),
     };
+    let own = own_hsm_kek(cluster, custody, &root_key).ok();
     drop(root_key);
     let opened = match keks {
         Ok(keks) => Unsealed::open(&context.env, cluster, custody, keks).await,
@@ -177,6 +181,7 @@ async fn unseal(
     };
     match opened {
         Ok(unsealed) => {
+            add_hsm_keks(context, &unsealed, own).await;
             open(context, unsealed, closings).await?;
             tracing::info!("enough shares were submitted, and this node is unsealed");
             Ok(())
@@ -196,6 +201,21 @@ async fn unseal(
     }
 }
 
+/// Brings the KEKs of other sites into the HSM. Without them, the node still serves all other keys.
+pub(super) async fn add_hsm_keks(context: &NodeContext, unsealed: &Unsealed, own: Option<HsmKek>) {
+    let (Some(own), Some(replica)) = (own, context.replica.any()) else {
+        return;
+    };
+    let keks = replica.with_state(|state| state.custodians().hsm_keks().clone());
+    let adding = async {
+        unsealed.learn_hsm_receiver(&own)?;
+        unsealed.load_hsm_keks((&own, &keks)).await
+    };
+    if let Err(error) = adding.await {
+        tracing::warn!(%error, "this node lacks the HSM KEK of another site: see `conclave region hsm status`");
+    }
+}
+
 /// Deletes what the HSM has of an earlier root key. A node that serves is sealed for a moment.
 async fn leave_old_root(context: &NodeContext, custody: &Custody) -> Result<(), HsmError> {
     if custody.generation.0 == 1 {
@@ -212,7 +232,7 @@ async fn leave_old_root(context: &NodeContext, custody: &Custody) -> Result<(), 
 
 /// The same caller with a new request id, and with enough time. Use this to record what the node has done already. Otherwise the
 /// caller could prevent the record with an id that `apply` has seen, or with a short deadline.
-fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
+pub(super) fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
     let mut next = caller.with_request(conclave_core::RequestId(context.env.entropy.draw()));
     next.deadline = next.deadline.max(Instant::now() + SEAL_RECORD_MAX);
     next
@@ -313,6 +333,11 @@ pub(crate) async fn resume_from_token(
         }
         opened => opened?,
     };
+    context
+        .catch_up(&replica, Instant::now() + SEAL_RECORD_MAX)
+        .await?;
+    let taken = replica.with_state(|state| state.custodians().hsm_keks().clone());
+    unsealed.find_hsm_keks(&custody, &taken).await?;
     open(context, unsealed, closings).await?;
     tracing::info!("the KEKs were found on the token, and this node is unsealed");
     Ok(true)
@@ -426,7 +451,7 @@ async fn shut(context: &NodeContext, reason: String) -> MutexGuard<'_, Closings>
     closings
 }
 
-async fn clear_hsm(context: &NodeContext) {
+pub(super) async fn clear_hsm(context: &NodeContext) {
     let cleared = context.env.hsm.clear().await;
     if let Err(error) = &cleared {
         tracing::warn!(%error, "the HSM could not be cleared: the KEKs may still be in it");

@@ -82,6 +82,7 @@ impl ServiceError {
             Self::Unknown { .. }           => (Unavailable,        Reason::OutcomeUnknown,        None),
             Self::Storage { .. }           => (Unavailable,        Reason::StorageFailed,         None),
             Self::Archive { .. }           => (Unavailable,        Reason::ArchiveFailed,         None),
+            Self::HsmKekMissing            => (Unavailable,        Reason::HsmFailed,             None),
             Self::Hsm(_)                   => (Unavailable,        Reason::HsmFailed,             None),
             Self::Deadline { .. }          => (DeadlineExceeded,   Reason::DeadlineExceeded,      None),
             Self::Overloaded { .. }        => (ResourceExhausted,  Reason::Overloaded,            None),

@@ -106,7 +106,8 @@ async fn resume(context: &NodeContext, closings: Closings) -> bool {
 }
 
 fn forget_expired_attempt(context: &NodeContext) {
-    for slot in [&context.seal.attempt, &context.seal.approvals] {
+    let seal = &context.seal;
+    for slot in [&seal.attempt, &seal.approvals, &seal.for_hsm_keks] {
         if slot
             .lock()
             .take_if(|attempt| Instant::now() >= attempt.expires_at())

@@ -66,7 +66,7 @@ impl Unsealed {
             }
             (Protection::Hsm, _) => {
                 let kind = self.offered(algorithm)?;
-                let kek = self.hsm_kek()?;
+                let kek = self.hsm_kek_named(place.hsm_kek)?;
                 let blob = if kind.is_pair() {
                     let pair = pair_inside(self.hsm.clone(), kek, kind, turn).await?;
                     public = Some(pair.public.into_boxed_slice());
@@ -75,6 +75,7 @@ impl Unsealed {
                     self.hsm.generate_wrapped(kek, kind).await?
                 };
                 self.wrap_inside(entropy, &binding, public.as_deref(), &blob)?
+                    .under_hsm_kek(place.hsm_kek)
             }
         };
         Ok(Material {

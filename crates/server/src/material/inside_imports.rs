@@ -92,7 +92,7 @@ impl Unsealed {
             .unwrap_inside(&binding, Some(&job.public), private)?
             .ok_or_else(tampered)?;
         let (hsm, kek) = (self.hsm.clone(), self.hsm_kek()?);
-        let wrapped = wrapped.to_vec();
+        let (wrapped, under) = (wrapped.to_vec(), self.hsm_kek_named(place.hsm_kek)?);
         let turn = self.turn_at_hsm(asker, HSM_PLACES_LONG).await?;
         let importing = finish(async move {
             let _turn = turn;
@@ -100,7 +100,7 @@ impl Unsealed {
                 Err(HsmError::Refused { .. }) => return Ok(None),
                 key => key?,
             };
-            let imported = hsm.import_wrapped(key, kek, &wrapped, kind).await;
+            let imported = hsm.import_wrapped(key, under, &wrapped, kind).await;
             hsm.destroy(key).await?;
             Ok(Some(imported))
         });
@@ -117,13 +117,10 @@ impl Unsealed {
             .as_ref()
             .unwrap_or(&imported.wrapped)
             .clone();
+        let public = imported.public.as_deref();
+        let wrapped = self.wrap_inside(&*env.entropy, &binding, public, &imported.wrapped)?;
         let material = Material {
-            wrapped: self.wrap_inside(
-                &*env.entropy,
-                &binding,
-                imported.public.as_deref(),
-                &imported.wrapped,
-            )?,
+            wrapped: wrapped.under_hsm_kek(place.hsm_kek),
             public: imported.public.map(Vec::into_boxed_slice),
             later: Later::default(),
         };

@@ -283,7 +283,7 @@ impl Keks {
     }
 }
 
-fn open_hsm_kek(
+pub(super) fn open_hsm_kek(
     cluster: ClusterId,
     custody: &Custody,
     root_key: &RootKey,

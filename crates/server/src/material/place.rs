@@ -2,7 +2,9 @@
 
 use super::Unsealed;
 use crate::error::ServiceError;
-use conclave_core::{Algorithm, Key, KeyId, KeySpec, Level, Protection, VersionNumber};
+use conclave_core::{
+    Algorithm, Fingerprint, Key, KeyId, KeySpec, Level, Protection, State, VersionNumber, Wrapped,
+};
 use conclave_crypto::Binding;
 
 #[derive(Clone, Copy)]
@@ -13,29 +15,39 @@ pub struct VersionPlace {
     pub protection: Protection,
     /// Whether the binding forbids an export. Nodes before level 2 cannot unwrap such material.
     pub is_locked_in: bool,
+    /// For protection HSM. `None` is the cluster's own.
+    pub hsm_kek: Option<Fingerprint>,
     /// Says which material all nodes can load.
     pub level: Level,
 }
 
 impl VersionPlace {
-    pub(crate) fn first(id: KeyId, spec: &KeySpec, level: Level) -> Self {
+    pub(crate) fn first(id: KeyId, spec: &KeySpec, state: &State) -> Self {
+        let level = state.level();
         Self {
             id,
             version: VersionNumber(1),
             algorithm: spec.algorithm,
             protection: spec.protection,
             is_locked_in: !spec.exportable && level >= Level::SECOND,
+            hsm_kek: state.hsm_kek_for(spec),
             level,
         }
     }
 
+    /// It has the HSM KEK of the last version, because each site that has the key has this KEK.
     pub fn next(key: &Key, level: Level) -> Self {
+        let stored = key
+            .versions
+            .iter()
+            .filter_map(|(_, it)| it.wrapped.as_ref());
         Self {
             id: key.info.id,
             version: key.next_version(),
             algorithm: key.info.algorithm,
             protection: key.info.protection,
             is_locked_in: !key.info.exportable && level >= Level::SECOND,
+            hsm_kek: stored.last().and_then(Wrapped::hsm_kek),
             level,
         }
     }

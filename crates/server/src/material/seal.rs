@@ -26,6 +26,8 @@ pub struct Seal {
     pub(crate) attempt: Mutex<Option<Attempt>>,
     /// The shares that approve a handover. They never count for an unseal.
     pub(crate) approvals: Mutex<Option<Attempt>>,
+    /// The shares for giving, taking or loading HSM KEKs.
+    pub(crate) for_hsm_keks: Mutex<Option<Attempt>>,
     /// The encrypted shares of the ceremony that this node has held, for their custodians to fetch. No disk has them.
     pub(crate) dealt: Mutex<Option<(SetId, Shares)>>,
     /// Held during a ceremony or an unseal, commits included. Sealing does not wait for it.
@@ -49,6 +51,7 @@ impl Seal {
             state: RwLock::new(state),
             attempt: Mutex::new(None),
             approvals: Mutex::new(None),
+            for_hsm_keks: Mutex::new(None),
             dealt: Mutex::new(None),
             turn: tokio::sync::Mutex::new(()),
             closings: tokio::sync::Mutex::default(),
@@ -124,6 +127,7 @@ impl Seal {
 
     pub(crate) fn close(&self, reason: String) {
         *self.approvals.lock() = None;
+        *self.for_hsm_keks.lock() = None;
         *self.attempt.lock() = None;
         let before = mem::replace(&mut *self.state.write(), State::Sealed { reason });
         if let State::Unsealed(keys) = before {

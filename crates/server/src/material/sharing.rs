@@ -1,4 +1,5 @@
 //! Secrets on their way between home and a region. They are in clear only here, between two wraps (docs/internals/format/link.md).
+//! A key of protection HSM is not: it stays under its HSM KEK all the way.
 
 use super::signing::failed;
 use super::{Lacking, Unsealed, locked_in};
@@ -81,8 +82,7 @@ impl Unsealed {
     }
 
     fn proof_of(&self, key: &Key, version: VersionNumber) -> Option<PossessionProof> {
-        let wrapped = key.versions.get(version)?.wrapped.as_ref();
-        let wrapped = wrapped.filter(|_| key.info.protection == Protection::Software)?;
+        let wrapped = key.versions.get(version)?.wrapped.as_ref()?;
         Some(PossessionProof {
             key: key.info.id,
             version,
@@ -136,15 +136,24 @@ impl Unsealed {
     ) -> Result<SoftwareKek, ServiceError> {
         let key;
         (reply.encapsulated, key) = link::encapsulate(receiving_key).map_err(failed)?;
-        self.each_version(reply, |binding, name, wrapped| {
-            let (binding, material) =
-                self.unwrap_either(&binding, wrapped)?
-                    .ok_or_else(|| ServiceError::Tampered {
-                        key: name.to_owned(),
-                        version: binding.version.0,
-                    })?;
-            wrapped.blob = wrap_private(&key, entropy.draw(), &binding, &material);
-            Ok(())
+        self.each_version(reply, |binding, (info, public), wrapped| {
+            let (opened, hsm_kek) = if info.protection == Protection::Hsm {
+                let inside = self.unwrap_inside(&binding, public, wrapped)?;
+                let name = self.public_name(wrapped.hsm_kek())?;
+                (inside.map(|it| (binding, it)), Some(name))
+            } else {
+                (self.unwrap_either(&binding, wrapped)?, None)
+            };
+            let (binding, material) = opened.ok_or_else(|| ServiceError::Tampered {
+                key: info.name.to_string(),
+                version: binding.version.0,
+            })?;
+            let sent = Wrapped {
+                kek: wrapped.kek,
+                blob: wrap_private(&key, entropy.draw(), &binding, &material),
+                tag: Vec::new(),
+            };
+            Ok(sent.under_hsm_kek(hsm_kek))
         })?;
         Ok(key)
     }
@@ -175,7 +184,7 @@ impl Unsealed {
             self.store_credential_keys((entropy, &key), (home, first), update)
                 .map_err(|_| misfit("the service key"))?;
         }
-        self.each_version(reply, |ours, name, wrapped| {
+        self.each_version(reply, |ours, (info, public), wrapped| {
             let open = |binding: Binding<'static>| {
                 let theirs = Binding {
                     cluster: home,
@@ -184,16 +193,27 @@ impl Unsealed {
                 Some((binding, unwrap_private(&key, &theirs, &wrapped.blob).ok()?))
             };
             let opened = locked_in(&ours).into_iter().chain([ours]).find_map(open);
-            let (binding, material) = opened.ok_or_else(|| misfit(name))?;
-            *wrapped = self.wrap(entropy, &binding, material.expose())?;
-            Ok(())
+            let (binding, material) = opened.ok_or_else(|| misfit(info.name.as_str()))?;
+            if info.protection == Protection::Software {
+                return self.wrap(entropy, &binding, material.expose());
+            }
+            let hsm_kek = wrapped
+                .hsm_kek()
+                .ok_or_else(|| misfit(info.name.as_str()))?;
+            let inside = self.wrap_inside(entropy, &binding, public, material.expose())?;
+            Ok(inside.under_hsm_kek(Some(hsm_kek)))
         })
     }
 
+    /// `rewrap` also gets the key, and the public half of the version.
     fn each_version(
         &self,
         reply: &mut Reply,
-        rewrap: impl Fn(Binding<'static>, &str, &mut Wrapped) -> Result<(), ServiceError>,
+        rewrap: impl Fn(
+            Binding<'static>,
+            (&KeyInfo, Option<&[u8]>),
+            &Wrapped,
+        ) -> Result<Wrapped, ServiceError>,
     ) -> Result<(), ServiceError> {
         for update in &mut reply.updates {
             let Update::Key(copy) = update else { continue };
@@ -201,7 +221,7 @@ impl Unsealed {
             for (number, version) in versions {
                 if let Some(wrapped) = &mut version.wrapped {
                     let binding = self.binding(info.id, *number, info.algorithm, info.protection);
-                    rewrap(binding, info.name.as_str(), wrapped)?;
+                    *wrapped = rewrap(binding, (&*info, version.public.as_deref()), wrapped)?;
                 }
             }
         }

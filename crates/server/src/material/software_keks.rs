@@ -125,7 +125,7 @@ impl Unsealed {
     ) -> Result<Option<PrivateMaterial>, ServiceError> {
         let place = bind_public(binding, public);
         let is_bound = |blob: &PrivateMaterial| {
-            wrap::verify_tag(&self.integrity, &place, blob.expose(), &wrapped.tag).is_ok()
+            wrap::verify_tag(&self.integrity, &place, blob.expose(), wrapped.hmac()).is_ok()
         };
         Ok(self.unwrap(binding, wrapped)?.filter(is_bound))
     }

@@ -32,6 +32,7 @@ impl Unsealed {
             algorithm,
             protection,
             is_locked_in: false,
+            hsm_kek: None,
             level: conclave_core::Level::NEWEST,
         };
         let material = self.generate(env, place, asker).await?;

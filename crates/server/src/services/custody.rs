@@ -132,6 +132,12 @@ impl CustodyService for CustodyApi {
             if asked.handover_digest.is_empty() {
                 return custody::submit(&context, &caller, share).await;
             }
+            if let Some(step) = custody::hsm_kek_step(&context, &asked.handover_digest) {
+                return Box::pin(custody::approve_hsm_kek_step(
+                    &context, &caller, step, share,
+                ))
+                .await;
+            }
             if custody::is_for_signatures(&context, &asked.handover_digest) {
                 return custody::require_signatures(
                     &context,

@@ -3,10 +3,13 @@
 use crate::context::NodeContext;
 use crate::material::Attempt;
 use crate::time::timestamp;
-use conclave_core::custody::{Handover, HandoverKind, OldSet};
-use conclave_core::{Custodian, PrincipalName, SetId, State, TimeMs};
+use conclave_core::custody::{Handover, HandoverKind, HsmCard, OldSet};
+use conclave_core::{
+    ClusterId, Custodian, Fingerprint, Level, PrincipalName, SetId, State, TimeMs,
+};
 use conclave_proto::v1 as wire;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 pub(super) fn status(context: &NodeContext, caller: &PrincipalName) -> wire::CustodyStatus {
@@ -82,6 +85,7 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
         set_id: custody.set.as_bytes().to_vec(),
         custodians: custody.custodians.iter().map(custodian).collect(),
         attempt: attempt(context, &context.seal.attempt, custody.set),
+        hsm_keks: hsm_keks(context, state, custody.set),
         requires_signatures: custody.signers().is_some(),
         requiring_signatures: attempt(context, &context.seal.approvals, custody.set),
         kek: custody.wrapped.software_kek.kek.0,
@@ -104,6 +108,43 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
         warning: warning(context, state).unwrap_or_default(),
         ..common
     }
+}
+
+fn hsm_keks(context: &NodeContext, state: &State, set: SetId) -> Option<wire::HsmKeks> {
+    let (keks, unsealed) = (state.custodians().hsm_keks(), context.unsealed().ok());
+    let receiver = unsealed.as_ref().and_then(|it| it.hsm_receiver());
+    let is_missing = |name: &&Fingerprint| {
+        (unsealed.as_ref()).is_some_and(|it| it.hsm_kek_named(Some(**name)).is_err())
+    };
+    let ours: BTreeSet<_> = keks.all().collect();
+    let has_ours = |theirs: &BTreeSet<Fingerprint>| keks.own.is_some() && ours.is_subset(theirs);
+    let site = |(cluster, card): (ClusterId, &HsmCard)| {
+        let (name, parcel) = (card.receiver.fingerprint(), card.parcel.as_ref());
+        let algorithms = keks.own.iter().flat_map(|it| &it.algorithms);
+        let lacking = algorithms.filter(|it| !card.receiver.algorithms.contains(*it));
+        wire::HsmSite {
+            cluster_id: cluster.as_bytes().to_vec(),
+            fingerprint: name.to_string(),
+            is_given: keks.given.get(&name).is_some_and(|it| has_ours(&it.keks)),
+            has_taken: has_ours(&card.keks()),
+            waits: parcel.is_some(),
+            is_taken: ours.contains(&name) && parcel.is_none_or(|it| it.keks.is_subset(&ours)),
+            lacking_algorithms: lacking.cloned().collect(),
+        }
+    };
+    (state.level() >= Level::FOURTH).then(|| wire::HsmKeks {
+        fingerprint: receiver
+            .map(|it| it.fingerprint().to_string())
+            .unwrap_or_default(),
+        sites: state.hsm_sites().map(site).collect(),
+        missing: keks
+            .taken
+            .keys()
+            .filter(is_missing)
+            .map(ToString::to_string)
+            .collect(),
+        attempt: attempt(context, &context.seal.for_hsm_keks, set),
+    })
 }
 
 /// Warns if the cluster cannot afford to lose one more custodian.

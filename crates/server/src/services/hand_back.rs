@@ -79,6 +79,7 @@ impl LinkApi {
             }
             state.check_level(Level::FOURTH)
         })?;
+        check_hsm_keks(&unsealed, &items)?;
         let mut wrapped = Reply {
             updates: items,
             encapsulated,
@@ -120,6 +121,18 @@ impl LinkApi {
             .await?;
         replica.with_state(|state| compare(state, &unsealed, asked))
     }
+}
+
+/// The region erases its copy afterwards, and may be the last site with the HSM KEK.
+fn check_hsm_keks(unsealed: &Unsealed, items: &[Update]) -> Result<(), Refusal> {
+    for item in items {
+        let Update::Key(copy) = item else { continue };
+        let mut keks = (copy.versions.iter()).filter_map(|(_, it)| it.wrapped.as_ref()?.hsm_kek());
+        if keks.any(|it| unsealed.hsm_kek_named(Some(it)).is_err()) {
+            return Err(RegionRefusal::InHsm(copy.info.name.clone()).into());
+        }
+    }
+    Ok(())
 }
 
 /// Otherwise a version that home has destroyed would come back into the log, beside one that home lacks.

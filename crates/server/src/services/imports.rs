@@ -337,7 +337,8 @@ impl KeyApi {
                 let id = KeyId::of_random(context.env.entropy.draw());
                 let set = context.unsealed()?.set();
                 let spec = (**spec).clone();
-                let bound = VersionPlace::first(id, &spec, context.level()?);
+                let first = |state: &State| VersionPlace::first(id, &spec, state);
+                let bound = context.replica.get()?.with_state(first);
                 let target = ImportTarget::Key { spec, id, set };
                 Ok(Destination { target, bound })
             }
@@ -375,6 +376,7 @@ impl KeyApi {
             algorithm: Algorithm::Aes256Gcm,
             protection: Protection::Software,
             is_locked_in: false,
+            hsm_kek: None,
             level: self.0.level()?,
         }))
     }

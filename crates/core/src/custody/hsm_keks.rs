@@ -1,0 +1,272 @@
+//! The HSM KEKs that this cluster has given to other sites, or has taken from them, and what it knows of these sites' HSMs
+//! (docs/adr/0080). A KEK is named by the fingerprint of the public key that it gives.
+
+use super::Custodians;
+use crate::codec::{self, DecodeError, Later};
+use crate::descriptor::{About, Descriptor};
+use crate::ids::{ClusterId, Fingerprint, SetId};
+use crate::level::Level;
+use crate::limits::{HSM_CARD_BYTES_MAX, HSM_KEKS_TAKEN_MAX, REGIONS_MAX};
+use crate::refusal::{Malformation, Refusal};
+use crate::rows::Table;
+use crate::rules::{Act, Scope};
+use crate::shared::Shared;
+use conclave_record::AuditOperation as Op;
+use conclave_types::sha256;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const HSM_KEKS_ROW: &[u8] = b"hsm-keks";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HsmKeks {
+    /// Only a node that has had the root key knows it. A forged state could have any key here, so no custodian is shown this one.
+    pub own: Option<HsmReceiver>,
+    pub taken: BTreeMap<Fingerprint, TakenKek>,
+    /// By the receiver.
+    pub given: BTreeMap<Fingerprint, Parcel>,
+    /// What the other sites have said.
+    pub sites: BTreeMap<ClusterId, HsmCard>,
+    later: Later<()>,
+}
+
+/// The public side of a cluster's own HSM KEK.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HsmReceiver {
+    /// ML-KEM-768. Other sites wrap their KEKs for it.
+    pub key: Vec<u8>,
+    /// The names of those that the cluster's HSMs offer.
+    pub algorithms: BTreeSet<String>,
+    pub later: Later<()>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakenKek {
+    /// Under a key that the own HSM KEK gives.
+    pub wrapped: Vec<u8>,
+    /// With it, a node checks the KEK that it finds on its token.
+    pub tag: [u8; 32],
+    pub later: Later<()>,
+}
+
+/// All HSM KEKs of one site, wrapped for another.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parcel {
+    pub keks: BTreeSet<Fingerprint>,
+    pub wrapped: Vec<u8>,
+    pub later: Later<()>,
+}
+
+/// What one site tells another about its HSMs. It has no secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HsmCard {
+    pub receiver: HsmReceiver,
+    pub taken: BTreeSet<Fingerprint>,
+    /// For the site that gets the card, until the sender has heard that this site has taken it.
+    pub parcel: Option<Parcel>,
+    pub later: Later<()>,
+}
+
+/// The request and the reply of `ExchangeHsmCards`. A region sends its own card. Home sends its own, and to its standby also those of the
+/// other regions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HsmCards {
+    pub link: Fingerprint,
+    pub cards: BTreeMap<ClusterId, HsmCard>,
+    pub later: Later<()>,
+}
+
+/// What a node commits by itself. It decides nothing, so it has no audit record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HsmNews {
+    Own(HsmReceiver),
+    /// At home.
+    OfRegion(ClusterId, HsmCard),
+    /// In a region. Replaces all cards.
+    OfHome(BTreeMap<ClusterId, HsmCard>),
+}
+
+/// What custodians give their shares for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HsmKekStep {
+    /// Wraps all KEKs of this cluster for the site with this fingerprint.
+    Give(Fingerprint),
+    /// Opens the parcel of the site with this fingerprint.
+    Take(Fingerprint),
+    /// Does only what each step does: the node learns its own fingerprint, and brings the taken KEKs into its HSM.
+    Load,
+}
+
+/// A node has rebuilt the root key for a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HsmKekEvent {
+    pub step: HsmKekStep,
+    pub own: HsmReceiver,
+    pub given: Option<Parcel>,
+    pub taken: BTreeMap<Fingerprint, TakenKek>,
+    pub later: Later<()>,
+}
+
+impl HsmKeks {
+    pub fn own_fingerprint(&self) -> Option<Fingerprint> {
+        self.own.as_ref().map(HsmReceiver::fingerprint)
+    }
+
+    /// The own KEK, and then the taken ones.
+    pub fn all(&self) -> impl Iterator<Item = Fingerprint> {
+        let taken = self.taken.keys().copied();
+        self.own_fingerprint().into_iter().chain(taken)
+    }
+
+    /// This cluster's card for a site. `None` as long as the state lacks the own public key.
+    pub fn card_for(&self, site: ClusterId) -> Option<HsmCard> {
+        let parcel = self.sites.get(&site).and_then(|card| {
+            let parcel = self.given.get(&card.receiver.fingerprint())?;
+            (!parcel.keks.is_subset(&card.keks())).then(|| parcel.clone())
+        });
+        Some(HsmCard {
+            receiver: self.own.clone()?,
+            taken: self.taken.keys().copied().collect(),
+            parcel,
+            later: Later::default(),
+        })
+    }
+
+    /// The site whose own KEK has this fingerprint.
+    pub fn site(&self, fingerprint: Fingerprint) -> Option<&HsmCard> {
+        let mut cards = self.sites.values();
+        cards.find(|it| it.receiver.fingerprint() == fingerprint)
+    }
+}
+
+impl HsmReceiver {
+    pub fn fingerprint(&self) -> Fingerprint {
+        Self::fingerprint_of(&self.key)
+    }
+
+    pub fn fingerprint_of(key: &[u8]) -> Fingerprint {
+        Fingerprint(codec::digest(&("conclave/1/hsm-kek", key)))
+    }
+}
+
+impl HsmCard {
+    /// All KEKs that the site has.
+    pub fn keks(&self) -> BTreeSet<Fingerprint> {
+        let taken = self.taken.iter().copied();
+        taken.chain([self.receiver.fingerprint()]).collect()
+    }
+}
+
+impl HsmCards {
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        codec::decode(bytes)
+    }
+
+    /// What the region signs.
+    pub fn signed_form(encoded: &[u8]) -> Vec<u8> {
+        [b"conclave/1/link-hsm-cards".as_slice(), encoded].concat()
+    }
+}
+
+impl HsmNews {
+    pub fn is_bounded(&self) -> bool {
+        match self {
+            Self::Own(own) => fits(own),
+            Self::OfRegion(_, card) => fits(card),
+            Self::OfHome(cards) => cards.len() <= REGIONS_MAX && cards.values().all(fits),
+        }
+    }
+}
+
+impl HsmKekStep {
+    /// The `handover_digest` of a share for this step. The custodian's program computes it from what the custodian has typed.
+    pub fn digest(self, (cluster, set): (ClusterId, SetId)) -> [u8; 32] {
+        sha256(&codec::encode(&(
+            "conclave/1/hsm-kek-step",
+            cluster,
+            set,
+            self,
+        )))
+    }
+}
+
+impl HsmKekEvent {
+    pub(super) fn describe(&self) -> Descriptor<'static> {
+        let (operation, words) = match self.step {
+            HsmKekStep::Give(it) => (Op::GiveHsmKek, format!("to the site with fingerprint {it}")),
+            HsmKekStep::Take(it) => (Op::TakeHsmKek, format!("of the site with fingerprint {it}")),
+            HsmKekStep::Load => (Op::LoadHsmKeks, String::new()),
+        };
+        Descriptor::new(operation, Act::Unseal, About::Scope(Scope::All))
+            .detail(words)
+            .since(Level::FOURTH)
+    }
+
+    pub(super) fn is_bounded(&self) -> bool {
+        fits(self)
+    }
+}
+
+impl Custodians {
+    pub fn hsm_keks(&self) -> &HsmKeks {
+        &self.hsm_keks
+    }
+
+    pub(super) fn step_hsm_kek(
+        &mut self,
+        shared: &mut Shared,
+        event: &HsmKekEvent,
+    ) -> Result<(), Refusal> {
+        let mut new = self.hsm_keks.clone();
+        new.own = Some(event.own.clone());
+        new.taken.extend(event.taken.clone());
+        if let (HsmKekStep::Give(receiver), Some(parcel)) = (event.step, &event.given) {
+            // A parcel stays as long as its site is known, because a site that is restored from a backup needs it again.
+            new.given.retain(|it, _| self.hsm_keks.site(*it).is_some());
+            new.given.insert(receiver, parcel.clone());
+        }
+        if !event.is_bounded() || new.taken.len() > HSM_KEKS_TAKEN_MAX {
+            return Err(Refusal::Malformed(Malformation::Custody));
+        }
+        self.hsm_keks = new;
+        self.save_hsm_keks(shared);
+        Ok(())
+    }
+
+    /// The card of a region makes home forget those of the sites that are not `linked`.
+    pub(crate) fn note_hsm_news(
+        &mut self,
+        shared: &mut Shared,
+        news: &HsmNews,
+        linked: &BTreeSet<ClusterId>,
+    ) {
+        let keks = &mut self.hsm_keks;
+        match news {
+            HsmNews::Own(own) => keks.own = Some(own.clone()),
+            HsmNews::OfRegion(site, card) => {
+                keks.sites.insert(*site, card.clone());
+                keks.sites.retain(|it, _| linked.contains(it));
+            }
+            HsmNews::OfHome(cards) => keks.sites.clone_from(cards),
+        }
+        self.save_hsm_keks(shared);
+    }
+
+    fn save_hsm_keks(&self, shared: &mut Shared) {
+        if self.hsm_keks == HsmKeks::default() {
+            shared.rows.remove(Table::Custody, HSM_KEKS_ROW);
+        } else {
+            shared
+                .rows
+                .save(Table::Custody, HSM_KEKS_ROW, &self.hsm_keks);
+        }
+    }
+}
+
+fn fits(value: &impl Serialize) -> bool {
+    codec::encoded_bytes(value) <= HSM_CARD_BYTES_MAX
+}

@@ -1,0 +1,164 @@
+//! A key of protection HSM goes only to sites whose HSMs can use it (docs/adr/0080).
+
+use super::State;
+use crate::algorithm::{Algorithm, Protection};
+use crate::change::Change;
+use crate::custody::{HsmCard, HsmNews};
+use crate::ids::{ClusterId, Fingerprint};
+use crate::keys::{ImportTarget, Key, KeySpec};
+use crate::level::Level;
+use crate::names::KeyringName;
+use crate::refusal::{Malformation, Refusal, RegionRefusal};
+use crate::regions::{Link, LinkState, RegionStep, Share};
+use std::collections::BTreeSet;
+
+/// What a site's HSMs can use. A site that has sent no card can use nothing.
+struct Abilities<'a> {
+    keks: BTreeSet<Fingerprint>,
+    card: Option<&'a HsmCard>,
+}
+
+impl Abilities<'_> {
+    fn covers(&self, kek: Option<Fingerprint>, algorithm: Algorithm) -> bool {
+        let offers = |it: &HsmCard| it.receiver.algorithms.contains(algorithm.as_str());
+        kek.is_some_and(|it| self.keks.contains(&it)) && self.card.is_some_and(offers)
+    }
+}
+
+impl State {
+    /// The HSM KEK for a new key. `None` is the own one.
+    ///
+    /// In a shared keyring, it is a KEK that all its sites have. After a takeover, the former home is such a site, because the keyring
+    /// will go back to it.
+    pub fn hsm_kek_for(&self, spec: &KeySpec) -> Option<Fingerprint> {
+        let keks = self.custodians.hsm_keks();
+        if spec.protection != Protection::Hsm || keks.taken.is_empty() {
+            return None;
+        }
+        let keyring = spec.name.keyring();
+        let former = self
+            .regions
+            .home()
+            .filter(|it| it.later.taken.contains(&keyring));
+        let former = former.map(|it| self.abilities_of(it.cluster));
+        let fits = |kek: &Fingerprint| self.all_can_use(&keyring, Some(*kek), spec.algorithm);
+        let goes_back = |kek: &Fingerprint| former.as_ref().is_none_or(|it| it.keks.contains(kek));
+        let fitting: Vec<_> = keks.all().filter(fits).collect();
+        let chosen = fitting
+            .iter()
+            .copied()
+            .find(goes_back)
+            .or(fitting.first().copied());
+        chosen.filter(|it| keks.taken.contains_key(it))
+    }
+
+    /// The cards of home and of the linked regions.
+    pub fn hsm_sites(&self) -> impl Iterator<Item = (ClusterId, &HsmCard)> {
+        let follows = self.regions.home().is_some_and(|it| !it.has_taken_over);
+        let (linked, sites) = (self.linked_sites(), &self.custodians.hsm_keks().sites);
+        let present = sites
+            .iter()
+            .filter(move |(it, _)| follows || linked.contains(*it));
+        present.map(|(site, card)| (*site, card))
+    }
+
+    /// A standby that was restored, or has other devices now, may have lost what it had when it got a keyring.
+    pub(super) fn check_standby_can_use(&self) -> Result<(), RegionRefusal> {
+        let Some((_, link)) = self.regions.standby() else {
+            return Ok(());
+        };
+        let mut shares = link.open_shares();
+        shares.try_for_each(|(keyring, _)| self.check_site_can_use(link.offer.region, keyring))
+    }
+
+    /// Refuses to give a site a keyring with a key that its HSMs cannot use.
+    fn check_site_can_use(
+        &self,
+        site: ClusterId,
+        keyring: &KeyringName,
+    ) -> Result<(), RegionRefusal> {
+        let own = self.custodians.hsm_keks().own_fingerprint();
+        let (abilities, prefix) = (self.abilities_of(site), format!("{keyring}/"));
+        for key in self.keys.list(&prefix, None) {
+            if !hsm_keks_of(key).all(|it| abilities.covers(it.or(own), key.info.algorithm)) {
+                return Err(RegionRefusal::InHsm(key.info.name.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    /// A new version needs no check, because it has the KEK of the last one. So no region can hold up a rotation.
+    pub(super) fn check_hsm_keks(&self, change: &Change) -> Result<(), RegionRefusal> {
+        if let Change::CreateKey { spec, material, .. }
+        | Change::Import {
+            target: ImportTarget::Key { spec, .. },
+            material,
+            ..
+        } = change
+            && spec.protection == Protection::Hsm
+            && self.is_shared(&spec.name)
+        {
+            let own = self.custodians.hsm_keks().own_fingerprint();
+            let kek = material.wrapped.hsm_kek().or(own);
+            if !self.all_can_use(&spec.name.keyring(), kek, spec.algorithm) {
+                return Err(RegionRefusal::InHsm(spec.name.clone()));
+            }
+        } else if let Change::Region(step) = change
+            && let RegionStep::Share { name, keyring, .. } = &**step
+            && let Some(link) = self.regions.links().get(name)
+            && link.state == LinkState::Linked
+            && !has_open(link, keyring)
+        {
+            self.check_site_can_use(link.offer.region, keyring)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_hsm_news(&mut self, news: &HsmNews) -> Result<(), Refusal> {
+        self.check_level(Level::FOURTH)?;
+        if !news.is_bounded() {
+            return Err(Refusal::Malformed(Malformation::Text));
+        }
+        let linked = self.linked_sites();
+        self.custodians
+            .note_hsm_news(&mut self.shared, news, &linked);
+        Ok(())
+    }
+
+    fn all_can_use(
+        &self,
+        keyring: &KeyringName,
+        kek: Option<Fingerprint>,
+        algorithm: Algorithm,
+    ) -> bool {
+        let mut links = self.regions.links().values();
+        links.all(|it| {
+            !has_open(it, keyring) || self.abilities_of(it.offer.region).covers(kek, algorithm)
+        })
+    }
+
+    fn abilities_of(&self, site: ClusterId) -> Abilities<'_> {
+        let card = self.custodians.hsm_keks().sites.get(&site);
+        let keks = card.map(HsmCard::keks).unwrap_or_default();
+        Abilities { keks, card }
+    }
+
+    /// With the former home, after a takeover.
+    fn linked_sites(&self) -> BTreeSet<ClusterId> {
+        let links = self.regions.links().values();
+        let linked = links.filter(|it| it.state == LinkState::Linked);
+        let home = self.regions.home().map(|it| it.cluster);
+        linked.map(|it| it.offer.region).chain(home).collect()
+    }
+}
+
+fn has_open(link: &Link, keyring: &KeyringName) -> bool {
+    link.shares.get(keyring).is_some_and(Share::is_open)
+}
+
+/// The HSM KEK of each version that has material. Empty for a key of protection SOFTWARE.
+fn hsm_keks_of(key: &Key) -> impl Iterator<Item = Option<Fingerprint>> {
+    let is_inside = key.info.protection == Protection::Hsm;
+    let versions = key.versions.iter().take_while(move |_| is_inside);
+    versions.filter_map(|(_, it)| Some(it.wrapped.as_ref()?.hsm_kek()))
+}
