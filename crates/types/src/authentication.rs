@@ -1,6 +1,6 @@
 //! How callers and approvers prove who they are.
 
-use crate::ids::CredentialId;
+use crate::ids::{CredentialId, Fingerprint};
 use crate::level::Level;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,23 @@ pub enum Authentication {
     Console([u8; 32]),
     /// In a region: a certificate from an authority of home.
     HomeCertificate([u8; 32]),
+    /// At home: the word of the region with this link (docs/adr/0081).
+    Forwarded { link: Fingerprint, proof: Vouched },
+}
+
+/// The proof that a region says that it has verified. Home does not know the region's logins and tokens, so these name their source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Vouched {
+    Certificate([u8; 32]),
+    /// A token that was issued for this certificate.
+    Token([u8; 32]),
+    /// A login or a token, by the `bind` rule with this digest.
+    Login {
+        key: [u8; 32],
+        binding: [u8; 16],
+    },
+    /// A credential, or a token that was issued for it.
+    Credential(CredentialId),
 }
 
 impl Authentication {
@@ -27,16 +44,23 @@ impl Authentication {
             Self::Certificate(_) => "mtls",
             Self::Login(_) => "login",
             Self::Credential(_) => "credential",
+            Self::Forwarded { proof, .. } => match proof {
+                Vouched::Certificate(_) => "mtls",
+                Vouched::Token(_) | Vouched::Login { .. } => "login",
+                Vouched::Credential(_) => "credential",
+            },
             Self::Console(_) => "console",
             Self::HomeCertificate(_) => "home-mtls",
         }
     }
 
     pub fn since(&self) -> Level {
-        if matches!(self, Self::HomeCertificate(_)) {
-            Level::THIRD
-        } else {
-            Level::FIRST
+        match self {
+            Self::Forwarded { .. } => Level::FOURTH,
+            Self::HomeCertificate(_) => Level::THIRD,
+            Self::Certificate(_) | Self::Login(_) | Self::Credential(_) | Self::Console(_) => {
+                Level::FIRST
+            }
         }
     }
 
@@ -48,6 +72,10 @@ impl Authentication {
             | Self::Console(key)
             | Self::HomeCertificate(key) => key,
             Self::Credential(id) => id.as_bytes(),
+            Self::Forwarded { proof, .. } => match proof {
+                Vouched::Certificate(key) | Vouched::Token(key) | Vouched::Login { key, .. } => key,
+                Vouched::Credential(id) => id.as_bytes(),
+            },
         }
     }
 }

@@ -26,7 +26,7 @@ pub mod names;
 pub use addresses::{Addresses, is_address};
 pub use algorithm::{Algorithm, Protection, Purpose};
 pub use audit::AuditTree;
-pub use authentication::{Authentication, Signed, Trust};
+pub use authentication::{Authentication, Signed, Trust, Vouched};
 pub use context::{EncryptionContext, Labels, Pairs, PairsError};
 pub use ids::{
     AttemptId, AuditSequence, ClusterId, CredentialId, DataKeyId, DiskId, Fingerprint, Generation,

@@ -133,6 +133,9 @@ impl Logins {
                 Some((scope, until)) if time < until => Standing::Credential(scope),
                 Some(_) | None => Standing::Ended(Ended::Credential),
             },
+            Authentication::Forwarded { proof, .. } => {
+                self.standing_of_vouched(access, principal, *proof, time)
+            }
             Authentication::Console(secret) => match self.accounts().get(principal) {
                 Some(account) if account.has_session(secret, time) => Standing::Certified,
                 Some(_) | None => Standing::Ended(Ended::Session),
@@ -155,7 +158,9 @@ impl Logins {
                 let login = self.by_holder.get(&(*key, principal.clone()));
                 login.is_some_and(|it| it.later.is_of_home)
             }
-            Authentication::Certificate(_) | Authentication::Console(_) => false,
+            Authentication::Certificate(_)
+            | Authentication::Console(_)
+            | Authentication::Forwarded { .. } => false,
         }
     }
 

@@ -17,6 +17,7 @@ mod powers;
 mod quotas;
 mod rows;
 mod tokens;
+mod vouching;
 
 pub use account::{Account, ConsoleStep, Passkey, PublicPasskey};
 pub(crate) use approval::panels;

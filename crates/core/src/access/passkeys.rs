@@ -35,7 +35,7 @@ impl Logins {
         actor: &Actor,
         step: &ConsoleStep,
     ) -> Result<Option<LostPasskeys>, Refusal> {
-        use Authentication::{Certificate, Console, Credential, HomeCertificate, Login};
+        use Authentication::{Certificate, Console, Credential, Forwarded, HomeCertificate, Login};
         use ConsoleStep::{AddPasskey, Invite, Renew, Revoke, SignIn, SignOut};
         let Actor::Principal(name, proof) = actor else {
             return Err(Refusal::Conflict);
@@ -47,7 +47,7 @@ impl Logins {
         match (step, proof) {
             (Revoke { principal, passkey, is_own: false }, _) => return self.revoke_passkeys(shared, principal, passkey.as_deref()).map(Some),
             // An admin on `*` can give a login or a credential to any name.
-            (_, Login(_) | Credential(_) | HomeCertificate(_)) | (Invite { .. } | Renew { .. }, Console(_)) => return Err(LoginRefusal::NoCertificate.into()),
+            (_, Login(_) | Credential(_) | HomeCertificate(_) | Forwarded { .. }) | (Invite { .. } | Renew { .. }, Console(_)) => return Err(LoginRefusal::NoCertificate.into()),
             (Revoke { principal, passkey, .. }, _) if principal == name => return self.revoke_passkeys(shared, name, passkey.as_deref()).map(Some),
             (SignOut { everywhere }, _) => account.sessions.retain(|it| !everywhere && *proof != Console(it.secret)),
             (Invite { code }, Certificate(certificate)) => {

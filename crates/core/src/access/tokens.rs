@@ -60,7 +60,7 @@ pub struct Token {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoginFields {
     /// `None` for the login of a certificate.
-    token: Option<Token>,
+    pub(super) token: Option<Token>,
     /// In a region: the binding or the source is home's.
     pub(super) is_of_home: bool,
     later: Later<()>,

@@ -90,6 +90,7 @@ acts! {
     Bridge,             "bridge",          0,                       Keyring,    "act as the bridge to clouds";
     Deactivate,         "deactivate",      ADMIN | OPERATOR,        Key,        "deactivate this key";
     Compromise,         "compromise",      ADMIN | OPERATOR,        Key,        "mark this key as compromised";
+    Forward,            "forward",         0,                       Keyring,    "make this change through a region";
 }
 
 impl Act {

@@ -17,7 +17,7 @@ pub use act::{Act, Acts};
 pub use authentication::{Actor, Ended, Standing};
 pub use call::{Call, Target};
 pub use check::RuleError;
-pub use conclave_types::Authentication;
+pub use conclave_types::{Authentication, Vouched};
 pub use forbidden::{Forbidden, Why};
 pub use identity::{Identity, SPIFFE, trust_domain};
 pub(crate) use rule::EVERY;

@@ -138,6 +138,10 @@ impl Rule {
         identifies || matches!(self.effect, Effect::Allow | Effect::Admit)
     }
 
+    pub(crate) fn allows_forwarding(&self) -> bool {
+        self.effect == Effect::Allow && self.acts.named().any(|it| it == Act::Forward)
+    }
+
     pub(crate) fn is_limit(&self) -> bool {
         matches!(self.effect, Effect::Limit(_))
     }

@@ -61,6 +61,10 @@ impl State {
             };
         };
         let mut call = self.call(principal, authentication, source);
+        if let Authentication::Forwarded { link, .. } = authentication {
+            self.authorise_principal(&call, change)?;
+            return Ok(self.authorise_forwarded(*link, &call, change)?);
+        }
         // Approvals can take a day. A login and a session end sooner.
         if is_approved && call.standing == Standing::Ended(Ended::Login) {
             call.standing = Standing::LoggedIn;

@@ -14,7 +14,7 @@ pub(crate) fn use_leaf(
     sequence: u64,
     time: TimeMs,
     node: NodeId,
-    it: &UseRecord,
+    (it, authentication): (&UseRecord, &str),
     personal_data_hash: &[u8],
     level: Level,
 ) -> Vec<u8> {
@@ -34,7 +34,7 @@ pub(crate) fn use_leaf(
     leaf.bytes(4, it.request.as_bytes());
     leaf.number(5, it.attempt.into());
     leaf.text(6, it.principal.as_str());
-    leaf.text(7, it.authentication.kind());
+    leaf.text(7, authentication);
     leaf.text(9, it.operation.as_str());
     leaf.text(10, key.map_or("", |used| used.name.as_str()));
     leaf.bytes(11, id.as_ref().map_or(&[], |id| id.as_bytes().as_slice()));
@@ -221,7 +221,7 @@ mod tests {
         ) {
             let (time, node) = (TimeMs(time), NodeId(node));
             let expected = long_way(sequence, time, node, &it, &hash).to_leaf();
-            prop_assert_eq!(use_leaf(sequence, time, node, &it, &hash, Level::NEWEST), expected);
+            prop_assert_eq!(use_leaf(sequence, time, node, (&it, "mtls"), &hash, Level::NEWEST), expected);
         }
     }
 }

@@ -50,17 +50,14 @@ impl NodeContext {
                 it.common_name == name && verify_chain(chain, &it.authorities, now).is_ok()
             })
         };
-        let principal = parallel::long(&asker, find)
-            .await?
-            .ok_or(UNKNOWN)?
-            .principal
-            .clone();
+        let named = parallel::long(&asker, find).await?.ok_or(UNKNOWN)?;
         kept.0 = None;
-        let party = Party::new(
-            principal,
-            Authentication::Certificate(key),
-            remote.address.clone(),
-        );
+        let proof = if named.of_home {
+            Authentication::HomeCertificate(key)
+        } else {
+            Authentication::Certificate(key)
+        };
+        let party = Party::new(named.principal.clone(), proof, remote.address.clone());
         if let Some(bearer) = self.bearers.lock().get_mut(&remote.address) {
             bearer.certified = Some(Verified {
                 chain: chain.clone(),

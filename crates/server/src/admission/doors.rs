@@ -285,7 +285,8 @@ impl Passage<'_> {
             ),
             Authentication::Certificate(_)
             | Authentication::HomeCertificate(_)
-            | Authentication::Console(_) => None,
+            | Authentication::Console(_)
+            | Authentication::Forwarded { .. } => None,
         };
         self.context.note_bearer(&party);
         Ok(Admitted {
@@ -328,15 +329,28 @@ impl Passage<'_> {
             holder: by.and_then(|it| it.holder.clone()),
             request_id: self.request_id,
             now,
-            node: NodeState {
-                level: replica
-                    .as_ref()
-                    .map_or(0, |it| it.with_state(|state| state.level().number())),
-                is_initialized: replica
-                    .is_some_and(|it| it.with_state(|state| state.custody().is_some())),
-                is_sealed: self.context.unsealed().is_err(),
-            },
+            node: node_state(self.context, replica.as_ref()),
         }
+    }
+}
+
+fn node_state(context: &NodeContext, replica: Option<&conclave_raft::Replica>) -> NodeState {
+    let known = replica.map(|it| {
+        it.with_state(|state| {
+            let lacks_lease = context.why_no_lease(state).is_some();
+            (
+                state.level().number(),
+                state.custody().is_some(),
+                lacks_lease,
+            )
+        })
+    });
+    let (level, is_initialized, lacks_lease) = known.unwrap_or_default();
+    NodeState {
+        is_initialized,
+        is_sealed: context.unsealed().is_err(),
+        lacks_lease,
+        level,
     }
 }
 

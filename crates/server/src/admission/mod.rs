@@ -45,7 +45,7 @@ use std::future::ready;
 use std::mem;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-pub(crate) use strangers::Strangers;
+pub(crate) use strangers::{Strangers, Unproved};
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
@@ -106,9 +106,9 @@ where
                 let kind = match party.authentication() {
                     Authentication::Credential(_) => LoginKind::ApiKey,
                     Authentication::Login(_) | Authentication::Console(_) => LoginKind::Token,
-                    Authentication::Certificate(_) | Authentication::HomeCertificate(_) => {
-                        LoginKind::ApiCertificate
-                    }
+                    Authentication::Certificate(_)
+                    | Authentication::HomeCertificate(_)
+                    | Authentication::Forwarded { .. } => LoginKind::ApiCertificate,
                 };
                 this.context.note_login(kind, party.source(), &error);
                 return Ok(Status::from(error).into_http());

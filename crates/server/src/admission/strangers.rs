@@ -5,10 +5,11 @@ use crate::error::ServiceError;
 use crate::limits::{LOGIN_DEADLINE, STRANGER_PAUSE};
 use conclave_env::Remote;
 use http::{Request, Response};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
@@ -40,7 +41,7 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let Self { context, inner } = self.clone();
         let remote = request.extensions().get::<Remote>();
         let address = remote.map(|it| it.address.clone()).unwrap_or_default();
@@ -49,20 +50,50 @@ where
                 Ok(turn) => turn,
                 Err(error) => return Ok(Status::from(error).into_http()),
             };
-            let mut kept = Kept(Some(turn));
-            let Ok(answer) = timeout(LOGIN_DEADLINE * 2, inner.oneshot(request)).await else {
-                let why = "the request took too long to arrive".to_owned();
-                return Ok(Status::from(ServiceError::Deadline { why }).into_http());
+            let unproved = Unproved(Arc::new(Mutex::new(Kept(Some(turn)))));
+            request.extensions_mut().insert(unproved.clone());
+            let is_late = async {
+                sleep(LOGIN_DEADLINE * 2).await;
+                unproved.holds_turn()
+            };
+            let answer = tokio::select! {
+                biased;
+                answer = inner.oneshot(request) => answer,
+                true = is_late => {
+                    let why = "the request took too long to arrive".to_owned();
+                    return Ok(Status::from(ServiceError::Deadline { why }).into_http());
+                }
             };
             // Only a call that failed has its status among its headers.
             if answer
                 .as_ref()
                 .is_ok_and(|it| !it.headers().contains_key("grpc-status"))
             {
-                kept.0 = None;
+                unproved.end();
             }
             answer
         })
+    }
+}
+
+/// The turn of a stranger's call.
+#[derive(Clone)]
+pub(crate) struct Unproved(Arc<Mutex<Kept>>);
+
+impl Unproved {
+    /// For a caller who has proved a name, and has limits of its own. Its call may then take long.
+    pub(crate) fn release<T>(request: &tonic::Request<T>) {
+        if let Some(unproved) = request.extensions().get::<Self>() {
+            unproved.end();
+        }
+    }
+
+    fn end(&self) {
+        self.0.lock().0 = None;
+    }
+
+    fn holds_turn(&self) -> bool {
+        self.0.lock().0.is_some()
     }
 }
 

@@ -1,5 +1,7 @@
 //! The header `traceparent` of W3C Trace Context.
 
+use std::fmt;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TraceParent {
     pub(crate) trace: [u8; 16],
@@ -24,6 +26,13 @@ impl TraceParent {
     }
 }
 
+impl fmt::Display for TraceParent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (trace, span) = (hex::encode(self.trace), hex::encode(self.span));
+        write!(f, "00-{trace}-{span}-{:02x}", u8::from(self.is_sampled))
+    }
+}
+
 fn bytes<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     hex::decode_to_slice(text, &mut bytes).ok().map(|()| bytes)
@@ -42,6 +51,7 @@ mod tests {
             (parent.trace, parent.span, parent.is_sampled),
             ([10; 16], [11; 8], true)
         );
+        assert_eq!(TraceParent::parse(&parent.to_string()), Some(parent));
         assert!(!read("01-T-S-02-more").unwrap().is_sampled);
         for bad in [
             "",

@@ -47,6 +47,9 @@ pub struct WebCertificate {
     pub principal: PrincipalName,
     pub common_name: String,
     pub ca: PathBuf,
+    /// In a region: the principal is a caller of home.
+    #[serde(default)]
+    pub of_home: bool,
     /// The certificates in this file, in DER.
     #[serde(skip)]
     pub authorities: Vec<Vec<u8>>,

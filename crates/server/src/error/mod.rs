@@ -4,6 +4,7 @@ mod codes;
 mod login;
 mod page_token;
 mod pending;
+mod relayed;
 mod share;
 
 use crate::time::timestamp;
@@ -17,6 +18,7 @@ use conclave_raft::RaftError;
 pub use login::LoginProblem;
 pub use page_token::PageTokenError;
 pub use pending::Pending;
+pub use relayed::Relayed;
 pub use share::ShareProblem;
 use std::fmt::Display;
 use thiserror::Error;
@@ -139,6 +141,10 @@ pub enum ServiceError {
     )]
     KekMissing(KekNumber),
     #[error(
+        "this node's HSM lacks the KEK of the site that has made the key: call another node, and see `conclave region hsm status`"
+    )]
+    HsmKekMissing,
+    #[error(
         "a handover has replaced the audit signing key, and this node signs nothing until custodians give it their new shares with \
          `conclave custody unseal`"
     )]
@@ -243,6 +249,8 @@ pub enum ServiceError {
     Switching(conclave_core::RegionName),
     #[error("{0}")]
     OnlyAtHome(String),
+    #[error("{}", .0.message)]
+    Relayed(Box<Relayed>),
     #[error("this node is stopping: try another one")]
     Stopping,
     #[error("the cluster speaks a newer format than this node: upgrade the node")]

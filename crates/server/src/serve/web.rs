@@ -11,12 +11,13 @@ use crate::limits::{
     WEB_CALLS_PER_CONNECTION_MAX, WEB_WINDOW_BYTES,
 };
 use crate::login::TokenApi;
-use crate::services::{CryptoApi, KeyApi, LinkApi, LoginApi};
+use crate::services::{CryptoApi, ForwardApi, KeyApi, LinkApi, LoginApi};
 use crate::stopping::stopped;
 use conclave_door_aws as aws;
 use conclave_door_azure as azure;
 use conclave_door_vault as vault;
 use conclave_env::{Incoming, Io};
+use conclave_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use conclave_proto::peer::v1::link_service_server::LinkServiceServer;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, StatusCode};
@@ -54,6 +55,11 @@ pub(crate) async fn web(
     let grpc = Routes::new(Strangers {
         context: context.clone(),
         inner: LinkServiceServer::new(LinkApi::new(context.clone()))
+            .max_decoding_message_size(LINK_REQUEST_BYTES_MAX),
+    });
+    let grpc = grpc.add_service(Strangers {
+        context: context.clone(),
+        inner: ForwardServiceServer::new(ForwardApi::new(context.clone()))
             .max_decoding_message_size(LINK_REQUEST_BYTES_MAX),
     });
     let grpc = Dispatcher::login(LoginApi::new(context.clone()))

@@ -49,6 +49,28 @@ impl CryptoApi {
         caller: &Caller,
         asked: wire::GenerateDataKeyRequest,
     ) -> Result<wire::GenerateDataKeyResponse, ServiceError> {
+        let (call, here) = ((caller, "generate_data_key"), |it| {
+            self.generate_here(caller, it)
+        });
+        self.0.here_or_at_home(call, asked, here).await
+    }
+
+    pub(super) async fn register_data_key(
+        &self,
+        caller: &Caller,
+        asked: wire::RegisterDataKeyRequest,
+    ) -> Result<wire::RegisterDataKeyResponse, ServiceError> {
+        let (call, here) = ((caller, "register_data_key"), |it| {
+            self.register_here(caller, it)
+        });
+        self.0.here_or_at_home(call, asked, here).await
+    }
+
+    async fn generate_here(
+        &self,
+        caller: &Caller,
+        asked: wire::GenerateDataKeyRequest,
+    ) -> Result<wire::GenerateDataKeyResponse, ServiceError> {
         check_size("aad", &asked.aad)?;
         let bytes = length(asked.length)?;
         let name = self.0.key_name(caller, &asked.key).await?;
@@ -116,7 +138,7 @@ impl CryptoApi {
             .await
     }
 
-    pub(super) async fn register_data_key(
+    async fn register_here(
         &self,
         caller: &Caller,
         asked: wire::RegisterDataKeyRequest,

@@ -5,7 +5,7 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::FIRST_USES_AT_ONCE;
 use crate::services::key::KeyApi;
-use conclave_core::{Act, Call, EncryptionContext, KeyName, Refusal, RequestId, Target};
+use conclave_core::{Act, Call, EncryptionContext, KeyName, Reason, RequestId, Target};
 use conclave_proto::v1 as wire;
 use futures::FutureExt as _;
 use futures::future::join_all;
@@ -65,10 +65,12 @@ impl CryptoApi {
             name: name.to_string(),
             ..Default::default()
         };
-        match KeyApi(self.0.clone()).create(&caller, asked).await {
+        let (keys, call) = (KeyApi(self.0.clone()), (&caller, "create_key"));
+        let here = |it| keys.create(&caller, it);
+        match self.0.here_or_at_home(call, asked, here).await {
             // Another call was faster.
-            Ok(_) | Err(ServiceError::Refused(Refusal::KeyExists(_))) => Ok(()),
-            Err(error) => Err(error),
+            Err(error) if error.reason() == Reason::KeyExists => Ok(()),
+            created => created.map(drop),
         }
     }
 }
