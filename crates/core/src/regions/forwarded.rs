@@ -42,6 +42,8 @@ pub struct ForwardedCall {
     pub attempt: u32,
     pub timeout_ms: u64,
     pub traceparent: String,
+    /// False if the answer acknowledges no revocation.
+    pub waits_for_regions: bool,
     pub topic: Topic,
     /// Each cluster has its own revisions. So if the request expects one, home expects no change after this revision of its own.
     pub unchanged_since: Revision,

@@ -11,7 +11,7 @@ use crate::error::ServiceError;
 use crate::limits::{DEADLINE_MAX, FORWARD_BURST, FORWARD_CALLS_MAX, FORWARD_INTERVAL};
 use conclave_core::regions::ForwardedCall;
 use conclave_core::{Authentication, Fingerprint, Reason, Refusal};
-use conclave_door_kit::has_reason;
+use conclave_door_kit::{WithoutWaiting, has_reason};
 use conclave_env::Turns;
 use conclave_proto::Presented;
 use conclave_proto::peer::v1::forward_service_server::ForwardService;
@@ -233,6 +233,9 @@ fn presented(call: &ForwardedCall, deadline: Instant) -> Presented {
     }
     let (mut presented, ()) = Presented::split(request);
     presented.set_attempt(call.attempt);
+    if !call.waits_for_regions {
+        presented.attach(WithoutWaiting);
+    }
     presented.attach(Party::new(
         call.principal.clone(),
         authentication(call),

@@ -310,6 +310,7 @@ impl Errand<'_> {
                 .traceparent
                 .map(|it| it.to_string())
                 .unwrap_or_default(),
+            waits_for_regions: caller.waits_for_regions,
             topic: topic.clone(),
             unchanged_since: route.unchanged_since.unwrap_or_default(),
             method: self.method.to_owned(),

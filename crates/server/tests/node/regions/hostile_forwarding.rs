@@ -123,6 +123,7 @@ impl Hostile {
             attempt: 0,
             timeout_ms: 5_000,
             traceparent: String::new(),
+            waits_for_regions: true,
             topic: Topic::Keys(keyring("demo")),
             unchanged_since: Revision(0),
             method: method.to_owned(),
