@@ -1,5 +1,6 @@
 //! The changes that a write can make. `Change::describe` says everything about a change except how it is carried out.
 
+mod impact;
 mod parts;
 
 use crate::access::{ApprovalStep, ConsoleStep, LoginStep, RulesChange};

@@ -8,6 +8,7 @@ use crate::access::Access;
 use crate::algorithm::Protection;
 use crate::entry::Entry;
 use crate::ids::{KeyId, TimeMs, VersionNumber};
+use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::limits::SHARED_KEY_BYTES_MAX;
 use crate::names::KeyName;
@@ -72,15 +73,34 @@ impl Keys {
     }
 }
 
+impl Key {
+    /// Whether the primary version protects data while the next one is held back.
+    pub(crate) fn has_usable_primary(&self) -> bool {
+        let primary = self.versions.get(self.info.primary);
+        !self.info.is_held_back(self.info.primary) && primary.is_some_and(|it| it.state.protects())
+    }
+}
+
 impl KeyInfo {
     /// Whether this cluster is a region, and has the key from its home.
     pub fn is_of_home(&self) -> bool {
         self.fields().later.is_of_home
     }
 
-    /// The version that becomes primary when all regions have it.
+    /// The version that becomes primary when all regions have it. For a new key that waits for a second site, it is primary already.
     pub fn next_primary(&self) -> Option<VersionNumber> {
         self.fields().later.next_primary
+    }
+
+    /// Whether the version waits for the regions.
+    pub(crate) fn is_held_back(&self, number: VersionNumber) -> bool {
+        self.next_primary()
+            .is_some_and(|next| number > self.primary || next == self.primary)
+    }
+
+    /// Makes all versions of a new key wait for a second site.
+    pub(super) fn hold_back_all(&mut self) {
+        self.fields_mut().later.next_primary = Some(self.primary);
     }
 
     pub fn promote(&mut self) {
@@ -90,21 +110,28 @@ impl KeyInfo {
 
     /// Takes back a new primary version that the regions lack.
     pub(super) fn hold_back(&mut self, primary: VersionNumber, next: Option<VersionNumber>) {
-        if self.primary > primary.max(next.unwrap_or_default()) || self.next_primary().is_some() {
+        let waits = self.next_primary().is_some();
+        if waits && next == Some(primary) {
+            self.hold_back_all();
+        } else if waits || self.primary > primary.max(next.unwrap_or_default()) {
             self.fields_mut().later.next_primary = next.max(Some(self.primary));
             self.primary = primary;
         }
     }
 }
 
-/// `more_bytes` is room for another version.
-pub(crate) fn check_shareable(key: &Key, more_bytes: usize) -> Result<(), RegionRefusal> {
+/// `more_bytes` is room for another version. From level 4, a key of protection HSM depends on the sites (`State::check_hsm_keks`).
+pub(crate) fn check_shareable(
+    key: &Key,
+    more_bytes: usize,
+    level: Level,
+) -> Result<(), RegionRefusal> {
     let (info, name) = (&key.info, || key.info.name.clone());
     if key.bytes().saturating_add(more_bytes) > SHARED_KEY_BYTES_MAX {
         Err(RegionRefusal::TooLarge(name()))
     } else if info.state == KeyState::Destroyed {
         Ok(())
-    } else if info.protection == Protection::Hsm {
+    } else if info.protection == Protection::Hsm && level < Level::FOURTH {
         Err(RegionRefusal::InHsm(name()))
     } else if info.fields().origin == Origin::Lent {
         Err(RegionRefusal::Lent(name()))

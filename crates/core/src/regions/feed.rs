@@ -31,6 +31,18 @@ pub(super) struct Feed {
     pub(super) marks: Marks,
     pub(super) revisions: BTreeMap<Item, Revision>,
     in_order: BTreeSet<(Revision, Item)>,
+    harmless: Harmless,
+}
+
+/// The changes after the first revision, up to the second, have taken no right away. It has no row, so a node that has loaded the state
+/// knows less and waits longer, and `apply` must decide nothing by it.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+struct Harmless(Revision, Revision);
+
+impl PartialEq for Harmless {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +62,17 @@ pub(super) struct Page<'a> {
 }
 
 impl Feed {
+    /// The last change that may have taken a right away.
+    pub(super) fn revoked(&self) -> Revision {
+        let (Harmless(after, through), changed) = (self.harmless, self.marks.changed);
+        if through == changed { after } else { changed }
+    }
+
+    /// Call this before the marks get the change.
+    pub(super) fn classify(&mut self, now: Revision, is_harmless: bool) {
+        self.harmless = Harmless(if is_harmless { self.revoked() } else { now }, now);
+    }
+
     pub(super) fn put(&mut self, item: Item, revision: Revision) {
         if let Some(earlier) = self.revisions.insert(item, revision) {
             self.in_order.remove(&(earlier, item));

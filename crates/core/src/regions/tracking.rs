@@ -6,7 +6,8 @@ use super::feed::Item;
 use crate::access::{Access, Logins};
 use crate::entry::Entry;
 use crate::ids::{DataKeyId, KeyId, Revision};
-use crate::keys::Keys;
+use crate::keys::{Key, Keys};
+use crate::level::Level;
 use crate::limits::TICK_WORK_MAX;
 use crate::names::KeyringName;
 use crate::rows::Table;
@@ -19,7 +20,7 @@ impl Regions {
     pub(crate) fn track(
         &mut self,
         shared: &mut Shared,
-        (now, first_row): (Revision, usize),
+        (now, first_row, is_harmless): (Revision, usize, bool),
         (access, logins, keys): (&Access, &Logins, &Keys),
     ) {
         let deleted = std::mem::take(&mut shared.deleted_data_keys);
@@ -62,11 +63,15 @@ impl Regions {
             changed.entry(keyring.clone()).or_insert(rules);
         }
         for (keyring, revision) in changed {
+            if let Some(feed) = self.feeds.get_mut(&keyring).filter(|_| revision == now) {
+                feed.classify(now, is_harmless);
+            }
             self.mark(shared, &keyring, revision);
         }
     }
 
-    /// Makes new versions primary when each region has them, or has lost its lease.
+    /// Makes new versions primary when each region has them, or has lost its lease. A key that has no other version to protect with waits
+    /// only for its second site.
     pub(crate) fn promote(
         &self,
         shared: &mut Shared,
@@ -74,9 +79,13 @@ impl Regions {
         access: &Access,
         keys: &mut Keys,
     ) {
-        let is_ready = |key: &&crate::Key| {
-            let scope = Scope::Keyring(key.info.name.keyring());
-            self.unsettled(&scope, key.info.revision).next().is_none()
+        let knows_stops = shared.level >= Level::FOURTH;
+        let is_ready = |key: &&Key| {
+            let (keyring, revision) = (key.info.name.keyring(), key.info.revision);
+            let has_second_site = !self.lacks_second_site(&keyring, revision);
+            let scope = Scope::Keyring(keyring);
+            let is_everywhere = self.unsettled(&scope, revision).next().is_none();
+            has_second_site && (is_everywhere || (knows_stops && !key.has_usable_primary()))
         };
         let ready = keys.with_next_primary().filter(is_ready);
         let ready = ready.take(TICK_WORK_MAX).map(|key| key.info.name.clone());
@@ -87,8 +96,7 @@ impl Regions {
 
     /// The revision up to which all regions have the keyring. `None` if it has no open share.
     pub(super) fn confirmed_by_all(&self, keyring: &KeyringName) -> Option<Revision> {
-        let shares = self.links.values().filter_map(|it| it.shares.get(keyring));
-        let open = shares.filter(|it| it.is_open());
+        let open = self.open_shares(keyring);
         open.map(|it| it.leases.confirmed()).min()
     }
 }

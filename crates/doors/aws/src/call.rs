@@ -43,8 +43,8 @@ impl<'a> Call<'a> {
         self.read_key(reference, false).await
     }
 
-    /// Like [`Self::read`], but waits for no region. The change that follows does.
-    pub(crate) async fn read_to_change(
+    /// Like [`Self::read`], but waits for no region: a change or a use follows.
+    pub(crate) async fn read_at_once(
         &self,
         reference: &KeyReference,
     ) -> Result<v1::Key, DoorError> {
@@ -77,7 +77,7 @@ impl<'a> Call<'a> {
         &self,
         reference: &KeyReference,
     ) -> Result<v1::Key, DoorError> {
-        let key = self.read_to_change(reference).await?;
+        let key = self.read_at_once(reference).await?;
         if key.state() == KeyState::DestroyScheduled {
             return Err(wrong_state(&key));
         }
@@ -90,7 +90,7 @@ impl<'a> Call<'a> {
         reference: &KeyReference,
         algorithm: &'static str,
     ) -> Result<v1::Key, DoorError> {
-        let key = self.read(reference).await?;
+        let key = self.read_at_once(reference).await?;
         if !Spec::of(key.algorithm()).is_some_and(|it| it.offered(&key).contains(&algorithm)) {
             return Err(DoorError::KeyUsage(algorithm));
         }

@@ -6,7 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_door_kit::json::Json;
 use conclave_door_kit::optimistic::OptimisticRead;
-use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, has_reason, json};
+use conclave_door_kit::{
+    Answer, Crypto, Keys, Proof, Visit, WebDoor, WithoutWaiting, has_reason, json,
+};
 use conclave_proto::Reason;
 use conclave_proto::v1::{self, Algorithm, KeyState};
 use http::request::Parts;
@@ -258,6 +260,9 @@ impl WebDoor for Door {
 
     async fn answer(&self, mut visit: Visit) -> Answer {
         let is_use = visit.head.uri.path().ends_with("wrapkey");
+        if is_use {
+            visit.caller.attach(WithoutWaiting);
+        }
         let read = is_use.then(|| OptimisticRead::begin(&mut visit.caller));
         loop {
             let answer = self.translate(&visit).await;

@@ -7,7 +7,7 @@ use crate::route::{self, Action, Route};
 use crate::{logins, reply, system};
 use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_door_kit::tokens::Tokens;
-use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor};
+use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, WithoutWaiting};
 use http::request::Parts;
 use std::time::SystemTime;
 use tonic::Status;
@@ -88,10 +88,11 @@ impl WebDoor for Door {
 
     async fn answer(&self, mut visit: Visit) -> Answer {
         visit.caller.attach(LongInputs);
-        let is_use = matches!(
-            Route::parse(&visit.head),
-            Ok(Route::Key { action, .. }) if action.reads_before_use()
-        );
+        let route = Route::parse(&visit.head);
+        let is_use = matches!(&route, Ok(Route::Key { action, .. }) if action.reads_before_use());
+        if route.is_ok_and(|it| it.uses_or_creates()) {
+            visit.caller.attach(WithoutWaiting);
+        }
         let read = is_use.then(|| OptimisticRead::begin(&mut visit.caller));
         loop {
             let answer = self.serve(&visit).await;

@@ -124,7 +124,15 @@ fn states(
     let suspended_below = key_view::noted_number(key, MIN_ENCRYPTION_VERSION).max(disabled_below);
     let decryption = decryption.unwrap_or_else(|| key_view::min_decryption_version(key));
     let encryption = encryption.unwrap_or_else(|| key_view::min_encryption_version(key));
-    if decryption.max(encryption) > key.primary_version {
+    // A version that waits for a region becomes the primary one when the versions before it are stopped.
+    let active = key
+        .versions
+        .iter()
+        .filter(|it| it.state() == KeyState::Active);
+    let latest = active
+        .map(|it| it.number)
+        .fold(key.primary_version, u32::max);
+    if decryption.max(encryption) > latest {
         let why = "it is greater than the latest key version";
         return Err(DoorError::invalid("minimum version", why));
     }

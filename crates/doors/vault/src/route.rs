@@ -102,6 +102,26 @@ pub(crate) enum Action<'a> {
     Verify { hash: Option<&'a str> },
 }
 
+impl Route<'_> {
+    /// Whether the answer is no acknowledgement that a key is stopped or gone.
+    pub(crate) fn uses_or_creates(&self) -> bool {
+        let Self::Key { action, .. } = self else {
+            return matches!(self, Self::Secret { .. });
+        };
+        action.reads_before_use()
+            || matches!(
+                action,
+                Action::Encrypt
+                    | Action::Decrypt
+                    | Action::Csr
+                    | Action::Create
+                    | Action::Rotate
+                    | Action::Import
+                    | Action::ImportVersion
+            )
+    }
+}
+
 impl Action<'_> {
     pub(crate) fn reads_before_use(self) -> bool {
         matches!(

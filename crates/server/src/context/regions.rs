@@ -2,14 +2,13 @@
 
 use super::NodeContext;
 use crate::callers::Caller;
-use crate::error::{Pending, ServiceError};
-use crate::limits::{PENDING_ANSWER_MAX, REGIONS_LOOK_PAUSE};
+use crate::error::ServiceError;
+use crate::limits::REGIONS_LOOK_PAUSE;
 use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
 use conclave_core::{
-    Act, ClusterId, KeyringName, Later, Level, Refusal, RegionName, Revision, Scope, State, Target,
-    TimeMs, UptimeMs, UseRecord, Written,
+    ClusterId, KeyringName, Later, Level, Refusal, Revision, State, TimeMs, UptimeMs, UseRecord,
 };
 use conclave_crypto::link::RegionKeys;
 use conclave_raft::Replica;
@@ -31,6 +30,8 @@ pub(crate) struct Links {
     pub(crate) keeps_keys: AtomicBool,
     /// Why the last announcement to the other site has failed.
     pub(crate) announcing: Mutex<Option<String>>,
+    /// In a region: the connection on which home has last taken a change.
+    pub(crate) home_line: Mutex<Option<super::HomeLine>>,
     /// At home, by [`Share::key`].
     pub(crate) watches: Mutex<BTreeMap<(Revision, u16), Watch>>,
 }
@@ -159,87 +160,6 @@ impl NodeContext {
             later: Later::default(),
         };
         Ok((offer, keys))
-    }
-
-    /// At home: waits until no region can miss a change of the scope that this node has applied. So it may be acknowledged (P1).
-    pub(crate) async fn await_regions(
-        &self,
-        caller: &Caller,
-        scope: &Scope,
-    ) -> Result<(), ServiceError> {
-        let replica = self.replica.get()?;
-        let through = Revision(replica.applied().borrow().0);
-        self.await_change(caller, &replica, scope, through).await
-    }
-
-    /// Like [`Self::await_regions`], but a new version is also the primary one everywhere afterwards.
-    pub(crate) async fn await_written(
-        &self,
-        caller: &Caller,
-        scope: &Scope,
-        written: &mut Written,
-    ) -> Result<(), ServiceError> {
-        self.await_regions(caller, scope).await?;
-        let Written::Key(view) = written else {
-            return Ok(());
-        };
-        while let Some(number) = view.info.next_primary() {
-            let is_primary = |state: &State| {
-                state
-                    .keys()
-                    .by_id(view.info.id)
-                    .is_none_or(|it| it.info.primary >= number)
-            };
-            if self.replica.get()?.with_state(is_primary) {
-                view.info.promote();
-            } else if Instant::now() < caller.deadline {
-                sleep(REGIONS_LOOK_PAUSE).await;
-            } else {
-                return Err(ServiceError::Pending(Vec::new()));
-            }
-            self.await_regions(caller, scope).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn await_change(
-        &self,
-        caller: &Caller,
-        replica: &Replica,
-        scope: &Scope,
-        through: Revision,
-    ) -> Result<(), ServiceError> {
-        // The caller must get the reason before its own time ends.
-        let spare =
-            (caller.deadline.saturating_duration_since(Instant::now()) / 4).min(PENDING_ANSWER_MAX);
-        let has_settled =
-            |state: &State| state.regions().unsettled(scope, through).next().is_none();
-        if until(replica, caller.deadline - spare, has_settled).await {
-            return Ok(());
-        }
-        let pending =
-            |(region, keyring, share, change): (&RegionName, &KeyringName, &Share, Revision)| {
-                Pending {
-                    region: region.clone(),
-                    keyring: keyring.clone(),
-                    left_ms: self.wait_left_ms(share, change),
-                }
-            };
-        replica.with_state(|state| {
-            let mut all: Vec<_> = state
-                .regions()
-                .unsettled(scope, through)
-                .map(pending)
-                .collect();
-            if all.is_empty() {
-                return Ok(());
-            }
-            // Anybody can ask for a data key that does not exist.
-            if *scope == Scope::All && caller.may(state, Act::ReadAudit, Target::CLUSTER).is_err() {
-                all.clear();
-            }
-            Err(ServiceError::Pending(all))
-        })
     }
 
     /// At home: the regions that may hold a lease, each with the longest time that is left.

@@ -10,7 +10,7 @@ use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
 use conclave_core::{
-    Actor, Body, Change, Command, Later, Level, Outcome, Refusal, RequestId, Scope, State, Write,
+    Actor, Body, Change, Command, Impact, Later, Level, Outcome, Refusal, RequestId, State, Write,
     Written,
 };
 use conclave_raft::Replica;
@@ -27,13 +27,13 @@ impl NodeContext {
         caller: &Caller,
         change: &Change,
     ) -> Result<Option<Written>, ServiceError> {
-        match self.check_write(caller, change).await? {
-            Some(earlier) => self
-                .settled(caller, change.reach(), Ok(earlier))
-                .await
-                .map(Some),
-            None => Ok(None),
-        }
+        let Some(earlier) = self.check_write(caller, change).await? else {
+            let replica = self.replica.get()?;
+            replica.with_state(|state| self.check_second_site_for(state, change))?;
+            return Ok(None);
+        };
+        let impact = self.impact_of(change)?;
+        self.settled(caller, impact, Ok(earlier)).await.map(Some)
     }
 
     async fn check_write(
@@ -71,15 +71,15 @@ impl NodeContext {
             return Ok(earlier);
         }
         let (mut stopwatch, operation) = (self.telemetry.begin(caller), change.operation());
-        let reach = change.reach();
+        let impact = self.impact_of(&change)?;
         let written = self.propose_for(caller, change).boxed().await;
-        let written = self.settled(caller, reach, written).await;
+        let written = self.settled(caller, impact, written).await;
         stopwatch.lap(Stage::Write);
         stopwatch.end(operation, written.as_ref().err());
         written
     }
 
-    /// Commits the changes one after another, and only then waits for the regions. So no silent region leaves them half made. The first
+    /// Commits changes of one key one after another, and only then waits for the regions. So no silent region leaves them half made. The first
     /// has the caller's request id, if `is_repeatable`. Returns the last answer.
     pub(crate) async fn write_all(
         &self,
@@ -87,7 +87,13 @@ impl NodeContext {
         changes: Vec<Change>,
         is_repeatable: bool,
     ) -> Result<Option<Written>, ServiceError> {
-        let (mut last, mut reach) = (None, None);
+        let first = changes.first().map(|it| self.impact_of(it)).transpose()?;
+        // The caller has left out the steps that an earlier attempt has made.
+        let impact = first.flatten().map(|it| Impact {
+            may_revoke: true,
+            ..it
+        });
+        let mut last = None;
         for change in changes {
             let other = caller.with_request(RequestId(self.env.entropy.draw()));
             let caller = if is_repeatable && last.is_none() {
@@ -95,7 +101,6 @@ impl NodeContext {
             } else {
                 &other
             };
-            reach = change.reach();
             let written = match self.check_write(caller, &change).await {
                 Ok(None) => self.propose_for(caller, change).boxed().await,
                 Ok(Some(earlier)) => Ok(earlier),
@@ -105,35 +110,28 @@ impl NodeContext {
             last = Some(written.map_err(|it| if has_begun { it.after_commit() } else { it })?);
         }
         match last {
-            Some(written) => self.settled(caller, reach, Ok(written)).await.map(Some),
+            Some(written) => self.settled(caller, impact, Ok(written)).await.map(Some),
             None => Ok(None),
         }
     }
 
-    /// Holds an answer back until the regions cannot miss its change. Callers take some refusals for "it is so already".
+    fn impact_of(&self, change: &Change) -> Result<Option<Impact>, ServiceError> {
+        let replica = self.replica.get()?;
+        Ok(replica.with_state(|state| state.impact_of(change)))
+    }
+
+    /// Holds an answer back for the regions, if there are any.
     async fn settled(
         &self,
         caller: &Caller,
-        reach: Option<Scope>,
-        mut answer: Result<Written, ServiceError>,
+        impact: Option<Impact>,
+        answer: Result<Written, ServiceError>,
     ) -> Result<Written, ServiceError> {
         let has_regions = |it: Replica| it.with_state(|state| !state.regions().links().is_empty());
-        let Some(scope) = reach.filter(|_| self.replica.any().is_none_or(has_regions)) else {
-            return answer;
-        };
-        match &mut answer {
-            Ok(written) => self.await_written(caller, &scope, written).boxed().await?,
-            Err(ServiceError::Refused(
-                Refusal::WrongState { .. }
-                | Refusal::Destroyed(_)
-                | Refusal::RuleNotFound(_)
-                | Refusal::AliasNotFound(_)
-                | Refusal::DataKeyNotFound(_)
-                | Refusal::DataKey(_),
-            )) => self.await_regions(caller, &scope).boxed().await?,
-            Err(_) => {}
+        match impact.filter(|_| self.replica.any().is_none_or(has_regions)) {
+            Some(impact) => self.acknowledge(caller, &impact, answer).boxed().await,
+            None => answer,
         }
-        answer
     }
 
     /// Commits a change, and waits until this node has applied it. Once the change is committed, no error says that

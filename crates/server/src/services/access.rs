@@ -8,13 +8,16 @@ use crate::error::{PageTokenError, ServiceError};
 use conclave_core::access::{ApprovalStep, ConsoleStep};
 use conclave_core::limits::SIGNATURE_BYTES_MAX;
 use conclave_core::refusal::Malformation;
+use conclave_core::regions::Extent;
 use conclave_core::{
     Access, Act, Call, Change, Forbidden, KeyringName, PrincipalName, ProposalId, Refusal,
     Revision, Rule, RulesChange, Scope, Standing, State, Target, Written,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, access_service_server::AccessService};
+use futures::TryFutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -24,14 +27,12 @@ const RULES: [u8; 16] = *b"the access rules";
 
 pub(crate) struct AccessApi(pub(crate) Arc<NodeContext>);
 
-#[tonic::async_trait]
-impl AccessService for AccessApi {
-    async fn change_rules(
+impl AccessApi {
+    async fn change(
         &self,
-        request: Request<wire::ChangeRulesRequest>,
-    ) -> Result<Response<wire::ChangeRulesResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::ChangeRulesRequest,
+    ) -> Result<wire::ChangeRulesResponse, ServiceError> {
         let change = RulesChange {
             add: rules("add", &asked.add)?,
             remove: rules("remove", &asked.remove)?,
@@ -39,10 +40,23 @@ impl AccessService for AccessApi {
             ..RulesChange::default()
         };
         if !change.is_well_formed() {
-            return Err(ServiceError::from(Refusal::Malformed(Malformation::Rules)).into());
+            return Err(Refusal::Malformed(Malformation::Rules).into());
         }
-        self.0.write(&caller, Change::Rules(change)).await?;
-        Ok(Response::new(wire::ChangeRulesResponse {}))
+        self.0.write(caller, Change::Rules(change)).await?;
+        Ok(wire::ChangeRulesResponse {})
+    }
+}
+
+#[tonic::async_trait]
+impl AccessService for AccessApi {
+    async fn change_rules(
+        &self,
+        request: Request<wire::ChangeRulesRequest>,
+    ) -> Result<Response<wire::ChangeRulesResponse>, Status> {
+        let caller = self.0.admit(&request)?;
+        let (call, here) = ((&caller, "change_rules"), |it| self.change(&caller, it));
+        let answer = self.0.here_or_at_home(call, request.into_inner(), here);
+        Ok(Response::new(answer.await?))
     }
 
     async fn list_rules(
@@ -58,14 +72,18 @@ impl AccessService for AccessApi {
         let page = || replica.with_state(|state| list(state, &caller, &asked));
         let page = parallel::long(&caller.asker(), page).await??;
         if asked.wait_for_regions {
+            // In a standby, only home knows of the other regions.
+            let here = |_| ready(Ok(wire::ListRulesResponse::default()));
+            let at_home = self
+                .0
+                .here_or_at_home((&caller, "list_rules"), asked.clone(), here);
+            at_home.await?;
             // Only somebody who sees the keyring's rules may learn who has the keyring.
             let keyring = KeyringName::new(&asked.keyring)
                 .ok()
                 .filter(|_| page.revision > 0);
-            let waited = self
-                .0
-                .await_regions(&caller, &keyring.map_or(Scope::All, Scope::Keyring))
-                .await;
+            let extent = keyring.map_or(Extent::Scope(Scope::All), Extent::keyring);
+            let waited = self.0.await_regions(&caller, &extent).await;
             waited.map_err(ServiceError::of_read)?;
         }
         Ok(Response::new(page))
@@ -107,8 +125,14 @@ impl AccessService for AccessApi {
         request: Request<wire::GrantRequest>,
     ) -> Result<Response<wire::GrantResponse>, Status> {
         let caller = self.0.admit(&request)?;
-        self.add_grant(&caller, request.into_inner().grant).await?;
-        Ok(Response::new(wire::GrantResponse {}))
+        let here = |it: wire::GrantRequest| {
+            let added = self.add_grant(&caller, it.grant);
+            added.map_ok(|()| wire::GrantResponse {})
+        };
+        let answer = self
+            .0
+            .here_or_at_home((&caller, "grant"), request.into_inner(), here);
+        Ok(Response::new(answer.await?))
     }
 
     async fn revoke(
@@ -116,9 +140,14 @@ impl AccessService for AccessApi {
         request: Request<wire::RevokeRequest>,
     ) -> Result<Response<wire::RevokeResponse>, Status> {
         let caller = self.0.admit(&request)?;
-        self.remove_grant(&caller, request.into_inner().grant)
-            .await?;
-        Ok(Response::new(wire::RevokeResponse {}))
+        let here = |it: wire::RevokeRequest| {
+            let removed = self.remove_grant(&caller, it.grant);
+            removed.map_ok(|()| wire::RevokeResponse {})
+        };
+        let answer = self
+            .0
+            .here_or_at_home((&caller, "revoke"), request.into_inner(), here);
+        Ok(Response::new(answer.await?))
     }
 
     async fn list_grants(
@@ -200,9 +229,9 @@ impl AccessService for AccessApi {
         request: Request<wire::RefreshIssuerRequest>,
     ) -> Result<Response<wire::Issuer>, Status> {
         let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.refresh(&caller, request.into_inner()).await?,
-        ))
+        let (call, here) = ((&caller, "refresh_issuer"), |it| self.refresh(&caller, it));
+        let answer = self.0.here_or_at_home(call, request.into_inner(), here);
+        Ok(Response::new(answer.await?))
     }
 
     async fn draw_credential(
@@ -210,7 +239,10 @@ impl AccessService for AccessApi {
         request: Request<wire::DrawCredentialRequest>,
     ) -> Result<Response<wire::DrawCredentialResponse>, Status> {
         let caller = self.0.admit(&request)?;
-        Ok(Response::new(self.draw(&caller, request.get_ref()).await?))
+        let (call, asked) = ((&caller, "draw_credential"), request.get_ref());
+        let here = |_| self.draw(&caller, asked);
+        let answer = self.0.here_or_at_home(call, asked.clone(), here);
+        Ok(Response::new(answer.await?))
     }
 
     async fn invite_passkey(

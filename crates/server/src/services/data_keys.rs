@@ -10,9 +10,11 @@ use crate::callers::{Caller, parallel};
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::DATA_KEYS_SEEN_PER_PAGE;
 use conclave_core::Keys;
+use conclave_core::limits::LEASE_MS;
+use conclave_core::regions::Extent;
 use conclave_core::{
     Act, Change, DataKey, DataKeyChange, DataKeyId, Denial, KeyName, Labels, Later, LifeStep,
-    Revision, Scope, State, TimeMs, VersionNumber,
+    Revision, State, TimeMs, VersionNumber,
 };
 use conclave_proto::v1 as wire;
 
@@ -147,24 +149,26 @@ impl KeyApi {
             let found = found.and_then(|it| Some((it, &state.keys().by_id(it.key)?.info.name)));
             let (found, name) = found.ok_or(ServiceError::UnknownDataKey(id))?;
             caller.may(state, Act::ReadKey, state.keys().target(name))?;
-            let is_stopped = found
-                .life()
-                .is_some_and(|it| it.compromised_at.or(it.deactivate_at).is_some());
-            let stopped = is_stopped.then(|| (Scope::Keyring(name.keyring()), found.revision));
+            // No lease without this date lasts until a later one.
+            let soon = TimeMs(self.now(state).0.saturating_add(*LEASE_MS.end()));
+            let is_stopped = found.life().is_some_and(|it| {
+                it.compromised_at.is_some() || it.deactivate_at.is_some_and(|at| at <= soon)
+            });
+            let stopped = is_stopped.then(|| (Extent::keyring(name.keyring()), found.revision));
             Ok((convert::data_key(name, id, found, self.now(state)), stopped))
         });
         // Who sees that a data key is stopped or gone takes this for an acknowledgement.
         match &found {
             _ if consistency != wire::ReadConsistency::Linearizable => {}
-            Ok((_, Some((scope, revision)))) => {
+            Ok((_, Some((extent, revision)))) => {
                 self.0
-                    .await_change(caller, &replica, scope, *revision)
+                    .await_regions_through(caller, extent, *revision)
                     .await
                     .map_err(ServiceError::of_read)?;
             }
             Err(ServiceError::UnknownDataKey(_)) => {
                 self.0
-                    .await_regions(caller, &Scope::All)
+                    .await_regions(caller, &Extent::DataKey(id))
                     .await
                     .map_err(ServiceError::of_read)?;
             }
@@ -195,9 +199,9 @@ impl KeyApi {
         if !wanted.unique_label.is_empty() {
             let found = replica.with_state(page)?;
             if found.data_keys.is_empty() && consistency == wire::ReadConsistency::Linearizable {
-                let scope = Scope::Keyring(wanted.key.keyring());
+                let extent = Extent::keyring(wanted.key.keyring());
                 self.0
-                    .await_regions(caller, &scope)
+                    .await_regions(caller, &extent)
                     .await
                     .map_err(ServiceError::of_read)?;
             }
@@ -226,8 +230,9 @@ impl KeyApi {
             }
         };
         let other = Some(&asked.take_from).filter(|it| !it.is_empty());
+        let id = convert::data_key_id(&asked.data_key_id)?;
         let change = DataKeyChange {
-            id: convert::data_key_id(&asked.data_key_id)?,
+            id,
             expected: Some(Revision(asked.expected_revision)).filter(|it| it.0 != 0),
             take_from: other.map(|it| convert::data_key_id(it)).transpose()?,
             set: convert::labels(asked.set)?,
@@ -235,9 +240,19 @@ impl KeyApi {
             step,
             later: Later(()),
         };
-        self.0
-            .write(caller, Change::DataKey(Box::new(change)))
-            .await?;
+        let change = Change::DataKey(Box::new(change));
+        let stops = matches!(
+            step,
+            Some(LifeStep::Deactivate(None) | LifeStep::MarkCompromised)
+        );
+        // A data key that has changed counts as one that a second site has.
+        if !stops
+            && self.0.replica.get()?.with_state(State::has_second_sites)
+            && self.0.authorise(caller, &change).await?.is_none()
+        {
+            self.0.await_second_site_of_data_key(caller, id).await?;
+        }
+        self.0.write(caller, change).await?;
         Ok(wire::ChangeDataKeyResponse {})
     }
 

@@ -5,6 +5,7 @@ use super::convert;
 use crate::callers::{Caller, parallel};
 use crate::error::ServiceError;
 use conclave_core::access::grant::{Grant, ROLES};
+use conclave_core::regions::Extent;
 use conclave_core::{Act, Change, Refusal, Rule, Scope, State, Target};
 use conclave_proto::v1 as wire;
 use std::collections::BTreeSet;
@@ -38,7 +39,7 @@ impl AccessApi {
             // Somebody may just have revoked it.
             return self
                 .0
-                .await_regions(caller, &grant.rule().scope.home())
+                .await_regions(caller, &Extent::Scope(grant.rule().scope.home()))
                 .await;
         };
         match self.0.write(caller, Change::Rules(change)).await {

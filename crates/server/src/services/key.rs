@@ -5,14 +5,15 @@ use super::published::signer_of_tokens;
 use super::updates::ExpectedVersion;
 use crate::callers::Caller;
 use crate::callers::optimistic::seen;
-use crate::context::NodeContext;
+use crate::context::{NodeContext, second_site};
 use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use crate::material::VersionPlace;
+use conclave_core::regions::Extent;
 use conclave_core::{
-    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, Scope, State,
-    Transition, Wrapped, Written,
+    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, State, Transition,
+    Wrapped, Written,
 };
 use conclave_proto::v1::{self as wire, key_service_server::KeyService};
 use std::sync::Arc;
@@ -43,7 +44,8 @@ impl KeyApi {
         let change = if spec.later.origin == Origin::Lent {
             asked
         } else {
-            let place = VersionPlace::first(id, &spec, context.level()?);
+            let replica = context.replica.get()?;
+            let place = replica.with_state(|state| VersionPlace::first(id, &spec, state));
             with(
                 unsealed
                     .generate(&context.env, place, &caller.asker())
@@ -215,6 +217,7 @@ impl KeyApi {
                     name: name.clone(),
                     version,
                 })?;
+            second_site::check_version(state, &key.info, version)?;
             let (name, algorithm) = (name.clone(), key.info.algorithm);
             let public = found.public.as_deref().ok_or_else(|| {
                 if algorithm.purpose().has_public_key() {
@@ -267,7 +270,7 @@ impl KeyApi {
             consistency == wire::ReadConsistency::Linearizable && !asked.without_waiting
         }) {
             self.0
-                .await_change(caller, &replica, &Scope::Keyring(name.keyring()), revision)
+                .await_regions_through(caller, &Extent::keyring(name.keyring()), revision)
                 .await
                 .map_err(ServiceError::of_read)?;
         }
@@ -286,8 +289,9 @@ macro_rules! calls {
             ) -> Result<Response<wire::$Response>, Status> {
                 let caller = self.0.admit(&request)?;
                 caller.check_no_optimistic_read()?;
-                let answer = KeyApi::$work(self, &caller, request.into_inner() $(, $more)?).await?;
-                Ok(Response::new(answer))
+                let here = |asked| KeyApi::$work(self, &caller, asked $(, $more)?);
+                let call = (&caller, stringify!($call));
+                Ok(Response::new(self.0.here_or_at_home(call, request.into_inner(), here).await?))
             })+
         }
     };

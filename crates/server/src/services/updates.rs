@@ -8,9 +8,10 @@ use crate::error::ServiceError;
 use crate::material::VersionPlace;
 use conclave_core::limits::VERSIONS_PER_KEY_MAX;
 use conclave_core::refusal::{ChangedRefusal, NameRefusal};
+use conclave_core::regions::Extent;
 use conclave_core::{
-    Act, Change, ExpectedKey, Goal, KeyId, KeyName, KeyState, KeyUpdate, Level, NewRotation,
-    Refusal, Revision, Scope, VersionNumber, Written,
+    Act, Change, ExpectedKey, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate, Level,
+    NewRotation, Refusal, Revision, VersionNumber,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::{KMIP_KEY, v1 as wire};
@@ -150,11 +151,13 @@ impl KeyApi {
                 expected.check(key).map_err(Refusal::from)?;
                 Ok::<_, ServiceError>(state.keys().view(key))
             })??;
-        let mut written = Written::from(view);
-        self.0
-            .await_written(caller, &Scope::Keyring(name.keyring()), &mut written)
-            .await?;
-        self.key_of(written)
+        let impact = Impact {
+            extent: Extent::keyring(name.keyring()),
+            may_revoke: true,
+            material: None,
+        };
+        let settled = self.0.acknowledge(caller, &impact, Ok(view.into()));
+        self.key_of(settled.await?)
     }
 
     fn update_of(

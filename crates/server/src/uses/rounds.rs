@@ -3,8 +3,8 @@
 
 use super::run::AnyUse;
 use crate::callers::Caller;
-use crate::context::{NodeContext, tombstones};
-use crate::error::ServiceError::{self, UnknownDataKey, UnknownKeyId};
+use crate::context::{NodeContext, second_site, tombstones};
+use crate::error::ServiceError::{self, NoSecondSite, UnknownDataKey, UnknownKeyId};
 use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
 use crate::material::Unsealed;
 use crate::telemetry::{Stage, Stopwatch};
@@ -46,7 +46,10 @@ impl<'a> Running<'a> {
 fn is_about_existence(error: &ServiceError) -> bool {
     matches!(
         error,
-        UnknownKeyId(_) | UnknownDataKey(_) | ServiceError::Refused(Refusal::DataKey(_))
+        UnknownKeyId(_)
+            | UnknownDataKey(_)
+            | NoSecondSite(_)
+            | ServiceError::Refused(Refusal::DataKey(_))
     )
 }
 
@@ -264,6 +267,7 @@ impl NodeContext {
             self.check_lease(state, caller, &record)?;
             state.note_hours(&mut record);
             decided?;
+            second_site::check_use(state, &record)?;
             // In later rounds, recorded time is fresh, and this node's clock may be wrong.
             state.check_quotas(&mut record, || {
                 if round == 0 {

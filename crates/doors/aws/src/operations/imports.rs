@@ -120,7 +120,7 @@ impl Call<'_> {
     async fn read_lent(&self) -> Result<v1::Key, DoorError> {
         let named = self.get("KeyMaterialId").given();
         let named = named.map(|it| it.text(KEY_ID_CHARS)).transpose()?;
-        let key = self.read_to_change(&self.key_id()?).await?;
+        let key = self.read_at_once(&self.key_id()?).await?;
         if key.origin() != v1::Origin::Lent {
             return Err(DoorError::Unsupported {
                 what: "this operation",

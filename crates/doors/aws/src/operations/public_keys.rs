@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 impl Call<'_> {
     pub(super) async fn get_public_key(&self) -> Result<Json, DoorError> {
-        let key = self.read(&self.key_or_alias("KeyId")?).await?;
+        let key = self.read_at_once(&self.key_or_alias("KeyId")?).await?;
         let spec = Spec::of(key.algorithm()).filter(|it| it.has_public_key());
         let spec = spec.ok_or(DoorError::Unsupported {
             what: "GetPublicKey",

@@ -25,7 +25,7 @@ impl Call<'_> {
     }
 
     pub(super) async fn set_rotation(&self, days: Option<u32>) -> Result<Json, DoorError> {
-        let key = self.read_to_change(&self.key_id()?).await?;
+        let key = self.read_at_once(&self.key_id()?).await?;
         check_rotatable(&key)?;
         check_enabled(&key)?;
         let request = v1::SetKeyRotationRequest {
@@ -58,7 +58,7 @@ impl Call<'_> {
     }
 
     pub(super) async fn rotate_key_on_demand(&self) -> Result<Json, DoorError> {
-        let key = self.read_to_change(&self.key_id()?).await?;
+        let key = self.read_at_once(&self.key_id()?).await?;
         check_enabled(&key)?;
         check_rotatable(&key)?;
         if key.origin() == v1::Origin::Lent {
