@@ -23,6 +23,8 @@ pub(super) async fn give_kek(world: &World, home: &Cluster<'_>, region: &Cluster
         decide(world, region, taker, HsmKekStep::Take(sender)).await;
     }
     other_site(world, giver, region, |it| it.has_taken).await;
+    // It must do no harm to a node that lacks nothing.
+    decide(world, home, giver, HsmKekStep::Load).await;
 }
 
 /// Waits until a node shows the other site in this state, and returns the site's fingerprint.
