@@ -38,7 +38,7 @@ SECOND_TIER := more seeds, replays and model cases, the API docs of internal pac
 # For work that takes the time in which other steps leave a core idle.
 WHEN_IDLE := env --default-signal=INT STEP_MINUTES=80 nice -n 19
 
-.PHONY: help dev up down status clean prerequisites node build programs shipped packages pkcs11 bridge release rolling-upgrade freeze \
+.PHONY: help dev up down status clean prerequisites node build programs shipped packages pkcs11 bridge release rolling-upgrade mixed-regions freeze \
 	demo-revoke check test test-all test-clients lint ci
 
 help: ## Shows this.
@@ -140,6 +140,9 @@ lint: prerequisites format clippy ## Format, clippy, the linters of the scripts,
 
 rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the last release to this version. Needs root.
 	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
+
+mixed-regions: prerequisites node ## Links a region of 0.2.0 to a home of this version, and the other way round.
+	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) ALL_TESTS=yes chaos/harness/run releases test_mixed
 
 # For .ci/run.
 ci:

@@ -140,6 +140,7 @@ fn visit(head: Parts, body: &[u8]) -> Visit {
         node: NodeState {
             is_initialized: true,
             is_sealed: false,
+            lacks_lease: false,
             level: 3,
         },
     }

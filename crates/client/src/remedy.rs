@@ -210,6 +210,9 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
         Reason::LeaseEnded => {
             "call home or another region, and see `conclave region status` in this region"
         }
+        Reason::NoSecondSite => {
+            "repair the link to a region, or run `conclave region share KEYRING REGION --second-site off` at home"
+        }
         Reason::RegionsPending => {
             "do not rely on the change yet. Run `conclave region wait` at home: when it ends, each change that was made holds everywhere"
         }

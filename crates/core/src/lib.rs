@@ -89,7 +89,7 @@ pub use rows::{CorruptRow, RowChange, RowsDigest, Table, TakeRow};
 pub use rules::{
     Act, Actor, Authentication, Call, Ended, Forbidden, Rule, Scope, Standing, Target,
 };
-pub use state::{Adopted, State};
+pub use state::{Adopted, Impact, State};
 pub use uses::{
     BatchId, Denial, Operation, UseBatch, UseFields, UsePermit, UseRecord, UsedKey, Verdict,
 };

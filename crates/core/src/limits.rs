@@ -192,6 +192,10 @@ pub const ROOM_WARNING_PARTS: usize = 5;
 /// After a takeover, a key skips this many version numbers, and those of the automatic rotations that the region may have missed.
 pub const TAKEOVER_SKIPPED_VERSIONS: u32 = 100;
 pub const REGIONS_MAX: usize = 16;
+/// The HSM KEKs that a cluster has from other clusters.
+pub const HSM_KEKS_TAKEN_MAX: usize = 16;
+/// What one site says about its HSMs, with all its wrapped KEKs.
+pub const HSM_CARD_BYTES_MAX: usize = 8 * 1024;
 /// Keyrings that home shares with one region.
 pub const SHARES_MAX: usize = 128;
 /// One second to one day.

@@ -25,7 +25,9 @@ pub(crate) struct Shared {
     pub(crate) rows: Rows,
     /// The keyrings that regions have.
     pub(crate) in_regions: BTreeSet<KeyringName>,
-    /// The data keys of these keyrings that the present entry has deleted. A removed row does not name its key.
+    /// Those of them whose new material needs a second site.
+    pub(crate) with_second_site: BTreeSet<KeyringName>,
+    /// The data keys of shared keyrings that the present entry has deleted. A removed row does not name its key.
     pub(crate) deleted_data_keys: Vec<(DataKeyId, KeyId)>,
 }
 

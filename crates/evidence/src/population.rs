@@ -83,7 +83,8 @@ impl Population {
             InitCustody | JoinCustody | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | ProposeHandover
             | ApproveHandover | DrawHandover | CompleteHandover | AbandonHandover | DeclareCustodianLost | DiscardShare
             | ApproveRegion | LinkRegion | ApproveTakeover | TakeOver | ApproveHandBack | ApproveErasure | ApproveHome
-            | ApprovePair | FormPair | StepDown | StepUp | Fence | RequireSignatures => Self::Custody,
+            | ApprovePair | FormPair | StepDown | StepUp | Fence | RequireSignatures
+            | GiveHsmKek | TakeHsmKek | LoadHsmKeks => Self::Custody,
 
             ChangeRules | RefreshIssuer | InvitePasskey | AddPasskey | RenewPasskey | RevokePasskeys | AddCloudTarget
             | CertificateIssued | CertificateSeen | CertificateRevoked | TrustChanged

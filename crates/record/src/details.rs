@@ -177,6 +177,7 @@ details! {
         "1" region: String = (string),
         "2" fingerprint: String = (string),
         "3" lease_ms: u64 = (uint64),
+        "4" second_site: bool = (bool),
     }
     "70" CertificateFacts {
         "1" kind: String = (string),
@@ -252,7 +253,11 @@ impl Display for Sharing {
             "with region {}, under a lease of {}",
             self.region,
             DurationMs(self.lease_ms)
-        )
+        )?;
+        if self.second_site {
+            f.write_str(", and new keys need a second site")?;
+        }
+        Ok(())
     }
 }
 

@@ -32,7 +32,7 @@ names! {
         // Custody.
         InitCustody, JoinCustody, ConfirmShare, SubmitShare, Unseal, ResumeUnsealed, CancelUnseal, Seal,
         ProposeHandover, ApproveHandover, DrawHandover, CompleteHandover, AbandonHandover, RenewNode, RewrapVersions, DropOldKek,
-        DeclareCustodianLost, DiscardShare, RequireSignatures,
+        DeclareCustodianLost, DiscardShare, RequireSignatures, GiveHsmKek, TakeHsmKek, LoadHsmKeks,
 
         // Members.
         AddMember, JoinCluster, PromoteMembers, DemoteMembers, RemoveMembers, MoveMembers, TransferLeader,

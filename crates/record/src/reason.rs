@@ -94,6 +94,7 @@ names! {
         NotDestroyed = "NOT_DESTROYED",
         NotNextLevel = "NOT_NEXT_LEVEL",
         NoQuorum = "NO_QUORUM",
+        NoSecondSite = "NO_SECOND_SITE",
         OutcomeUnknown = "OUTCOME_UNKNOWN",
         Overloaded = "OVERLOADED",
         PageTokenInvalid = "PAGE_TOKEN_INVALID",

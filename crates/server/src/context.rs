@@ -1,13 +1,17 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
+mod acknowledging;
 mod credentials;
+mod home_line;
 mod notice;
 mod observing;
 mod pair;
 mod regions;
+pub(crate) mod second_site;
 pub(crate) mod tombstones;
 mod writes;
 
+pub(crate) use home_line::HomeLine;
 pub(crate) use notice::Notice;
 pub(crate) use regions::{Links, until};
 
@@ -28,6 +32,7 @@ use conclave_core::rules::Effect;
 use conclave_core::{
     Authentication, CredentialId, Custody, Level, LogIndex, PrincipalName, Refusal, State,
 };
+use conclave_door_kit::WithoutWaiting;
 use conclave_door_vault::LongInputs;
 use conclave_env::{Env, Remote, RemoteIdentity, Turns};
 use conclave_proto::ApiRequest;
@@ -174,6 +179,7 @@ impl NodeContext {
         let party = self.party_of(extensions, headers)?;
         let mut caller = self.admit_one(&party, &Terms::of(headers, request_id))?;
         caller.optimistic = extensions.get().map(Optimistic::enter);
+        caller.waits_for_regions = extensions.get::<WithoutWaiting>().is_none();
         // Nodes of an older release could not open or verify the results.
         if extensions.get::<LongInputs>().is_some()
             && self.level().is_ok_and(|it| it >= Level::FOURTH)

@@ -34,7 +34,7 @@ pub use certificate_store::CertificateStore;
 pub use config::{Config, ConfigError};
 pub use context::NodeContext;
 pub use custody::Rehearsal;
-pub use error::{LoginProblem, PageTokenError, Pending, ServiceError, ShareProblem};
+pub use error::{LoginProblem, PageTokenError, Pending, Relayed, ServiceError, ShareProblem};
 pub use host::Host;
 pub use material::{UnderRoot, VersionPlace, locked_in};
 pub use node::{MakeHost, Node, StartError};

@@ -387,6 +387,8 @@ pub(crate) const QUOTA_PERCENT_DEFAULT: u8 = 10;
 pub(crate) const LEASE_LOOK_INTERVAL: Duration = Duration::from_millis(25);
 /// Who waits for a region looks at the state at most this often.
 pub(crate) const REGIONS_LOOK_PAUSE: Duration = Duration::from_millis(5);
+/// A change that takes no right away waits this long for a region. Nobody waits for a region that has lagged for longer.
+pub(crate) const REGIONS_PATIENCE: Duration = Duration::from_secs(3);
 /// A call that waits for a region ends at most this long before its deadline, with the reason.
 pub(crate) const PENDING_ANSWER_MAX: Duration = Duration::from_millis(500);
 /// Home keeps a request waiting for a change for this long, and for at most one such part of the shortest lease.
@@ -395,6 +397,12 @@ pub(crate) const LINK_HOLD_PARTS: u64 = 8;
 /// A node of home commits one request of a region in this time, after a burst of [`LINK_BURST`].
 pub(crate) const LINK_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) const LINK_BURST: u32 = 100;
+/// A node of home takes one change from a region in this time, after a burst of [`FORWARD_BURST`].
+pub(crate) const FORWARD_INTERVAL: Duration = Duration::from_millis(2);
+pub(crate) const FORWARD_BURST: u32 = 500;
+/// The changes from one region on which a node of home works at once.
+pub(crate) const FORWARD_CALLS_MAX: usize = 128;
+pub(crate) const FORWARD_TICKET_LIFE_MS: u64 = 30_000;
 pub(crate) const LINK_REQUEST_BYTES_MAX: usize = 96 * 1024;
 /// Leaves room for the signatures.
 pub(crate) const ANNOUNCED_BYTES_MAX: usize = 90 * 1024;
@@ -423,6 +431,8 @@ pub(crate) const KEYS_EXAMINED_FOR_USES: usize = 4_096;
 /// How long a region rests while home lacks some of its keys, and while home has other material under their numbers.
 pub(crate) const HAND_BACK_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const HAND_BACK_CONFLICT_PAUSE: Duration = Duration::from_secs(10);
+/// How often each node of a region asks whether home's custodians have given it an HSM KEK.
+pub(crate) const HSM_CARD_INTERVAL: Duration = Duration::from_secs(2);
 /// Status warns of an automatic rotation that is this late.
 pub(crate) const ROTATION_OVERDUE_MS: u64 = 3_600_000;
 /// One warning names at most this many keys.

@@ -143,7 +143,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Keyless { .. } => It::AuditKeyRetired,
         It::AuditKeyRetired => It::NotLeading(NODE),
         It::NotLeading(_) => It::KekMissing(conclave_core::KekNumber(2)),
-        It::KekMissing(_) => It::NoCustody,
+        It::KekMissing(_) => It::HsmKekMissing,
+        It::HsmKekMissing => It::NoCustody,
         It::NoCustody => It::NoQuorum { why },
         It::NoQuorum { .. } => It::Unknown { why },
         It::Unknown { .. } => It::Storage {
@@ -196,7 +197,8 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             left_ms: 42_000,
         }]),
         It::Pending(regions) => It::EarlierPending(regions.clone()),
-        It::EarlierPending(_) => It::OtherMaterial { key, version },
+        It::EarlierPending(_) => It::NoSecondSite(self::key().keyring()),
+        It::NoSecondSite(_) => It::OtherMaterial { key, version },
         It::OtherMaterial { .. } => It::LeaseEnded {
             what: "keyring payments".to_owned(),
             home: HOME.to_owned(),

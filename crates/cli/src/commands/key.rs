@@ -405,6 +405,20 @@ pub(crate) async fn run(command: KeyCommand, session: &Session) -> Result<(), Cl
 }
 
 fn show_key(key: &v1::Key, session: &Session) -> Result<(), CliError> {
+    let is_held_back = |it: &&v1::KeyVersion| {
+        it.number > key.primary_version && it.state() == v1::KeyState::Active
+    };
+    if let Some(next) = key
+        .versions
+        .iter()
+        .rfind(is_held_back)
+        .filter(|_| key.shared)
+    {
+        session.output.warning(&format!(
+            "version {} is not the primary one yet, because a region lacks it: see `conclave region status`",
+            next.number
+        ));
+    }
     if key.algorithm() == v1::Algorithm::Aes256GcmSiv {
         session.output.warning("this key is deterministic: equal plaintexts give equal ciphertexts, which allows frequency analysis");
     }

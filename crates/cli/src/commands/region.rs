@@ -9,6 +9,7 @@ mod vote;
 
 pub(super) use attend::attend;
 
+use super::custody::hsm_keks;
 use super::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::parse;
@@ -85,7 +86,13 @@ pub(crate) enum RegionCommand {
         /// One second to one day [default: as before, or 1m]
         #[arg(long, value_name = "TIME", value_parser = lease)]
         lease: Option<prost_types::Duration>,
+        /// Acknowledge and use new keys only when a region has them [default: as before, or off]
+        #[arg(long, value_name = "on|off", value_parser = on_or_off)]
+        second_site: Option<bool>,
     },
+    /// Let another site use keys of protection HSM
+    #[command(subcommand, after_help = hsm_keks::HELP)]
+    Hsm(hsm_keks::HsmCommand),
     /// At home, take a keyring away from a region, which then erases it
     #[command(after_help = "Example:\n  conclave region unshare payments eu")]
     Unshare {
@@ -136,8 +143,9 @@ pub(crate) async fn run(command: RegionCommand, session: &Session) -> Result<(),
         RegionCommand::Follow(args) => follow::run(session, &args).await,
         RegionCommand::Add { region, offer, quota, without_credentials } => add(session, region, &offer, (quota, without_credentials)).await,
         RegionCommand::Approve { region, fingerprint, share } => approve(session, region, fingerprint, &share).await,
-        RegionCommand::Share { keyring, region, lease } => share(session, keyring, region, lease).await,
+        RegionCommand::Share { keyring, region, lease, second_site } => share(session, keyring, region, lease, second_site).await,
         RegionCommand::Unshare { keyring, region } => unshare(session, keyring, region).await,
+        RegionCommand::Hsm(command) => Box::pin(hsm_keks::run(command, session)).await,
         RegionCommand::Wait => status::wait(session).await,
         RegionCommand::Remove { region, force } => remove(session, region, force).await,
         RegionCommand::Leave(args) => parting::leave(session, &args).await,
@@ -214,6 +222,7 @@ async fn share(
     keyring: String,
     region: String,
     lease: Option<prost_types::Duration>,
+    second_site: Option<bool>,
 ) -> Result<(), CliError> {
     let client = session.client()?;
     // Home needs the round trip of a region that was linked a moment ago. The call itself says if the region stays away.
@@ -240,6 +249,7 @@ async fn share(
         region,
         keyring,
         lease,
+        second_site,
         ..Default::default()
     };
     let region = client.share_keyring(request).await?;
@@ -325,6 +335,14 @@ fn show_link(session: &Session, region: &v1::Region) -> Result<(), CliError> {
         ),
     };
     session.output.print(text, || region_json(region))
+}
+
+fn on_or_off(text: &str) -> Result<bool, String> {
+    match text {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err("write on or off".to_owned()),
+    }
 }
 
 fn lease(text: &str) -> Result<prost_types::Duration, String> {

@@ -5,6 +5,7 @@ use crate::output::printable;
 use crate::table;
 use conclave_client::v1;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 fn kept_text(it: &v1::Region) -> Option<String> {
     let (name, keyrings) = (&it.name, it.kept_keyrings.join(", "));
@@ -79,7 +80,12 @@ pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
         "LAG",
         "CHANGES WAIT",
     ];
-    format!("{links}\n\n{}", table::render(&headings, &keyrings))
+    let all = regions.iter().flat_map(|it| &it.keyrings);
+    let guarded: BTreeSet<_> = all.filter(|it| it.second_site).map(|it| &it.name).collect();
+    guarded.into_iter().fold(
+        format!("{links}\n\n{}", table::render(&headings, &keyrings)),
+        |text, name| format!("{text}\nNew keys of keyring {name} need a second site."),
+    )
 }
 
 pub(crate) fn home_text(home: &v1::Home) -> String {
@@ -226,6 +232,7 @@ fn keyring_json(it: &v1::SharedKeyring) -> Value {
         "wait_left_ms": it.wait_left_ms,
         "revision": it.revision,
         "key_versions": it.key_versions,
+        "second_site": it.second_site,
     })
 }
 

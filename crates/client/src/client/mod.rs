@@ -426,7 +426,8 @@ fn most_telling(
 
 /// The last attempt is short, and its silence says less than which region a change waits for.
 fn more_telling(earlier: Option<CallFailure>, later: CallFailure) -> CallFailure {
-    let is_pending = |it: &CallFailure| it.reason == Reason::RegionsPending;
+    let is_pending =
+        |it: &CallFailure| it.reason == Reason::RegionsPending || it.reason == Reason::NoSecondSite;
     earlier
         .filter(|it| is_pending(it) && !is_pending(&later))
         .unwrap_or(later)

@@ -41,14 +41,14 @@ impl Handling {
             | RefreshIssuer | AddPasskey | RenewPasskey
             | InitCustody | JoinCustody | ProposeHandover | ApproveHandover | DropOldKek | DeclareCustodianLost | DiscardShare
             | AddCloudTarget | RemoveCloudTarget | PushKey | RetireCopy | CorrectTime | SetKeyNote
-            | AddRegion | ShareKeyring | FollowHome | RequireSignatures => Self::ToRepeat,
+            | AddRegion | ShareKeyring | FollowHome | RequireSignatures | GiveHsmKek | TakeHsmKek => Self::ToRepeat,
 
             CreateKey | ImportKey | RotateKey | PrepareRotation | RewrapDataKeys | DrawHandover | CompleteHandover
             | HandBackKey => Self::Lost,
 
             CreateImportJob | QuotaNearlyUsed | UnusualRate | Approve | WithdrawProposal | PermitExport
             | Login | RenewLogin | InvitePasskey | SignIn | SignOut
-            | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | RenewNode | RewrapVersions
+            | ConfirmShare | SubmitShare | Unseal | ResumeUnsealed | CancelUnseal | Seal | RenewNode | RewrapVersions | LoadHsmKeks
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader
             | MemberPromoted | MemberDemoted | MemberRemoved
             | ReportCloud | CompleteCloudOrder | CloudDrift

@@ -4,6 +4,7 @@ mod backup;
 mod ceremony;
 mod chain;
 mod handover;
+mod hsm_keks;
 mod renewal;
 mod seal;
 mod service;
@@ -15,6 +16,9 @@ pub use backup::{Backup, BackupStep};
 pub use handover::{
     Chain, Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, Renewal,
     Succession, SuccessionFields, handover_digest, replace_secrets_kind,
+};
+pub use hsm_keks::{
+    HsmCard, HsmCards, HsmKekEvent, HsmKekStep, HsmKeks, HsmNews, HsmReceiver, Parcel, TakenKek,
 };
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;
@@ -30,6 +34,7 @@ use crate::names::PrincipalName;
 use crate::rows::{CorruptRow, RowSink, StoredRow, Table};
 use crate::shared::Shared;
 use ceremony::joined_row;
+use hsm_keks::HSM_KEKS_ROW;
 use service::OLD_CREDENTIALS_ROW;
 use std::collections::BTreeMap;
 
@@ -39,6 +44,7 @@ pub struct Custodians {
     custody: Option<Custody>,
     succession: Succession,
     old_credentials: OldCredentials,
+    hsm_keks: HsmKeks,
     /// The age recipients of principals who can be custodians.
     joined: BTreeMap<PrincipalName, String>,
 }
@@ -90,6 +96,7 @@ impl Custodians {
     pub(crate) fn load_row(&mut self, row: StoredRow<'_>) -> Result<(), CorruptRow> {
         match row.key {
             CUSTODY_ROW => self.custody = Some(row.value()?),
+            HSM_KEKS_ROW => self.hsm_keks = row.value()?,
             OLD_CREDENTIALS_ROW => self.old_credentials = row.value()?,
             SUCCESSION_ROW => self.succession = row.value()?,
             _ => {
@@ -119,6 +126,9 @@ impl Custodians {
         }
         if let Some(custody) = &self.custody {
             sink.add(Table::Custody, CUSTODY_ROW, custody);
+        }
+        if self.hsm_keks != HsmKeks::default() {
+            sink.add(Table::Custody, HSM_KEKS_ROW, &self.hsm_keks);
         }
         if self.old_credentials != OldCredentials::default() {
             sink.add(Table::Custody, OLD_CREDENTIALS_ROW, &self.old_credentials);

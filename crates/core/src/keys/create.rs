@@ -122,6 +122,9 @@ impl Keys {
             later: Later::default(),
         };
         info.fields_mut().origin = origin;
+        if shared.with_second_site.contains(&keyring) {
+            info.hold_back_all();
+        }
         let mut version = new_version(entry, material);
         version.wrapped.take_if(|_| origin == Origin::Lent);
         let versions = Versions::from_iter([(VersionNumber(1), version)]);

@@ -55,7 +55,7 @@ pub enum RegionRefusal {
     )]
     MayServe(RegionName),
     #[error(
-        "key {0} has protection HSM, and such a key cannot be in a shared keyring: use a keyring that stays at home"
+        "key {0} has protection HSM, and a site that would have it cannot use it: `conclave region hsm status` says what is missing (manual: HSM keys in regions). Or use a keyring that stays at home"
     )]
     InHsm(KeyName),
     #[error(

@@ -54,17 +54,16 @@ impl Regions {
     }
 
     /// The first region for which a switchover must wait. The standby needs all changes. Any other region must be unable to miss one,
-    /// because nobody would wait for it afterwards. While it serves, it must also know where to find the new home.
+    /// because nobody would wait for it afterwards. It must also know where to find the new home.
     pub fn holds_up_handover(&self) -> Option<&RegionName> {
         let is_ready = |link: &Link| {
             let is_settled = |(keyring, share): (&KeyringName, &Share)| {
-                let (leases, changed) = (&share.leases, self.changed(keyring, share));
-                leases.has_settled(changed) && (link.later.knows_standby || leases.have_ended())
+                share.leases.has_settled(self.changed(keyring, share))
             };
             if self.is_standby(link) {
                 self.is_whole(link)
             } else {
-                link.open_shares().all(is_settled)
+                link.later.knows_standby && link.open_shares().all(is_settled)
             }
         };
         let waiting = self.links.iter().find(|(_, link)| !is_ready(link));
@@ -135,7 +134,7 @@ impl Regions {
         shared: &mut Shared,
         (entry, partner): (Entry, &Partner),
         kept: impl Iterator<Item = KeyringName>,
-        shares: impl Iterator<Item = (KeyringName, u64)>,
+        leases: impl Iterator<Item = (KeyringName, u64)>,
     ) {
         let own = self.home.as_ref().map(|it| it.quota_percent);
         let parts = self.links.values().map(|it| it.quota_percent).chain(own);
@@ -143,7 +142,7 @@ impl Regions {
         let mut link = Link::new(partner.proof.offer.clone(), percent, true, entry.revision);
         link.begin_again(entry.revision);
         link.offer.later.keeps = kept.collect();
-        for ((keyring, lease_ms), number) in shares.zip(1..=u16::MAX) {
+        for ((keyring, lease_ms), number) in leases.zip(1..=u16::MAX) {
             let share = Share::new(entry.revision, lease_ms);
             link.shares
                 .insert(keyring, share.inherited(entry.revision, number));

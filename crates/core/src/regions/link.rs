@@ -109,6 +109,8 @@ pub struct Share {
 pub struct ShareFields {
     /// Above 0 if the region had the keyring before this cluster became its home. Such shares come together, and differ in this number.
     inherited: u16,
+    /// See [`Share::second_site`].
+    pub(super) second_site: Option<Revision>,
     later: Later<()>,
 }
 
@@ -154,6 +156,7 @@ impl Share {
     pub(super) fn inherited(mut self, now: Revision, number: u16) -> Self {
         (self.id, self.erased, self.later.inherited) = (now, Revision(0), number);
         self.leases = self.leases.handed_over(now);
+        self.later.second_site = self.later.second_site.map(|_| now);
         self
     }
 

@@ -48,7 +48,17 @@ impl Regions {
         let parts = self.links.values().map(|it| it.quota_percent);
         let left = parts.fold(*QUOTA_PERCENT.end(), u8::saturating_sub);
         if quota_percent > left {
-            return Err(RegionRefusal::QuotaLeft(left));
+            // A former home has kept its large part, so the new region's part comes from there.
+            let standby = self
+                .standby()
+                .map(|(it, link)| (it.name.clone(), link.clone()));
+            let (site, mut link) = standby.ok_or(RegionRefusal::QuotaLeft(left))?;
+            let least = 100_u8.saturating_sub(*QUOTA_PERCENT.end());
+            let most = left.saturating_add(link.quota_percent.saturating_sub(least));
+            let spare = most.checked_sub(quota_percent);
+            let spare = spare.ok_or(RegionRefusal::QuotaLeft(most))?;
+            (link.quota_percent, link.listed) = (least.saturating_add(spare), entry.revision);
+            self.put_link(shared, &site, Some(link));
         }
         let mut link = Link::new(
             offer.clone(),
@@ -123,7 +133,7 @@ impl Regions {
 
     pub(crate) fn check_share(
         &self,
-        keys: &Keys,
+        (keys, level): (&Keys, Level),
         (name, id): (&RegionName, Fingerprint),
         (keyring, lease_ms): (&KeyringName, u64),
     ) -> Result<&Link, RegionRefusal> {
@@ -144,7 +154,7 @@ impl Regions {
             Some(ShareState::Open | ShareState::Refused) | None => {}
         }
         keys.list(&format!("{keyring}/"), None)
-            .try_for_each(|key| check_shareable(key, 0))?;
+            .try_for_each(|key| check_shareable(key, 0, level))?;
         Ok(link)
     }
 
@@ -156,7 +166,7 @@ impl Regions {
         (keyring, lease_ms): (&KeyringName, u64),
     ) -> Result<(), RegionRefusal> {
         let mut link = self
-            .check_share(keys, (name, id), (keyring, lease_ms))?
+            .check_share((keys, shared.level), (name, id), (keyring, lease_ms))?
             .clone();
         if let Some(share) = link.shares.get_mut(keyring).filter(|it| it.is_open()) {
             share.leases.set_length(lease_ms, entry.revision);

@@ -132,7 +132,10 @@ impl Proposal {
     pub fn decision(&self) -> Option<String> {
         let prefix = Self::decision_prefix(self.theirs.as_ref()?.offer.fingerprint());
         let keyrings = self.sites().flat_map(|it| it.keyrings.keys());
-        let keyrings = Vec::from_iter(keyrings.map(KeyringName::as_str)).join(", ");
+        let keyrings = keyrings
+            .map(KeyringName::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         let role = match (self.ours.is_home, keyrings.is_empty()) {
             (true, true) => "make it the standby".to_owned(),
             (true, false) => format!("make it the standby, take back its keys of {keyrings}"),

@@ -20,9 +20,10 @@ impl Regions {
         let (name, link) = self.link(id).ok_or(RegionRefusal::UnknownLink)?;
         match link.state {
             LinkState::Linked | LinkState::Removed => Ok((name, link)),
-            LinkState::Proposed(_) => Err(RegionRefusal::NotLinked(name.clone())),
+            LinkState::Proposed(_) | LinkState::TakenOver => {
+                Err(RegionRefusal::NotLinked(name.clone()))
+            }
             LinkState::Broken => Err(RegionRefusal::HomeRestored),
-            LinkState::TakenOver => Err(RegionRefusal::NotLinked(name.clone())),
         }
     }
 

@@ -87,6 +87,11 @@ impl Regions {
     }
 
     fn trim_feed(&mut self, shared: &mut Shared, keyring: KeyringName) {
+        if self.needs_second_site(&keyring) {
+            shared.with_second_site.insert(keyring.clone());
+        } else {
+            shared.with_second_site.remove(&keyring);
+        }
         let confirmed = self.confirmed_by_all(&keyring);
         let (row, rows) = (Row::Feed(keyring.clone()), &mut shared.rows);
         let feed = self.feeds.entry(keyring.clone()).or_default();
@@ -249,6 +254,11 @@ impl RegionsLoader {
     ) -> Result<(Regions, Vec<Rule>), CorruptRow> {
         let regions = &mut self.regions;
         shared.in_regions = regions.feeds.keys().cloned().collect();
+        let with_second_site = regions
+            .feeds
+            .keys()
+            .filter(|it| regions.needs_second_site(it));
+        shared.with_second_site = with_second_site.cloned().collect();
         let open = regions.shares().filter(|(.., share)| share.is_open());
         let open: std::collections::BTreeSet<_> = open.map(|(_, it, _)| it.clone()).collect();
         let follows = regions.home.as_ref().is_some_and(|it| !it.has_taken_over);

@@ -5,7 +5,7 @@ use super::decision::Decision;
 use super::messages::{Contact, Offer, Request, Update, are_addresses, is_trust_bounded};
 use super::votes::{Proof, Vote};
 use crate::codec::Later;
-use crate::custody::CustodianSignature;
+use crate::custody::{CustodianSignature, HsmNews};
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{ClusterId, Fingerprint, Revision, SetId};
 use crate::level::Level;
@@ -72,6 +72,13 @@ pub enum RegionStep {
     ApprovePair(Fingerprint, Proof),
     /// Names the site that shall be home.
     SwitchOver(RegionName),
+    /// Like [`Self::Share`], but new material then counts only when a region has it. A plain share ends this.
+    ShareWithSecondSite {
+        name: RegionName,
+        link: Fingerprint,
+        keyring: KeyringName,
+        lease_ms: u64,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +116,7 @@ pub enum LinkEvent {
         items: Vec<Update>,
     },
     Pair(Box<PairEvent>),
+    HsmKeks(Box<HsmNews>),
 }
 
 impl LinkEvent {
@@ -120,12 +128,26 @@ impl LinkEvent {
                 levels.fold(Level::THIRD, Level::max)
             }
             Self::Renew { .. } | Self::Expire { .. } => Level::THIRD,
-            Self::HandBack { .. } | Self::Pair(_) => Level::FOURTH,
+            Self::HandBack { .. } | Self::HsmKeks(_) | Self::Pair(_) => Level::FOURTH,
         }
     }
 }
 
 impl RegionStep {
+    /// The region and the keyring of a step that shares it.
+    pub(crate) fn shared(&self) -> Option<(&RegionName, &KeyringName)> {
+        let (Self::Share { name, keyring, .. } | Self::ShareWithSecondSite { name, keyring, .. }) =
+            self
+        else {
+            return None;
+        };
+        Some((name, keyring))
+    }
+
+    pub(crate) fn needs_second_site(&self) -> bool {
+        matches!(self, Self::ShareWithSecondSite { .. })
+    }
+
     #[rustfmt::skip]
     pub(crate) fn describe(&self) -> Descriptor<'_> {
         let of = |operation, act| Descriptor::new(operation, act, About::Scope(Scope::All));
@@ -135,6 +157,7 @@ impl RegionStep {
             Self::Approve { .. } => of(Op::ApproveRegion, Act::Unseal),
             Self::Remove { .. } => of(Op::RemoveRegion, Act::ManageMembers),
             Self::Share { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring),
+            Self::ShareWithSecondSite { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring).since(Level::FOURTH),
             Self::Unshare { keyring, .. } => on(Op::UnshareKeyring, Act::ManageAccess, keyring),
             Self::Follow { .. } => of(Op::FollowHome, Act::ManageMembers),
             Self::Leave => of(Op::LeaveHome, Act::ManageMembers),
@@ -147,8 +170,9 @@ impl RegionStep {
         };
         let keeps_keys = matches!(self, Self::Add { offer, .. } if offer.later != Later::default());
         let it = it.since(if keeps_keys { Level::FOURTH } else { Level::THIRD });
-        if let Self::Share { name, link, lease_ms, .. } = self {
-            return it.detail(Sharing { region: name.to_string(), fingerprint: link.to_string(), lease_ms: *lease_ms });
+        if let Self::Share { name, link, lease_ms, .. } | Self::ShareWithSecondSite { name, link, lease_ms, .. } = self {
+            let (region, fingerprint) = (name.to_string(), link.to_string());
+            return it.detail(Sharing { region, fingerprint, lease_ms: *lease_ms, second_site: self.needs_second_site() });
         }
         it.detail(self.words())
     }
@@ -180,9 +204,20 @@ impl RegionStep {
                 link,
                 keyring,
                 lease_ms,
+            }
+            | Self::ShareWithSecondSite {
+                name,
+                link,
+                keyring,
+                lease_ms,
             } => format!(
-                "share all keys of keyring {keyring} with region {name} with fingerprint {link}, under a lease of {}",
-                DurationMs(*lease_ms)
+                "share all keys of keyring {keyring} with region {name} with fingerprint {link}, under a lease of {}{}",
+                DurationMs(*lease_ms),
+                if self.needs_second_site() {
+                    ", and require a second site for new keys"
+                } else {
+                    ""
+                }
             ),
             Self::Unshare { name, keyring } => {
                 format!("take keyring {keyring} away from region {name}")
@@ -206,7 +241,9 @@ impl RegionStep {
                 quota_percent,
                 ..
             } => offer.is_bounded() && QUOTA_PERCENT.contains(quota_percent),
-            Self::Share { lease_ms, .. } => LEASE_MS.contains(lease_ms),
+            Self::Share { lease_ms, .. } | Self::ShareWithSecondSite { lease_ms, .. } => {
+                LEASE_MS.contains(lease_ms)
+            }
             Self::Follow { web, trust, .. } => are_addresses(web) && is_trust_bounded(trust),
             Self::Sign { signature, .. } => signature.ssh.len() <= CUSTODIAN_SIGNATURE_BYTES_MAX,
             Self::Decide(decision, proof) => {

@@ -12,7 +12,6 @@ use crate::members::{Member, MemberChange};
 use crate::names::PrincipalName;
 use crate::proposal::Proposal;
 use crate::refusal::ApprovalRefusal;
-use crate::regions::RegionStep;
 use crate::rules::{ACTS, Act, Effect, Rule, Target};
 use conclave_record::Signature;
 use conclave_types::Signed;
@@ -74,7 +73,7 @@ impl State {
             .flat_map(|(act, target)| self.access.requiring(act, target))
             .collect();
         if let Change::Region(step) = change
-            && let RegionStep::Share { keyring, .. } = &**step
+            && let Some((_, keyring)) = step.shared()
         {
             // Also the rules that guard the export of single keys.
             let guards =

@@ -13,7 +13,6 @@ use crate::level::Level;
 use crate::lifecycle::Transition;
 use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
-use crate::regions::RegionStep;
 use crate::rules::{
     Act, Actor, Authentication, Call, Ended, Forbidden, Scope, Standing, Target, Why,
 };
@@ -204,8 +203,7 @@ impl State {
         let shortens = matches!(change, Change::Import { target: ImportTarget::Loan { name, loan, .. }, .. } if self.keys.shortens_loan(name, loan));
         let destroy = shortens.then_some(Act::DestroyKey);
         // A region gets the rules of the keyring, and also the keys that are not exportable.
-        let shares =
-            matches!(change, Change::Region(step) if matches!(**step, RegionStep::Share { .. }));
+        let shares = matches!(change, Change::Region(step) if step.shared().is_some());
         std::iter::once(own)
             .chain(shares.then_some(Act::ManageAccess))
             .chain(destroy)

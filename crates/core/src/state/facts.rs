@@ -47,7 +47,7 @@ impl State {
             facts.extend(nodes_of(change).into_iter().map(|it| self.fact_of_node(it)));
         } else if let Change::Region(step) = change {
             facts.extend(self.fact_of_region(step));
-            if matches!(**step, RegionStep::Share { .. }) {
+            if step.shared().is_some() {
                 facts.push(
                     "where a region also gets later keys, and keys that are not exportable"
                         .to_owned(),
@@ -114,7 +114,8 @@ impl State {
     fn fact_of_region(&self, step: &RegionStep) -> Option<String> {
         if let RegionStep::Remove { name, .. }
         | RegionStep::Unshare { name, .. }
-        | RegionStep::Share { name, .. } = step
+        | RegionStep::Share { name, .. }
+        | RegionStep::ShareWithSecondSite { name, .. } = step
         {
             return Some(match self.regions.links().get(name) {
                 Some(it) => format!(

@@ -30,6 +30,14 @@ impl State {
         if self.level() >= Level::FOURTH {
             note.detail =
                 format!("follow cluster {cluster}, and trust {}", authorities(trust)).into();
+            // A former home that has moved must still hear of the takeover.
+            let is_former =
+                |it: &&Home| it.has_taken_over && it.cluster == cluster && it.trusts_all(trust);
+            if let Some(mut home) = self.regions.home().filter(is_former).cloned() {
+                home.web = web.to_vec();
+                self.put_home(home);
+                return Ok(());
+            }
         }
         if let Some(home) = self.followed().ok().filter(|_| self.requires_signatures()) {
             let is_same = home.cluster == cluster;

@@ -9,7 +9,7 @@ use crate::keys::{ImportTarget, Key, KeySpec};
 use crate::level::Level;
 use crate::names::KeyringName;
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
-use crate::regions::{Link, LinkState, RegionStep, Share};
+use crate::regions::{Link, LinkState, Share};
 use std::collections::BTreeSet;
 
 /// What a site's HSMs can use. A site that has sent no card can use nothing.
@@ -104,7 +104,7 @@ impl State {
                 return Err(RegionRefusal::InHsm(spec.name.clone()));
             }
         } else if let Change::Region(step) = change
-            && let RegionStep::Share { name, keyring, .. } = &**step
+            && let Some((name, keyring)) = step.shared()
             && let Some(link) = self.regions.links().get(name)
             && link.state == LinkState::Linked
             && !has_open(link, keyring)

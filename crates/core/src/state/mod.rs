@@ -16,7 +16,10 @@ mod eviction;
 mod facts;
 mod fence;
 mod following;
+mod forwarding;
 mod home_rules;
+mod hsm_keks;
+mod impact;
 mod imports;
 mod pairing;
 mod parting;
@@ -39,6 +42,7 @@ mod uses;
 mod writes;
 
 pub use adopt::Adopted;
+pub use impact::Impact;
 
 use crate::access::{Access, Logins, Meters};
 use crate::audit::Note;
@@ -112,6 +116,7 @@ impl State {
             verify,
         };
         let first_row = self.shared.rows.len();
+        let is_harmless = self.is_harmless(&command.body);
         let outcome = match command.body {
             Body::Form { cluster, admins } => self.form(entry, cluster, admins, Level::FIRST),
             Body::FormAt {
@@ -155,7 +160,7 @@ impl State {
             Body::Compare => Outcome::Compared(index),
             Body::Link(event) => self.apply_link_event(entry, &event),
         };
-        self.tell_regions(entry, first_row, &outcome);
+        self.tell_regions(entry, (first_row, is_harmless), &outcome);
         self.custodians.complete_handover(&mut self.shared, entry);
         self.retire_service_key(entry);
         self.save_meta();

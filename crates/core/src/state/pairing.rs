@@ -44,12 +44,11 @@ impl State {
         let known = self.pair_proposal().filter(|it| it.is_own).cloned();
         // A repetition keeps the votes.
         ours.since = known.as_ref().map_or(ours.since, |it| it.ours.since);
-        let proposal = match known.filter(|it| it.ours.digest() == ours.digest()) {
-            Some(known) => Proposal { ours, ..known },
-            None => {
-                ours.since = entry.revision;
-                Proposal::new(ours, true, home.salt(), entry.time)
-            }
+        let proposal = if let Some(known) = known.filter(|it| it.ours.digest() == ours.digest()) {
+            Proposal { ours, ..known }
+        } else {
+            ours.since = entry.revision;
+            Proposal::new(ours, true, home.salt(), entry.time)
         };
         self.put_proposal(Some(proposal));
         Ok(())
@@ -172,7 +171,7 @@ impl State {
         let can_go = |(keyring, _): &(KeyringName, u64)| {
             let prefix = format!("{keyring}/");
             let mut keys = self.keys.list(&prefix, None);
-            taken.contains(keyring) && keys.all(|it| check_shareable(it, 0).is_ok())
+            taken.contains(keyring) && keys.all(|it| check_shareable(it, 0, self.level()).is_ok())
         };
         let shares: Vec<_> = theirs.keyrings.clone().into_iter().filter(can_go).collect();
         let kept = theirs.keyrings.keys().cloned();

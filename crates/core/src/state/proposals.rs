@@ -305,6 +305,12 @@ impl State {
                     link,
                     keyring,
                     lease_ms,
+                }
+                | RegionStep::ShareWithSecondSite {
+                    name,
+                    link,
+                    keyring,
+                    lease_ms,
                 } = &**step
                 {
                     self.regions.check_share(

@@ -67,9 +67,10 @@ impl State {
             RegionStep::Sign { name, link, set, signature } =>
                 self.approve_link(entry, (name, *link), (actor.principal()?, &Proof::Signed(*set, signature.clone())), note)?,
             RegionStep::Remove { name, force } => self.remove_region(entry, name, *force)?,
-            RegionStep::Share { name, link, keyring, lease_ms } => {
+            RegionStep::Share { name, link, keyring, lease_ms } | RegionStep::ShareWithSecondSite { name, link, keyring, lease_ms } => {
                 regions.check_quotas((&self.access, &self.meters), (name, keyring), entry.time)?;
                 regions.share(shared, (entry, &self.keys), (name, *link), (keyring, *lease_ms))?;
+                regions.set_second_site(shared, entry.revision, (name, keyring), step.needs_second_site());
             }
             RegionStep::Unshare { name, keyring } => regions.unshare(shared, entry, name, keyring)?,
             RegionStep::Follow { home, web, trust } => self.follow_without_custodians(entry, (*home, web, trust), note)?,
@@ -124,6 +125,7 @@ impl State {
                 keyring,
                 items,
             } => self.take_back(entry, *link, keyring, items),
+            LinkEvent::HsmKeks(news) => self.note_hsm_news(news),
             LinkEvent::Pair(event) => self.apply_pair_event(entry, event),
         };
         Outcome::Written(done.map(Into::into))
@@ -165,20 +167,28 @@ impl State {
     }
 
     /// Ends each entry. `first_row` is the first row that the entry has changed.
-    pub(super) fn tell_regions(&mut self, entry: Entry, first_row: usize, outcome: &Outcome) {
-        self.track(entry, first_row);
+    pub(super) fn tell_regions(
+        &mut self,
+        entry: Entry,
+        (first_row, is_harmless): (usize, bool),
+        outcome: &Outcome,
+    ) {
+        self.track(entry, first_row, is_harmless);
         // Uses are many, and make no version ready.
         if !matches!(outcome, Outcome::Verdicts(_)) {
             let first_row = self.shared.rows.len();
             let (shared, keys) = (&mut self.shared, &mut self.keys);
             self.regions.promote(shared, entry, &self.access, keys);
-            self.track(entry, first_row);
+            self.track(entry, first_row, true);
         }
     }
 
-    pub(super) fn track(&mut self, entry: Entry, first_row: usize) {
+    pub(super) fn track(&mut self, entry: Entry, first_row: usize, is_harmless: bool) {
         let subjects = (&self.access, &self.logins, &self.keys);
-        self.regions
-            .track(&mut self.shared, (entry.revision, first_row), subjects);
+        self.regions.track(
+            &mut self.shared,
+            (entry.revision, first_row, is_harmless),
+            subjects,
+        );
     }
 }

@@ -34,6 +34,7 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "RegionRefusal.33 ExportDenied: tuple(2)",
     "Refusal.51 WrappedKeyUsed: tuple(16)",
     "Act.36 Compromise: unit",
+    "Act.37 Forward: unit",
     "HandoverRefusal.10 SecretsNeedSignatures: unit",
     "HandoverRefusal.11 Unsigned: unit",
     "HandoverRefusal.12 SuccessionFull: unit",

@@ -60,7 +60,7 @@ impl State {
         for chunk in std::iter::once(first).chain(chunks) {
             self.end_credentials(entry, chunk);
         }
-        self.track(entry, first_row);
+        self.track(entry, first_row, false);
         self.logins.end_all(&mut self.shared, entry.time);
         // This site's link has other keys now, and the other site must not get the new service key.
         self.end_pair();

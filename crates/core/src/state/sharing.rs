@@ -8,7 +8,7 @@ use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::refusal::RegionRefusal;
-use crate::regions::{RegionStep, Share};
+use crate::regions::Share;
 use crate::rules::{Act, Call, Condition, Effect, Rule, Target};
 
 impl State {
@@ -17,7 +17,7 @@ impl State {
         let Change::Region(step) = change else {
             return Ok(());
         };
-        let RegionStep::Share { name, keyring, .. } = &**step else {
+        let Some((name, keyring)) = step.shared() else {
             return Ok(());
         };
         let share = self

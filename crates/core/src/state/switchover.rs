@@ -42,6 +42,7 @@ impl State {
             return Err(refusal.into());
         }
         self.check_switchover()?;
+        self.check_standby_can_use()?;
         partner.switching_until = entry.time.plus(SWITCHOVER_MS);
         self.put_home(home);
         Ok(())

@@ -195,6 +195,7 @@ impl State {
     }
 
     fn record_use(&mut self, entry: Entry, record: &UseRecord) -> AuditSequence {
+        let authentication = self.words_for(&record.authentication);
         let Shared {
             audit, rows, level, ..
         } = &mut self.shared;
@@ -204,7 +205,7 @@ impl State {
             audit.next().0,
             entry.time,
             entry.node,
-            record,
+            (record, &authentication),
             &hash,
             *level,
         );

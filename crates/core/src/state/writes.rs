@@ -227,15 +227,15 @@ impl State {
         reason: &str,
     ) {
         let (principal, authentication, credential) = match &write.actor {
-            Actor::Principal(name, proof) => (name.to_string(), proof.kind(), proof.id()),
-            Actor::Node => (String::new(), "node", <&[u8]>::default()),
+            Actor::Principal(name, proof) => (name.to_string(), self.words_for(proof), proof.id()),
+            Actor::Node => (String::new(), "node".into(), <&[u8]>::default()),
         };
         let Shared { audit, rows, .. } = &mut self.shared;
         let cause = AuditRecord {
             request_id: write.request.as_bytes().to_vec(),
             attempt: write.attempt,
             principal,
-            authentication: authentication.to_owned(),
+            authentication: authentication.into_owned(),
             credential_id: credential.to_vec(),
             count,
             outcome: outcome.into(),

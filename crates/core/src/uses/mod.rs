@@ -170,6 +170,7 @@ impl UseRecord {
     pub(crate) fn since(&self) -> Level {
         let since = self.operation.since();
         match self.data_key.as_deref() {
+            _ if self.authentication.since() == Level::FOURTH => Level::FOURTH,
             _ if self.authentication.since() == Level::THIRD
                 || self.refusal == Some(UseRefusal::AskHome) =>
             {

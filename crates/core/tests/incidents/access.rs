@@ -88,7 +88,12 @@ fn wrong_permission_checked() {
         Act::UseCompromised => role == "use-compromised",
         Act::ReadKey => role != "use-compromised",
         // None of these roles has them.
-        Act::Unseal | Act::Approve | Act::LogIn | Act::RefreshIssuer | Act::Bridge => false,
+        Act::Unseal
+        | Act::Approve
+        | Act::LogIn
+        | Act::RefreshIssuer
+        | Act::Bridge
+        | Act::Forward => false,
         Act::CreateKey
         | Act::ExportKey
         | Act::DestroyKey

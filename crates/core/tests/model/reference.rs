@@ -411,7 +411,12 @@ pub(crate) fn roles(act: Act) -> &'static [Role] {
         | Act::Random => &["user"],
         Act::UseCompromised => &["use-compromised"],
         Act::ReadKey => &["admin", "operator", "user"],
-        Act::Unseal | Act::Approve | Act::LogIn | Act::RefreshIssuer | Act::Bridge => &[],
+        Act::Unseal
+        | Act::Approve
+        | Act::LogIn
+        | Act::RefreshIssuer
+        | Act::Bridge
+        | Act::Forward => &[],
         Act::CreateKey
         | Act::DestroyKey
         | Act::DeleteDataKey

@@ -130,10 +130,17 @@ impl Call<'_> {
             page_size: 1,
             ..Default::default()
         };
-        self.door
-            .keys
-            .list_keys(self.caller.request(request))
-            .await?;
+        let keys = &self.door.keys;
+        let page = keys.list_keys(self.caller.request(request)).await?;
+        // Unlike a list, a key needs the lease of its keyring.
+        if let Some(key) = page.into_inner().keys.pop() {
+            let request = v1::GetKeyRequest {
+                name: key.name,
+                without_waiting: true,
+                ..Default::default()
+            };
+            keys.get_key(self.caller.request(request)).await?;
+        }
         let model = concat!("Conclave ", env!("CARGO_PKG_VERSION"));
         let cluster = object! { "id": "cluster", "model": model, "healthStatus": "ACTIVE" };
         Ok(object! {

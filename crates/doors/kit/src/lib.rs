@@ -27,6 +27,11 @@ pub type Keys = dyn KeyService;
 /// The node wipes the body after it has sent it.
 pub type Answer = Response<Zeroizing<Vec<u8>>>;
 
+/// Marks the calls of a request that uses, creates or lists keys. Its caller takes no answer for the acknowledgement of a revocation, so
+/// the node does not wait for a silent region.
+#[derive(Clone, Copy)]
+pub struct WithoutWaiting;
+
 #[tonic::async_trait]
 pub trait WebDoor: Send + Sync + 'static {
     /// Whether a request is in this door's protocol.
@@ -107,6 +112,8 @@ pub struct NodeState {
     /// Whether the cluster has a root key.
     pub is_initialized: bool,
     pub is_sealed: bool,
+    /// Whether the node can use no shared keyring: it has lost all its leases, or its cluster is fenced.
+    pub lacks_lease: bool,
     /// The cluster's feature level, as far as this node knows. Below 3, nodes of 0.1.0 may get the next request.
     pub level: u32,
 }

@@ -35,7 +35,10 @@ pub(crate) fn tell(public: Public, visit: &Visit) -> Result<Answer> {
 }
 
 fn health(visit: &Visit) -> Result<StatusCode> {
-    let (name, default) = match (visit.node.is_initialized, visit.node.is_sealed) {
+    // Vault's own clients set `sealedcode`, to read the answer of a node that does not serve.
+    let needs_lease = route::query(&visit.head, "exclude").is_none_or(|it| it != "lease");
+    let is_out = visit.node.is_sealed || (visit.node.lacks_lease && needs_lease);
+    let (name, default) = match (visit.node.is_initialized, is_out) {
         (false, _) => ("uninitcode", StatusCode::NOT_IMPLEMENTED),
         (true, true) => ("sealedcode", StatusCode::SERVICE_UNAVAILABLE),
         (true, false) => ("activecode", StatusCode::OK),

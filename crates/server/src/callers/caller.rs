@@ -35,6 +35,8 @@ pub struct Caller {
     place: Mutex<Option<Slot>>,
     pub(crate) resolved: Mutex<ResolvedIds>,
     pub(crate) optimistic: Option<Optimistic>,
+    /// False if a door has said that its answer acknowledges no revocation.
+    pub(crate) waits_for_regions: bool,
     /// For one plaintext or message.
     pub(crate) input_bytes_max: usize,
     clock: Arc<dyn Clock>,
@@ -152,6 +154,7 @@ impl Caller {
             place: Mutex::new(Some(place)),
             resolved: Mutex::default(),
             optimistic: None,
+            waits_for_regions: true,
             input_bytes_max: PLAINTEXT_BYTES_MAX,
             clock: env.clock.clone(),
         })
@@ -170,6 +173,7 @@ impl Caller {
             place: Mutex::new(self.place()),
             resolved: Mutex::new(self.resolved.lock().clone()),
             optimistic: None,
+            waits_for_regions: self.waits_for_regions,
             input_bytes_max: self.input_bytes_max,
             clock: self.clock.clone(),
         }

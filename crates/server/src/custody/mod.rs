@@ -3,6 +3,7 @@
 mod ceremony;
 mod custodians;
 mod handover;
+mod hsm_keks;
 mod keeper;
 mod order;
 mod rehearsal;
@@ -12,6 +13,7 @@ mod signatures;
 pub(crate) use ceremony::hold_ceremony;
 pub(crate) use custodians::{confirm, join};
 pub(crate) use handover::approve;
+pub(crate) use hsm_keks::{approve_hsm_kek_step, hsm_kek_step};
 pub(crate) use keeper::{
     cancel, clear_late, close, is_ordered, is_sealed_on_purpose, resume_from_token, seal,
     seal_by_itself, submit, suspend,

@@ -47,6 +47,7 @@ impl ServiceError {
             Self::Denied(it) => (denial_code(it), it.refusal().reason(), Some(it.refusal())),
             Self::Refused(it @ Refusal::KeyringFull { .. }) => (refusal_code(it), it.reason(), Some(Use::LimitReached)),
             Self::Refused(it) => (refusal_code(it), it.reason(), None),
+            Self::Relayed(it) => (it.code, it.reason, None),
             Self::Share(it) => (it.code(), it.reason(), None),
             Self::Login(it) => (it.row().0, it.row().1, None),
 
@@ -101,6 +102,7 @@ impl ServiceError {
             Self::Settings(_)              => (FailedPrecondition, Reason::SettingsRefused,       None),
             Self::Pending(_)               => (Unavailable,        Reason::RegionsPending,        None),
             Self::EarlierPending(_)        => (Unavailable,        Reason::RegionsPending,        None),
+            Self::NoSecondSite(_)          => (Unavailable,        Reason::NoSecondSite,          None),
             Self::OtherMaterial { .. }     => (FailedPrecondition, Reason::MaterialMismatch,      None),
             Self::LeaseEnded { .. }        => (Unavailable,        Reason::LeaseEnded,            None),
             Self::Switching(_)             => (Unavailable,        Reason::RegionsPending,        None),
@@ -116,6 +118,9 @@ impl From<ServiceError> for Status {
         let mut facts = HashMap::new();
         if let Some(state) = error.key_state() {
             facts.insert("state".to_owned(), state.to_string());
+        }
+        if let ServiceError::Relayed(it) = &error {
+            facts.extend(it.state.clone().map(|it| ("state".to_owned(), it)));
         }
         let details = ErrorDetails::with_error_info(error.reason().as_str(), ERROR_DOMAIN, facts);
         Status::with_error_details(error.code(), error.to_string(), details)

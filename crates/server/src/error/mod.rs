@@ -237,6 +237,11 @@ pub enum ServiceError {
     /// A read, which would otherwise acknowledge a change.
     #[error("this request has changed nothing, and an earlier change does not hold in all regions yet{}", pending::describe(.0))]
     EarlierPending(Vec<Pending>),
+    /// The material may exist at home. Nothing uses it.
+    #[error(
+        "new keys of keyring {0} count only when a second site has them, and no region has confirmed this one: repeat the request when `conclave region status` shows no lag"
+    )]
+    NoSecondSite(conclave_core::KeyringName),
     #[error("version {version} of key {key} has other material")]
     OtherMaterial { key: String, version: u32 },
     #[error(

@@ -65,6 +65,7 @@ impl Follower {
         }
         if home.is_some_and(|it| it.has_taken_over) {
             (self.connection, self.failures_since_seal) = (None, 0);
+            context.links.answers.lock().1 = None;
             context.links.problem.lock().take();
             context.links.keeps_keys.store(false, Ordering::Relaxed);
         }

@@ -7,6 +7,7 @@ use crate::limits::{
     LINK_KEEPALIVE_TIMEOUT, LINK_REPLY_BYTES_MAX, LINK_WINDOW_BYTES,
 };
 use conclave_core::ClusterId;
+use conclave_core::custody::HsmCards;
 use conclave_core::limits::TEXT_BYTES_MAX;
 use conclave_core::regions::{Answer, Home, Reply, Request, authority_digests};
 use conclave_crypto::link::RegionKeys;
@@ -53,29 +54,7 @@ impl Connection {
         cluster: ClusterId,
         address: &str,
     ) -> Result<Self, Problem> {
-        let (network, target) = (context.env.network.clone(), address.to_owned());
-        let connector = tower::service_fn(move |_: http::Uri| {
-            let (network, address) = (network.clone(), target.clone());
-            async move {
-                network
-                    .connect_home(cluster, &address)
-                    .await
-                    .map(TokioIo::new)
-            }
-        });
-        let endpoint = Endpoint::from_static("http://home")
-            .connect_timeout(LINK_CONNECT_MAX)
-            .initial_connection_window_size(LINK_WINDOW_BYTES)
-            .initial_stream_window_size(LINK_WINDOW_BYTES)
-            .http2_keep_alive_interval(LINK_KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(LINK_KEEPALIVE_TIMEOUT);
-        let channel = endpoint.connect_with_connector(connector).await;
-        let channel = channel.map_err(|error| {
-            format!(
-                "cannot reach the web port of home at {address}: {}",
-                cause(&error)
-            )
-        })?;
+        let channel = channel_to_home(context, cluster, address).await?;
         Ok(Self {
             client: LinkServiceClient::new(channel).max_decoding_message_size(LINK_REPLY_BYTES_MAX),
             cluster,
@@ -98,12 +77,51 @@ impl Connection {
         Reply::decode(&answer.reply).map_err(|it| problem_at(&self.address, &it.to_string()))
     }
 
+    pub(super) async fn exchange_hsm_cards(
+        &mut self,
+        request: RenewRequest,
+    ) -> Result<HsmCards, Problem> {
+        let answer = answer_of(&self.address, self.client.exchange_hsm_cards(request)).await?;
+        HsmCards::decode(&answer.reply).map_err(|it| problem_at(&self.address, &it.to_string()))
+    }
+
     pub(super) async fn hand_back(
         &mut self,
         request: RenewRequest,
     ) -> Result<HandBackReply, Problem> {
         answer_of(&self.address, self.client.hand_back(request)).await
     }
+}
+
+/// Connects to a web port of the cluster. The error says why this has failed.
+pub(crate) async fn channel_to_home(
+    context: &NodeContext,
+    cluster: ClusterId,
+    address: &str,
+) -> Result<Channel, String> {
+    let (network, target) = (context.env.network.clone(), address.to_owned());
+    let connector = tower::service_fn(move |_: http::Uri| {
+        let (network, address) = (network.clone(), target.clone());
+        async move {
+            network
+                .connect_home(cluster, &address)
+                .await
+                .map(TokioIo::new)
+        }
+    });
+    let endpoint = Endpoint::from_static("http://home")
+        .connect_timeout(LINK_CONNECT_MAX)
+        .initial_connection_window_size(LINK_WINDOW_BYTES)
+        .initial_stream_window_size(LINK_WINDOW_BYTES)
+        .http2_keep_alive_interval(LINK_KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(LINK_KEEPALIVE_TIMEOUT);
+    let channel = endpoint.connect_with_connector(connector).await;
+    channel.map_err(|error| {
+        format!(
+            "cannot reach the web port of home at {address}: {}",
+            cause(&error)
+        )
+    })
 }
 
 /// `message` is what the region signs for the request.

@@ -10,6 +10,7 @@ mod hand_back;
 mod handshake;
 mod home_connection;
 mod hsm;
+mod hsm_cards;
 mod leases;
 mod leave;
 mod level;
@@ -33,6 +34,7 @@ use conclave_raft::{Replica, Role};
 use credentials::warn_daily;
 pub(crate) use credentials::{certificate_end, warnings};
 pub(crate) use hand_back::home_has_all_keys;
+pub(crate) use home_connection::channel_to_home;
 pub(crate) use level::check_support;
 use rewrap::rewrap_data_keys;
 use rotation::rotate_due_keys;
@@ -72,6 +74,7 @@ pub(crate) fn spawn(
     tasks.spawn(leases::keep_leases(context.clone(), stopping.clone()));
     tasks.spawn(leases::keep_own_leases(context.clone(), stopping.clone()));
     tasks.spawn(announce::announce(context.clone(), stopping.clone()));
+    tasks.spawn(hsm_cards::exchange_cards(context.clone(), stopping.clone()));
     tasks.spawn(warn_daily(context.clone(), stopping.clone()));
 }
 

@@ -8,6 +8,7 @@ mod audit_key;
 mod drawn;
 mod generate;
 mod home_credentials;
+mod hsm_keks;
 mod imports;
 mod inside;
 mod inside_imports;
@@ -46,6 +47,7 @@ use conclave_env::{Env, Hsm, HsmError, HsmKey, HsmKeyKind};
 use drawn::Drawn;
 pub(crate) use generate::is_made_of_primes;
 pub(crate) use home_credentials::Lacking;
+pub(crate) use hsm_keks::{give_hsm_keks, own_hsm_kek};
 pub use keks::UnderRoot;
 pub(crate) use keks::{Keks, create, renew, replace_audit_key};
 use keks::{check_tag, integrity_kind, unwrap_checked};
@@ -73,6 +75,7 @@ pub struct Unsealed {
     set: SetId,
     hsm: Arc<dyn Hsm>,
     keks: Keks,
+    known_keks: RwLock<hsm_keks::KnownKeks>,
     generation: Generation,
     software: RwLock<SoftwareKeks>,
     integrity: IntegrityKey,
@@ -152,6 +155,7 @@ impl Unsealed {
             cluster,
             set: custody.first_set(),
             keks,
+            known_keks: RwLock::default(),
             generation,
             software: RwLock::default(),
             audit_seed,
@@ -317,7 +321,8 @@ impl Unsealed {
                 let verifier = signing_kind(algorithm)
                     .map(|kind| signing::verifier(kind, public.unwrap_or_default()));
                 let verifier = verifier.transpose().map_err(|_| tampered())?;
-                let (kind, kek) = (self.offered(algorithm)?, self.hsm_kek()?);
+                let kind = self.offered(algorithm)?;
+                let kek = self.hsm_kek_named(wrapped.hsm_kek())?;
                 let (hsm, versions) = (self.hsm.clone(), self.versions.clone());
 
                 let loading = finish(async move {

@@ -25,7 +25,11 @@ pub(crate) fn trusted(network: &TlsNetwork, settings: &Config) -> BTreeSet<Trust
         all.insert(item(TrustedKind::Authority, &it.subject_text(), it.der()));
     }
     for it in settings.web.iter().flat_map(|it| &it.certificates) {
-        let name = format!("{} for the common name {}", it.principal, it.common_name);
+        let side = if it.of_home { " of home" } else { "" };
+        let name = format!(
+            "{}{side} for the common name {}",
+            it.principal, it.common_name
+        );
         let authorities = it.authorities.iter();
         all.extend(authorities.map(|der| item(TrustedKind::WebCertificate, &name, der)));
     }

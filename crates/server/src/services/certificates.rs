@@ -104,7 +104,7 @@ impl CertificateService for CertificateApi {
                 let recorded = state.observations().reported();
                 shown.recorded_certificates = recorded.flat_map(|it| it.0).collect();
                 shown.leased_regions = context.leased_regions(state).into_keys().collect();
-                let contact = super::link::contact(context, state);
+                let contact = context.contact(state);
                 let lagging = state
                     .regions()
                     .links()

@@ -8,6 +8,7 @@ use crate::error::ServiceError;
 use crate::limits::{
     LINK_BURST, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS, LINK_INTERVAL,
 };
+use crate::material::Unsealed;
 use conclave_core::custody::Signatures;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{self, Link, LinkEvent, Reply, Update, authority_digests};
@@ -35,6 +36,15 @@ pub(super) struct Served {
     custody: Custody,
 }
 
+impl Served {
+    /// Checks the custodians' signatures, whatever the state says of the link.
+    pub(super) async fn check_decided(&self, unsealed: &Unsealed) -> Result<(), ServiceError> {
+        let checked = unsealed.check_decided(&self.custody, &self.decision, &self.signatures);
+        checked.await?;
+        check_vouched(&self.link)
+    }
+}
+
 #[tonic::async_trait]
 impl LinkService for LinkApi {
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
@@ -48,6 +58,15 @@ impl LinkService for LinkApi {
         request: Request<RenewRequest>,
     ) -> Result<Response<HandBackReply>, Status> {
         Ok(Response::new(self.take_back(request.get_ref()).await?))
+    }
+
+    async fn exchange_hsm_cards(
+        &self,
+        request: Request<RenewRequest>,
+    ) -> Result<Response<RenewReply>, Status> {
+        let cards = self.exchange_cards(request.get_ref()).await?;
+        let reply = cards.encode().into();
+        Ok(Response::new(RenewReply { reply }))
     }
 
     async fn announce(
@@ -171,21 +190,10 @@ impl LinkApi {
         request: &regions::Request,
         mut reply: Reply,
     ) -> Result<Reply, ServiceError> {
-        let (
-            Served {
-                link,
-                decision,
-                signatures,
-                custody,
-            },
-            unsealed,
-        ) = (served, self.context.unsealed()?);
+        let (link, unsealed) = (&served.link, self.context.unsealed()?);
         // A removed region only reports that it has erased its keys.
         if !reply.grants.is_empty() || reply.updates.iter().any(Update::is_item) {
-            unsealed
-                .check_decided(custody, decision, signatures)
-                .await?;
-            check_vouched(link)?;
+            served.check_decided(&unsealed).await?;
         }
         // A region without a keyring has no use for credentials.
         let needs_keys = request.wants_changes

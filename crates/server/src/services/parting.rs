@@ -45,9 +45,9 @@ impl RegionApi {
         // Custodians may vote ahead, and need not wait until the lease has ended.
         let decides_under_a_lease = |state: &State| {
             let home = state.regions().home().filter(|it| self.0.has_any_lease(it));
-            let voter = &caller.principal;
             (home.zip(state.custody())).is_some_and(|(it, custody)| {
-                it.takeover.waits_only_for(voter, custody, state.time())
+                it.takeover
+                    .waits_only_for(&caller.principal, custody, state.time())
             })
         };
         let replica = self.0.read(caller, Linearizable).await?;

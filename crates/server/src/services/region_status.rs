@@ -154,6 +154,7 @@ fn share_status(
             context.env.clock.uptime().0.saturating_sub(since.0)
         }),
         wait_left_ms: left_ms(!leases.has_settled(changed), changed),
+        second_site: share.is_open() && share.second_site().is_some(),
         ..wire::SharedKeyring::default()
     }
 }

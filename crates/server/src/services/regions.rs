@@ -210,29 +210,39 @@ impl RegionApi {
         asked: wire::ShareKeyringRequest,
     ) -> Result<wire::Region, ServiceError> {
         let (name, keyring) = (region(&asked.region)?, keyring(&asked.keyring)?);
-        let (link, present_ms) = self
+        let (link, present) = self
             .0
             .read(caller, Linearizable)
             .await?
             .with_state(|state| {
                 let link = state.regions().links().get(&name);
                 let share = link.and_then(|it| it.shares.get(&keyring));
-                (
-                    link.map(|it| it.id).unwrap_or_default(),
-                    share.map(|it| it.leases.length_ms()),
-                )
+                (link.map(|it| it.id).unwrap_or_default(), share.copied())
             });
         let lease_ms = asked
             .lease
             .map(lease_ms)
             .transpose()?
-            .or(present_ms)
+            .or(present.map(|it| it.leases.length_ms()))
             .unwrap_or(LEASE_DEFAULT_MS);
-        let step = RegionStep::Share {
-            name: name.clone(),
-            link,
-            keyring: keyring.clone(),
-            lease_ms,
+        let has_second_site = present.is_some_and(|it| it.is_open() && it.second_site().is_some());
+        let step = match (
+            asked.second_site.unwrap_or(has_second_site),
+            name.clone(),
+            keyring.clone(),
+        ) {
+            (false, name, keyring) => RegionStep::Share {
+                name,
+                link,
+                keyring,
+                lease_ms,
+            },
+            (true, name, keyring) => RegionStep::ShareWithSecondSite {
+                name,
+                link,
+                keyring,
+                lease_ms,
+            },
         };
         // Below level 4, `apply` does not look at single keys.
         let change = Change::Region(step.clone().into());

@@ -1,14 +1,19 @@
 //! A home and its regions. Leases end only when a test advances a clock. The simulator has the races.
 
 mod credentials;
+mod forwarding;
 mod hand_back;
+mod hostile_forwarding;
+mod hsm_keys;
 mod leases;
 mod levels;
 mod linking;
 mod parting;
 mod quotas;
+mod second_site;
 mod sharing;
 mod signatures;
+mod silence;
 
 use crate::world::{World, eventually, reason};
 use conclave_core::custody::custodian_statement;

@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Ends when the new shares are valid. The node still has the old root key.
-    async fn hand_over(&mut self, request: wire::ProposeHandoverRequest) {
+    pub(crate) async fn hand_over(&mut self, request: wire::ProposeHandoverRequest) {
         eventually("the last renewal has ended", async || {
             self.custody_status().await.renewal.is_none()
         })

@@ -6,6 +6,7 @@ mod ceremony;
 mod confirm;
 mod custodian;
 mod handover;
+pub(super) mod hsm_keks;
 mod identity;
 mod init;
 mod join;

@@ -149,7 +149,7 @@ def most_telling(failures: list[Failure]) -> errors.CallError:
     elif last.verdict == Verdict.FINAL:
         chosen = failures
     else:
-        pending = [it for it in failures if it.reason == "REGIONS_PENDING"]
+        pending = [it for it in failures if it.reason in ("REGIONS_PENDING", "NO_SECOND_SITE")]
         chosen = pending or left_open or [it for it in failures if it.reason] or failures
     return chosen[-1].error(len(failures))
 

@@ -73,6 +73,7 @@ pub(super) fn visit(operation: &str, body: &str) -> Visit {
             is_initialized: true,
             level: 3,
             is_sealed: false,
+            lacks_lease: false,
         },
     }
 }

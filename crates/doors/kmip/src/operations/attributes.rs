@@ -11,6 +11,7 @@ use crate::spec::{Hash, Operation, State, Tag, missing};
 use crate::ttlv::{Item, Ttlv};
 use crate::version::Version;
 use crate::{crypto, key_block};
+use conclave_door_kit::WithoutWaiting;
 use conclave_proto::v1::DataKeyIntent;
 
 const DIGEST: Id = Id::Standard(Tag::Digest);
@@ -209,6 +210,15 @@ impl Call<'_> {
                 return Err(read_only(&new.id));
             }
         }
+        // These attributes only describe the object. But rules can name the labels of a key.
+        let mut caller = self.caller.clone();
+        if matches!(new.id.setter()?, Setter::Client | Setter::ClientMany) && !object.is_key() {
+            caller.attach(WithoutWaiting);
+        }
+        let call = Call {
+            caller: &caller,
+            ..self.clone()
+        };
         let (name, value) = label::write(new);
         let remove = old.map(|it| label::write(it).0);
         if new.is(Tag::Name) && remove.as_ref() != Some(&name) {
@@ -219,10 +229,10 @@ impl Call<'_> {
             {
                 return Err(name_taken(name));
             }
-            self.check_names(&added).await?;
+            call.check_names(&added).await?;
         }
         let remove = Vec::from_iter(remove.filter(|it| *it != name));
-        self.relabel(object, [(name, value)].into(), remove).await
+        call.relabel(object, [(name, value)].into(), remove).await
     }
 
     pub(super) async fn delete_attribute(&self, payload: Item<'_>) -> Fields {

@@ -17,6 +17,7 @@ use crate::failure::Result;
 use crate::spec::{Enumeration as _, ObjectType, Operation, Question, Tag, VERSIONS};
 use crate::ttlv::{Item, Ttlv};
 use crate::version::Version;
+use conclave_door_kit::WithoutWaiting;
 use conclave_door_kit::optimistic::OptimisticRead;
 use std::pin::Pin;
 
@@ -69,6 +70,20 @@ impl Operation {
 
 impl Call<'_> {
     pub(crate) async fn run(&mut self, operation: Operation, payload: Item<'_>) -> Fields {
+        let mut caller = self.caller.clone();
+        if operation.uses_object() || operation.makes() || operation == Operation::Locate {
+            caller.attach(WithoutWaiting);
+        }
+        let mut call = Call {
+            caller: &caller,
+            ..self.clone()
+        };
+        let fields = call.run_optimistically(operation, payload).await;
+        self.placeholder = call.placeholder;
+        fields
+    }
+
+    async fn run_optimistically(&mut self, operation: Operation, payload: Item<'_>) -> Fields {
         if operation.uses_object() {
             let mut caller = self.caller.clone();
             let read = OptimisticRead::begin(&mut caller);

@@ -194,6 +194,21 @@ async fn a_sealed_node_answers_503() {
 }
 
 #[tokio::test]
+async fn a_node_without_a_lease_is_not_healthy() {
+    for (line, expected) in [
+        ("HEAD sys/health", 503),
+        ("GET sys/health?sealedcode=299", 299),
+        ("GET sys/health?exclude=lease", 200),
+        ("GET sys/seal-status", 200),
+    ] {
+        let mut visit = visit(line, "");
+        visit.node.lacks_lease = true;
+        let answer = Node::default().door().answer(visit).await;
+        assert_eq!(answer.status(), expected, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn a_token_shows_when_it_ends() {
     let (_, answer) = Node::default().ask("GET auth/token/lookup-self", "").await;
     assert_eq!(answer["data"]["ttl"], 60);

@@ -106,6 +106,7 @@ fn visit(line: &str, body: &str) -> Visit {
             is_initialized: true,
             level: 3,
             is_sealed: false,
+            lacks_lease: false,
         },
     }
 }

@@ -133,9 +133,37 @@ impl CryptoApi {
             register: asked.register.then_some(Kept { id, labels, life }),
             done: None,
         };
-        self.0
-            .run_one(caller, draw, |made, (chosen, _)| answer(made, chosen))
-            .await
+        self.make_data_key(caller, draw, answer).await
+    }
+
+    /// Makes the data key. One that is registered in a keyring that needs a second site is held back until a region has it.
+    async fn make_data_key<T>(
+        &self,
+        caller: &Caller,
+        draw: DrawDataKey<'_>,
+        answer: impl Fn((SecretBytes, Vec<u8>), &Chosen) -> T,
+    ) -> Result<T, ServiceError> {
+        let answer = |made, (chosen, _): &(Chosen, _)| answer(made, chosen);
+        let Some(id) = draw.register.as_ref().map(|it| it.id) else {
+            return self.0.run_one(caller, draw, answer).await;
+        };
+        let (key, act) = (draw.key, draw.operation().act());
+        let is_shared = self.0.replica.get()?.with_state(|state| {
+            if state.has_second_sites()
+                && state.keys().data_key(id).is_none()
+                && caller.may(state, act, state.keys().target(key)).is_ok()
+            {
+                self.0.check_second_site_answers(state, key)?;
+            }
+            Ok::<_, ServiceError>(state.is_shared(key))
+        })?;
+        let made = self.0.run_one(caller, draw, answer).await?;
+        // This node may not know the setting yet.
+        if is_shared {
+            let waited = self.0.await_second_site_of_data_key(caller, id).await;
+            waited.map_err(ServiceError::after_commit)?;
+        }
+        Ok(made)
     }
 
     async fn register_here(
@@ -164,13 +192,13 @@ impl CryptoApi {
             }),
             done: None,
         };
-        let answer = |_, (chosen, _): &(Chosen, _)| wire::RegisterDataKeyResponse {
+        let answer = |_, chosen: &Chosen| wire::RegisterDataKeyResponse {
             data_key_id: id.as_bytes().to_vec(),
             key: chosen.name.to_string(),
             version: chosen.number.0,
             key_id: chosen.id.as_bytes().to_vec(),
         };
-        self.0.run_one(caller, register, answer).await
+        self.make_data_key(caller, register, answer).await
     }
 
     pub(super) async fn decrypt_data_key(

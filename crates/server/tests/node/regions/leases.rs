@@ -125,12 +125,8 @@ async fn a_new_version_protects_nothing_that_a_region_with_a_lease_could_not_ope
         name: KEY.to_owned(),
         ..Default::default()
     };
-    assert_reason(
-        home.keys("admin")
-            .rotate_key(impatient(rotate.clone()))
-            .await,
-        "REGIONS_PENDING",
-    );
+    let held_back = home.keys("admin").rotate_key(rotate.clone()).await.unwrap();
+    assert_eq!(held_back.into_inner().primary_version, 1);
     let blob = home.encrypt("app", KEY, b"canary").await.unwrap();
     assert_eq!(region.decrypt(APP, &blob).await.unwrap(), b"canary");
     home.outwait_leases().await;

@@ -54,6 +54,7 @@ pub(super) async fn link(home: &Files, name: &str, region: &Files) -> Result<()>
             request_id: Vec::new(),
             region: name.to_owned(),
             keyring: FIRST_KEYRING.to_owned(),
+            second_site: None,
             lease: Some(prost_types::Duration {
                 seconds: LEASE_SECONDS,
                 nanos: 0,
