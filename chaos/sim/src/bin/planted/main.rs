@@ -32,6 +32,9 @@ struct Options {
     /// Simulated minutes of each seed.
     #[arg(long, default_value_t = 3.0)]
     minutes: f64,
+    /// As for `simulate`. `pair` finds the bugs of a pair in fewer seeds.
+    #[arg(long, default_value = "drawn")]
+    profile: String,
     /// Processes at once.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -148,6 +151,7 @@ fn violated(options: &Options, simulate: &Path, bug: &str, seed: u64) -> Vec<Str
     command.env(CHOICE, bug).arg("--json");
     command.args(["--seed", &seed.to_string()]);
     command.args(["--minutes", &options.minutes.to_string()]);
+    command.args(["--profile", &options.profile]);
     let violations = process::run(command, seed, options.minutes).violations;
     let mut by: Vec<String> = violations.into_iter().map(|it| it.invariant).collect();
     by.dedup();
