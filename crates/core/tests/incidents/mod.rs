@@ -24,6 +24,7 @@ mod logins;
 mod name_reuse;
 mod names;
 mod observations;
+mod pair;
 mod personal_data;
 mod purposes;
 pub(crate) mod recording;

@@ -1,6 +1,7 @@
 //! A home and its regions. Leases end only when a test advances a clock. The simulator has the races.
 
 mod credentials;
+mod fence;
 mod forwarding;
 mod hand_back;
 mod hostile_forwarding;
@@ -8,12 +9,15 @@ mod hsm_keys;
 mod leases;
 mod levels;
 mod linking;
+mod pairing;
 mod parting;
 mod quotas;
 mod second_site;
 mod sharing;
 mod signatures;
 mod silence;
+mod sites;
+mod switchover;
 
 use crate::world::{World, eventually, reason};
 use conclave_core::custody::custodian_statement;

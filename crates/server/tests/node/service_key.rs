@@ -113,6 +113,16 @@ impl World {
         .await;
     }
 
+    /// New shares of a new root key, with the same secrets.
+    pub(crate) async fn rekey(&mut self) {
+        self.hand_over(wire::ProposeHandoverRequest {
+            kind: wire::HandoverKind::RotateRoot.into(),
+            ..Default::default()
+        })
+        .await;
+        self.take_new_shares().await;
+    }
+
     pub(crate) async fn take_new_shares(&self) {
         for number in 0..2 {
             self.submit(number).await.unwrap();

@@ -103,7 +103,8 @@ async fn custodians_take_over_from_a_lost_home_which_never_counts_again() {
     let (mut home, mut region) = home_and_region().await;
     let blob = home.encrypt("app", KEY, b"canary").await.unwrap();
     let token = web_doors::credential(&home, "demo").await.credential;
-    assert_says(region.take_over(0).await, "REGION_STATE", "not lost");
+    region.take_over(0).await.unwrap();
+    assert_says(region.take_over(1).await, "REGION_STATE", "not lost");
     home.stop().await;
     region.cut_off(&home).await;
     region.clock.advance_ms(LEASE_MS);
