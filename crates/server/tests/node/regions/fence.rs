@@ -41,7 +41,7 @@ async fn fence(main: &mut World, eu: &World) {
     decide_to_take_over(eu).await;
     main.run_unsealed().await;
     await_fence(main).await;
-    check_rows(&[main, eu]).await;
+    check_rows(&[&*main, eu]).await;
 }
 
 async fn assert_fenced(site: &World) {
