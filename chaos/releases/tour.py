@@ -187,6 +187,10 @@ def regions(cli: Cluster) -> None:
     cli.attempt(f"region pair --web {cli.address('WEB')} --timeout 2s")
     cli.attempt(f"region approve-pair {home} {share('alice')}")
     cli.attempt("region switch-over eu")
+    cli("region hsm status")
+    cli(f"region hsm load {share('alice')}")
+    for step in "give", "take":
+        cli.attempt(f"region hsm {step} {home} {share('alice')} --timeout 2s")
     cli.attempt(f"region take-over {share('alice')}")
     cli.attempt(f"region hand-back {home} {share('alice')}")
     cli(f"region leave {home}")

@@ -57,6 +57,8 @@ class LostHome(Case):
         heir, other = (self.region_of(home, it, "2s") for it in ("heir", "other"))
         heir.cut_off(home)
         home(f"key rotate {KEY}")
+        until(lambda: home(f"key get {KEY}")["primary_version"] == 2)
+        home("region wait")
         ciphertext = self.encrypt(other, home)
         self.running["home"].close()
         until(lambda: not heir.leased() and not other.leased())

@@ -83,7 +83,8 @@ class Vault:
         return b64decode(self.transit.decrypt_data("vault", sealed, mount_point=self.keyring)["data"]["plaintext"])
 
     def change(self):
-        self.transit.rotate_key("vault", mount_point=self.keyring)
+        versions = self.transit.rotate_key("vault", mount_point=self.keyring)["data"]["keys"]
+        self.transit.update_key_configuration("vault", min_encryption_version=max(map(int, versions)), mount_point=self.keyring)
 
 
 class Kmip:

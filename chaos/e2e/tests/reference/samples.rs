@@ -212,7 +212,12 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         ),
         It::OnlyAtHome(_) => It::Switching(region()),
         It::Switching(_) => It::Outdated,
-        It::Outdated | It::Unapproved(_) | It::Denied(_) | It::Refused(_) | It::Share(_) => {
+        It::Outdated
+        | It::Relayed(_)
+        | It::Unapproved(_)
+        | It::Denied(_)
+        | It::Refused(_)
+        | It::Share(_) => {
             return None;
         }
     })

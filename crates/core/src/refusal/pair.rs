@@ -62,4 +62,8 @@ pub enum PairRefusal {
         "region {0} has not caught up in time, so this site stays home: see `conclave region status`, run `conclave region wait`, and try again"
     )]
     Lags(RegionName),
+    #[error(
+        "this site has stepped down, and the other has not answered as home yet, so these keys may be the last copy: repair the link, or take over"
+    )]
+    SteppedDown,
 }

@@ -16,11 +16,26 @@ impl Regions {
         self.home.as_ref()?.later.partner.as_deref()
     }
 
+    /// From stepping down until the new home answers.
+    pub(crate) fn handover(&self) -> Option<&Handover> {
+        self.partner()?.handover.as_ref()
+    }
+
+    /// The highest epoch that this cluster or one of its regions may know, also from a pair that has ended.
+    pub(crate) fn last_epoch(&self) -> u64 {
+        let links = self.links.values().map(|it| it.later.epoch);
+        let own = self.home.as_ref().map(|it| it.later.epoch);
+        let pair = self.partner().map(|it| it.epoch);
+        links.chain(own).chain(pair).max().unwrap_or(0)
+    }
+
     /// At the home of a pair: the link of the standby.
     pub fn standby(&self) -> Option<(&Partner, &Link)> {
         let partner = self.partner()?;
         let link = self.links.get(&partner.name)?;
-        (link.is_to_other_site() && link.state == LinkState::Linked).then_some((partner, link))
+        let is_of_pair = link.later.voucher.as_ref()?.proof.since == partner.proof.since;
+        (is_of_pair && link.is_to_other_site() && link.state == LinkState::Linked)
+            .then_some((partner, link))
     }
 
     pub fn is_standby(&self, link: &Link) -> bool {
@@ -124,6 +139,7 @@ impl Regions {
             for (share, number) in link.shares.values_mut().zip(&mut numbers) {
                 *share = share.inherited(entry.revision, number);
             }
+            link.record_shares(shared, entry, name);
             self.put_link(shared, name, Some(link));
         }
     }
@@ -147,6 +163,7 @@ impl Regions {
             link.shares
                 .insert(keyring, share.inherited(entry.revision, number));
         }
+        link.record_shares(shared, entry, &partner.name);
         self.make_standby(shared, partner, link);
     }
 

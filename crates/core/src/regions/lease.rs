@@ -129,7 +129,7 @@ impl Leases {
         self.granted.min(change)
     }
 
-    fn longest_ms(&self) -> u64 {
+    pub(super) fn longest_ms(&self) -> u64 {
         self.longer.map_or(self.length_ms, |(length, _)| length)
     }
 }

@@ -14,7 +14,7 @@ use crate::names::{KeyringName, RegionName};
 use crate::places::{Place, PlaceKind};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
-use conclave_record::details::RegionRoot;
+use conclave_record::details::{RegionRoot, Sharing};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -231,10 +231,16 @@ impl Link {
         }
     }
 
-    /// What a site signs when it hands this link over.
-    pub fn vouched_form(&self) -> Vec<u8> {
+    /// What a site signs when it hands this link over for this epoch.
+    pub fn vouched_form(&self, epoch: u64) -> Vec<u8> {
         let (id, flag) = (self.offer.fingerprint(), [u8::from(self.has_credentials)]);
-        [b"conclave/1/link-voucher".as_slice(), &id.0, &flag].concat()
+        [
+            b"conclave/1/link-voucher".as_slice(),
+            &id.0,
+            &flag,
+            &epoch.to_be_bytes(),
+        ]
+        .concat()
     }
 
     pub(crate) fn unbound(&self) -> u64 {
@@ -285,6 +291,23 @@ impl Link {
             }
             !is_chosen(keyring) || share.state != ShareState::Refused
         });
+    }
+
+    /// For shares that no caller has made here. A restore knows their leases only from these records.
+    pub(super) fn record_shares(&self, shared: &mut Shared, entry: Entry, name: &RegionName) {
+        for (keyring, share) in &self.shares {
+            let sharing = Sharing {
+                region: name.to_string(),
+                fingerprint: self.id.to_string(),
+                lease_ms: share.leases.longest_ms(),
+                second_site: share.later.second_site.is_some(),
+            };
+            let note = Note {
+                keyring: keyring.to_string(),
+                ..Note::of(sharing)
+            };
+            shared.record_event(entry, Op::ShareKeyring, note);
+        }
     }
 
     /// Puts the region's newest root into home's audit log.

@@ -130,7 +130,8 @@ impl Proposal {
 
     /// The line that this site's custodians sign.
     pub fn decision(&self) -> Option<String> {
-        let prefix = Self::decision_prefix(self.theirs.as_ref()?.offer.fingerprint());
+        let other = self.theirs.as_ref()?.offer.fingerprint();
+        let subject = PairProof::decision_subject(other, self.ours.since);
         let keyrings = self.sites().flat_map(|it| it.keyrings.keys());
         let keyrings = keyrings
             .map(KeyringName::as_str)
@@ -143,8 +144,7 @@ impl Proposal {
             (false, false) => format!("become its standby, hand back the keys of {keyrings}"),
         };
         Some(format!(
-            "{prefix}as proposed at revision {}: {role}, accept its callers, and share the service key and the rules on *{}",
-            self.ours.since,
+            "{subject}{role}, accept its callers, and share the service key and the rules on *{}",
             Self::rules_words(&self.joining_rules())
         ))
     }
@@ -172,6 +172,7 @@ impl Proposal {
             own_name: theirs.other_name.clone(),
             proof: PairProof {
                 offer: theirs.offer.clone(),
+                since: self.ours.since,
                 decision: self.decision()?,
                 signatures: self.signatures.clone(),
             },

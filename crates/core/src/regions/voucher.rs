@@ -2,7 +2,7 @@
 
 use super::messages::Offer;
 use crate::custody::Signatures;
-use crate::ids::Fingerprint;
+use crate::ids::{Fingerprint, Revision};
 use serde::{Deserialize, Serialize};
 
 /// The decision of this cluster's custodians for a pair.
@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct PairProof {
     /// Of the other site.
     pub offer: Offer,
+    /// This cluster's entry that began the proposal.
+    pub since: Revision,
     pub decision: String,
     pub signatures: Signatures,
 }
@@ -23,10 +25,15 @@ pub struct Voucher {
 }
 
 impl PairProof {
-    /// Whether the decision is about this offer. A forged row could have any.
+    /// Whether the decision is about this offer and this proposal. A forged row could have any.
     pub fn names_its_offer(&self) -> bool {
-        let prefix = Self::decision_prefix(self.offer.fingerprint());
-        self.decision.starts_with(&prefix)
+        let subject = Self::decision_subject(self.offer.fingerprint(), self.since);
+        self.decision.starts_with(&subject)
+    }
+
+    pub(super) fn decision_subject(fingerprint: Fingerprint, since: Revision) -> String {
+        let prefix = Self::decision_prefix(fingerprint);
+        format!("{prefix}as proposed at revision {since}: ")
     }
 
     pub(super) fn decision_prefix(fingerprint: Fingerprint) -> String {

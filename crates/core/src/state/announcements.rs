@@ -106,7 +106,7 @@ impl State {
                     web: Vec::new(),
                     other_name: self.check_proposal(theirs)?.clone(),
                     since: entry.revision,
-                    epoch: self.regions.partner().map_or(0, |it| it.epoch),
+                    epoch: self.regions.last_epoch(),
                     is_home: !theirs.is_home,
                     rules: std::collections::BTreeSet::new(),
                     keyrings: self.keyrings_to_hand_back(),

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::audit::Note;
-use crate::custody::{HandoverKind, RequireSignatures, Signatures};
+use crate::custody::{Handover, HandoverKind, RequireSignatures, Signatures};
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::Fingerprint;
@@ -32,13 +32,15 @@ impl State {
 
     /// The new custodians inherit the links that exist when their shares are made.
     pub(super) fn check_no_new_shares(&self, proof: &Proof) -> Result<(), HandoverRefusal> {
-        let handover = self.custodians.succession().handover.as_ref();
-        let replaces_shares =
-            handover.filter(|it| it.kind != HandoverKind::RotateKek && !it.approved_by.is_empty());
-        match (replaces_shares, proof) {
+        match (self.handover_of_shares(), proof) {
             (Some(handover), Proof::Signed(..)) => Err(HandoverRefusal::UnderWay(handover.id)),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn handover_of_shares(&self) -> Option<&Handover> {
+        let handover = self.custodians.succession().handover.as_ref();
+        handover.filter(|it| it.kind != HandoverKind::RotateKek && !it.approved_by.is_empty())
     }
 
     pub(super) fn decide_in_region(

@@ -42,7 +42,7 @@ impl State {
     }
 
     /// Whether the command can take no right away in a shared keyring. Uses change a keyring only by registering data keys.
-    pub(super) fn is_harmless(&self, body: &Body) -> bool {
+    pub(super) fn takes_nothing_away(&self, body: &Body) -> bool {
         let is_harmless = |it: &Write| self.meant_by(&it.change).is_harmless();
         !self.shared.in_regions.is_empty()
             && (matches!(body, Body::Uses(_))

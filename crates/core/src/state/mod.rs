@@ -116,7 +116,7 @@ impl State {
             verify,
         };
         let first_row = self.shared.rows.len();
-        let is_harmless = self.is_harmless(&command.body);
+        let is_harmless = self.takes_nothing_away(&command.body);
         let outcome = match command.body {
             Body::Form { cluster, admins } => self.form(entry, cluster, admins, Level::FIRST),
             Body::FormAt {

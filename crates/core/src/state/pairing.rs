@@ -19,10 +19,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
     /// A proposal lasts for a day. That of a region also ends when its own rules on `*` change, because home would get the old ones.
+    /// An approved one ends with the shares, because new custodians inherit only pairs that have formed.
     pub fn pair_proposal(&self) -> Option<&Proposal> {
         self.regions.proposal().filter(|it| {
             let has_own_rules = self.access.of_home().is_some();
+            let custody = self
+                .custody()
+                .filter(|_| self.handover_of_shares().is_none());
+            let votes_count = custody.is_some_and(|now| it.votes.missing(now, self.time) == 0);
             self.time.0.abs_diff(it.at.0) < PROPOSAL_LIFE_MS
+                && (votes_count || !it.is_approved)
                 && !(has_own_rules && self.access.changed(EVERY) > it.ours.since)
         })
     }
@@ -245,7 +251,7 @@ impl State {
             web: wish.web.clone(),
             other_name,
             since: entry.revision,
-            epoch: partner.map_or(0, |it| it.epoch),
+            epoch: self.regions.last_epoch(),
             is_home: home.has_taken_over,
             rules,
             keyrings: BTreeMap::new(),

@@ -9,7 +9,7 @@ use crate::level::Level;
 use crate::lifecycle::KeyState;
 use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
-use crate::refusal::{Refusal, RegionRefusal};
+use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
 use crate::regions::{Home, Regions};
 use crate::rules::{EVERY, Rule, Scope};
 use conclave_record::details::StateChange;
@@ -20,6 +20,10 @@ impl State {
     /// Erases home's keyrings. From now on, nothing of home names a caller here.
     pub(super) fn leave(&mut self, entry: Entry, cause: Cause) -> Result<(), Refusal> {
         let mut home = self.regions.home().ok_or(RegionRefusal::NoHome)?.clone();
+        // The standby may be leaving at this moment, because this site has all keys.
+        if matches!(cause, Cause::Leaving) && self.regions.handover().is_some() {
+            return Err(PairRefusal::SteppedDown.into());
+        }
         for keyring in home.keyrings.clone().keys() {
             self.give_up((entry, cause), &mut home, keyring);
         }
@@ -100,8 +104,10 @@ impl State {
         keyring: &KeyringName,
     ) {
         if home.forget(keyring) {
-            self.clouds
-                .forget_keyring(&mut self.shared, keyring.as_str());
+            if home.later.shares_rules {
+                self.clouds
+                    .forget_keyring(&mut self.shared, keyring.as_str());
+            }
             self.keys
                 .erase_keyring(&mut self.shared, (entry, cause), keyring);
             let rules = self.access.followed().rules_on(keyring.as_str());

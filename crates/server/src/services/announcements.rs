@@ -74,7 +74,7 @@ impl LinkApi {
                 .await;
             let signature = match checked.and_then(|()| check_vouched(link)) {
                 Ok(()) => keys
-                    .sign(&link.vouched_form())
+                    .sign(&link.vouched_form(handover.epoch))
                     .map_err(ServiceError::KeyNotMade)?,
                 Err(ServiceError::Refused(_)) => Vec::new(),
                 Err(error) => return Err(error),

@@ -252,7 +252,7 @@ pub(super) fn check_vouched(link: &Link) -> Result<(), ServiceError> {
         let signed = || {
             link::verify(
                 &it.proof.offer.signing_key,
-                &link.vouched_form(),
+                &link.vouched_form(link.later.epoch),
                 &it.signature,
             )
         };
