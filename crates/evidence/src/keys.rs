@@ -12,6 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const ACTIVE: &str = "ACTIVE";
 const DESTROYED: &str = "DESTROYED";
+const CHANGES_OF_HOME: [Op; 5] = [
+    Op::ReceiveKeyring,
+    Op::StepDown,
+    Op::Fence,
+    Op::StepUp,
+    Op::TakeOver,
+];
 
 #[derive(Default)]
 pub(crate) struct Keys {
@@ -66,15 +73,7 @@ impl Keys {
         scope: &Scope,
     ) -> Result<(), UnreadableRecord> {
         let (now, side) = (record.time_ms, scope.side(record.time_ms));
-        if [
-            Op::ReceiveKeyring,
-            Op::StepDown,
-            Op::Fence,
-            Op::StepUp,
-            Op::TakeOver,
-        ]
-        .contains(&operation)
-        {
+        if CHANGES_OF_HOME.contains(&operation) {
             self.change_home(record, operation, scope);
             return Ok(());
         }
@@ -131,20 +130,7 @@ impl Keys {
             ]
             .contains(&operation)
         {
-            let StateChange { from, to, .. } = record.read()?;
-            if record.version == 0 {
-                // Only this record tells that the key did not begin ACTIVE.
-                key.has_lacked_period &= from != "PRE_ACTIVE";
-                key.is_of_period |= from == DESTROYED && side != Side::After;
-                key.states.insert(0, from);
-                key.settle(&record.key, now, scope, &mut self.late);
-                key.is_of_period &= to != DESTROYED || side != Side::Before;
-            }
-            key.states.insert(record.version, to);
-            // The record does not say whether the other home has rotated the key.
-            if let (Op::ReceiveKey, Some(plan)) = (operation, key.plans.last_mut()) {
-                plan.rotated_ms = now;
-            }
+            key.change_state(record, scope, &mut self.late)?;
         }
         Ok(())
     }
@@ -294,6 +280,34 @@ impl Key {
             has_lacked_period: false,
             is_away: false,
         })
+    }
+
+    fn change_state(
+        &mut self,
+        record: &AuditRecord,
+        scope: &Scope,
+        late: &mut Exceptions,
+    ) -> Result<(), UnreadableRecord> {
+        let (now, side) = (record.time_ms, scope.side(record.time_ms));
+        let StateChange { from, to, .. } = record.read()?;
+        if record.version == 0 {
+            // Only this record tells that the key did not begin ACTIVE.
+            self.has_lacked_period &= from != "PRE_ACTIVE";
+            self.is_of_period |= from == DESTROYED && side != Side::After;
+            self.states.insert(0, from);
+            self.settle(&record.key, now, scope, late);
+            self.is_of_period &= to != DESTROYED || side != Side::Before;
+        }
+        self.states.insert(record.version, to);
+        // The record does not say whether the other home has rotated the key.
+        if let Some(plan) = self
+            .plans
+            .last_mut()
+            .filter(|_| record.operation == Op::ReceiveKey)
+        {
+            plan.rotated_ms = now;
+        }
+        Ok(())
     }
 
     fn plan(&self) -> Plan {

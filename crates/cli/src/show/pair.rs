@@ -40,7 +40,7 @@ pub(crate) fn consequences(pair: &v1::Pair) -> String {
         heading(pair),
         "The two sites then trust each other as the nodes of one cluster do:".to_owned(),
         "  - They have one set of rules on *, which home changes. A name means the same caller in both.".to_owned(),
-        "  - Each accepts the certificates and credentials of the other.".to_owned(),
+        "  - Each accepts the callers of the other.".to_owned(),
         "  - An administrator can make the standby home, without custodians.".to_owned(),
     ];
     lines.extend(joining_rules(pair));

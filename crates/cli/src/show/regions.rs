@@ -156,13 +156,13 @@ pub(crate) fn home_text(home: &v1::Home) -> String {
 /// What people can do after a takeover, in either cluster.
 pub(crate) fn ways_on(home: &v1::Home) -> Option<String> {
     let ways = if home.has_fenced {
-        "To make this cluster the standby, run in the other:\n  conclave region pair --web ADDRESSES_OF_THAT_CLUSTER\n\
+        "To make this cluster the standby, repeat in the other the revocations that only this one has, and run there:\n  conclave region pair --web ADDRESSES_OF_THAT_CLUSTER\n\
          If the takeover was wrong, this cluster's custodians take the keyrings back:\n  conclave region take-over"
             .to_owned()
     } else {
         format!(
             "To make a former home the standby, once it runs:\n  conclave region pair --web ADDRESSES_OF_THIS_CLUSTER\n\
-             To end the trust in that cluster instead:\n  conclave region leave {}",
+             If that cluster is gone for good, end the trust in it. It then never hears of a takeover:\n  conclave region leave {}",
             hex::encode(&home.cluster_id)
         )
     };

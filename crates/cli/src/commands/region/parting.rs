@@ -44,7 +44,8 @@ Home's keyrings and rules are this cluster's own now. Until the old home hears o
   1. Repeat the last revocations, which this cluster may have missed.
   2. Take a backup: `conclave backup take`.
   3. Link the other regions to this cluster.
-  4. When the old home runs again, make it the standby: `conclave region pair --web ADDRESSES_OF_THIS_CLUSTER`.";
+  4. When the old home runs again, repeat here the revocations that only it has.
+  5. Make it the standby: `conclave region pair --web ADDRESSES_OF_THIS_CLUSTER`.";
 
 const TAKEN_BACK: &str = "\
 This cluster uses and changes its keyrings again. The other cluster still has their keys, and may have versions that this one lacks.
