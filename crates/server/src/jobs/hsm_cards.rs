@@ -92,7 +92,7 @@ impl Job {
         keks: &HsmKeks,
     ) -> Result<(), Problem> {
         let unsealed = context.unsealed()?;
-        let (offer, keys) = replica.with_state(|state| context.offer(state, &unsealed))?;
+        let (offer, signer) = replica.with_state(|state| context.offer(state, &unsealed))?;
         drop(unsealed);
         let card = keks.card_for(home.cluster);
         let request = HsmCards {
@@ -102,8 +102,8 @@ impl Job {
         }
         .encode();
         let message = HsmCards::signed_form(&request);
-        let request = signed_request(&keys, home, request, &message)?;
-        drop(keys);
+        let request = signed_request(&signer, home, request, &message)?;
+        drop(signer);
         let mut connection = self.connect(context, home).await?;
         let patience = LINK_CONNECT_MAX + LINK_COMMIT_PATIENCE;
         let reply = timeout(patience, connection.exchange_hsm_cards(request)).await;
