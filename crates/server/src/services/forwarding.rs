@@ -352,7 +352,7 @@ impl Errand<'_> {
         let refusal = Relayed::of(&Status::with_details(code, reply.message, reply.details));
         match refusal.ok_or(ServiceError::Outdated)? {
             // The earlier attempt has changed the revision that home expects.
-            it if it.reason == Reason::RequestReused && attempts.unanswered_by.is_some() => {
+            it if it.reason == Reason::RequestIdReused && attempts.unanswered_by.is_some() => {
                 Err(attempts.give_up())
             }
             it => Err(ServiceError::Relayed(it.into())),
