@@ -196,11 +196,6 @@ def regions(cli: Cluster) -> None:
     cli(f"region leave {home}")
     cli.attempt("region add eu " + cli.write("eu.offer", followed["offer"]))
     cli.attempt(f"region approve eu {followed['fingerprint']} {share('alice')}")
-    cli("region hsm status")
-    cli.attempt(f"region hsm load {share('alice')}")
-    # With a share, these would wait for another site.
-    for step in ("give", "take"):
-        cli.attempt(f"region hsm {step} {home}")
     for line in ("share tour eu", "unshare tour eu", "remove eu"):
         cli.attempt(f"region {line}")
 
