@@ -69,7 +69,7 @@ where
             .find_map(|promise| Some((promise, found.discovery(promise)?.into_actions())));
         match &path {
             Some((promise, events)) => {
-                println!("  without {rule:?}, {promise:?} breaks after {events:?}")
+                println!("  without {rule:?}, {promise:?} breaks after {events:?}");
             }
             None => println!(
                 "  without {rule:?}, it still holds: the rule is needless, or the model is too small"

@@ -92,7 +92,7 @@ pub(crate) struct SwitchoverModel {
 
 /// A number is a cluster: 0 and 1 are the sites, and 2 is the region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum Event {
     Tick,
     /// Time passes, but not for this cluster's clock.
     Drift(usize),
@@ -114,27 +114,27 @@ impl SwitchoverModel {
         self.without != Some(rule)
     }
 
-    /// Home commits a request of `asker`. Returns the entry.
-    fn confirm(&self, world: &mut World, asker: usize) -> Option<Revision> {
-        let request = world.clusters[asker].request?;
+    /// Home commits a request of the cluster `at`. Returns the entry.
+    fn confirm(&self, world: &mut World, at: usize) -> Option<Revision> {
+        let request = world.clusters[at].request?;
         let (site, home) = world.home_mut()?;
         let is_of_this_log =
             request.epoch == site.epoch || !self.keeps(Rule::IgnorePositionsInOldLogs);
         let now = home.append();
         if is_of_this_log && request.applied >= home.changed {
-            home.links[link_of(asker)].leases.confirm(home.changed);
+            home.links[link_of(at)].leases.confirm(home.changed);
         }
         Some(now)
     }
 
-    fn answer(&self, world: &mut World, asker: usize) -> Option<()> {
-        let asked = world.clusters[asker].request?.asked;
-        let now = self.confirm(world, asker)?;
+    fn answer(&self, world: &mut World, at: usize) -> Option<()> {
+        let asked = world.clusters[at].request?.asked;
+        let now = self.confirm(world, at)?;
         let (site, home) = world.home_mut()?;
-        home.links[link_of(asker)].leases.grant(now);
-        world.clusters[asker].reply = Some(Reply {
+        home.links[link_of(at)].leases.grant(now);
+        world.clusters[at].reply = Some(Reply {
             asked,
-            grant: home.grant_for(asker),
+            grant: home.grant_for(at),
             site,
         });
         Some(())
@@ -263,49 +263,49 @@ fn change(world: &mut World) -> Option<()> {
 
 impl Model for SwitchoverModel {
     type State = World;
-    type Action = Step;
+    type Action = Event;
 
     fn init_states(&self) -> Vec<World> {
         SCENES.map(World::new).to_vec()
     }
 
-    fn actions(&self, world: &World, steps: &mut Vec<Step>) {
-        steps.extend([
-            Step::Tick,
-            Step::Shorten,
-            Step::Change,
-            Step::Read,
-            Step::StepDown,
+    fn actions(&self, world: &World, events: &mut Vec<Event>) {
+        events.extend([
+            Event::Tick,
+            Event::Shorten,
+            Event::Change,
+            Event::Read,
+            Event::StepDown,
         ]);
-        steps.extend((0..REGION).flat_map(|at| [Step::EndRead(at), Step::StepUp(at)]));
+        events.extend((0..REGION).flat_map(|at| [Event::EndRead(at), Event::StepUp(at)]));
         for (at, cluster) in world.clusters.iter().enumerate() {
-            steps.push(Step::Restart(at));
-            steps.extend(world.slow.is_none().then_some(Step::Drift(at)));
+            events.push(Event::Restart(at));
+            events.extend(world.slow.is_none().then_some(Event::Drift(at)));
             if cluster.home.is_none() {
-                steps.extend([Step::Ask(at), Step::Answer(at), Step::Receive(at)]);
+                events.extend([Event::Ask(at), Event::Answer(at), Event::Receive(at)]);
             }
         }
     }
 
-    fn next_state(&self, world: &World, step: Step) -> Option<World> {
-        let left = world.left.after(step)?;
+    fn next_state(&self, world: &World, event: Event) -> Option<World> {
+        let left = world.left.after(event)?;
         let mut world = World {
             left,
             ..world.clone()
         };
-        match step {
-            Step::Tick => world.tick += 1,
-            Step::Drift(at) => (world.tick, world.slow) = (world.tick + 1, Some(at)),
-            Step::Restart(at) => world.clusters[at].restart(),
-            Step::Shorten => shorten(&mut world)?,
-            Step::Change => change(&mut world)?,
-            Step::Ask(at) => ask(&mut world, at),
-            Step::Answer(at) => self.answer(&mut world, at)?,
-            Step::Receive(at) => self.receive(&mut world, at)?,
-            Step::Read => read(&mut world)?,
-            Step::EndRead(at) => self.end_read(&mut world, at)?,
-            Step::StepDown => self.step_down(&mut world)?,
-            Step::StepUp(at) => self.step_up(&mut world, at)?,
+        match event {
+            Event::Tick => world.tick += 1,
+            Event::Drift(at) => (world.tick, world.slow) = (world.tick + 1, Some(at)),
+            Event::Restart(at) => world.clusters[at].restart(),
+            Event::Shorten => shorten(&mut world)?,
+            Event::Change => change(&mut world)?,
+            Event::Ask(at) => ask(&mut world, at),
+            Event::Answer(at) => self.answer(&mut world, at)?,
+            Event::Receive(at) => self.receive(&mut world, at)?,
+            Event::Read => read(&mut world)?,
+            Event::EndRead(at) => self.end_read(&mut world, at)?,
+            Event::StepDown => self.step_down(&mut world)?,
+            Event::StepUp(at) => self.step_up(&mut world, at)?,
         }
         world.look();
         Some(world)
@@ -343,19 +343,19 @@ impl Model for SwitchoverModel {
 }
 
 impl Budget {
-    /// `None` if the scene has no more steps of this kind.
-    fn after(mut self, step: Step) -> Option<Self> {
+    /// `None` if the scene has no more events of this kind.
+    fn after(mut self, event: Event) -> Option<Self> {
         let spend = |left: &mut u8| left.checked_sub(1).map(|it| *left = it);
-        match step {
-            Step::Tick => spend(&mut self.ticks)?,
-            Step::Drift(_) => spend(&mut self.ticks).and(spend(&mut self.faults))?,
-            Step::Restart(_) | Step::Shorten => spend(&mut self.faults)?,
-            Step::Change => spend(&mut self.changes)?,
-            Step::Ask(_) => spend(&mut self.requests)?,
-            Step::Answer(_) => spend(&mut self.answers)?,
-            Step::Read => spend(&mut self.reads)?,
-            Step::StepDown => spend(&mut self.switchovers)?,
-            Step::Receive(_) | Step::EndRead(_) | Step::StepUp(_) => {}
+        match event {
+            Event::Tick => spend(&mut self.ticks)?,
+            Event::Drift(_) => spend(&mut self.ticks).and(spend(&mut self.faults))?,
+            Event::Restart(_) | Event::Shorten => spend(&mut self.faults)?,
+            Event::Change => spend(&mut self.changes)?,
+            Event::Ask(_) => spend(&mut self.requests)?,
+            Event::Answer(_) => spend(&mut self.answers)?,
+            Event::Read => spend(&mut self.reads)?,
+            Event::StepDown => spend(&mut self.switchovers)?,
+            Event::Receive(_) | Event::EndRead(_) | Event::StepUp(_) => {}
         }
         Some(self)
     }
