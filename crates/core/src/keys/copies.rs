@@ -100,7 +100,9 @@ impl Keys {
             };
             shared.record_by_node(entry, operation, note);
         }
-        if self.remove_data_key(shared, id).is_some() && new.is_none() {
+        // After a switchover, another region may still have a data key that this one has never got.
+        let is_known = self.remove_data_key(shared, id).is_some() || shared.level >= Level::FOURTH;
+        if is_known && new.is_none() {
             shared.spend(id, Spent::Deleted);
         }
         if let Some(new) = new {

@@ -30,7 +30,10 @@ impl Regions {
             return Err(RegionRefusal::IsRegion);
         }
         // A region that has followed a switchover still names its first home.
-        let other = self.partner().map(|it| it.proof.offer.region);
+        let other = self
+            .home()
+            .filter(|it| it.later.shares_rules)
+            .map(|it| it.cluster);
         if (offer.home != cluster && Some(offer.home) != other) || offer.region == cluster {
             let (asked, this) = (offer.home, cluster);
             return Err(RegionRefusal::OtherHome { asked, this });

@@ -66,10 +66,10 @@ pub struct Regions {
     links: BTreeMap<RegionName, Link>,
     /// One for each keyring with an open share.
     feeds: BTreeMap<KeyringName, Feed>,
-    home: Option<Home>,
+    home: Option<Box<Home>>,
     reserved: Option<Reserved>,
-    proposal: Option<Proposal>,
-    fence: Option<Fence>,
+    proposal: Option<Box<Proposal>>,
+    fence: Option<Box<Fence>>,
 }
 
 impl Regions {
@@ -93,11 +93,11 @@ impl Regions {
 
     /// It may have ended: see [`crate::State::pair_proposal`].
     pub(crate) fn proposal(&self) -> Option<&Proposal> {
-        self.proposal.as_ref()
+        self.proposal.as_deref()
     }
 
     pub fn fence(&self) -> Option<&Fence> {
-        self.fence.as_ref()
+        self.fence.as_deref()
     }
 
     /// The name and the offer of a cluster whose announcements count.
@@ -119,7 +119,7 @@ impl Regions {
 
     /// Also after a takeover, as long as home's callers count here. In a pair, this is the other site.
     pub fn home(&self) -> Option<&Home> {
-        self.home.as_ref()
+        self.home.as_deref()
     }
 
     /// The last change that the region of this share must get.

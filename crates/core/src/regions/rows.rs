@@ -149,19 +149,19 @@ impl Regions {
             Row::OtherSite.put(rows, other);
         }
         Row::Home.put(rows, home.as_ref());
-        self.home = home;
+        self.home = home.map(Box::new);
     }
 
     pub(crate) fn put_proposal(&mut self, rows: &mut Rows, proposal: Option<Proposal>) {
-        if proposal != self.proposal {
+        if proposal.as_ref() != self.proposal() {
             Row::Proposal.put(rows, proposal.as_ref());
-            self.proposal = proposal;
+            self.proposal = proposal.map(Box::new);
         }
     }
 
     pub(crate) fn put_fence(&mut self, rows: &mut Rows, fence: Option<Fence>) {
         Row::Fence.put(rows, fence.as_ref());
-        self.fence = fence;
+        self.fence = fence.map(Box::new);
     }
 
     pub(crate) fn save_home_rule(rows: &mut Rows, rule: &Rule, is_there: bool) {

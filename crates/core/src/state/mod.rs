@@ -221,6 +221,7 @@ impl State {
         self.proposals
             .forget_old(&mut self.shared, TimeMs(u64::MAX));
         self.logins.end_all(&mut self.shared, self.time);
+        self.end_switchover();
         self.custodians.correct_backup(&mut self.shared, self.time);
         self.keys
             .correct_time(&mut self.shared, &self.custodians, self.time);

@@ -48,6 +48,16 @@ impl State {
         Ok(())
     }
 
+    /// For a correction of time, after which the wish would last too long.
+    pub(super) fn end_switchover(&mut self) {
+        if let Some(mut home) = self.regions.home().cloned()
+            && let Some(partner) = &mut home.later.partner
+        {
+            partner.switching_until = TimeMs(0);
+            self.put_home(home);
+        }
+    }
+
     /// Refuses a switchover for a reason that does not pass by itself.
     pub fn check_switchover(&self) -> Result<(), PairRefusal> {
         let (_, standby) = self.regions.check_handover()?;
