@@ -254,11 +254,11 @@ fn links(world: &World, region: usize) -> Vec<(String, String)> {
     }
 }
 
-fn between(these: &[Site], those: &[Site]) -> Vec<(String, String)> {
+fn between(homes: &[Site], regions: &[Site]) -> Vec<(String, String)> {
     let hosts = |sites: &[Site]| -> Vec<String> {
         let machines = sites.iter().flat_map(|it| &it.machines);
         machines.map(|it| host(it.id)).collect()
     };
-    let from = |one: String| hosts(those).into_iter().map(move |it| (one.clone(), it));
-    hosts(these).into_iter().flat_map(from).collect()
+    let from = |one: String| hosts(regions).into_iter().map(move |it| (one.clone(), it));
+    hosts(homes).into_iter().flat_map(from).collect()
 }
