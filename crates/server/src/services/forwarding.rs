@@ -209,7 +209,7 @@ impl Errand<'_> {
         attempts: &mut Attempts,
     ) -> Result<Option<ForwardReply>, ServiceError> {
         if route.unchanged_since.is_none() {
-            attempts.problem = "this site has not heard from its new home yet".to_owned();
+            attempts.problem = String::from("this site has not heard from its new home yet");
             return Ok(None);
         }
         let Some(mut line) = self.line(route, attempts).await else {
