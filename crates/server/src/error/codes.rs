@@ -36,7 +36,7 @@ impl ServiceError {
     }
 
     #[rustfmt::skip]
-    #[expect(clippy::match_same_arms, reason = "one short row for each error")]
+    #[expect(clippy::match_same_arms, clippy::too_many_lines, reason = "one short row for each error")]
     fn row(&self) -> (Code, Reason, Option<UseRefusal>) {
         use Code::{
             Aborted, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound, OutOfRange,

@@ -8,7 +8,8 @@ use crate::material::Unsealed;
 use conclave_core::keys::{Holding, KeyCopy};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{HandBack, Home, LinkEvent, Reply, Update};
-use conclave_core::{Body, Command, Fingerprint, Level, Outcome, Refusal, State};
+use conclave_core::{Body, ClusterId, Command, Fingerprint, Level, Outcome, Refusal, State};
+use conclave_crypto::link::RegionKeys;
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
 use std::time::Duration;
@@ -60,7 +61,19 @@ impl LinkApi {
             reply.receiving_key = keys.receiving_key().into();
             return Ok(reply);
         }
+        self.commit_items((&*unsealed, &*keys), (offer.region, asked), deadline)
+            .await?;
+        Ok(HandBackReply::default())
+    }
 
+    /// Moves the material of `region` under this cluster's keys, and commits it.
+    async fn commit_items(
+        &self,
+        (unsealed, keys): (&Unsealed, &RegionKeys),
+        (region, asked): (ClusterId, HandBack),
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
+        let (context, replica) = (&self.context, self.context.replica.get()?);
         let HandBack {
             link,
             keyring,
@@ -79,17 +92,13 @@ impl LinkApi {
             }
             state.check_level(Level::FOURTH)
         })?;
-        check_hsm_keks(&unsealed, &items)?;
+        check_hsm_keks(unsealed, &items)?;
         let mut wrapped = Reply {
             updates: items,
             encapsulated,
             ..Reply::default()
         };
-        unsealed.unwrap_reply(
-            &*context.env.entropy,
-            &mut wrapped,
-            (&keys, offer.region, offer.region),
-        )?;
+        unsealed.unwrap_reply(&*context.env.entropy, &mut wrapped, (keys, region, region))?;
         let event = LinkEvent::HandBack {
             link,
             keyring,
@@ -101,7 +110,7 @@ impl LinkApi {
             return Err(ServiceError::Outdated);
         };
         taken?;
-        Ok(HandBackReply::default())
+        Ok(())
     }
 
     /// For a region that is removed or restored. A stranger gets the same refusal as for any other request.
