@@ -84,12 +84,12 @@ impl Announcer {
         let request = signed_request(&keys, home, request, &message)?;
 
         let known = self.connection.take();
-        let mut connection = match known.filter(|it| it.leads_to(home.cluster, &home.web)) {
-            Some(connection) => connection,
-            None => {
-                self.dialled += 1;
-                Connection::open_any(context, (home.cluster, &home.web), self.dialled).await?
-            }
+        let known = known.filter(|it| it.leads_to(home.cluster, &home.web));
+        let mut connection = if let Some(connection) = known {
+            connection
+        } else {
+            self.dialled += 1;
+            Connection::open_any(context, (home.cluster, &home.web), self.dialled).await?
         };
         let answer = connection.announce(request).await?;
         (self.connection, self.contact) = (Some(connection), Some(answer.contact));
