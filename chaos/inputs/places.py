@@ -104,7 +104,8 @@ def until_refused(use: Use, refusal: str) -> Use:
 
 
 def vote(command: str, refusal: str) -> list[Place]:
-    name, line = f"conclave region {command.split()[0]}", f"conclave region {command} --profile alice"
+    words = command.split()[: 2 if command.startswith("hsm ") else 1]
+    name, line = f"conclave region {' '.join(words)}", f"conclave region {command} --profile alice"
     share, identity = runs(f"{line} --share {{}} --identity {ALICE}.identity"), runs(f"{line} --share {ALICE}.share --identity {{}}")
     return [
         Place(f"{name} --share", "share", file(f"{ALICE}.share"), until_refused(share, refusal)),
@@ -169,6 +170,9 @@ PLACES = [
     *custodian("approve {digest}", "approve"),
     *vote(f"approve eu {'0' * 32}", "there is no region eu"),
     *vote(f"approve-pair {'0' * 32}", "knows of no proposal"),
+    *vote(f"hsm give {'0' * 32}", "no linked site has the fingerprint"),
+    *vote(f"hsm take {'0' * 32}", "has given its HSM KEK to this cluster"),
+    *vote("hsm load", "cannot share keys of protection HSM yet"),
     *vote("take-over", "follows no home"),
     *vote(f"hand-back {'0' * 32}", "follows no home"),
     *vote(f"leave {'0' * 32} --erase", "follows no home"),

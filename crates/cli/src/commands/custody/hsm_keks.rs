@@ -128,6 +128,13 @@ async fn nodes_in_need(
         if unsealed(&answers).all(|(_, it)| needs_share(it, step).is_some()) {
             break answers;
         }
+        let links = session
+            .client()?
+            .get_regions(v1::GetRegionsRequest {})
+            .await;
+        if links.is_ok_and(|it| it.home.is_none() && it.regions.is_empty()) {
+            return Err(not_ready(step));
+        }
         let paused = waiting.pause("the other site").await;
         paused.map_err(|_| not_ready(step))?;
     };
