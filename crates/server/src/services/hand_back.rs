@@ -10,7 +10,6 @@ use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{HandBack, Home, LinkEvent, Reply, Update};
 use conclave_core::{Body, ClusterId, Command, Fingerprint, Level, Outcome, Refusal, State};
 use conclave_crypto::link::RegionKeys;
-use conclave_crypto::link::RegionKeys;
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
 use std::time::Duration;
