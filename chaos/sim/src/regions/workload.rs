@@ -261,7 +261,7 @@ async fn race(world: &World, site: usize, right: Right, taken: &Taken) {
     }
 }
 
-/// What one cluster has just encrypted opens in the others, if they serve at all.
+/// No cluster refuses to encrypt for good. What one has just encrypted opens in the others, if they serve at all.
 async fn travel(world: &World, from: usize) {
     let clients: Vec<_> = (0..world.sites.len())
         .map(|it| {
@@ -272,8 +272,13 @@ async fn travel(world: &World, from: usize) {
         .collect();
     for turn in (0..).take_while(|_| !world.is_healed()) {
         sleep(2 * PAUSE).await;
-        let Ok(ciphertext) = encrypt(world, &clients[from], from, ROTATED).await else {
-            continue;
+        let ciphertext = match encrypt(world, &clients[from], from, ROTATED).await {
+            Ok(ciphertext) => ciphertext,
+            Err(error) if error.code().is_none_or(is_passing) => continue,
+            Err(error) => {
+                let detail = format!("{} refuses a use: {error}", world.sites[from].name);
+                return world.fail("retries_cover_failed_uses", "P8", detail);
+            }
         };
         let to = (from + 1 + turn % 2) % clients.len();
         let why = match clients[to]
