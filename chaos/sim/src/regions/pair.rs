@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const PAUSE: Duration = Duration::from_millis(500);
-const SWITCHOVERS_APART_MS: std::ops::RangeInclusive<u64> = 0..=6_000;
+const SWITCHOVERS_APART_MS: std::ops::RangeInclusive<u64> = 0..=3_000;
 
 /// Forms the pair, and switches over until the faults end. In the end, the first home is home again.
 pub(super) async fn switch_often(world: &World, shares: &[Vec<ShareFile>]) {
