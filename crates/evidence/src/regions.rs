@@ -18,6 +18,8 @@ pub(crate) struct Regions {
     takeover: Option<u64>,
     /// The last record with which a keyring came from the other site of a pair, or went to it.
     switchover: Option<u64>,
+    /// Whether a custodian has approved a pair.
+    has_pair: bool,
     /// In a region: the keyrings of home.
     of_home: BTreeSet<String>,
 }
@@ -52,6 +54,8 @@ impl Regions {
             } else {
                 self.of_home.remove(keyring);
             }
+        } else if operation == Op::ApprovePair {
+            self.has_pair = true;
         } else if operation == Op::TakeOver {
             self.takeover = Some(record.sequence);
             self.of_home.clear();
@@ -74,6 +78,11 @@ impl Regions {
     pub(crate) fn is_of_home(&self, key: &str) -> bool {
         key.split_once('/')
             .is_some_and(|(keyring, _)| self.of_home.contains(keyring))
+    }
+
+    /// Whether a node has taken on a share as the new home of a pair. No caller asks for that.
+    pub(crate) fn is_inherited_share(&self, record: &AuditRecord) -> bool {
+        self.has_pair && record.operation == Op::ShareKeyring && record.principal.is_empty()
     }
 
     /// What the report lacks.

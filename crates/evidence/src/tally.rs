@@ -171,7 +171,9 @@ impl Tally {
             return Ok(());
         }
         let operation = record.known_operation()?;
-        if matches!(population, Population::Uses | Population::Exports) {
+        if matches!(population, Population::Uses | Population::Exports)
+            && !self.regions.is_inherited_share(record)
+        {
             if !self.regions.is_of_home(&record.key) {
                 self.keys.check_use(record, operation);
             }

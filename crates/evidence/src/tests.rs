@@ -452,6 +452,8 @@ fn a_report_judges_only_what_its_own_log_can_know_of_a_keyring_that_changes_its_
             (1, &[created(100, 60), down, up]),
         ],
     );
+    let share = AuditRecord { principal: String::new(), ..moved(150, "ShareKeyring") };
+    check(Query::NamedUsers, &[(0, &[moved(10, "ApprovePair"), share.clone()]), (1, &[share])]);
     assert_eq!(
         exceptions(Query::Coverage, &[created(10, 0), moved(110, "Fence")]),
         ["another cluster took keyring a over, and only its log has the later changes"]

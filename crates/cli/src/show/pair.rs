@@ -43,6 +43,9 @@ pub(crate) fn consequences(pair: &v1::Pair) -> String {
         "  - Each accepts the callers of the other.".to_owned(),
         "  - An administrator can make the standby home, without custodians.".to_owned(),
     ];
+    if !pair.is_home {
+        lines.push("If this site is a former home, it loses the revocations that only it has: first repeat them in the other site.".to_owned());
+    }
     lines.extend(joining_rules(pair));
     lines.join("\n")
 }
@@ -79,7 +82,7 @@ fn proposal_lines(pair: &v1::Pair) -> Vec<String> {
     lines.extend(joining_rules(pair));
     lines.push(String::new());
     if pair.decision.is_empty() {
-        lines.push(format!("Site {other} has not answered yet. Its nodes must be unsealed, and both clusters need feature level 4."));
+        lines.push(format!("Site {other} has not accepted the proposal yet. It must be unsealed, and both sites need feature level 4."));
         return lines;
     }
     lines.push(match pair.approvals_missing {

@@ -23,7 +23,7 @@ Examples:
 
 Nobody can take this back: the owner needs a new invitation. Nodes get a new revocation list, and end the connections. For a
 principal, the command also adds the rule of `conclave access revoke` with your own profile, which holds even on a node that is cut
-off. With regions, it fails until this rule holds in all of them. In a standby, it fails and names the rule to add at home. The
+off. With regions, it fails until this rule holds in all of them. In a standby, it also fails if it cannot add the rule. The
 principal's other rules, logins and credentials stay.";
 
 #[derive(Debug, Args)]
@@ -96,12 +96,10 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     let needs_list = ruled.is_err() || revoked.iter().any(is_of_node);
     match ruled {
         Err(error) if error.reason() == Reason::RegionsPending.as_str() => return Err(error),
-        Err(error) if error.reason() == Reason::AskHome.as_str() && is_in_pair(session).await => {
-            return Err(only_home_can_finish(&revoked));
-        }
         Err(error) if authority.ledger.is_recovering() => session.output.warning(&format!(
             "certificates of the lost authority work until `conclave authority recover` ends, because no rule was added: {error}"
         )),
+        Err(error) if is_standby(session).await => return Err(only_home_can_finish(&revoked, &error)),
         Err(error) => session.output.warning(&format!(
             "only the revocation list stops these keys, because no rule was added: {error}"
         )),
@@ -114,23 +112,24 @@ pub(crate) async fn run(args: RevokeArgs, session: &Session) -> Result<(), CliEr
     visit.check_all_reached(&authority.ledger)
 }
 
-async fn is_in_pair(session: &Session) -> bool {
+async fn is_standby(session: &Session) -> bool {
     let Ok(client) = session.client() else {
         return false;
     };
     let all = client.get_regions(v1::GetRegionsRequest {}).await;
-    all.is_ok_and(|it| it.pair.is_some())
+    let pair = all.ok().and_then(|it| it.pair);
+    pair.is_some_and(|it| it.state() == v1::PairState::Paired && !it.is_home)
 }
 
 /// Home and its regions accept the standby's certificates, and the standby cannot wait until they have its list.
-fn only_home_can_finish(revoked: &[Certificate]) -> CliError {
+fn only_home_can_finish(revoked: &[Certificate], why: &CliError) -> CliError {
     let of_principals = revoked
         .iter()
         .filter(|it| matches!(it.identity(), Some(RemoteIdentity::Principal(_))));
     let keys: BTreeSet<_> = of_principals.map(|it| hex::encode(it.key_id())).collect();
     CliError::Nodes {
         problem: format!(
-            "the keys are on this site's revocation list, but it is the standby, so home may still accept them: {}",
+            "this standby has revoked the keys {}, but home may still accept them, because no rule was added: {why}",
             Vec::from_iter(keys).join(", ")
         ),
         remedy: "at home, run `conclave access revoke KEY` for each",

@@ -84,7 +84,7 @@ pub(super) async fn propose(session: &Session, args: PairArgs) -> Result<(), Cli
     )
     .await;
     if is_unanswered(&pair) {
-        let warning = "the other site has not answered yet, so no custodian can approve. This cluster keeps trying for a day";
+        let warning = "the other site has not accepted the proposal yet, so no custodian can approve. This cluster keeps trying for a day";
         session.output.warning(warning);
     } else if pair.state() != PairState::Proposed {
         let note = "The sites are a pair already. Only this site's addresses have changed.";
@@ -143,7 +143,11 @@ pub(super) async fn vote(
         vote,
         ..Default::default()
     };
-    let is_due = |it: &v1::Pair| it.state() == PairState::Proposed && it.approvals_missing == 0;
+    // A former home is not the standby until it has handed its keys back.
+    let hands_back = |it: &v1::Pair| it.state() == PairState::TakenOver;
+    let is_due = |it: &v1::Pair| {
+        hands_back(it) || (it.state() == PairState::Proposed && it.approvals_missing == 0)
+    };
     let pair = watch(
         &reader,
         client.approve_pair(request).await?,
@@ -151,9 +155,14 @@ pub(super) async fn vote(
         is_due,
     )
     .await;
-    let text = || match pair.approvals_missing {
+    let text = || {
+        match pair.approvals_missing {
+        0 if hands_back(&pair) => {
+            "Both sites have approved. This one hands its keys back, and is then the standby: see `conclave region status`.".to_owned()
+        }
         0 => pair_text(&pair),
         missing => counted(missing),
+    }
     };
     session.output.print(text, || pair_json(&pair))
 }
