@@ -301,7 +301,7 @@ fn removal_text(region: &str, before: &v1::GetRegionsResponse) -> String {
         None => text,
         Some(pair) => format!(
             "{text}\nThe pair has ended, but that site's callers still count here, and its rules on * stay. To stop its certificates and \
-             credentials, run:\n  conclave region leave {}",
+             credentials, run:\n  conclave region leave {}\nThat site accepts this cluster's callers until it leaves, too.",
             hex::encode(&pair.other_cluster_id)
         ),
     }
