@@ -98,6 +98,17 @@ async fn no_administrator_lifts_the_fence() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_home_at_another_address_hears_of_the_takeover_when_the_address_is_corrected() {
+    let (main, eu) = home_and_region().await;
+    eu.cut_off(&main).await;
+    decide_to_take_over(&eu).await;
+    main.encrypt("app", KEY, b"x").await.unwrap();
+    assert!(eu.follow(&main, &main.web()).await.unwrap().taken_over);
+    await_fence(&main).await;
+    eu.rotate(KEY).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sealed_home_is_fenced_before_it_can_use_a_key() {
     let (mut main, eu) = home_and_region().await;
     main.stop().await;
@@ -154,7 +165,7 @@ async fn the_old_home_brings_back_what_only_it_had_and_becomes_home_again() {
         assert!(eu.pair().await.is_home && !has_fence(&main).await);
         assert_eq!(eu.key(KEY).await.versions[1].state(), KeyState::Suspended);
         assert_eq!(eu.key(LATE).await.state(), KeyState::Suspended);
-        assert_reason(main.step(KEY, Step::Suspend).await, "ASK_HOME");
+        main.leaves_changes_to(&eu).await;
 
         eu.switch_over("main").await.unwrap();
         main.rotate(KEY).await;

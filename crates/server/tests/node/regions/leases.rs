@@ -3,7 +3,7 @@
 use super::{APP, KEY, LEASE_MS, home_and_region, impatient};
 use crate::data_keys::register;
 use crate::keys::{Step, transition};
-use crate::world::{assert_reason, assert_refused};
+use crate::world::{assert_reason, assert_refused, eventually};
 use conclave_proto::v1 as wire;
 use tonic::Code;
 
@@ -130,6 +130,10 @@ async fn a_new_version_protects_nothing_that_a_region_with_a_lease_could_not_ope
     let blob = home.encrypt("app", KEY, b"canary").await.unwrap();
     assert_eq!(region.decrypt(APP, &blob).await.unwrap(), b"canary");
     home.outwait_leases().await;
+    eventually("home has seen the lease end", async || {
+        home.key(KEY).await.primary_version == 2
+    })
+    .await;
     let rotated = home.keys("admin").rotate_key(rotate).await.unwrap();
     assert_eq!(rotated.into_inner().primary_version, 2);
 }

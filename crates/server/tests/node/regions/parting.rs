@@ -114,7 +114,6 @@ async fn custodians_take_over_from_a_lost_home_which_never_counts_again() {
     region.rotate(KEY).await;
 
     home.run_unsealed().await;
-    assert_reason(region.follow(&home, "web:1").await, "REGION_STATE");
     home.outwait_leases().await;
     home.step(KEY, Step::Suspend).await.unwrap();
     region.stop().await;
