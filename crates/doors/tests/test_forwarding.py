@@ -119,7 +119,8 @@ class RegionWithTheRule(TwoSites):
         key = {"kid": "1", "kty": "OKP", "crv": "Ed25519", "x": base64url(signer.public_key().public_bytes_raw())}
         (self.folder / "keys.json").write_text(json.dumps({"keys": [key]}))
         binding = f"bind {APP} to {issuer} when sub = job"
-        self.home.run("access", "add", f"issuer {issuer} for shop", binding, "allow admin refresh on *")
+        for rule in f"issuer {issuer} for shop", binding, "allow admin refresh on *":
+            self.home.run("access", "add", rule)
         self.home.run("access", "issuer", "refresh", issuer, "--from", self.folder / "keys.json")
         self.wait_for_the_region()
         claims = {"iss": issuer, "aud": ["shop"], "sub": "job", "iat": now, "exp": now + 600}
@@ -137,7 +138,7 @@ class RegionWithTheRule(TwoSites):
         config.write_text("\n".join(lines))
         self.region.run("cluster", "reload")
         client = self.vault(self.region, "", cert=(str(self.folder / "app.pem"), str(self.folder / "app.key")))
-        client.auth.cert.login(cert_pem=str(self.folder / "app.pem"), key_pem=str(self.folder / "app.key"), cacert=self.region.ca)
+        client.login("/v1/auth/cert/login")
         client.secrets.transit.encrypt_data("by-certificate", TEXT, mount_point=APP)
 
 
@@ -154,7 +155,7 @@ class Standby(TwoSites):
             for who in "alice", "bob":
                 files = "--share", site.folder / f"{who}.share", "--identity", site.folder / f"{who}.identity"
                 site.run("region", "approve-pair", fingerprint, *files, who=who)
-        until(lambda: all(it.run("region", "status")["pair"]["state"] == "PAIRED" for it in sites))
+        until(lambda: all(it.run("region", "status")["pair"]["state"] == "paired" for it in sites))
 
     def test_rules_and_credentials_change_through_the_standby(self):
         self.region.run(*CREDENTIAL, self.folder / "second.token")
