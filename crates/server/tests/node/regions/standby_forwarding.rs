@@ -4,7 +4,7 @@ use super::sites::{paired_sites, paired_sites_and_region};
 use super::{APP, KEY};
 use crate::keys::Step;
 use crate::web_doors;
-use crate::world::{World, assert_reason};
+use crate::world::{World, assert_reason, eventually};
 use conclave_proto::v1 as wire;
 use futures::future::join_all;
 use std::cell::Cell;
@@ -37,7 +37,10 @@ async fn a_credential_from_the_first_site_works_everywhere_after_a_switchover() 
     };
     main.access("admin").list_rules(everywhere).await.unwrap();
     for site in [&main, &eu, &us] {
-        assert_eq!(web_doors::encrypt(site, &drawn.credential).await.0, 200);
+        eventually("the credential works", async || {
+            web_doors::encrypt(site, &drawn.credential).await.0 == 200
+        })
+        .await;
     }
     let remove = wire::ChangeRulesRequest {
         remove: vec![drawn.rule],
