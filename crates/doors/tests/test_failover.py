@@ -41,7 +41,7 @@ class Sites(unittest.TestCase):
     def setUp(self) -> None:
         self.http = self.enterContext(requests.Session())
         self.http.trust_env = False
-        self.home, self.region = (self.enterContext(dev_cluster()) for _ in range(2))
+        self.home, self.region = (self.enterContext(dev_cluster(log=it)) for it in ("off", "error"))
         # The module and the plugin stop first, because a node waits for its connections.
         home, region, self.programs = self.home, self.region, self.enterContext(ExitStack())
         cluster = home("region status")["cluster_id"]
@@ -138,9 +138,10 @@ class Sites(unittest.TestCase):
         session, sealed = self.session(), self.kms("Encrypt", plaintext=SEED)
         self.sign(session, "tls")
 
-        home.process.kill()
-        self.sign(session, "tls")
-        self.assertEqual(self.kms("Decrypt", **sealed)["plaintext"], SEED)
+        for fail in home.process.pause, home.process.kill:
+            fail()
+            self.sign(session, "tls")
+            self.assertEqual(self.kms("Decrypt", **sealed)["plaintext"], SEED)
         until(lambda: (self.metric(region, "region_renewal_age_seconds") or 0) > 4, "the renewals stop")
         self.assertEqual(self.probes(region), [200] * 4)
 
