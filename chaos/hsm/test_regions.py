@@ -121,7 +121,7 @@ class Sites(Case):
         south = self.site(self.token(Imitation, "nethsm"))
         self.north.link("south", south)
         self.north.vote(f"region hsm give {south('region hsm status')['fingerprint']}")
-        with self.assertRaisesRegex(Failed, "the HSM does not offer"):
+        with self.assertRaisesRegex(Failed, "does not offer keys of protection HSM"):
             south.vote(f"region hsm take {self.north('region hsm status')['fingerprint']}")
         self.assertIn("aes-256-gcm", self.north("region hsm status")["sites"][0]["lacking_algorithms"])
         self.assert_refused(self.north, "region share shared south", "shared/old")

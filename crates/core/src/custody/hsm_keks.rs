@@ -6,7 +6,7 @@ use crate::codec::{self, DecodeError, Later};
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{ClusterId, Fingerprint, SetId};
 use crate::level::Level;
-use crate::limits::{HSM_CARD_BYTES_MAX, HSM_KEKS_TAKEN_MAX, REGIONS_MAX};
+use crate::limits::{HSM_CARD_BYTES_MAX, HSM_KEKS_TAKEN_MAX};
 use crate::refusal::{Malformation, Refusal};
 use crate::rows::Table;
 use crate::rules::{Act, Scope};
@@ -67,12 +67,12 @@ pub struct HsmCard {
     pub later: Later<()>,
 }
 
-/// The request and the reply of `ExchangeHsmCards`. A region sends its own card. Home sends its own, and to its standby also those of the
-/// other regions.
+/// The request and the reply of `ExchangeHsmCards`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HsmCards {
+pub struct HsmExchange {
     pub link: Fingerprint,
-    pub cards: BTreeMap<ClusterId, HsmCard>,
+    /// The sender's. `None` from a home that does not know its own public key.
+    pub card: Option<HsmCard>,
     pub later: Later<()>,
 }
 
@@ -80,10 +80,7 @@ pub struct HsmCards {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HsmNews {
     Own(HsmReceiver),
-    /// At home.
-    OfRegion(ClusterId, HsmCard),
-    /// In a region. Replaces all cards.
-    OfHome(BTreeMap<ClusterId, HsmCard>),
+    Card(ClusterId, HsmCard),
 }
 
 /// What custodians give their shares for.
@@ -157,7 +154,7 @@ impl HsmCard {
     }
 }
 
-impl HsmCards {
+impl HsmExchange {
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
@@ -176,8 +173,7 @@ impl HsmNews {
     pub fn is_bounded(&self) -> bool {
         match self {
             Self::Own(own) => fits(own),
-            Self::OfRegion(_, card) => fits(card),
-            Self::OfHome(cards) => cards.len() <= REGIONS_MAX && cards.values().all(fits),
+            Self::Card(_, card) => fits(card),
         }
     }
 }
@@ -237,7 +233,7 @@ impl Custodians {
         Ok(())
     }
 
-    /// The card of a region makes home forget those of the sites that are not `linked`.
+    /// A card makes the cluster forget those of the sites that are not `linked`.
     pub(crate) fn note_hsm_news(
         &mut self,
         shared: &mut Shared,
@@ -247,12 +243,20 @@ impl Custodians {
         let keks = &mut self.hsm_keks;
         match news {
             HsmNews::Own(own) => keks.own = Some(own.clone()),
-            HsmNews::OfRegion(site, card) => {
+            HsmNews::Card(site, card) => {
                 keks.sites.insert(*site, card.clone());
                 keks.sites.retain(|it, _| linked.contains(it));
             }
-            HsmNews::OfHome(cards) => keks.sites.clone_from(cards),
         }
+        self.save_hsm_keks(shared);
+    }
+
+    pub(crate) fn inherit_hsm_cards(
+        &mut self,
+        shared: &mut Shared,
+        cards: &BTreeMap<ClusterId, HsmCard>,
+    ) {
+        self.hsm_keks.sites.extend(cards.clone());
         self.save_hsm_keks(shared);
     }
 

@@ -10,7 +10,7 @@ use crate::level::Level;
 use crate::names::KeyringName;
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
 use crate::regions::{Link, LinkState, Share};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a site's HSMs can use. A site that has sent no card can use nothing.
 struct Abilities<'a> {
@@ -54,12 +54,21 @@ impl State {
 
     /// The cards of home and of the linked regions.
     pub fn hsm_sites(&self) -> impl Iterator<Item = (ClusterId, &HsmCard)> {
-        let follows = self.regions.home().is_some_and(|it| !it.has_taken_over);
         let (linked, sites) = (self.linked_sites(), &self.custodians.hsm_keks().sites);
-        let present = sites
-            .iter()
-            .filter(move |(it, _)| follows || linked.contains(*it));
+        let present = sites.iter().filter(move |(it, _)| linked.contains(*it));
         present.map(|(site, card)| (*site, card))
+    }
+
+    /// The cards of the other regions, for a standby that becomes home. Without them, it could create no key while a region is silent.
+    pub(super) fn hsm_cards_for(&self, standby: ClusterId) -> BTreeMap<ClusterId, HsmCard> {
+        let without_parcel = |card: &HsmCard| HsmCard {
+            parcel: None,
+            ..card.clone()
+        };
+        let others = self.hsm_sites().filter(|(site, _)| *site != standby);
+        others
+            .map(|(site, card)| (site, without_parcel(card)))
+            .collect()
     }
 
     /// A standby that was restored, or has other devices now, may have lost what it had when it got a keyring.
@@ -143,7 +152,7 @@ impl State {
         Abilities { keks, card }
     }
 
-    /// With the former home, after a takeover.
+    /// The linked regions, and home or the former home.
     fn linked_sites(&self) -> BTreeSet<ClusterId> {
         let links = self.regions.links().values();
         let linked = links.filter(|it| it.state == LinkState::Linked);

@@ -43,6 +43,14 @@ pub(crate) async fn approve_hsm_kek_step(
         let rule = "this node still has an earlier root key: run `conclave custody unseal` first";
         return Err(ServiceError::invalid("share", rule));
     }
+    // A client repeats a call that the HSM has failed, and the share would then begin another attempt.
+    context.env.hsm.ping().await?;
+    if matches!(step, HsmKekStep::Take(_)) && !context.env.hsm.keeps_keys() {
+        return Err(ServiceError::NotOffered {
+            hsm: context.env.hsm.description(),
+            algorithm: "keys of protection HSM",
+        });
+    }
     let named = PrincipalName::new(&submitted.custodian).ok();
     let share = match check_share(cluster, &custody, &caller.principal, submitted) {
         Ok(share) => share,
@@ -66,7 +74,10 @@ pub(crate) async fn approve_hsm_kek_step(
             clear_hsm(context).await;
         }
     }
-    let change = Change::Custody(CustodyEvent::HsmKek(event?.into()));
+    let event = event.inspect_err(|error| {
+        tracing::warn!(%error, ?step, "the custodians' shares were spent in vain");
+    })?;
+    let change = Change::Custody(CustodyEvent::HsmKek(event.into()));
     let next = next_request(context, caller);
     let recorded = context.write_here(&next, change).await;
     // The audit log already has the share.

@@ -7,7 +7,7 @@ use crate::context::{NodeContext, until};
 use crate::error::ServiceError;
 use crate::limits::{HSM_CARD_INTERVAL, LINK_COMMIT_PATIENCE, LINK_CONNECT_MAX, TICK_INTERVAL};
 use crate::stopping::{pause, stopped};
-use conclave_core::custody::{HsmCards, HsmKeks, HsmNews, HsmReceiver};
+use conclave_core::custody::{HsmExchange, HsmKeks, HsmNews, HsmReceiver};
 use conclave_core::regions::{Home, LinkEvent};
 use conclave_core::{Body, Command, Later, Level, State};
 use conclave_raft::Replica;
@@ -94,14 +94,13 @@ impl Job {
         let unsealed = context.unsealed()?;
         let (offer, signer) = replica.with_state(|state| context.offer(state, &unsealed))?;
         drop(unsealed);
-        let card = keks.card_for(home.cluster);
-        let request = HsmCards {
+        let request = HsmExchange {
             link: offer.fingerprint(),
-            cards: card.map(|it| (offer.region, it)).into_iter().collect(),
+            card: keks.card_for(home.cluster),
             later: Later::default(),
         }
         .encode();
-        let message = HsmCards::signed_form(&request);
+        let message = HsmExchange::signed_form(&request);
         let request = signed_request(&signer, home, request, &message)?;
         drop(signer);
         let mut connection = self.connect(context, home).await?;
@@ -109,11 +108,11 @@ impl Job {
         let reply = timeout(patience, connection.exchange_hsm_cards(request)).await;
         let reply = reply.map_err(|_| "no answer in time".to_owned())??;
         self.connection = Some(connection);
-        let cards = reply.cards;
-        if cards == keks.sites {
+        let known = keks.sites.get(&home.cluster);
+        let Some(card) = reply.card.filter(|it| Some(it) != known) else {
             return Ok(());
-        }
-        let news = Some(HsmNews::OfHome(cards)).filter(HsmNews::is_bounded);
+        };
+        let news = Some(HsmNews::Card(home.cluster, card)).filter(HsmNews::is_bounded);
         let news = news.ok_or_else(|| "home has sent too much".to_owned())?;
         Ok(tell(context, replica, news).await?)
     }

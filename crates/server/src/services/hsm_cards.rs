@@ -4,12 +4,11 @@ use super::link::{LinkApi, signer_of};
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::LINK_COMMIT_PATIENCE;
-use conclave_core::custody::{HsmCard, HsmCards, HsmNews};
+use conclave_core::custody::{HsmExchange, HsmNews};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{LinkEvent, LinkState};
-use conclave_core::{Body, ClusterId, Command, Level, Refusal, State};
+use conclave_core::{Body, Command, Level, Refusal};
 use conclave_proto::peer::v1::RenewRequest;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -18,24 +17,24 @@ impl LinkApi {
     pub(super) async fn exchange_cards(
         &self,
         signed: &RenewRequest,
-    ) -> Result<HsmCards, ServiceError> {
+    ) -> Result<HsmExchange, ServiceError> {
         let (context, replica) = (&self.context, self.context.replica.get()?);
         let unreadable =
             || ServiceError::invalid("request", "this node cannot read it: upgrade home");
-        let mut asked = HsmCards::decode(&signed.request).map_err(|_| unreadable())?;
-        let message = HsmCards::signed_form(&signed.request);
+        let mut asked = HsmExchange::decode(&signed.request).map_err(|_| unreadable())?;
+        let message = HsmExchange::signed_form(&signed.request);
         let link = signer_of(context, &replica, (asked.link, &message), signed)?.link;
         if link.state != LinkState::Linked {
             return Err(Refusal::from(RegionRefusal::UnknownLink).into());
         }
         let site = link.offer.region;
-        let card = asked.cards.remove(&site).ok_or_else(unreadable)?;
+        let card = asked.card.take().ok_or_else(unreadable)?;
         let is_known = replica.with_state(|state| {
             state.check_level(Level::FOURTH)?;
             Ok::<_, Refusal>(state.custodians().hsm_keks().sites.get(&site) == Some(&card))
         })?;
         if !is_known {
-            let news = Some(HsmNews::OfRegion(site, card)).filter(HsmNews::is_bounded);
+            let news = Some(HsmNews::Card(site, card)).filter(HsmNews::is_bounded);
             let event = LinkEvent::HsmKeks(news.ok_or_else(unreadable)?.into());
             // A region that changes its card all the time must not fill the log.
             self.rate.wait(asked.link, Duration::MAX).await;
@@ -43,31 +42,11 @@ impl LinkApi {
             let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
             commit(&context.replica, command, false, deadline).await?;
         }
-        // The region replaces all its cards, so an old answer would take a parcel away.
+        // An old answer would take a parcel away from the region.
         context
             .catch_up(&replica, Instant::now() + LINK_COMMIT_PATIENCE)
             .await?;
-        asked.cards = replica.with_state(|state| cards_for(state, context.config.cluster, site));
+        asked.card = replica.with_state(|state| state.custodians().hsm_keks().card_for(site));
         Ok(asked)
     }
-}
-
-/// The standby also gets the cards of the other regions, because it needs them from its first instant as home.
-fn cards_for(state: &State, home: ClusterId, site: ClusterId) -> BTreeMap<ClusterId, HsmCard> {
-    let is_standby = state
-        .regions()
-        .standby()
-        .is_some_and(|(_, it)| it.offer.region == site);
-    let others = state
-        .hsm_sites()
-        .filter(|(it, _)| is_standby && *it != site);
-    let others = others.map(|(other, card)| {
-        let card = HsmCard {
-            parcel: None,
-            ..card.clone()
-        };
-        (other, card)
-    });
-    let own = state.custodians().hsm_keks().card_for(site);
-    others.chain(own.map(|it| (home, it))).collect()
 }

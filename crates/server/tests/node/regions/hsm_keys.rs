@@ -206,12 +206,12 @@ async fn a_forged_state_brings_no_other_kek_into_the_hsm() {
         .unwrap();
     let keks = replica.with_state(|state| state.custodians().hsm_keks().clone());
     let known = HsmKek::new(Secret::zeroed()).wrap_for(&keks.own.unwrap().key, [0; 12], &[]);
-    let mut cards = keks.sites;
-    cards.get_mut(&home.cluster_id()).unwrap().parcel = Some(Parcel {
+    let mut card = keks.sites[&home.cluster_id()].clone();
+    card.parcel = Some(Parcel {
         wrapped: known.unwrap(),
         ..Parcel::default()
     });
-    let event = LinkEvent::HsmKeks(HsmNews::OfHome(cards).into());
+    let event = LinkEvent::HsmKeks(HsmNews::Card(home.cluster_id(), card).into());
     let (command, deadline) = (
         Command::new(NodeId(11), Body::Link(event)),
         Instant::now() + Duration::from_secs(10),
