@@ -1,6 +1,7 @@
 //! In a keyring that needs a second site, nobody relies on material that only home has.
 
 use super::levels::upgraded_home_and_old_region;
+use super::sites::{check_rows, paired_sites};
 use super::{APP, KEY, home_and_region};
 use crate::data_keys::{open, register};
 use crate::keys::Step;
@@ -188,4 +189,13 @@ async fn the_setting_needs_level_4() {
     let (home, _region) = upgraded_home_and_old_region().await;
     assert_reason(home.set_second_site(Some(true)).await, "ABOVE_LEVEL");
     assert!(!home.set_second_site(Some(false)).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_setting_moves_with_a_switchover() {
+    let (main, eu) = paired_sites().await;
+    assert!(main.set_second_site(Some(true)).await.unwrap());
+    main.switch_over("eu").await.unwrap();
+    assert!(eu.region_status().await.regions[0].keyrings[0].second_site);
+    check_rows(&[&main, &eu]).await;
 }
