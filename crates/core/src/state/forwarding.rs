@@ -127,8 +127,14 @@ impl State {
         let Authentication::Forwarded { link, .. } = proof else {
             return proof.kind().into();
         };
-        let region = self.regions.link(*link).map(|(name, _)| name.to_string());
-        let region = region.unwrap_or_else(|| link.to_string());
+        // A site that has just stepped down has no links.
+        let partner = || self.regions.partner_with(*link).map(|it| &it.name);
+        let region = self
+            .regions
+            .link(*link)
+            .map(|(name, _)| name)
+            .or_else(partner);
+        let region = region.map_or_else(|| link.to_string(), ToString::to_string);
         format!("{} via {region}", proof.kind()).into()
     }
 
