@@ -1,5 +1,6 @@
 """Keys of protection HSM in several sites, each node with its own SoftHSM and with auto-unseal."""
 
+import re
 from contextlib import ExitStack
 from functools import partial
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 from harness import Failed, documents, free_address, run, slow, until
 
 from .case import Case
-from .cluster import CUSTODIANS, MESSAGE, Cluster, Node
+from .cluster import CUSTODIANS, MESSAGE, NEW_KEY, Cluster, Node
 from .tokens import Imitation, SoftHsm, Token
 
 SIGNING = "shared/signing"
@@ -165,3 +166,32 @@ class Sites(Case):
         south.pair(north)
         self.wait_until_all_open(*north.nodes)
         south("region switch-over north")
+
+    @slow
+    def test_a_restored_region_has_the_kek_on_a_new_device(self) -> None:
+        south = self.site(self.token(SoftHsm))
+        self.north.link("south", south)
+        self.north.give(south)
+        self.north("region share shared south")
+        self.wait_until_all_open(*south.nodes)
+        fingerprint = south("region hsm status")["fingerprint"]
+        south("backup take --out backup")
+        verifier_key = south("audit root")["verifier_key"]
+        for site in self.north, south:
+            site.nodes[0].kill()
+
+        node = south.nodes[0] = Node(south.cluster, 2, self.token(SoftHsm), "")
+        node.pin_file.touch(mode=0o600)
+        node.pin_file.write_text(node.token.pin)
+        node.use_tls_key("node2.key")
+        sections = node.config.read_text().partition("[tls]")[2]
+        node.config.write_text(f"[cluster]\nid = '{south.cluster.id}'\nmay_be_alone = true\n[node]\ndata_dir = 'node2'\n[tls]{sections}")
+        place = f"--name node2 --api {node.api} --peer {node.peer}"
+        restored = node.conclaved(f"restore {place} --file backup --verifier-key {verifier_key} --accept-loss", check=True)
+        node.number = int(re.findall(r"\b\d{11,}\b", restored.stderr.decode())[-1])
+        south.cluster.certify("node2", f"URI:conclave://{south.cluster.id}/node/{node.number},IP:127.0.0.1", f"{NEW_KEY} -keyout node2.key")
+        node.start()
+        south.vote("custody unseal")
+        self.assertEqual(south("region hsm status")["fingerprint"], fingerprint)
+        south.vote("region take-over")
+        self.wait_until_all_open(node)
