@@ -246,7 +246,7 @@ fn site_text(site: &v1::HsmSite) -> String {
     } else if site.is_given {
         "was given our KEKs, and its custodians must take them"
     } else {
-        "lacks our KEKs"
+        "lacks one or more of our KEKs"
     };
     let theirs = if site.is_taken {
         ". We have its KEKs"
