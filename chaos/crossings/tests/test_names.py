@@ -81,7 +81,9 @@ class Names(unittest.TestCase):
         self.assertIn("was not imported", home.refusal(line.replace("demo/codes", "demo/unused")))
         until(lambda: all(it["lease_left_ms"] > 60_000 for it in region.status()["keyrings"]))
         region.cut_off(home)
-        for _ in range(3):
+        # An import ends with an update of its key, and this waits for an earlier revocation.
+        until(lambda: "REGIONS_PENDING" in home.refusal("key suspend demo/unused --timeout 2s"))
+        for _ in range(2):
             home.refusal(f"{line} --timeout 5s")
         region.follow(home)
         home(line)

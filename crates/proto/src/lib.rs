@@ -50,6 +50,13 @@ pub mod methods {
 // requests, with the calls of `KeyService`, with what a session carries, and with the methods of each service.
 include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
+impl Zeroize for peer::v1::ForwardReply {
+    /// Shared bytes cannot be overwritten. Their owner wipes them when the last reference is gone.
+    fn zeroize(&mut self) {
+        self.answer = prost::bytes::Bytes::new();
+    }
+}
+
 // After the lists, because it uses them.
 mod request;
 pub use request::ApiRequest;

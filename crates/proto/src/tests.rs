@@ -149,6 +149,8 @@ fn secrets_are_neither_shown_nor_left_after_wiping() {
     checked.extend(check::<v1::DrawCredentialResponse>(&credential));
     let identity = message("conclave.v1.BackupIdentity");
     checked.extend(check::<v1::BackupIdentity>(&identity));
+    let forwarded = message("conclave.peer.v1.ForwardReply");
+    checked.extend(check::<crate::peer::v1::ForwardReply>(&forwarded));
     let messages = pool.all_messages();
     let marked: BTreeSet<_> = messages
         .flat_map(|it| it.fields().filter(is_marked).collect::<Vec<_>>())

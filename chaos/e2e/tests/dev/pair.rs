@@ -94,6 +94,8 @@ async fn custodians_approve_only_the_site_that_they_name_and_each_step_says_the_
     dev.must_fail(&format!("{OTHER} region wait"), "run the command at home")
         .await?;
 
+    let leave = format!("conclave region leave {wrong}");
+    dev.must_fail(&leave, "region remove region1").await?;
     let said = dev.run("conclave region remove region1").await?;
     ensure!(
         said.contains("callers still count here") && said.contains("conclave region leave"),

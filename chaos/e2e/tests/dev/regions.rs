@@ -21,6 +21,19 @@ async fn encrypt(client: &Client, key: &str) -> Result<()> {
     Ok(())
 }
 
+/// A region that finds home sealed drops its leases. So a wrong port of home cuts it off first.
+async fn seal_home_unnoticed(dev: &Dev, home: &Client) -> Result<()> {
+    let status = home.cluster_status(v1::ClusterStatusRequest::default());
+    let id = hex::encode(status.await?.cluster_id);
+    let region = "conclave --profile region1-admin region";
+    let script = format!(
+        r#"{region} follow {id} --web "$CONCLAVE_METRICS" --home-ca "$CONCLAVE_CA" &&
+        until {region} status --output json | grep '"problem": *"[^"]'; do sleep 0.1; done &&
+        conclave custody seal --all"#
+    );
+    dev.run(&script).await.map(drop)
+}
+
 #[tokio::test]
 async fn a_client_asks_home_for_what_is_not_shared_and_the_region_while_home_is_sealed()
 -> Result<()> {
@@ -78,7 +91,7 @@ async fn a_client_asks_home_for_what_is_not_shared_and_the_region_while_home_is_
         .await?;
     // The change comes with the longer lease.
     dev.run("conclave key rotate demo/first").await?;
-    dev.run("conclave custody seal --all").await?;
+    seal_home_unnoticed(&dev, &home).await?;
     ensure!(encrypt(&home, "demo/first").await.is_err());
     encrypt(&both, "demo/first").await?;
     // Now the region is the nearest. Its refusal of an item is not the last word.

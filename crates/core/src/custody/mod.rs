@@ -18,7 +18,7 @@ pub use handover::{
     Succession, SuccessionFields, handover_digest, replace_secrets_kind,
 };
 pub use hsm_keks::{
-    HsmCard, HsmCards, HsmKekEvent, HsmKekStep, HsmKeks, HsmNews, HsmReceiver, Parcel, TakenKek,
+    HsmCard, HsmExchange, HsmKekEvent, HsmKekStep, HsmKeks, HsmNews, HsmReceiver, Parcel, TakenKek,
 };
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;

@@ -66,4 +66,8 @@ pub enum PairRefusal {
         "this site has stepped down, and the other has not answered as home yet, so these keys may be the last copy: repair the link, or take over"
     )]
     SteppedDown,
+    #[error(
+        "this site is the home of a pair, and follows nobody: to end the pair, first run `conclave region remove {0}`"
+    )]
+    HasStandby(RegionName),
 }

@@ -4,8 +4,9 @@ use super::Regions;
 use super::link::{Link, LinkState, Share, ShareState};
 use super::pair::{Handover, Partner};
 use super::voucher::Voucher;
+use crate::custody::HsmCard;
 use crate::entry::Entry;
-use crate::ids::Revision;
+use crate::ids::{ClusterId, Revision};
 use crate::names::{KeyringName, RegionName};
 use crate::refusal::PairRefusal;
 use crate::shared::Shared;
@@ -92,6 +93,7 @@ impl Regions {
         shared: &mut Shared,
         now: Revision,
         partner: &Partner,
+        hsm_cards: BTreeMap<ClusterId, HsmCard>,
     ) -> Handover {
         let parts = self.links.values().map(|it| it.quota_percent);
         let own_percent = parts.fold(100, u8::saturating_sub);
@@ -111,7 +113,11 @@ impl Regions {
             self.put_link(shared, &name, None);
         }
         let epoch = partner.epoch.saturating_add(1);
-        Handover { epoch, links }
+        Handover {
+            epoch,
+            links,
+            hsm_cards,
+        }
     }
 
     /// Takes the links of the site that has stepped down.

@@ -135,6 +135,15 @@ impl Home {
         Some(first.copied().unwrap_or(share))
     }
 
+    /// The keyrings that need a lease: those that this cluster has, and those that it has erased to copy them again.
+    pub fn leased(&self) -> impl Iterator<Item = &KeyringName> {
+        self.keyrings.keys().chain(&self.later.reserved)
+    }
+
+    pub fn is_leased(&self, keyring: &KeyringName) -> bool {
+        self.keyrings.contains_key(keyring) || self.later.reserved.contains(keyring)
+    }
+
     /// Returns whether there was such a keyring.
     pub(crate) fn forget(&mut self, keyring: &KeyringName) -> bool {
         self.later.first_shares.remove(keyring);

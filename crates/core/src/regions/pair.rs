@@ -6,8 +6,8 @@ use super::messages::{Contact, Offer, are_addresses};
 use super::votes::Votes;
 use super::voucher::PairProof;
 use crate::codec::{self, Later};
-use crate::custody::Signatures;
-use crate::ids::{Fingerprint, Revision, TimeMs};
+use crate::custody::{HsmCard, Signatures};
+use crate::ids::{ClusterId, Fingerprint, Revision, TimeMs};
 use crate::limits::{LEASE_MS, RULES_PER_CHANGE_MAX, SHARES_MAX};
 use crate::names::{KeyringName, RegionName};
 use crate::rules::{Rule, Scope};
@@ -81,6 +81,8 @@ pub struct Handover {
     pub epoch: u64,
     /// The other regions, and the site that has stepped down.
     pub links: BTreeMap<RegionName, Link>,
+    /// Of the other regions.
+    pub hsm_cards: BTreeMap<ClusterId, HsmCard>,
 }
 
 impl Site {

@@ -80,8 +80,7 @@ impl State {
         }
         let standby = self.followed().ok().filter(|it| it.later.shares_rules);
         let standby = standby.map(|home| {
-            let keyrings = home.keyrings.keys().chain(&home.later.reserved);
-            let keyrings = keyrings.map(KeyringName::as_str).chain([EVERY]);
+            let keyrings = home.leased().map(KeyringName::as_str).chain([EVERY]);
             Elsewhere::new(keyrings, home.contact.api.join(", "))
         });
         let fenced = self.regions.fence().map(|it| {

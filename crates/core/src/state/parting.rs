@@ -24,6 +24,9 @@ impl State {
         if matches!(cause, Cause::Leaving) && self.regions.handover().is_some() {
             return Err(PairRefusal::SteppedDown.into());
         }
+        if let (Cause::Leaving, Some((standby, _))) = (cause, self.regions.standby()) {
+            return Err(PairRefusal::HasStandby(standby.name.clone()).into());
+        }
         for keyring in home.keyrings.clone().keys() {
             self.give_up((entry, cause), &mut home, keyring);
         }

@@ -38,8 +38,12 @@ impl State {
             }
         };
         let answers = writes.iter().map(answer).collect();
-        let may_take_rights = self.level() >= Level::FOURTH && !writes.iter().all(is_creation);
-        if may_take_rights && !self.regions.links().is_empty() {
+        let stays_here = |write: &Write| {
+            matches!(&write.change, Change::CreateKey { spec, .. }
+                if !self.shared.in_regions.contains(&spec.name.keyring()))
+        };
+        let is_home = self.level() >= Level::FOURTH && !self.regions.links().is_empty();
+        if is_home && !writes.iter().all(stays_here) {
             Outcome::EachWrittenAtHome(answers)
         } else {
             Outcome::EachWritten(answers)

@@ -90,7 +90,8 @@ impl State {
         home.keyrings = positions
             .map(|(keyring, share)| (keyring.clone(), Position::at(share.id)))
             .collect();
-        let handover = (self.regions).hand_over(&mut self.shared, entry.revision, &partner);
+        let cards = self.hsm_cards_for(link.offer.region);
+        let handover = (self.regions).hand_over(&mut self.shared, entry.revision, &partner, cards);
         if let Some(own) = handover.links.get(&partner.own_name) {
             (home.quota_percent, home.unbound) = (own.quota_percent, own.unbound());
         }
@@ -126,6 +127,7 @@ impl State {
         // Before the keyrings have shares, so that no primary version is held back.
         self.change_owner(entry, home.keyrings.keys(), Op::StepUp, &words);
         (self.regions).inherit(&mut self.shared, entry, partner, handover);
+        (self.custodians).inherit_hsm_cards(&mut self.shared, &handover.hsm_cards);
         home.become_home(entry.revision);
     }
 
@@ -141,7 +143,10 @@ impl State {
         };
         match moved.shares.as_ref().filter(has_all) {
             Some(shares) => home.rename_shares(shares),
-            None => home.keep_keyrings(),
+            None => {
+                home.later.reserved.extend(home.keyrings.keys().cloned());
+                home.keep_keyrings();
+            }
         }
         (home.later.epoch, home.listed, home.above) = (moved.epoch, Revision(0), Revision(0));
         if let Some(partner) = &mut home.later.partner {

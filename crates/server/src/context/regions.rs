@@ -8,7 +8,8 @@ use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
 use conclave_core::{
-    ClusterId, KeyringName, Later, Level, Refusal, Revision, State, TimeMs, UptimeMs, UseRecord,
+    ClusterId, KeyringName, Later, Level, Operation, Refusal, Revision, State, TimeMs, UptimeMs,
+    UseRecord,
 };
 use conclave_crypto::link::RegionKeys;
 use conclave_raft::Replica;
@@ -65,13 +66,13 @@ impl NodeContext {
         }
         if let Some(home) = regions.home()
             && record.key.is_none()
-            && caller.call(state).is_of_home
+            && (caller.call(state).is_of_home
+                || (home.later.shares_rules && record.operation == Operation::Decrypt))
         {
             // A rule on any keyring may have allowed this use.
             self.check_any_lease(state, caller)?;
             return home
-                .keyrings
-                .keys()
+                .leased()
                 .try_for_each(|it| self.check_lease_of(state, it));
         }
         let mut keys = record.key.iter().chain(&record.destination);
@@ -90,10 +91,7 @@ impl NodeContext {
             return Err(ServiceError::LeaseEnded { what, home });
         }
         match state.regions().home() {
-            Some(home)
-                if home.keyrings.contains_key(keyring)
-                    && self.lease_left_ms(home, keyring) == 0 =>
-            {
+            Some(home) if home.is_leased(keyring) && self.lease_left_ms(home, keyring) == 0 => {
                 Err(lease_ended(home, format!("keyring {keyring}")))
             }
             Some(_) | None => Ok(()),

@@ -7,7 +7,7 @@ use crate::limits::{
     LINK_KEEPALIVE_TIMEOUT, LINK_REPLY_BYTES_MAX, LINK_WINDOW_BYTES,
 };
 use conclave_core::ClusterId;
-use conclave_core::custody::HsmCards;
+use conclave_core::custody::HsmExchange;
 use conclave_core::limits::TEXT_BYTES_MAX;
 use conclave_core::regions::{Answer, Home, Reply, Request, authority_digests};
 use conclave_crypto::link::RegionKeys;
@@ -80,9 +80,9 @@ impl Connection {
     pub(super) async fn exchange_hsm_cards(
         &mut self,
         request: RenewRequest,
-    ) -> Result<HsmCards, Problem> {
+    ) -> Result<HsmExchange, Problem> {
         let answer = answer_of(&self.address, self.client.exchange_hsm_cards(request)).await?;
-        HsmCards::decode(&answer.reply).map_err(|it| problem_at(&self.address, &it.to_string()))
+        HsmExchange::decode(&answer.reply).map_err(|it| problem_at(&self.address, &it.to_string()))
     }
 
     pub(super) async fn hand_back(

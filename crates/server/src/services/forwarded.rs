@@ -9,6 +9,7 @@ use crate::callers::{Party, Rate};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_MAX, FORWARD_BURST, FORWARD_CALLS_MAX, FORWARD_INTERVAL};
+use bytes::Bytes;
 use conclave_core::regions::ForwardedCall;
 use conclave_core::{Authentication, Fingerprint, Reason, Refusal};
 use conclave_door_kit::{WithoutWaiting, has_reason};
@@ -164,7 +165,7 @@ impl ForwardApi {
         };
         let mut reply = ForwardReply::default();
         match answer {
-            Ok(answer) => reply.answer = answer.into(),
+            Ok(answer) => reply.answer = Bytes::from_owner(Zeroizing::new(answer)),
             Err(status) if PASSING.iter().any(|it| has_reason(&status, *it)) => return Err(status),
             Err(status) => {
                 (reply.code, reply.message) = (status.code().into(), status.message().to_owned());

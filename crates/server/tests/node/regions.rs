@@ -17,6 +17,7 @@ mod sharing;
 mod signatures;
 mod silence;
 mod sites;
+mod standby_forwarding;
 mod switchover;
 
 use crate::world::{World, eventually, reason};

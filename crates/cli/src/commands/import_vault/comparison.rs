@@ -78,6 +78,10 @@ pub(super) fn differences(
             "it has a later version here, which Vault lacks",
         ),
         (
+            key.primary_version < source.latest(),
+            "its latest version is not the primary one yet, because a region lacks it",
+        ),
+        (
             key.versions
                 .iter()
                 .any(|it| source.versions.contains_key(&it.number) && is_stopped(it)),

@@ -3,7 +3,7 @@
 use super::parting::removal;
 use super::sites::{check_rows, paired_sites};
 use super::{KEY, home_and_region};
-use crate::keys::{DAY_MS, Step};
+use crate::keys::DAY_MS;
 use crate::world::{World, assert_reason, assert_says, eventually};
 use conclave_core::Level;
 use conclave_proto::v1::{self as wire, PairState};
@@ -95,10 +95,13 @@ async fn the_regions_rules_on_all_keyrings_join_homes_and_only_home_changes_them
         .await;
     }
 
-    for rule in ["allow dora user on *", "allow dora user on demo"] {
-        assert_reason(eu.try_rule(rule).await, "ASK_HOME");
+    for rule in ["allow erin user on *", "allow erin user on demo"] {
+        eu.try_rule(rule).await.unwrap();
+        let log = main.log().await;
+        let record = log.iter().find(|it| it.added_rules == [rule]).unwrap();
+        assert_eq!(record.authentication, "mtls via eu");
     }
-    assert_reason(eu.step(KEY, Step::Suspend).await, "ASK_HOME");
+    eu.leaves_changes_to(&main).await;
     eu.grant("dora", "local").await;
     eu.create("local/first", wire::Protection::Software).await;
     main.add_rule("deny carl encrypt on *").await;

@@ -52,7 +52,7 @@ async fn there_and_back_each_cluster_keeps_its_copy_and_obeys_the_new_home() {
         }
         let opened = open(new, &data_key.data_key_id, &[("disk", "7")]).await;
         assert_eq!(opened.unwrap().plaintext, data_key.plaintext);
-        assert_reason(old.step(KEY, Step::Suspend).await, "ASK_HOME");
+        old.leaves_changes_to(new).await;
         check_rows(&all).await;
 
         new.step(KEY, Step::Disable).await.unwrap();
