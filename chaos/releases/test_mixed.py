@@ -4,6 +4,7 @@
 """
 
 import os
+import re
 import tempfile
 import unittest
 from pathlib import Path
@@ -67,10 +68,16 @@ class Mixed(unittest.TestCase):
         until(lambda: self.serves(ciphertext), "the region serves")
 
     def refuse_what_is_new(self) -> None:
-        too_old = "(?i)level 4|upgrade"
+        too_old = "level 4|upgrade it|compare the versions"
         self.assert_refused(self.home, "region switch-over region1", too_old)
-        self.assert_refused(self.home, f"region approve-pair {'0' * 32} {share('alice')}", too_old)
-        self.assert_refused(self.region, f"region pair --web {self.region.address('WEB')}", too_old)
+        self.assert_refused(self.home, f"region approve-pair {'0' * 32} {share('alice')}", "no proposal")
+        propose = f"region pair --web {self.region.address('WEB')}"
+        if self.region("cluster level")["level"] < 4:
+            self.assert_refused(self.region, propose, too_old)
+        else:
+            # The proposal waits for a day, in which home may be upgraded.
+            self.region(propose)
+            self.region.wait_for("region status", lambda it: re.search(too_old, it["pair"]["problem"]))
         self.assert_refused(self.visitor, "key create demo/through-the-region", "ASK_HOME")
 
     def carry_on(self) -> None:

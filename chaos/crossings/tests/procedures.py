@@ -281,6 +281,10 @@ def is_whole_again(estate: Estate) -> bool:
     return estate["twin"].is_home_of(estate.home) and estate.opens("twin") and estate.opens("home")
 
 
+def has_taken_back(estate: Estate) -> bool:
+    return not estate.home.is_fenced() and estate.opened("home") and until(estate["twin"].is_fenced, "the other site is fenced")
+
+
 def add_twin(estate: Estate) -> None:
     estate.add_region(name="twin")
 
@@ -299,7 +303,7 @@ PAIRS = [
     Procedure("the way back without a pair", WAY_BACK, (add_twin, fence_home), has_home=False, restores=None),
     Procedure(
         "take the keyrings back",
-        vote("region take-over", lambda it: not it.opened("home"), lambda it: not it.home.is_fenced() and it.opened("home")),
+        vote("region take-over", lambda it: not it.opened("home"), has_taken_back, ends="twin"),
         (Estate.add_standby, fence_home),
         has_home=False,
         restores=None,

@@ -21,6 +21,7 @@ from sites import Site
 from slow_rows import SLOW_ROWS
 
 CHOSEN = [it for it in ROWS + SLOW_ROWS * ALL_TESTS if re.search(os.environ.get("ROWS", ""), it.name)]
+ON_ALL_KEYRINGS = ("access credential create",)
 
 
 @dataclass
@@ -168,12 +169,12 @@ class Crossings(unittest.TestCase):
 
     @slow
     def test_in_a_fenced_home(self):
-        """The way back would lose what a fenced home acknowledges."""
+        """The way back would lose what a fenced home acknowledges. It may change only its rules on `*`, which the manual says to repeat."""
         stage, twin, scenes = self.scenes_in_a_pair()
         self.fence(stage.home, twin)
-        refused = [it for it in scenes if not it.act(timeout="2s")]
+        to_repeat = [it for it in scenes if not it.act(timeout="2s") or it.row.name.startswith(ON_ALL_KEYRINGS)]
         go_back(stage.home, twin, {it.ring for it in scenes})
-        for it in refused:
+        for it in to_repeat:
             it.act()
         self.judge_both_sites(stage, twin, scenes)
 
