@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 from far import Relay
@@ -64,10 +65,14 @@ class Drill:
             print(f"  one caller {role}: {latency(Grpc(site, self.north, 0))}")
 
     def switch_over_and_back(self, times: int) -> None:
+        times_s = []
         with self._step(f"switch over and back {times} times", users=self.sites, changers=self.sites) as load:
             for home, standby in [self.sites, self.sites[::-1]] * times:
+                began = time.monotonic()
                 self._order(home, f"region switch-over {standby.name}")
+                times_s.append(time.monotonic() - began)
                 load.go_on()
+        print(f"  one command took {median(times_s):.1f} s, and at most {max(times_s):.1f} s")
         self.open_everything()
 
     def lose_home(self) -> None:
@@ -235,6 +240,8 @@ def main() -> None:
     parser.add_argument("--round-trip-ms", type=float, default=50, help="between the sites")
     parser.add_argument("--keep", metavar="FOLDER", type=Path, help="an empty folder for the nodes' data and logs, which stay")
     arguments = parser.parse_args()
+    if arguments.times < 1:
+        parser.error("--times must be at least 1")
     with ExitStack() as stack:
         folder = scratch(stack)
         drill = Drill(stack, (arguments.keep or folder).resolve(), arguments.nodes, arguments.round_trip_ms / 1e3)
