@@ -39,6 +39,8 @@ Example:
 Nothing is lost, uses go on in both sites, and the other regions follow. Changes pause for a few seconds. To go back, run the command at the
 new home. If home is lost, the standby's custodians run `conclave region take-over` instead.";
 
+const HANDS_BACK: &str = "Both sites have approved. This one hands its keys back, and is then the standby: see `conclave region status`.";
+
 #[derive(Debug, Args)]
 pub(crate) struct PairArgs {
     /// The web ports of this cluster's nodes, as the other site reaches them, with commas between them
@@ -155,14 +157,10 @@ pub(super) async fn vote(
         is_due,
     )
     .await;
-    let text = || {
-        match pair.approvals_missing {
-        0 if hands_back(&pair) => {
-            "Both sites have approved. This one hands its keys back, and is then the standby: see `conclave region status`.".to_owned()
-        }
+    let text = || match pair.approvals_missing {
+        0 if hands_back(&pair) => HANDS_BACK.to_owned(),
         0 => pair_text(&pair),
         missing => counted(missing),
-    }
     };
     session.output.print(text, || pair_json(&pair))
 }
