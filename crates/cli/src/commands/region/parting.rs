@@ -175,7 +175,11 @@ pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(),
     if let Some(home) = all.home.as_ref().filter(|it| is_fenced || !it.taken_over) {
         let is_refused = |it: &v1::SharedKeyring| it.state() == v1::SharedKeyringState::Refused;
         // A standby also takes over the rules on `*`.
-        if !is_fenced && all.pair.is_none() && home.keyrings.iter().all(is_refused) {
+        let is_standby = all
+            .pair
+            .as_ref()
+            .is_some_and(|it| it.state() != v1::PairState::Proposed);
+        if !is_fenced && !is_standby && home.keyrings.iter().all(is_refused) {
             return Err(CliError::NothingDone {
                 problem: "this region has no keyring of its home".to_owned(),
                 remedy: "take over in another region, or run `conclave region leave`",
