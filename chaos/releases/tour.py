@@ -184,6 +184,7 @@ def regions(cli: Cluster) -> None:
     cli("region wait")
     followed = cli(f"region follow {home} --web {cli.address('WEB')} --home-ca cluster/ca.pem")
     cli("region status")
+    cli.attempt(f"region take-over {share('alice')}")
     cli.attempt(f"region pair --web {cli.address('WEB')} --timeout 2s")
     cli.attempt(f"region approve-pair {home} {share('alice')}")
     cli.attempt("region switch-over eu")
@@ -191,7 +192,6 @@ def regions(cli: Cluster) -> None:
     cli(f"region hsm load {share('alice')}")
     for step in "give", "take":
         cli.attempt(f"region hsm {step} {home} {share('alice')} --timeout 2s")
-    cli.attempt(f"region take-over {share('alice')}")
     cli.attempt(f"region hand-back {home} {share('alice')}")
     cli(f"region leave {home}")
     cli.attempt("region add eu " + cli.write("eu.offer", followed["offer"]))
