@@ -207,7 +207,7 @@ class Drill:
         """South's log must cover the rotations that north has made behind the cut link."""
         profiles = self.south.folder / "profiles.toml"
         profiles.write_text("".join(_profile(it) for it in self.sites))
-        line = f"conclave audit list --profile south --region north --keyring {KEYRING} --limit 10000000 --output json"
+        line = f"conclave audit list --profile south --region north --keyring {KEYRING} --limit 10000000 --timeout 60s --output json"
 
         def covered() -> list[Any]:
             listed = documents(run(line, variables={"CONCLAVE_CONFIG": str(profiles)}).stdout)
