@@ -53,6 +53,7 @@ impl NodeContext {
             expected: Revision(asked.expected_revision().map_or(0, |it| *it)),
             message: Zeroizing::new(asked.encode_to_vec()),
             advice: None,
+            unknown_in: None,
         };
         loop {
             if let Some(reply) = errand.try_home().boxed().await? {
@@ -61,6 +62,7 @@ impl NodeContext {
                 return Ok(answer);
             }
             match here(Q::clone(&asked)).await {
+                Err(error) if errand.asks_home_about_unknown(&error) => {}
                 Err(error) if error.reason() == Reason::AskHome => {
                     errand.check_moved(error).boxed().await?;
                 }
@@ -82,6 +84,8 @@ struct Errand<'a> {
     message: Zeroizing<Vec<u8>>,
     /// Why the change is not passed on. It follows this cluster's own refusal.
     advice: Option<String>,
+    /// For a data key that this cluster does not know: any topic under which home takes the change.
+    unknown_in: Option<Topic>,
 }
 
 /// Where a change goes, by one state.
@@ -169,10 +173,28 @@ impl Errand<'_> {
         })
     }
 
+    /// Home may have deleted the data key for an earlier attempt, and only home knows whether other regions still have it.
+    fn asks_home_about_unknown(&mut self, refusal: &ServiceError) -> bool {
+        if self.unknown_in.is_some()
+            || !matches!(self.subject, Subject::DataKey(_))
+            || !matches!(refusal.reason(), Reason::DataKeyNotFound | Reason::AskHome)
+        {
+            return false;
+        }
+        self.unknown_in = self.replica.with_state(|state| {
+            let home = state.regions().home();
+            let home = home.filter(|_| self.subject.find(state).is_none())?;
+            let mut topics = home.keyrings.keys().cloned().map(Topic::Keys);
+            topics.find(|it| state.may_forward(it) && self.route(state, it).is_some())
+        });
+        self.unknown_in.is_some()
+    }
+
     /// `None` if the change is not to be passed on.
     fn topic_for_home(&mut self) -> Option<Topic> {
         let (topic, may_forward) = self.replica.with_state(|state| {
-            let (topic, _) = self.subject.find(state)?;
+            let known = self.subject.find(state).map(|(topic, _)| topic);
+            let topic = known.or_else(|| self.unknown_in.clone())?;
             self.route(state, &topic)?;
             let may_forward = state.may_forward(&topic);
             Some((topic, may_forward))
@@ -350,12 +372,24 @@ impl Errand<'_> {
                 .ok_or(ServiceError::Pending(Vec::new()));
         }
         let refusal = Relayed::of(&Status::with_details(code, reply.message, reply.details));
-        match refusal.ok_or(ServiceError::Outdated)? {
-            // The earlier attempt has changed the revision that home expects.
-            it if it.reason == Reason::RequestIdReused && attempts.unanswered_by.is_some() => {
-                Err(attempts.give_up())
-            }
-            it => Err(ServiceError::Relayed(it.into())),
+        let refusal = refusal.ok_or(ServiceError::Outdated)?;
+        // An earlier attempt has changed the revision that home expects.
+        let is_repeated = refusal.reason == Reason::RequestIdReused;
+        // These say that nothing was done, which holds only for the last attempt.
+        let did_nothing = matches!(
+            refusal.reason,
+            Reason::Overloaded
+                | Reason::StateDiffers
+                | Reason::LeaseEnded
+                | Reason::ClusterNotFormed
+        );
+        if attempts.unanswered_by.is_some() && (is_repeated || did_nothing) {
+            Err(attempts.give_up())
+        } else if is_repeated && self.expected != Revision(0) {
+            let why = "home has had this request before: read again".to_owned();
+            Err(ServiceError::Unknown { why })
+        } else {
+            Err(ServiceError::Relayed(refusal.into()))
         }
     }
 
