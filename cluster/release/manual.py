@@ -15,6 +15,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGED = (
     "docs/**/*.md",
+    "docs/**/*.svg",
     "docs/internals/format/check_vectors.py",
     "docs/internals/format/vectors/*",
     "docs/operate/console/*-light.png",
