@@ -131,8 +131,8 @@ class Drill:
 
         def open_all(site: Site, number: int) -> None:
             program = APIS[number](site, self.north, number)
-            for it in (it for it in self.ciphertexts if it.api is APIS[number]):
-                with suppress(Lost):
+            with suppress(Lost):
+                for it in (it for it in self.ciphertexts if it.api is APIS[number]):
                     if tally.call(program, partial(program.decrypt, it)) != MESSAGE:
                         raise Failed(f"{program} has got a wrong plaintext")
 
@@ -142,7 +142,7 @@ class Drill:
                 it.result()
         print(f"open {len(self.ciphertexts)} ciphertexts in both sites\n  uses: {tally}")
         if tally.lost:
-            self.problems.append(f"{tally.lost} times, a ciphertext did not open")
+            self.problems.append("a ciphertext does not open")
 
     @contextmanager
     def _step(self, name: str, users: Sequence[Site] = (), changers: Sequence[Site] = ()) -> Iterator[Load]:
