@@ -54,7 +54,15 @@ async fn a_credential_from_the_first_site_works_everywhere_after_a_switchover() 
 
 #[tokio::test(start_paused = true)]
 async fn an_edit_of_the_rules_expects_the_standbys_revision() {
-    let (_main, eu) = paired_sites().await;
+    let (main, eu) = paired_sites().await;
+    // A new standby fetches the rules on `*` again. Until it has them, it cannot say that they are unchanged.
+    main.add_rule("allow carl user on *").await;
+    let everywhere = wire::ListRulesRequest::default();
+    eventually("the standby has home's rules", async || {
+        let listed = eu.access("admin").list_rules(everywhere.clone()).await;
+        format!("{:?}", listed.unwrap().get_ref().rules).contains("carl")
+    })
+    .await;
     let mut access = eu.access("admin");
     for keyring in ["*", "demo"] {
         let list = wire::ListRulesRequest {
