@@ -51,7 +51,7 @@ impl State {
         }
         match topic.keyring() {
             Some(keyring) => home.keyrings.get(keyring).map(|it| it.whole),
-            None => Some(home.above),
+            None => Some(home.above).filter(|it| *it > Revision(0)),
         }
     }
 }

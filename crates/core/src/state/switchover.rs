@@ -141,12 +141,12 @@ impl State {
         let has_all = |shares: &&BTreeMap<KeyringName, Revision>| {
             !home.keeps_keys_of_another() && home.keyrings.keys().all(|it| shares.contains_key(it))
         };
-        match moved.shares.as_ref().filter(has_all) {
-            Some(shares) => home.rename_shares(shares),
-            None => {
-                home.later.reserved.extend(home.keyrings.keys().cloned());
-                home.keep_keyrings();
-            }
+        if let Some(shares) = moved.shares.as_ref().filter(has_all) {
+            home.rename_shares(shares);
+        } else {
+            // Until they are copied again, uses get an error that a retry covers.
+            home.later.reserved.extend(home.keyrings.keys().cloned());
+            home.keep_keyrings();
         }
         (home.later.epoch, home.listed, home.above) = (moved.epoch, Revision(0), Revision(0));
         if let Some(partner) = &mut home.later.partner {
