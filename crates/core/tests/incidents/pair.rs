@@ -17,7 +17,6 @@ const EU: usize = 1;
 fn offer_of(site: usize) -> Offer {
     let main = Offer {
         region: ClusterId([3; 16]),
-        home: offer().region,
         ..offer()
     };
     if site == MAIN { main } else { offer() }
@@ -122,7 +121,7 @@ impl Sites {
             }
             let (_, served) = regions.link(link).expect("it is linked");
             request.later.origin_of_keys = regions.origin_of_keys(state.cluster(), served);
-            request.wants_changes = true;
+            (request.wants_changes, request.round_trip_ms) = (true, 1);
             self.0[home].apply(Body::Link(LinkEvent::Renew {
                 request: request.clone().into(),
                 records: 0,
@@ -227,10 +226,35 @@ fn a_second_pair_repeats_no_epoch() {
     sites.switch_over(MAIN);
     let epoch = |it: &Sites| it.0[EU].state.regions().partner().map(|it| it.epoch);
     let first = epoch(&sites);
-    sites.0[EU].must("root", step(RegionStep::Leave));
+    let (name, link) = (|| name_of(MAIN), offer_of(MAIN).fingerprint());
+    let remove = RegionStep::Remove {
+        name: name(),
+        force: false,
+    };
+    sites.0[EU].must("root", step(remove));
     sites.announce(MAIN);
+    sites.renew(MAIN);
+    let add = RegionStep::Add {
+        name: name(),
+        offer: offer_of(MAIN),
+        quota_percent: 10,
+        has_credentials: true,
+    };
+    sites.0[EU].must("root", step(add));
+    for custodian in CUSTODIANS {
+        let (name, vote) = (name(), vote());
+        sites.0[EU].must(custodian, step(RegionStep::Approve { name, link, vote }));
+    }
     sites.pair(MAIN);
     assert!(epoch(&sites) > first);
+    let share = RegionStep::Share {
+        name: name(),
+        link,
+        keyring: conclave_core::KeyringName::new("a").expect("a name"),
+        lease_ms: 60_000,
+    };
+    sites.0[EU].must("root", step(share));
+    sites.renew(MAIN);
     sites.switch_over(EU);
     sites.assert_homes([true, false]);
 }
