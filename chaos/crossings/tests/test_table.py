@@ -16,7 +16,7 @@ NO_CHANGE = """
     audit list, audit tail, audit export, audit archive, audit witness, audit root, audit prove, audit verify, evidence verify,
     evidence records, cluster plan, cluster members, backup drill, region status, region wait, authority list, backup verify, access list,
     access test, access who, access issuer list, access whoami, proposal list, console passkeys, custody keygen, custody status,
-    audit succession, backup identity, backup restore, debug bundle, manual, completions, dump, form try_key,
+    region hsm status, audit succession, backup identity, backup restore, debug bundle, manual, completions, dump, form try_key,
     vault Read, vault ReadAsSecrets, vault LookUp, vault Csr, vault ExportPublic, vault Decrypt, vault Rewrap, vault DataKey, vault Hmac,
     vault Sign, vault Verify,
     aws DescribeKey, aws ListKeys, aws GetKeyLastUsage, aws GetParametersForImport, aws GetKeyPolicy, aws PutKeyPolicy, aws ListKeyPolicies,
@@ -34,6 +34,8 @@ NO_CHANGE = """
 # A new cluster has the highest level. Only the stored clusters of old releases can rise, and their fixed ports need a network of their own.
 # A recovery needs people with profiles, and it changes no entry of the log that a region or a restore could lose.
 ELSEWHERE = {"chaos/releases/test_releases.py": "cluster level", "chaos/setup/test_day_two.py": "authority recover"}
+# An HSM KEK moves between devices, so the suite with SoftHSM crosses it with restarts, takeovers and restores.
+ELSEWHERE["chaos/hsm/test_regions.py"] = "region hsm give, region hsm take, region hsm load"
 
 
 def names(text: str) -> set[str]:
