@@ -1,5 +1,6 @@
 //! What a home knows after it has heard that another cluster has taken its keyrings over (docs/adr/0079).
 
+use super::link::ShareTerms;
 use super::messages::Offer;
 use super::votes::Votes;
 use crate::codec::Later;
@@ -11,8 +12,8 @@ use std::collections::BTreeMap;
 /// It outlasts the link, so that no administrator can lift it alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
-    /// This cluster keeps their keys, but neither uses nor changes them. Each has the length of its last lease.
-    pub keyrings: BTreeMap<KeyringName, u64>,
+    /// This cluster keeps their keys, but neither uses nor changes them. Each has the terms of its last share.
+    pub keyrings: BTreeMap<KeyringName, ShareTerms>,
     /// The cluster that has claimed them last. `None` after a restore, until it calls.
     pub by: Option<(RegionName, Offer)>,
     pub since: Revision,

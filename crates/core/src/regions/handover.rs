@@ -1,7 +1,7 @@
 //! At the home of a pair: whether it can step down, and how its links go to the other site (docs/adr/0079).
 
 use super::Regions;
-use super::link::{Link, LinkState, Share, ShareState};
+use super::link::{Link, LinkState, Share, ShareState, ShareTerms};
 use super::pair::{Handover, Partner};
 use super::voucher::Voucher;
 use crate::custody::HsmCard;
@@ -156,7 +156,7 @@ impl Regions {
         shared: &mut Shared,
         (entry, partner): (Entry, &Partner),
         kept: impl Iterator<Item = KeyringName>,
-        leases: impl Iterator<Item = (KeyringName, u64)>,
+        terms: impl Iterator<Item = (KeyringName, ShareTerms)>,
     ) {
         let own = self.home.as_ref().map(|it| it.quota_percent);
         let parts = self.links.values().map(|it| it.quota_percent).chain(own);
@@ -164,8 +164,9 @@ impl Regions {
         let mut link = Link::new(partner.proof.offer.clone(), percent, true, entry.revision);
         link.begin_again(entry.revision);
         link.offer.later.keeps = kept.collect();
-        for ((keyring, lease_ms), number) in leases.zip(1..=u16::MAX) {
-            let share = Share::new(entry.revision, lease_ms);
+        for ((keyring, terms), number) in terms.zip(1..=u16::MAX) {
+            let mut share = Share::new(entry.revision, terms.lease_ms);
+            share.later.second_site = terms.needs_second_site.then_some(entry.revision);
             link.shares
                 .insert(keyring, share.inherited(entry.revision, number));
         }

@@ -10,6 +10,7 @@ use crate::custody::Signatures;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, Fingerprint, Revision, TimeMs};
 use crate::level::Level;
+use crate::limits::LEASE_DEFAULT_MS;
 use crate::names::{KeyringName, RegionName};
 use crate::places::{Place, PlaceKind};
 use crate::shared::Shared;
@@ -104,6 +105,22 @@ pub struct Share {
     pub later: Later<ShareFields>,
 }
 
+/// What an administrator has chosen for a share. It holds again when a former home becomes the standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareTerms {
+    pub lease_ms: u64,
+    pub needs_second_site: bool,
+}
+
+impl Default for ShareTerms {
+    fn default() -> Self {
+        Self {
+            lease_ms: LEASE_DEFAULT_MS,
+            needs_second_site: false,
+        }
+    }
+}
+
 /// The fields that a share has since the fourth level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareFields {
@@ -136,6 +153,13 @@ impl Share {
 
     pub fn is_open(&self) -> bool {
         self.state == ShareState::Open
+    }
+
+    pub(crate) fn terms(&self) -> ShareTerms {
+        ShareTerms {
+            lease_ms: self.leases.length_ms(),
+            needs_second_site: self.later.second_site.is_some(),
+        }
     }
 
     /// No other share of this cluster has the same.

@@ -37,7 +37,7 @@ pub use forwarded::{ForwardedCall, Topic};
 pub(crate) use hand_back::kept_items;
 pub use home::{Decisions, Home};
 pub use lease::{Grant, Lease, Leases, Timer};
-pub use link::{Link, LinkState, Share, ShareFields, ShareState};
+pub use link::{Link, LinkState, Share, ShareFields, ShareState, ShareTerms};
 pub(crate) use links::unbound;
 pub use messages::{
     Contact, Grants, HandBack, Moved, Offer, OfferFields, OtherSite, Position, PossessionProof,

@@ -1,7 +1,7 @@
 //! Two sites that can exchange their roles (docs/adr/0079): the proposal on which their custodians vote, and what each site then knows of
 //! the other.
 
-use super::link::Link;
+use super::link::{Link, ShareTerms};
 use super::messages::{Contact, Offer, are_addresses};
 use super::votes::Votes;
 use super::voucher::PairProof;
@@ -32,8 +32,8 @@ pub struct Site {
     pub is_home: bool,
     /// A region's rules on `*` that home lacks.
     pub rules: BTreeSet<Rule>,
-    /// The keyrings that a former home hands back, each with the length of its lease.
-    pub keyrings: BTreeMap<KeyringName, u64>,
+    /// The keyrings that a former home hands back, each with the terms of its last share.
+    pub keyrings: BTreeMap<KeyringName, ShareTerms>,
     pub later: Later<()>,
 }
 
@@ -94,7 +94,10 @@ impl Site {
             && self.rules.len() <= RULES_PER_CHANGE_MAX
             && self.rules.iter().all(is_above)
             && self.keyrings.len() <= SHARES_MAX
-            && self.keyrings.values().all(|it| LEASE_MS.contains(it))
+            && self
+                .keyrings
+                .values()
+                .all(|it| LEASE_MS.contains(&it.lease_ms))
     }
 
     /// Of everything on which custodians decide.

@@ -4,10 +4,9 @@ use super::State;
 use crate::audit::{Note, Replay, Replayed};
 use crate::entry::Entry;
 use crate::ids::Fingerprint;
-use crate::limits::LEASE_DEFAULT_MS;
 use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
-use crate::regions::{Ballot, Claim, Decision, Fence, LinkState, Proof};
+use crate::regions::{Ballot, Claim, Decision, Fence, LinkState, Proof, Share, ShareTerms};
 use conclave_record::{AuditOperation as Op, AuditRecord};
 use std::collections::BTreeSet;
 
@@ -64,8 +63,8 @@ impl State {
         let new: Vec<_> = new.collect();
         for keyring in &new {
             let share = link.and_then(|it| it.shares.get(*keyring));
-            let lease_ms = share.map_or(LEASE_DEFAULT_MS, |it| it.leases.length_ms());
-            fence.keyrings.insert((*keyring).clone(), lease_ms);
+            let terms = share.map(Share::terms).unwrap_or_default();
+            fence.keyrings.insert((*keyring).clone(), terms);
         }
         let words = format!("site {name} has taken the keyring over");
         self.change_owner(entry, new.into_iter(), Op::Fence, &words);
@@ -129,7 +128,7 @@ impl State {
             (false, Some(_)) => return Ok(Replayed::Needless),
             (false, None) => {
                 (self.keys).set_of_home(&mut self.shared, entry, &keyring, true);
-                fence.keyrings.insert(keyring, LEASE_DEFAULT_MS);
+                fence.keyrings.insert(keyring, ShareTerms::default());
             }
         }
         self.put_fence(Some(fence));

@@ -7,11 +7,12 @@ use crate::codec::Later;
 use crate::entry::Entry;
 use crate::ids::{Fingerprint, Revision};
 use crate::keys::check_shareable;
-use crate::limits::{LEASE_DEFAULT_MS, PROPOSAL_LIFE_MS, REGIONS_MAX, RULES_PER_CHANGE_MAX};
+use crate::limits::{PROPOSAL_LIFE_MS, REGIONS_MAX, RULES_PER_CHANGE_MAX};
 use crate::names::{KeyringName, PrincipalName, RegionName};
 use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
 use crate::regions::{
-    Ballot, Home, LinkState, PairWish, Partner, Proof, Proposal, Site, authority_digests,
+    Ballot, Home, LinkState, PairWish, Partner, Proof, Proposal, ShareTerms, Site,
+    authority_digests,
 };
 use crate::rules::EVERY;
 use conclave_record::AuditOperation as Op;
@@ -118,14 +119,16 @@ impl State {
         }
     }
 
-    /// The keyrings that this cluster would hand back as the standby, each with the length of its lease.
-    pub(super) fn keyrings_to_hand_back(&self) -> BTreeMap<KeyringName, u64> {
+    /// The keyrings that this cluster would hand back as the standby, each with the terms of its last share.
+    pub(super) fn keyrings_to_hand_back(&self) -> BTreeMap<KeyringName, ShareTerms> {
         let copies = self
             .regions
             .home()
             .into_iter()
             .flat_map(|it| it.keyrings.keys());
-        let mut all: BTreeMap<_, _> = copies.map(|it| (it.clone(), LEASE_DEFAULT_MS)).collect();
+        let mut all: BTreeMap<_, _> = copies
+            .map(|it| (it.clone(), ShareTerms::default()))
+            .collect();
         all.extend(
             self.regions
                 .fence()
@@ -174,7 +177,7 @@ impl State {
         let mut home = self.regions.home().ok_or(RegionRefusal::NoHome)?.clone();
         self.check_room_for(&home, &partner.name)?;
         let taken = std::mem::take(&mut home.later.taken);
-        let can_go = |(keyring, _): &(KeyringName, u64)| {
+        let can_go = |(keyring, _): &(KeyringName, ShareTerms)| {
             let prefix = format!("{keyring}/");
             let mut keys = self.keys.list(&prefix, None);
             taken.contains(keyring) && keys.all(|it| check_shareable(it, 0, self.level()).is_ok())

@@ -204,3 +204,25 @@ async fn the_custodians_of_the_old_home_take_the_keyrings_back() {
         check_rows(&[&main, &eu]).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_share_keeps_its_terms_when_the_old_home_becomes_the_standby() {
+    for is_paired in [true, false] {
+        let (mut main, eu) = sites(is_paired).await;
+        let request = wire::ShareKeyringRequest {
+            keyring: "demo".to_owned(),
+            region: "eu".to_owned(),
+            lease: Duration::from_secs(90).try_into().ok(),
+            second_site: Some(true),
+            ..Default::default()
+        };
+        main.regions("admin").share_keyring(request).await.unwrap();
+        fence(&mut main, &eu).await;
+        eu.pair_with(&main).await;
+        main.serves(KEY).await;
+        let shared = &eu.region_status().await.regions[0].keyrings[0];
+        assert_eq!((shared.lease_ms, shared.second_site), (90_000, true));
+        eu.rotate(KEY).await;
+        check_rows(&[&main, &eu]).await;
+    }
+}
