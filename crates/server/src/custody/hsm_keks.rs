@@ -1,16 +1,15 @@
 //! Collects the shares with which custodians give the HSM KEK to another site, or take that site's (docs/adr/0080). The shares are the
 //! decision: they count only for the fingerprint that each custodian has typed, so this needs no signatures and no trust in the state.
 
-use super::keeper::{clear_hsm, next_request, prepare_share, rebuild, refuse_share};
-use super::{SubmittedShare, check_share};
+use super::SubmittedShare;
+use super::counting::count_share;
+use super::keeper::{clear_hsm, next_request, prepare_share, rebuild};
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::material::{Attempt, Unsealed, give_hsm_keks, keep_from_swap, own_hsm_kek};
 use conclave_core::custody::{HsmKekEvent, HsmKekStep};
-use conclave_core::{
-    AttemptId, Change, Custody, CustodyEvent, Later, Level, PrincipalName, Refusal, State,
-};
+use conclave_core::{Change, Custody, CustodyEvent, Later, Level, Refusal, State};
 use std::collections::BTreeMap;
 
 /// The step that a share with this digest is for. `None` if it is for something else.
@@ -51,19 +50,10 @@ pub(crate) async fn approve_hsm_kek_step(
             algorithm: "keys of protection HSM",
         });
     }
-    let named = PrincipalName::new(&submitted.custodian).ok();
-    let share = match check_share(cluster, &custody, &caller.principal, submitted) {
-        Ok(share) => share,
-        Err(problem) => return refuse_share(context, caller, named, problem).await,
-    };
-    keep_from_swap(share.expose());
-    let (set, id) = (custody.set, AttemptId(custody.set.0));
-    let event = CustodyEvent::ShareAccepted { set, attempt: id };
-    context.write(caller, Change::Custody(event)).await?;
-    let mut attempt = Attempt::new(id, set);
-    attempt.approves = step.digest((cluster, set)).to_vec();
-    let slot = &context.seal.for_hsm_keks;
-    let Some(complete) = attempt.count(slot, custody.threshold, &caller.principal, share) else {
+    let digest = step.digest((cluster, custody.set));
+    let step_to_approve = (&context.seal.for_hsm_keks, &digest[..]);
+    let counted = count_share(context, (caller, submitted), &custody, step_to_approve).await?;
+    let Some(complete) = counted else {
         return Ok(());
     };
     let event = carry_out(context, (&unsealed, &custody), step, complete).await;

@@ -1,6 +1,7 @@
 //! Custody of the root key: custodians, the ceremony, unsealing with shares, and sealing.
 
 mod ceremony;
+mod counting;
 mod custodians;
 mod handover;
 mod hsm_keks;

@@ -1,16 +1,15 @@
 //! Gives a set of shares its signers: at a handover, and when the custodians of an existing cluster begin to require signatures.
 
-use super::keeper::{prepare_share, rebuild, refuse_share, share_set};
-use super::{SubmittedShare, check_share};
+use super::SubmittedShare;
+use super::counting::count_share;
+use super::keeper::{prepare_share, rebuild, share_set};
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::{ServiceError, ShareProblem};
-use crate::material::{Attempt, anchor, check_anchor, keep_from_swap};
+use crate::material::{anchor, check_anchor, keep_from_swap};
 use conclave_core::custody::{RequireSignatures, Signers, require_signatures_digest};
 use conclave_core::refusal::HandoverRefusal;
-use conclave_core::{
-    AttemptId, Change, Custody, CustodyEvent, Level, PrincipalName, Refusal, State, sha256,
-};
+use conclave_core::{Change, Custody, Level, Refusal, State, sha256};
 use conclave_crypto::custodian::CustodianKey;
 use conclave_crypto::{RootKey, Share, approval, share};
 use std::collections::BTreeSet;
@@ -65,19 +64,9 @@ pub(crate) async fn require_signatures(
     if custody.signers().is_some() {
         return Ok(());
     }
-    let named = PrincipalName::new(&submitted.custodian).ok();
-    let share = match check_share(cluster, &custody, &caller.principal, submitted) {
-        Ok(share) => share,
-        Err(problem) => return refuse_share(context, caller, named, problem).await,
-    };
-    keep_from_swap(share.expose());
-    let (set, id) = (custody.set, AttemptId(custody.set.0));
-    let event = CustodyEvent::ShareAccepted { set, attempt: id };
-    context.write(caller, Change::Custody(event)).await?;
-    let mut attempt = Attempt::new(id, set);
-    attempt.approves = digest.to_vec();
-    let slot = &context.seal.approvals;
-    let Some(complete) = attempt.count(slot, custody.threshold, &caller.principal, share) else {
+    let (set, step_to_approve) = (custody.set, (&context.seal.approvals, digest));
+    let counted = count_share(context, (caller, submitted), &custody, step_to_approve).await?;
+    let Some(complete) = counted else {
         return Ok(());
     };
     let root_key = rebuild(context, &custody, &complete)?;
