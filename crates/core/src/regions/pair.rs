@@ -81,7 +81,7 @@ pub struct Handover {
     pub epoch: u64,
     /// The other regions, and the site that has stepped down.
     pub links: BTreeMap<RegionName, Link>,
-    /// Of the other regions.
+    /// Which KEKs and algorithms each other region has in its HSMs.
     pub hsm_cards: BTreeMap<ClusterId, HsmCard>,
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The decision of this cluster's custodians for a pair.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PairProof {
-    /// Of the other site.
+    /// The other site's public keys, as the custodians have approved them.
     pub offer: Offer,
     /// This cluster's entry that began the proposal.
     pub since: Revision,

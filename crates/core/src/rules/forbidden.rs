@@ -66,7 +66,7 @@ impl Forbidden {
             Why::Ended(why) => why.to_string(),
             Why::Scope(scope) => format!("the credential is only for {scope}"),
             Why::AskHome(addresses) => format!(
-                "this cluster is a region, which only lets home's callers use and read the keys that home shares with it: call home at {addresses}, as a caller of home"
+                "this cluster is not home, and only home does this: call home at {addresses}, as a caller of home"
             ),
             Why::NotAdmitted => {
                 "in a closed keyring, a login or a credential needs an `admit` rule".to_owned()

@@ -245,7 +245,7 @@ pub enum ServiceError {
     #[error("version {version} of key {key} has other material")]
     OtherMaterial { key: String, version: u32 },
     #[error(
-        "this node of a region has no lease for {what}: nothing was done, try another node, or home at {home}"
+        "this node has no lease for {what}: nothing was done, try another node, or home at {home}"
     )]
     LeaseEnded { what: String, home: String },
     #[error(

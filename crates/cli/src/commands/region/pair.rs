@@ -53,7 +53,7 @@ pub(crate) struct PairArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ApproveArgs {
-    /// Of the other site. Its custodians read it in their own `conclave region status`
+    /// The other site's fingerprint. Its custodians read it in their own `conclave region status`
     #[arg(value_parser = parse::fingerprint)]
     fingerprint: Identifier,
     /// At a terminal, do not ask
