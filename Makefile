@@ -215,7 +215,7 @@ test-up:
 # The seeds are the same each time, so that a failure comes from the change and not from chance.
 test-simulation: tested-programs
 	@$(STEP) model $(PROGRAMS)/model
-	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/seeds.txt --every-operation
+	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/sim/seeds.txt --every-operation
 	@$(STEP) replays $(PROGRAMS)/simulate --seeds $(if $(IS_SLOW_TOO),20,2) --from 1000 --minutes 1 --twice
 	@$(STEP) far-members $(PROGRAMS)/simulate --profile far --seeds $(if $(IS_SLOW_TOO),10,1) --from 1 --minutes 3
 ifdef IS_SLOW_TOO

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from harness import PROGRAMS, Failed, until
 
-from chaos.hsm.cluster import Cluster, Node
-from chaos.hsm.tokens import Remote, SoftHsm
+from chaos.e2e.hsm.cluster import Cluster, Node
+from chaos.e2e.hsm.tokens import Remote, SoftHsm
 
 KEY = "bench/load"
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from harness import Failed, run
 
-from chaos.hsm.cluster import Cluster
-from chaos.hsm.pkcs11 import Module, mechanism
-from chaos.hsm.tokens import Imitation
+from chaos.e2e.hsm.cluster import Cluster
+from chaos.e2e.hsm.pkcs11 import Module, mechanism
+from chaos.e2e.hsm.tokens import Imitation
 
 GENERIC_SECRET_KEY_GEN, SHA256_HMAC, SIGN, VALUE_LEN = 0x350, 0x251, 0x108, 0x161
 

@@ -16,7 +16,7 @@ class Namespace:
     """Has only its loopback, until `join` adds a veth pair."""
 
     def __init__(self, stack: ExitStack, name: str) -> None:
-        # chaos/faults uses the same form, and removes such namespaces if their process was killed.
+        # chaos/campaigns/faults uses the same form, and removes such namespaces if their process was killed.
         self._name = f"conclave-{os.getpid()}-{name}"
         self._path = Path("/run/netns", self._name)
         stack.callback(self._remove)

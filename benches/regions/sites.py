@@ -10,8 +10,8 @@ from typing import Any
 
 from harness import documents, free_address
 
-from chaos.hsm.cluster import CUSTODIANS, NEW_KEY, Cluster
-from chaos.hsm.tokens import SoftHsm
+from chaos.e2e.hsm.cluster import CUSTODIANS, NEW_KEY, Cluster
+from chaos.e2e.hsm.tokens import SoftHsm
 
 KEYRING = "app"
 

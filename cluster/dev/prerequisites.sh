@@ -202,7 +202,7 @@ find_missing() {
         has shellcheck || packages+=(shellcheck)
         [[ -x /usr/sbin/haproxy ]] || packages+=(haproxy)
         has initdb || any /usr/lib/postgresql/*/bin/initdb || packages+=(postgresql)
-        # The tokens of chaos/hsm.
+        # The tokens of chaos/e2e/hsm.
         [[ -e /usr/include/p11-kit-1/p11-kit/pkcs11.h ]] || packages+=(libp11-kit-dev)
         has p11-kit || packages+=(p11-kit)
         any /usr/lib/*/pkcs11/p11-kit-client.s[o] /usr/lib64/pkcs11/p11-kit-client.s[o] || packages+=(p11-kit-modules)

@@ -10,7 +10,7 @@ use std::process::Command;
 /// The environment variable that names the bug.
 pub const CHOICE: &str = "CONCLAVE_PLANTED";
 /// Where a checkout has the patch.
-const PATCH: &str = "chaos/planted.patch";
+const PATCH: &str = "chaos/sim/planted.patch";
 const REPAIR: &str = "Commit your own work, and run `git apply --reject` with the patch. Plant the rejected bugs by hand. Then \
      replace the diff in the patch with the output of `git diff -U2`, and undo all edits with `git restore .`";
 

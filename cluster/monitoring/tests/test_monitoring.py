@@ -91,7 +91,7 @@ class HealthyCluster(unittest.TestCase):
         selectors = set(re.findall(r"(?<!:)\bconclave_\w+(?:\{.*?\})?", RULES))
         # The development cluster has no revocation list and no archive.
         selectors -= {'conclave_certificate_left_seconds{kind="crl"}', "conclave_audit_archived_records"}
-        # None of its certificates ends soon. chaos/setup/test_day_two.py reads this series.
+        # None of its certificates ends soon. chaos/e2e/setup/test_day_two.py reads this series.
         selectors -= {"conclave_principal_certificate_left_seconds"}
         until(lambda: self.without_data(selectors))
 

@@ -1,5 +1,5 @@
 //! Any mix of the forms in docs/reference/inputs.md gives the clean result. Any input gives a result, or an error without its content.
-//! `chaos/inputs` tries the formats of other tools.
+//! `chaos/e2e/inputs` tries the formats of other tools.
 
 #![expect(clippy::unwrap_used, reason = "a test that is wrong may panic")]
 

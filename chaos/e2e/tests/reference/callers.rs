@@ -162,7 +162,7 @@ impl World {
             });
         }
         if service.name == "CertificateService" {
-            // No role matters here. `chaos/setup` meets these reasons.
+            // No role matters here. `chaos/e2e/setup` meets these reasons.
             let (takes, reason) = match call.name.as_str() {
                 "CollectCertificate" => ("nothing, or an invitation", Some("INVITATION_REFUSED")),
                 "InspectCertificates" => ("the key of an authority", None),

@@ -1,4 +1,4 @@
-//! The lease, as a state machine without I/O (docs/adr/0061). `chaos/model` checks these types exhaustively.
+//! The lease, as a state machine without I/O (docs/adr/0061). `chaos/sim/model` checks these types exhaustively.
 //!
 //! A node of a region uses a shared keyring only while it has a [`Lease`]. Home acknowledges a change only when [`Leases::has_settled`]:
 //! the region has committed the change, or each lease that lacks the change has ended. A [`Timer`] tells home when leases have ended.

@@ -1,4 +1,4 @@
-//! The simplest rules: a role for a principal. `chaos/checker/src/rules.rs` is the model of all other rules.
+//! The simplest rules: a role for a principal. `chaos/harness/checker/src/rules.rs` is the model of all other rules.
 
 use conclave_core::{PrincipalName, Rule, Scope};
 

@@ -113,7 +113,7 @@ impl Copy {
             .context("`cargo` does not run")?;
         ensure!(
             built.success(),
-            "the source does not build with chaos/planted.patch. Correct the patch, or `git add` new files that the \
+            "the source does not build with chaos/sim/planted.patch. Correct the patch, or `git add` new files that the \
              source needs"
         );
         let simulate = self.target.join("debug/simulate");

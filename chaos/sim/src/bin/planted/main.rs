@@ -20,7 +20,7 @@ use std::thread;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "planted", version)]
 struct Options {
-    /// Only these bugs, with commas between their names. chaos/planted.patch has all names.
+    /// Only these bugs, with commas between their names. chaos/sim/planted.patch has all names.
     #[arg(long, value_delimiter = ',')]
     bug: Vec<String>,
     /// How often each bug is looked for, each time from other seeds.

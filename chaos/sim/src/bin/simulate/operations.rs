@@ -1,5 +1,5 @@
 //! Makes sure that the simulator draws every kind of change. A new operation of the audit log fails CI until a seed of
-//! `chaos/seeds.txt` draws it, or this file says why none needs to.
+//! `chaos/sim/seeds.txt` draws it, or this file says why none needs to.
 
 use conclave_core::AuditOperation as Op;
 use std::collections::BTreeSet;

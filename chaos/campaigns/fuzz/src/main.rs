@@ -1,4 +1,4 @@
-//! The program that `chaos/fuzz/run` starts: libFuzzer, on the target that `FUZZ_TARGET` names (docs/internals/fuzzing.md). A target
+//! The program that `chaos/campaigns/fuzz/run` starts: libFuzzer, on the target that `FUZZ_TARGET` names (docs/internals/fuzzing.md). A target
 //! reports a finding by a panic.
 
 #![no_main]
@@ -33,7 +33,7 @@ static TARGET: LazyLock<fn(&[u8])> =
             "rules" => rules::run,
             "shares" => shares::run,
             "sigv4" => sigv4::run,
-            other => panic!("there is no target {other:?}: start this program with chaos/fuzz/run"),
+            other => panic!("there is no target {other:?}: start this program with chaos/campaigns/fuzz/run"),
         },
     );
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from string import Template
 
-SPEC = (Path(__file__).parents[3] / "crates/doors/kmip/src/spec.rs").read_text()
+SPEC = (Path(__file__).parents[4] / "crates/doors/kmip/src/spec.rs").read_text()
 KINDS = ["Structure", "Integer", "LongInteger", "BigInteger", "Enumeration", "Boolean", "TextString", "ByteString", "DateTime", "Interval"]
 
 

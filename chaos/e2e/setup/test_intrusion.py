@@ -8,7 +8,7 @@ from pathlib import Path
 from harness import PATIENCE_S, split, until
 from world import Case, Node
 
-PAGE = Path(__file__).parents[2] / "docs/operate/intrusion.md"
+PAGE = Path(__file__).parents[3] / "docs/operate/intrusion.md"
 FOR_EVER = "--until 2099-01-01T00:00:00Z"
 
 

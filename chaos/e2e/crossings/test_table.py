@@ -33,9 +33,9 @@ NO_CHANGE = """
 
 # A new cluster has the highest level. Only the stored clusters of old releases can rise, and their fixed ports need a network of their own.
 # A recovery needs people with profiles, and it changes no entry of the log that a region or a restore could lose.
-ELSEWHERE = {"chaos/releases/test_releases.py": "cluster level", "chaos/setup/test_day_two.py": "authority recover"}
+ELSEWHERE = {"chaos/releases/test_releases.py": "cluster level", "chaos/e2e/setup/test_day_two.py": "authority recover"}
 # An HSM KEK moves between devices, so the suite with SoftHSM crosses it with restarts, takeovers and restores.
-ELSEWHERE["chaos/hsm/test_regions.py"] = "region hsm give, region hsm take, region hsm load"
+ELSEWHERE["chaos/e2e/hsm/test_regions.py"] = "region hsm give, region hsm take, region hsm load"
 
 
 def names(text: str) -> set[str]:

@@ -11,7 +11,7 @@ pub(crate) const NOW: Timestamp = Timestamp {
     seconds: 1_800_000_000,
     nanos: 0,
 };
-const RSA_KEY: &[u8] = include_bytes!("../../../crates/env/contract/src/hsm/rsa_2048.pk8");
+const RSA_KEY: &[u8] = include_bytes!("../../../../crates/env/contract/src/hsm/rsa_2048.pk8");
 /// The encoding of one more result in the answer to any batch: a success, with empty fields.
 const ITEM_DONE: [u8; 4] = [0x0a, 2, 0x0a, 0];
 

@@ -12,7 +12,7 @@ from world import Case
 NEW = "--share new-share.age --identity new-identity.txt"
 PERIOD = "--framework soc2 --from 2020-01-01 --to 2099-12-31"
 CEREMONY, SUCCESSION = "--verifier-key ceremony.txt", "--verifier-key succession.txt"
-VERIFY_PY = Path(__file__).parents[2] / "crates/evidence/verify.py"
+VERIFY_PY = Path(__file__).parents[3] / "crates/evidence/verify.py"
 
 
 def replace_secrets(world):

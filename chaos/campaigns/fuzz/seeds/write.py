@@ -20,11 +20,11 @@ from string import Template
 from kmip import requests
 
 HERE = Path(__file__).parent
-ROOT = HERE.parents[2]
+ROOT = HERE.parents[3]
 SEPARATOR = b"~|~"
 # No edit, and one of each kind.
 EDITS = [b"", *(bytes([kind, 0, 0, 40, 1]) for kind in range(6))]
-# The formats of chaos/inputs, with the cheapest encryption, and the empty passphrase.
+# The formats of chaos/e2e/inputs, with the cheapest encryption, and the empty passphrase.
 CONVERSIONS = {
     "rsa.p8": "pkcs8 -topk8 -nocrypt -in cloud.key -outform DER",
     "rsa.p1": "rsa -in cloud.key -traditional -outform DER",

@@ -13,7 +13,7 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-const COMMANDS: &str = include_str!("../../../crates/core/tests/golden/commands.txt");
+const COMMANDS: &str = include_str!("../../../../crates/core/tests/golden/commands.txt");
 
 /// A backup after each golden command, from the ceremony on.
 static HISTORY: LazyLock<Vec<Saved>> = LazyLock::new(history);

@@ -12,7 +12,7 @@ from pathlib import Path
 from harness import clock, listens, split, until
 from world import DAY_S, METRICS_ABOVE_API, PASSPHRASE, Case, Node
 
-MANUAL = Path(__file__).parents[2] / "docs/operate"
+MANUAL = Path(__file__).parents[3] / "docs/operate"
 ANSWERS = {r"\[y/N\]\s*$": "y", r"(?i)(passphrase[^\n]*|once more):\s*$": PASSPHRASE}
 
 

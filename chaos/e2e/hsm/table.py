@@ -11,14 +11,14 @@ HEAD = """\
 **No hardware has run.** The second column says what did:
 
 - *real module*: a software token that others wrote.
-- *imitation*: SoftHSM within the limits, and at the speed, that a vendor documents. [Its file](../../chaos/hsm/devices/README.md) names the
+- *imitation*: SoftHSM within the limits, and at the speed, that a vendor documents. [Its file](../../chaos/e2e/hsm/devices/README.md) names the
   sources, and what is not known. The real device may do more, or less.
 - *imitation, source read*: the same, and we have compared our calls with the source of the vendor's module.
 - *read only*: nothing. The row is what we expect from the module's source.
 
 `conclaved check` tells you about yours. [The manual](../operate/hsm.md) explains the columns, and has the settings of each device.
 
-A test (`chaos/hsm/test_devices.py`) runs one node on each token, with `hsm.residency = "token"`. With `CONCLAVE_REWRITE_GOLDEN=1`, the
+A test (`chaos/e2e/hsm/test_devices.py`) runs one node on each token, with `hsm.residency = "token"`. With `CONCLAVE_REWRITE_GOLDEN=1`, the
 test rewrites this page. `make test` runs it on SoftHSM, and `make test-all` on the other tokens.
 The row of openCryptoki needs root, and comes from `chaos/harness/run opencryptoki`.
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from schemata import SWITCH, Mutant, embed, read_mutants
 
-CHECKOUT = Path(__file__).resolve().parents[2]
+CHECKOUT = Path(__file__).resolve().parents[3]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target")).resolve()
 WORK = TARGET / "mutants"
 COPY = WORK / "source"
