@@ -7,6 +7,11 @@
 //!
 //! Messages are those of the public API, [`v1`]; see the `.proto` files for what each field means.
 //!
+//! # Features
+//!
+//! `key-formats`, the default, reads the TLS key also from a PKCS#12 file, in the form of OpenSSH, or with a passphrase. Without it, the
+//! library has the same API and needs fewer crates, and refuses these files by name.
+//!
 //! # Examples
 //!
 //! Encrypt and decrypt a short message. The environment names the cluster, as `conclaved dev` prints it.

@@ -8,8 +8,14 @@
 //! All cryptography comes from `ring`, `aws-lc-rs` (for what `ring` lacks), `curve25519-dalek`, `ml-kem`, `age`, `chacha20poly1305`,
 //! `rsa` and `shamirsecretsharing`. This crate implements no cipher or hash itself. `docs/internals/format/` specifies the formats, with
 //! test vectors.
+//!
+//! Without the default feature `full`, the crate has only what the client library calls.
 
 #![warn(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
+#![cfg_attr(
+    not(feature = "full"),
+    allow(dead_code, reason = "the modules that are left out are the callers")
+)]
 #![cfg_attr(
     test,
     allow(
@@ -23,42 +29,54 @@
 #[cfg(feature = "fips")]
 extern crate aws_lc_rs as ring;
 
+#[cfg(feature = "full")]
 pub mod age_file;
 pub mod agree;
 pub mod approval;
 pub mod attestation;
 pub mod audit;
+#[cfg(feature = "full")]
 pub mod backup_identity;
 pub mod context;
 pub mod credential;
 mod credential_keys;
+#[cfg(feature = "full")]
 pub mod custodian;
 mod encoding;
 mod error;
 mod hkdf;
+#[cfg(feature = "full")]
 pub mod hsm_kek;
 pub mod import;
+#[cfg(feature = "full")]
 pub mod kem;
 pub mod kwp;
 pub mod limits;
+#[cfg(feature = "full")]
 pub mod link;
 pub mod mac;
 pub mod message;
+#[cfg(feature = "full")]
 pub mod oaep;
 pub mod public_key;
 mod public_kind;
 pub mod root;
 mod rsa;
+#[cfg(feature = "full")]
 pub mod rsa_aes;
 pub mod secret;
+#[cfg(feature = "full")]
 pub mod share;
+#[cfg(feature = "full")]
 pub mod share_file;
 pub mod sign;
 pub mod stream;
 pub mod succession;
+#[cfg(feature = "full")]
 pub mod vault;
 pub mod wrap;
 
+#[cfg(feature = "full")]
 pub use age_file::{
     check_recipient, check_recipients, decrypt_with, encrypt_to, generate_identity,
     generate_post_quantum_identity, recipient_of,
@@ -71,7 +89,9 @@ pub use secret::{
     AuditSigningSeed, DataKey, IntegrityKey, KeyMaterial, MessagePrk, PrivateMaterial, RootKey,
     Secret, SecretBytes, ServiceSecret, SoftwareKek, Symmetric,
 };
+#[cfg(feature = "full")]
 pub use share::{Share, ShareSet};
+#[cfg(feature = "full")]
 pub use share_file::ShareFile;
 pub use stream::{StreamEncrypter, StreamHeader, StreamOpener};
 pub use wrap::{Binding, KekBinding};

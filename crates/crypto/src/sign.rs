@@ -23,6 +23,7 @@ mod generate;
 mod scheme;
 mod signing_key;
 mod transport;
+#[cfg(feature = "full")]
 mod verifying_key;
 
 pub use conclave_types::algorithm::{Hash, SigningKind};
@@ -31,4 +32,5 @@ pub use generate::{generate, generate_rsa};
 pub use scheme::{EcdsaForm, Input, Scheme};
 pub use signing_key::SigningKey;
 pub use transport::{export, import};
+#[cfg(feature = "full")]
 pub use verifying_key::VerifyingKey;

@@ -4,11 +4,18 @@
 //! [`Input::read`] reads a file up to the limit of its [`Kind`]. The methods of [`Input`] then give its content in one clean form. No
 //! error repeats the content, or a name that may be a secret.
 
+#![cfg_attr(
+    not(feature = "full"),
+    allow(dead_code, reason = "the modules that are left out are the callers")
+)]
+
 mod age;
 mod ber;
 mod certificates;
 mod der;
 pub mod encoded;
+#[cfg(feature = "full")]
+mod encrypted_key;
 mod error;
 mod file;
 mod full_reads;
@@ -17,20 +24,27 @@ mod jwk;
 pub mod key_set;
 mod keys;
 mod kind;
+#[cfg(not(feature = "full"))]
+mod left_out;
 mod lines;
 mod material;
 mod numbers;
 mod object;
 mod offer;
+#[cfg(feature = "full")]
 mod openssh;
 mod passphrase;
 mod pem;
+#[cfg(feature = "full")]
 mod pfx;
 mod process;
 mod recognise;
 mod scan;
 mod secrets;
 pub mod text;
+
+#[cfg(not(feature = "full"))]
+use left_out::{encrypted_key, openssh, pfx};
 
 pub use error::{InputError, Problem};
 pub use file::{Input, open};

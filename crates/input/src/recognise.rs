@@ -5,7 +5,7 @@ use crate::der::{
     private_key, public_key, tags_in, values, without_pss,
 };
 use crate::object::Object;
-use crate::{Problem, ber, passphrase, pfx};
+use crate::{Problem, ber, encrypted_key, pfx};
 use pkcs8::ObjectIdentifier;
 use pkcs8::der::Decode as _;
 use x509_parser::prelude::{
@@ -80,7 +80,7 @@ fn in_value(value: Value<'_>) -> Result<Option<Vec<Object>>, Problem> {
         [SEQUENCE, BITS] => Object::PublicKey(der.to_vec()),
         [INTEGER, INTEGER] => Object::PublicKey(public_key(RSA, None, der)?),
         [INTEGER, SEQUENCE, OCTETS, ..] => key(without_pss(der)),
-        [SEQUENCE, OCTETS] => key(passphrase::pkcs8(der).and_then(|it| without_pss(&it))),
+        [SEQUENCE, OCTETS] => key(encrypted_key::decrypt(der).and_then(|it| without_pss(&it))),
         [INTEGER, OCTETS, ..] => key(from_sec1(der, &parts)),
         [INTEGER, INTEGER, ..] if tags.len() >= 9 => key(private_key(RSA, None, der)),
         [INTEGER, INTEGER, ..] => Object::Other("a DSA key or parameters"),

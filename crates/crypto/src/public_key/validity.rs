@@ -4,9 +4,6 @@ use super::PublicKind;
 use crate::error::CryptoError;
 use crate::public_kind::{Form, Layout};
 use aws_lc_rs::signature::{EcdsaVerificationAlgorithm, ParsedPublicKey};
-use conclave_types::algorithm::KemSet;
-use curve25519_dalek::edwards::CompressedEdwardsY;
-use ml_kem::{EncapsulationKey768, EncapsulationKey1024, TryKeyInit as _};
 
 /// The first byte of an uncompressed point (SEC 1, section 2.3.3).
 const UNCOMPRESSED: u8 = 4;
@@ -15,9 +12,14 @@ pub(super) fn check(kind: PublicKind, raw: &[u8]) -> Result<(), CryptoError> {
     let layout = Layout::of(kind);
     let valid = raw.len() == layout.raw_bytes
         && match layout.form {
+            // A key that this build cannot check is refused.
+            #[cfg(not(feature = "full"))]
+            Form::EdwardsPoint | Form::MlKem(_) => false,
+            #[cfg(feature = "full")]
             Form::EdwardsPoint => on_edwards_curve(raw),
             Form::NistPoint(curve) => on_nist_curve(curve, raw),
             Form::Modulus if !is_modulus(raw) => return Err(CryptoError::RsaParameters),
+            #[cfg(feature = "full")]
             Form::MlKem(set) => is_reduced(set, raw),
             // Any 32 bytes are a valid X25519 key; agreement refuses keys of low order. Any bytes
             // of the right length are a valid ML-DSA key.
@@ -32,7 +34,10 @@ pub(super) fn check(kind: PublicKind, raw: &[u8]) -> Result<(), CryptoError> {
 
 /// Checks that the point is on the curve, has the one encoding that RFC 8032 allows, and does not have a low order.
 /// With a low order, one signature would be valid for many messages.
+#[cfg(feature = "full")]
 fn on_edwards_curve(raw: &[u8]) -> bool {
+    use curve25519_dalek::edwards::CompressedEdwardsY;
+
     let Ok(encoded) = CompressedEdwardsY::from_slice(raw) else {
         return false;
     };
@@ -52,7 +57,11 @@ fn is_modulus(raw: &[u8]) -> bool {
 }
 
 /// Checks that every coefficient of an encapsulation key is below q (FIPS 203, section 7.2).
-fn is_reduced(set: KemSet, raw: &[u8]) -> bool {
+#[cfg(feature = "full")]
+fn is_reduced(set: conclave_types::algorithm::KemSet, raw: &[u8]) -> bool {
+    use conclave_types::algorithm::KemSet;
+    use ml_kem::{EncapsulationKey768, EncapsulationKey1024, TryKeyInit as _};
+
     match set {
         KemSet::Kem768 => EncapsulationKey768::new_from_slice(raw).is_ok(),
         KemSet::Kem1024 => EncapsulationKey1024::new_from_slice(raw).is_ok(),
