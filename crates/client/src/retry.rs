@@ -91,7 +91,9 @@ pub(crate) fn is_about_certificate(status: &Status) -> bool {
 pub(crate) fn leaves_open(status: &Status) -> bool {
     let mut next = status.source();
     while let Some(error) = next {
-        if error.is::<ConnectError>() {
+        // hyper cancels only a request that it has not sent, as when the node refuses our certificate after the handshake.
+        let is_unsent = error.downcast_ref().is_some_and(hyper::Error::is_canceled);
+        if is_unsent || error.is::<ConnectError>() {
             return false;
         }
         next = error.source();
@@ -141,6 +143,23 @@ mod tests {
         let mut status = Status::new(Code::Unknown, "transport error");
         status.set_source(Arc::new(io::Error::new(kind, "x")));
         status
+    }
+
+    #[tokio::test]
+    async fn a_request_that_a_closed_connection_never_sent_leaves_nothing_open() {
+        use hyper_util::rt::{TokioExecutor, TokioIo};
+
+        let (ours, _theirs) = tokio::io::duplex(4096);
+        let opening =
+            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(ours));
+        let (mut sender, connection) = opening.await.unwrap();
+        let answer = sender.send_request(http::Request::new(tonic::body::Body::empty()));
+        drop(connection);
+        let unsent = Status::from_error(answer.await.unwrap_err().into());
+
+        assert_eq!(judge(&unsent), Verdict::Elsewhere);
+        assert!(!leaves_open(&unsent));
+        assert!(leaves_open(&transport(io::ErrorKind::ConnectionReset)));
     }
 
     #[test]
