@@ -29,6 +29,11 @@ class Pair(unittest.TestCase):
         until(lambda: self.estate["eu"].vault(self.estate.token, "pay/encrypt/second", plaintext="eA=="), "the region follows the new home")
         self.assertTrue(self.estate.opens("twin") and self.estate.opens("eu"))
 
+    def test_a_command_at_the_wrong_site_names_the_role_of_this_site(self):
+        self.assertIn("this site is the standby", self.twin.refusal("region switch-over twin"))
+        self.assertIn("home already", self.home.refusal("region take-over --share alice.share --identity alice.identity", "alice"))
+        self.assertTrue(self.home.is_home_of(self.twin))
+
     @slow
     def test_a_revocation_at_the_new_home_holds_in_the_old_home_and_in_the_other_region(self):
         self.estate.add_region()

@@ -14,6 +14,7 @@ use conclave_client::Client;
 use conclave_client::v1::{self, PairState};
 use conclave_core::regions::Proposal;
 use conclave_core::{Fingerprint, RegionName};
+use conclave_proto::Reason;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -172,7 +173,15 @@ pub(super) async fn switch_over(session: &Session, args: SwitchArgs) -> Result<(
         site: args.site,
         ..Default::default()
     };
-    let pair = client.switch_over(request).await?;
+    let pair = match client.switch_over(request).await {
+        Err(error) if error.reason() == Reason::AskHome => {
+            return Err(CliError::NothingDone {
+                problem: "this site is the standby, and a switchover begins at home".to_owned(),
+                remedy: "run the command at home. If home is lost, the custodians run `conclave region take-over` here",
+            });
+        }
+        answer => answer?,
+    };
     let took = start.elapsed();
     let text = || {
         format!(

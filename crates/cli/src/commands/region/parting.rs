@@ -172,6 +172,13 @@ pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(),
         .get_regions(v1::GetRegionsRequest {})
         .await?;
     let is_fenced = all.home.as_ref().is_some_and(|it| it.has_fenced);
+    let is_home = |pair: &v1::Pair| pair.is_home && pair.state() != v1::PairState::Proposed;
+    if all.home.is_none() && all.pair.as_ref().is_some_and(is_home) {
+        return Err(CliError::NothingDone {
+            problem: "this site is home already, so your vote is not needed".to_owned(),
+            remedy: "see `conclave region status`",
+        });
+    }
     if let Some(home) = all.home.as_ref().filter(|it| is_fenced || !it.taken_over) {
         let is_refused = |it: &v1::SharedKeyring| it.state() == v1::SharedKeyringState::Refused;
         // A standby also takes over the rules on `*`.
