@@ -287,7 +287,9 @@ SLOW_ROWS = [
         "/access/edit?keyring={ring}",
         lambda it: {"act": "apply", "revision": it["revision"], "rules": f"{it['rules']}\ndeny app encrypt on {it['ring']}"},
     ).after(read_rules),
-    form("create_credential", "/access/credentials", lambda it: {"principal": "app", "scope": it["ring"], "days": 90}),
+    form("create_credential", "/access/credentials", lambda it: {"principal": "app", "scope": it["ring"], "days": 90}).after(
+        "access add 'allow {ring}.person admin on *'"
+    ),
     form("revoke_credential", "/access/credentials/revoke", lambda it: {"rule": it["credential"]}, ends=True).after(find_credential),
     button("activate", "{ring}/new").after("key create {ring}/new --pre-active"),
     button("resume").after("key suspend {k}"),
