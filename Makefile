@@ -39,7 +39,7 @@ SECOND_TIER := more seeds, replays and model cases, the API docs of internal pac
 WHEN_IDLE := env --default-signal=INT STEP_MINUTES=80 nice -n 19
 
 .PHONY: help dev up down status clean prerequisites node build programs shipped packages pkcs11 bridge release rolling-upgrade mixed-regions freeze \
-	demo-revoke check test test-all test-clients lint ci
+	docs demo-revoke check test test-all test-clients lint ci
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
@@ -99,6 +99,10 @@ packages: ## Makes unsigned Debian packages of this checkout, in target/packages
 	@rm -f "$(CARGO_TARGET_DIR)"/packages/conclave*.deb
 	@cluster/debian/package.sh $(SHIPPED)/release "$(CARGO_TARGET_DIR)"/packages $(ONLY)
 
+docs: ## Builds the manual as a site with a search, in target/docs.
+	@cluster/release/book.py "$(CARGO_TARGET_DIR)"/docs
+	@echo conclave: open "$(CARGO_TARGET_DIR)"/docs/index.html in a browser
+
 pkcs11: ## Builds the PKCS#11 module, libconclave_pkcs11.so (docs/guides/pkcs11.md).
 	@$(SHIP) conclave-pkcs11
 	@echo conclave: the module is $(RELEASE)/libconclave_pkcs11.so
@@ -137,6 +141,7 @@ lint: prerequisites format clippy ## Format, clippy, the linters of the scripts,
 	@$(STEP) licences "$$($(NEED) tool cargo-deny)" --locked check --allow unused-wrapper bans licenses sources
 	@$(STEP) bridge-licences "$$($(NEED) tool cargo-deny)" $(BRIDGE) check --allow license-exception-not-encountered licenses sources
 	@$(STEP) layers .ci/layers
+	@$(STEP) light-client .ci/light-client
 
 rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the last release to this version. Needs root.
 	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
