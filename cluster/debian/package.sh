@@ -62,6 +62,7 @@ put_files() {
         "$program" completions fish | put usr/share/fish/vendor_completions.d/conclave.fish
         "$program" completions zsh | put usr/share/zsh/vendor-completions/_conclave
         cluster/release/manual.py "$root/usr/share/doc/conclave"
+        cluster/release/book.py "$root/usr/share/doc/conclave/html"
         put usr/share/doc/conclave/examples/conclave-backup.service <cluster/deploy/conclave-backup.service
         ;;
     conclave-kms-plugin) put_service ;;

@@ -7,8 +7,8 @@
 #   prerequisites.sh test-clients      for `make test-clients`
 #   prerequisites.sh packages          for making and testing Debian packages
 #   prerequisites.sh tool NAME         prints the path of cargo-deny, cargo-mutants, cargo-nextest, minio, mongod, vault, tofu, grpcurl,
-#                                      cosign, age, openssl-3.5, weed, nomad, etcd, helm, kubectl, kube-apiserver, kube-apiserver-old or
-#                                      kube-controller-manager
+#                                      cosign, age, openssl-3.5, weed, nomad, etcd, helm, kubectl, kube-apiserver, kube-apiserver-old,
+#                                      kube-controller-manager or mdbook
 #   prerequisites.sh ceph              prints the folder into which it has unpacked Debian's packages of Ceph
 #   prerequisites.sh providers         prints the folders with Terraform's providers for AWS and Vault, one a line
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
@@ -25,7 +25,7 @@
 set -euo pipefail
 shopt -s nullglob
 
-readonly tools=$HOME/.cache/conclave/tools nextest=0.9.132
+readonly tools=$HOME/.cache/conclave/tools nextest=0.9.132 mdbook=0.5.2
 
 fail() {
     printf 'conclave: %s\n' "$*" >&2
@@ -293,6 +293,8 @@ tool)
     cargo-deny) prebuilt_tool cargo-deny 0.19.0 ;;
     cargo-mutants) cargo_tool cargo-mutants 27.1.0 --debug ;;
     cargo-nextest) command -v cargo-nextest || prebuilt_tool cargo-nextest "$nextest" ;;
+    # Never the one on the PATH: another version would make other packages.
+    mdbook) prebuilt_tool mdbook "$mdbook" ;;
     mongod) conda_tool mongod mongodb ;;
     minio) conda_tool minio minio-server ;;
     # These programs are linked statically. The dependencies of kubernetes-server are 300 MB of other programs.
@@ -373,6 +375,9 @@ fi
 
 find_missing
 ((${#packages[@]} == 0)) || install_packages
+if [[ $purpose == test || $purpose == packages ]]; then
+    prebuilt_tool mdbook "$mdbook" >/dev/null
+fi
 if [[ $purpose == test ]]; then
     make_venv crates/client/python/tests
     make_venv crates/doors/tests

@@ -37,6 +37,10 @@ PACKAGED = (
 RELATIVE_LINK = re.compile(r"(?P<image>!?)\[(?P<text>[^\]]*)\]\((?P<path>[^\s():#]+)(?P<anchor>#[^\s)]*)?\)")
 
 
+class ManualError(Exception):
+    """Has one line for each fault of the manual."""
+
+
 def place(path: Path) -> Path:
     """Where a file or a folder of the checkout is in the manual."""
     return path.relative_to(ROOT / "docs") if path.is_relative_to(ROOT / "docs") else "source" / path.relative_to(ROOT)
@@ -47,6 +51,8 @@ def relink(page: Path, present: set[Path]) -> str:
         target = (page.parent / link["path"]).resolve()
         if target in present:
             return f"{link['image']}[{link['text']}]({os.path.relpath(place(target), place(page).parent)}{link['anchor'] or ''})"
+        if not target.exists():
+            raise ManualError(f"{page.relative_to(ROOT)}: {link['path']}: there is no such file")
         path = str(target.relative_to(ROOT))
         return link["text"] if link["text"].strip("`") == path else f"{link['text']} (`{path}` in the source code)"
 
@@ -68,4 +74,7 @@ def copy_manual(folder: Path) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 2:
         sys.exit(__doc__)
-    copy_manual(Path(sys.argv[1]))
+    try:
+        copy_manual(Path(sys.argv[1]))
+    except ManualError as error:
+        sys.exit(str(error))
