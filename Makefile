@@ -21,7 +21,7 @@ SHIP := cluster/release/programs.sh
 STEP := .ci/step
 # With --workspace, each dependency has the same features in every build, and compiles once.
 ALL := --locked --workspace $(if $(filter yes,$(FIPS)),--features fips)
-PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults fuzz harness model sim)
+PRODUCT := $(addprefix --exclude conclave-,abuse benches checker e2e faults fuzz harness model reference sim)
 BRIDGE := --locked --manifest-path crates/bridge/Cargo.toml
 IS_SLOW_TOO := $(filter yes,$(ALL_TESTS))
 # Many tests wait for a disk or a node, so one more runs than there are cores.
@@ -39,7 +39,7 @@ SECOND_TIER := more seeds, replays and model cases, the API docs of internal pac
 WHEN_IDLE := env --default-signal=INT STEP_MINUTES=80 nice -n 19
 
 .PHONY: help dev up down status clean prerequisites node build programs shipped packages pkcs11 bridge release rolling-upgrade mixed-regions freeze \
-	docs demo-revoke check test test-all test-clients lint ci
+	reference docs demo-revoke check test test-all test-clients lint ci
 
 help: ## Shows this.
 	@echo "Conclave. Targets:"
@@ -118,6 +118,11 @@ freeze: prerequisites ## Records the interfaces and the stored data of this vers
 	@$(MAKE) tested-programs api-docs
 	@chaos/harness/run freeze
 
+reference: ## Writes the pages of docs/reference that describe the gRPC API.
+	@HSM=pkcs11 $(NEED) up
+	cargo build $(ALL) --bin conclaved --bin conclave --bin reference
+	@CONCLAVE_BIN_DIR=$(PROGRAMS) $(PROGRAMS)/reference
+
 # --- Testing
 
 check: ## Format, clippy, and the short Rust tests of all packages but chaos and benches.
@@ -160,7 +165,7 @@ LATER_BUILDS := api-docs tested-bridge $(if $(IS_SLOW_TOO),tested-release)
 BUILT := $(addprefix --assume-old=,tested-programs $(LATER_BUILDS))
 
 .PHONY: ci-steps tests format clippy product-tests quick-tests long-tests test-up test-simulation test-debian test-scripts test-doctests \
-	tested-programs tested-bridge tested-release api-docs $(SUITE_TARGETS)
+	test-reference tested-programs tested-bridge tested-release api-docs $(SUITE_TARGETS)
 
 # If the work in the background fails, it runs again in its turn, and says why.
 ci-steps:
@@ -174,7 +179,7 @@ tests: tested-programs
 	@$(WHEN_IDLE) $(MAKE) $(BUILT) test-simulation & failed=0; \
 	$(MAKE) $(BUILT) long-tests || failed=1; \
 	$(MAKE) --keep-going test-doctests quick-tests $(LATER_BUILDS) || failed=1; \
-	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) scripts) || failed=1; \
+	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) reference scripts) || failed=1; \
 	wait $$! && exit $$failed
 
 format:
@@ -236,6 +241,9 @@ test-bridge: tested-bridge
 
 test-debian: $(if $(IS_SLOW_TOO),tested-release,tested-programs tested-bridge)
 	@$(STEP) debian cluster/debian/test.sh $(if $(IS_SLOW_TOO),$(SHIPPED)/release,$(PROGRAMS))
+
+test-reference: tested-programs
+	@$(STEP) reference env CONCLAVE_BIN_DIR=$(PROGRAMS) $(PROGRAMS)/reference --check
 
 test-scripts:
 	@$(STEP) release-scripts python3 -B -m unittest discover --verbose cluster/release

@@ -4,4 +4,4 @@ mod access;
 mod cluster;
 mod dev;
 mod guides;
-mod reference;
+mod manual;

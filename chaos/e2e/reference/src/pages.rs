@@ -1,8 +1,8 @@
 //! Writes the pages of the reference in Markdown.
 
-use crate::reference::callers::Known;
-use crate::reference::descriptors::{Api, Call, Message, Service};
-use crate::reference::reasons::Reasons;
+use crate::callers::Known;
+use crate::descriptors::{Api, Call, Message, Service};
+use crate::reasons::Reasons;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -47,8 +47,8 @@ impl<'a> Pages<'a> {
 
     pub(crate) fn service(&self, service: &Service) -> String {
         let mut page = format!(
-            "# {}\n\n{}\n\n`proto/{}`, package `conclave.v1`. This page is made from it by a test, as are all of \
-             [the reference](README.md).\n\n| call | takes |\n|---|---|\n",
+            "# {}\n\n{}\n\n`proto/{}`, package `conclave.v1`. `make reference` makes this page of \
+             [the reference](README.md) from it.\n\n| call | takes |\n|---|---|\n",
             service.name,
             self.prose(&service.comment),
             service.file

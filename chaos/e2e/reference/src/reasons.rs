@@ -1,6 +1,6 @@
 //! The reasons of refusals, with their codes, texts and remedies. They are the page `reasons.md`.
 
-use crate::reference::samples;
+use crate::samples;
 use anyhow::{Result, ensure};
 use conclave_client::remedy;
 use std::collections::BTreeMap;
@@ -58,13 +58,6 @@ impl Reasons {
         (0..=16).any(|code| code_name(Code::from(code)) == reason)
     }
 
-    /// The reasons that have only the general remedy of their code.
-    pub(crate) fn with_general_remedy(&self) -> Vec<&'static str> {
-        let rows = self.0.iter();
-        let general = rows.filter(|(reason, row)| remedy(reason, row.code) == remedy("", row.code));
-        general.map(|(reason, _)| *reason).collect()
-    }
-
     pub(crate) fn page(&self) -> String {
         let mut page = HEAD.to_owned();
         for (reason, row) in &self.0 {
@@ -96,4 +89,37 @@ fn code_name(code: Code) -> String {
         name.extend(letter.to_uppercase());
     }
     name
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reasons for which the general remedy of their code is enough: to correct the request, or to try again.
+    const GENERAL_REMEDY_DOES: [&str; 7] = [
+        "BODY_TOO_LONG",
+        "CONFLICT",
+        "CONTENDED",
+        "DEADLINE_EXCEEDED",
+        "INVALID_REQUEST",
+        "MALFORMED",
+        "OVERLOADED",
+    ];
+
+    #[test]
+    fn every_reason_says_what_to_do() -> Result<()> {
+        let reasons = Reasons::read()?;
+        let general: Vec<&str> = reasons
+            .0
+            .iter()
+            .filter(|(reason, row)| remedy(reason, row.code) == remedy("", row.code))
+            .map(|(reason, _)| *reason)
+            .filter(|it| !GENERAL_REMEDY_DOES.contains(it))
+            .collect();
+        ensure!(
+            general.is_empty(),
+            "crates/client/src/remedy.rs says nothing of its own about {general:?}"
+        );
+        Ok(())
+    }
 }

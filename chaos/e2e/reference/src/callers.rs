@@ -1,7 +1,7 @@
 //! Finds out who may make each call, and for which reasons it is refused. It makes the calls, so that nobody has to
 //! keep a table.
 
-use crate::reference::descriptors::{Api, Call, Service};
+use crate::descriptors::{Api, Call, Service};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::Client;
 use conclave_client::v1::{self, Algorithm};

@@ -265,3 +265,48 @@ fn enumeration(it: &EnumDescriptorProto, within: &str, place: i32, comments: &Co
         values: values.collect(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use anyhow::ensure;
+
+    /// Fields that `docs/reference/README.md` describes for all messages.
+    const EVERYWHERE: [&str; 2] = ["request_id", "version"];
+
+    #[test]
+    fn every_call_and_message_says_what_it_is() -> Result<()> {
+        fn messages<'a>(all: &'a [Message], found: &mut Vec<&'a Message>) {
+            for it in all {
+                found.push(it);
+                messages(&it.nested, found);
+            }
+        }
+        let api = Api::read()?;
+        let mut silent = Vec::new();
+        for service in &api.services {
+            if service.comment.is_empty() {
+                silent.push(service.name.clone());
+            }
+            let calls = service.calls.iter().filter(|it| it.comment.is_empty());
+            silent.extend(calls.map(|it| format!("{}.{}", service.name, it.name)));
+        }
+        let mut all = Vec::new();
+        messages(&api.messages, &mut all);
+        // Bytes and numbers need a comment, because they have lengths, units or special values. Fields that mean the same
+        // everywhere do not.
+        for message in all {
+            let silent_fields = message.fields.iter().filter(|it| {
+                let telling = matches!(it.of.as_str(), "bytes" | "uint32" | "uint64" | "int32");
+                telling && it.comment.is_empty() && !EVERYWHERE.contains(&it.name.as_str())
+            });
+            silent.extend(silent_fields.map(|it| format!("{}.{}", message.full, it.name)));
+        }
+        ensure!(
+            silent.is_empty(),
+            "the .proto files do not say what these are:\n{}",
+            silent.join("\n")
+        );
+        Ok(())
+    }
+}
