@@ -247,4 +247,5 @@ test-reference: tested-programs
 
 test-scripts:
 	@$(STEP) release-scripts python3 -B -m unittest discover --verbose cluster/release
+	@$(STEP) site env NODE_PATH="$$($(NEED) browser)" node --test --test-reporter=spec docs/site/tests/browser.test.mjs
 	@$(STEP) ci-scripts python3 -B -m unittest discover --verbose ./.ci

@@ -63,6 +63,7 @@ put_files() {
         "$program" completions zsh | put usr/share/zsh/vendor-completions/_conclave
         cluster/release/manual.py "$root/usr/share/doc/conclave"
         cluster/release/book.py "$root/usr/share/doc/conclave/html"
+        cat cluster/debian/site-copyright >>"$root/usr/share/doc/conclave/copyright"
         put usr/share/doc/conclave/examples/conclave-backup.service <cluster/deploy/conclave-backup.service
         ;;
     conclave-kms-plugin) put_service ;;

@@ -42,6 +42,10 @@ test_install() {
         doc/conclave/operate/incidents.md doc/conclave/guides/signing.md doc/conclave/source/cluster/monitoring/alerts.yml; do
         expect 0 '' on 1 test -s "/usr/share/$file"
     done
+    for file in index.html operate/rekey.html start/shapes.svg 'searchindex-*.js' source/cluster/monitoring/alerts.yml.file.html; do
+        expect 0 '' on 1 sh -c "test -s /usr/share/doc/conclave/html/$file"
+    done
+    [[ -z $(on 1 find /usr/share/doc/conclave ! -perm -o=r) ]] || fail 'a part of the manual is not readable for all users'
     "$repository/cluster/release/programs.sh" --list | while read -r name file _; do
         expect 0 "$name contains" on 1 zgrep -m1 contains "/usr/share/doc/$name/licenses.txt.gz"
         [[ $file == *.so ]] || expect 0 "$name " on 1 "/usr/bin/$file" --version

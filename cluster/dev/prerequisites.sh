@@ -110,7 +110,9 @@ make_modules() {
 
 # cargo_tool NAME VERSION [OPTION…]: compiling takes some minutes, once on each machine.
 cargo_tool() {
-    if [[ $("$tools/bin/$1" --version 2>/dev/null || "$tools/bin/$1" "${1#cargo-}" --version 2>/dev/null) != "$1 $2"* ]]; then
+    local found
+    found=$("$tools/bin/$1" --version 2>/dev/null || "$tools/bin/$1" "${1#cargo-}" --version 2>/dev/null || true)
+    if [[ $found != "$1 $2"* && $found != "$1 v$2"* ]]; then
         echo "conclave: cargo will now compile $1 into $tools" >&2
         CARGO_TARGET_DIR=$tools/target cargo install --locked --root "$tools" --version "$2" "${@:3}" "$1" >&2
         rm -rf "$tools/target"

@@ -40,9 +40,6 @@ def render(book: Path, site: Path) -> None:
     """Makes the site from the copy of the manual in `book/src`."""
     pages = book / "src"
     shutil.copytree(manual.ROOT / "docs/site", book, dirs_exist_ok=True)
-    # The site uses the reader's fonts.
-    (book / "theme/fonts").mkdir(parents=True)
-    (book / "theme/fonts/fonts.css").touch()
 
     contents = Contents(pages)
     if unlisted := sorted(set(pages.rglob("*.md")) - contents.listed):
@@ -74,8 +71,7 @@ def show_files(folder: Path, pages: list[Path]) -> Entry:
                 children = sorted(set(target.iterdir()) - set(shown.values()))
                 text = "".join(f"- [{child.name}]({target.name}/{child.name})\n" for child in children)
             else:
-                # Without `noplayground`, mdBook would put a file of Rust into a function.
-                code = f"````{LANGUAGES.get(target.suffix, 'text')},noplayground\n{target.read_text(encoding='utf-8')}\n````"
+                code = f"````{LANGUAGES.get(target.suffix, 'text')}\n{target.read_text(encoding='utf-8')}\n````"
                 text = f'<a href="{target.name}" download>Download this file</a>\n\n{code}\n'
             page.write_text(f"# {name(target)}\n\n{text}", encoding="utf-8")
             if target.is_dir():
@@ -98,11 +94,11 @@ def show_files(folder: Path, pages: list[Path]) -> Entry:
 
     for page in pages:
         relink(page)
-    entries = sorted((Entry(name(target), page) for target, page in shown.items()), key=lambda entry: entry.title)
+    targets = sorted(shown, key=name)
     index = folder / "contents-files.md"
-    links = "".join(f"- [{entry.title}]({entry.page.relative_to(folder)})\n" for entry in entries)
+    links = "".join(f"- [{name(target)}]({shown[target].relative_to(folder)})\n" for target in targets)
     index.write_text(f"# Files\n\nThe manual links to these files of the source code.\n\n{links}", encoding="utf-8")
-    return Entry("Files", index, entries)
+    return Entry("Files", index, [Entry(f"`{target.name}`", shown[target]) for target in targets])
 
 
 def run_mdbook(book: Path, site: Path) -> None:
