@@ -23,7 +23,7 @@ TEST_CRATES = {
 }
 TEST_FEATURE = re.compile(r"(?<![a-z])(test|mock|fuzz|failpoint|arbitrary|proptest)")
 # Any other feature of our crates counts as one for tests, so that a new feature cannot slip in.
-OUR_SHIPPED_FEATURES = {"default", "fips"}
+OUR_SHIPPED_FEATURES = {"default", "fips", "full", "key-formats"}
 # aws-config always switches these on, in every program that uses it.
 FORCED_BY_AWS = {"aws-credential-types/test-util", "aws-smithy-runtime-api/test-util", "aws-smithy-types/test-util"}
 
