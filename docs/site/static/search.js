@@ -9,6 +9,8 @@
   const mdbook = window;
   const { Index, stemmer } = mdbook.elasticlunr;
   const searchWords = Index.prototype.search;
+  // For a page that is named after the query. No section gets as many.
+  const PAGE_POINTS = 100;
 
   /**
    * Lower groups come first: users' pages, then the internals, then history and source files.
@@ -38,8 +40,9 @@
       const count = section.body.match(exact)?.length ?? 0;
       const title = stems(section.title);
       const isInTitle = section.title.match(exact) || (!isFlag && words.length > 0 && words.every((word) => title.includes(word)));
+      if (isInTitle && section.isTop) return PAGE_POINTS;
       let points = count === 0 ? 0 : 1 + Math.min(count, 5) / 5;
-      if (isInTitle) points += section.isTop ? 8 : 3 + (3 * words.length) / title.length;
+      if (isInTitle) points += 3 + (3 * words.length) / title.length;
       // The pages that define reasons and flags.
       if (count > 0 && query.includes("_") && url.startsWith("reference/reasons.html")) points += 5;
       if (count > 0 && isFlag && url.startsWith("reference/cli.html")) points += 1;
@@ -64,7 +67,7 @@
       const doc = { ...section, breadcrumbs, isTop: breadcrumbs !== section.breadcrumbs };
       const points = rate(doc, url);
       // Pages that are named after the query keep the order of the navigation.
-      return { ref, doc, points, group: group(url), score: Math.min(8, points + (scores.get(ref) ?? 0)) };
+      return { ref, doc, points, group: group(url), score: Math.min(PAGE_POINTS, points + (scores.get(ref) ?? 0)) };
     });
     // For a flag, its words alone are only noise.
     const isExactOnly = query.startsWith("-") && ranked.some((hit) => hit.points > 0);
