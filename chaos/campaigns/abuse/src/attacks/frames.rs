@@ -1,31 +1,45 @@
 //! Attacks below the level of calls: on connections, TLS and the frames of HTTP/2.
 
-use super::Target;
-use super::attacker::{Attacker, DONE, NO_ANSWER, OPEN};
+use crate::attacker::Attacker;
+use crate::attacker::connections::{CONNECT_PACE, HELD_MAX, dial};
+use crate::attacker::tally::{DONE, NO_ANSWER, OPEN};
+use crate::world::probes::STEP_MAX;
 use anyhow::Result;
-use conclave_env::{Expect, Io, Network as _};
-use conclave_harness::{BareTls, Credentials};
 use std::collections::VecDeque;
-use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 /// A TLS record that announces 512 bytes of greeting and brings the first few.
-pub(super) const HALF_GREETING: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
-/// The pause between two silent connections: 200 a second.
-pub(super) const CONNECT_PACE: Duration = Duration::from_millis(5);
-/// Connections that are held at once. Older ones are closed.
-pub(super) const HELD_MAX: usize = 800;
-pub(super) const STEP_MAX: Duration = Duration::from_secs(5);
+const HALF_GREETING: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
+pub(super) async fn silent_connections(attacker: &mut Attacker<'_>) -> Result<()> {
+    hold(attacker, &attacker.target.api, b"").await
+}
+
+pub(super) async fn silent_peers(attacker: &mut Attacker<'_>) -> Result<()> {
+    hold(attacker, &attacker.target.peer, b"").await
+}
+
+pub(super) async fn silent_web(attacker: &mut Attacker<'_>) -> Result<()> {
+    hold(attacker, &attacker.target.web, b"").await
+}
+
+pub(super) async fn silent_kmip(attacker: &mut Attacker<'_>) -> Result<()> {
+    hold(attacker, &attacker.target.kmip[..1], b"").await
+}
+
+pub(super) async fn silent_metrics(attacker: &mut Attacker<'_>) -> Result<()> {
+    hold(attacker, &attacker.target.metrics[..1], b"GET /metrics").await
+}
+
+pub(super) async fn half_tls(attacker: &mut Attacker<'_>) -> Result<()> {
+    hold(attacker, &attacker.target.api, HALF_GREETING).await
+}
+
 /// Opens connections, sends `greeting` on each, and holds them.
-pub(super) async fn hold(
-    attacker: &mut Attacker<'_>,
-    addresses: &[String],
-    greeting: &[u8],
-) -> Result<()> {
+async fn hold(attacker: &mut Attacker<'_>, addresses: &[String], greeting: &[u8]) -> Result<()> {
     let mut held = VecDeque::new();
     while attacker.goes_on().await? {
         let address = &addresses[attacker.count() % addresses.len()];
@@ -45,13 +59,6 @@ pub(super) async fn hold(
         sleep(CONNECT_PACE).await;
     }
     Ok(())
-}
-
-pub(super) async fn dial(target: &Target, who: &Credentials, place: usize) -> Result<Io> {
-    let network = BareTls::new(&target.ca, Some(who))?;
-    let address = &target.api[place % target.api.len()];
-    let connecting = network.connect(address, Expect::AnyNode);
-    Ok(timeout(STEP_MAX, connecting).await??)
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {

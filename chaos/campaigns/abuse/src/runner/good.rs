@@ -1,7 +1,8 @@
 //! The good client. It encrypts at a steady pace, even if earlier answers have not come. Meanwhile, newcomers open new
 //! connections: to the ports for clients, KMIP and metrics, and to each door.
 
-use super::ports::{knock_kmip, scrape};
+use crate::world::keys::GOOD_KEY;
+use crate::world::probes::{knock_kmip, scrape};
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::Client;
 use conclave_client::v1::crypto_service_client::CryptoServiceClient;
@@ -19,7 +20,6 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-pub(super) const KEY: &str = "demo/besieged";
 /// How often the client begins a call. It serves many people, who do not wait for each other.
 const PACE: Duration = Duration::from_micros(2_500);
 /// The most calls under way. Later calls start late, but their time counts from when they were due.
@@ -118,7 +118,7 @@ async fn call(client: Client, is_over: Arc<AtomicBool>) -> Calls {
             () = sleep_until(due), if goes_on && under_way.len() < CALLS_MAX => {
                 let (client, begun) = (client.clone(), due);
                 under_way.push(tokio::spawn(async move {
-                    let answer = client.encrypt(requests::encrypt(KEY, b"a card number")).await;
+                    let answer = client.encrypt(requests::encrypt(GOOD_KEY, b"a card number")).await;
                     answer.map(|_| begun.elapsed())
                 }));
                 due += PACE;
@@ -174,14 +174,14 @@ impl Newcomer {
 
     async fn call(&self) -> Result<()> {
         let mut client = CryptoServiceClient::new(channel(self.network.clone(), &self.api)?);
-        client.encrypt(requests::encrypt(KEY, b"x")).await?;
+        client.encrypt(requests::encrypt(GOOD_KEY, b"x")).await?;
         Ok(())
     }
 
     async fn pass(&self, door: Door) -> Result<()> {
         let mut connection = WebConnection::open(&self.ca, &self.web).await?;
         let answer = connection
-            .ask(&self.bearer.encrypt(door, KEY, b"x"))
+            .ask(&self.bearer.encrypt(door, GOOD_KEY, b"x"))
             .await?;
         ensure!(answer.status == 200, "{door:?}: {answer:?}");
         Ok(())

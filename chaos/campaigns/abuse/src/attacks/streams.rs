@@ -1,9 +1,11 @@
 //! Attacks on the streams of working HTTP/2 connections.
 
-use super::attacker::{Attacker, DONE, NO_ANSWER, OPEN, UNREAD, outcome};
-use super::budget::Budget;
-use super::frames::{CONNECT_PACE, STEP_MAX, dial};
-use super::{Target, heavy};
+use crate::attacker::connections::{CONNECT_PACE, dial};
+use crate::attacker::tally::{DONE, NO_ANSWER, OPEN, UNREAD, outcome};
+use crate::attacker::{Attacker, Budget};
+use crate::world::Target;
+use crate::world::keys::{DATA_KEY, DATA_KEYS};
+use crate::world::probes::STEP_MAX;
 use anyhow::{Context as _, Result};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use conclave_client::v1;
@@ -21,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 /// Connections full of large requests or answers that are held at once. A node without a defence takes a GiB for each.
-pub(super) const CONNECTIONS: usize = 2;
+const CONNECTIONS: usize = 2;
 /// Connections full of streams without a body that are held at once.
 const IDLE_MAX: usize = 128;
 /// Streams on one connection, as many as a node allows.
@@ -174,13 +176,21 @@ pub(super) async fn idle_streams(attacker: &mut Attacker<'_>) -> Result<()> {
     Ok(())
 }
 
+pub(super) async fn slow_readers(attacker: &mut Attacker<'_>) -> Result<()> {
+    unread_lists(attacker, CONNECTIONS).await
+}
+
+pub(super) async fn heavy_lists(attacker: &mut Attacker<'_>) -> Result<()> {
+    unread_lists(attacker, 0).await
+}
+
 /// Asks for pages of several MiB on all streams of a connection, and accepts not one byte of an answer. Holds
 /// `held_max` such connections.
-pub(super) async fn unread_lists(attacker: &mut Attacker<'_>, held_max: usize) -> Result<()> {
+async fn unread_lists(attacker: &mut Attacker<'_>, held_max: usize) -> Result<()> {
     let target = attacker.target;
     let asked = v1::ListDataKeysRequest {
-        key: heavy::DATA_KEY.to_owned(),
-        page_size: heavy::DATA_KEYS,
+        key: DATA_KEY.to_owned(),
+        page_size: DATA_KEYS,
         ..v1::ListDataKeysRequest::default()
     };
     let mut message = prefix(asked.encoded_len());
@@ -216,7 +226,7 @@ pub(super) async fn unread_lists(attacker: &mut Attacker<'_>, held_max: usize) -
 /// Asks for as many large replies as a session allows, on many sessions, and accepts not one byte of them.
 pub(super) async fn unread_replies(attacker: &mut Attacker<'_>) -> Result<()> {
     let batch = v1::BatchEncryptRequest {
-        key: heavy::DATA_KEY.to_owned(),
+        key: DATA_KEY.to_owned(),
         items: vec![v1::batch_encrypt_request::Item::default(); BATCH_ITEMS],
         ..v1::BatchEncryptRequest::default()
     };
@@ -228,7 +238,7 @@ pub(super) async fn unread_replies(attacker: &mut Attacker<'_>) -> Result<()> {
 /// keeps it as long as the session rests.
 pub(super) async fn resting_sessions(attacker: &mut Attacker<'_>) -> Result<()> {
     let uses = [RESTING_BYTES, 1].map(|bytes| {
-        let request = requests::encrypt(heavy::DATA_KEY, &vec![7; bytes]);
+        let request = requests::encrypt(DATA_KEY, &vec![7; bytes]);
         Use::Encrypt(request)
     });
     let held = (RESTING_CONNECTIONS, STREAMS);

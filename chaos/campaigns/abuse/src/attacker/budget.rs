@@ -10,7 +10,7 @@ const SHARE_PERCENT: u32 = 25;
 
 /// The attacker's CPU time since it began. All its work must be on the first thread, because only that one is measured.
 #[derive(Clone, Copy)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     begun: Instant,
     spent_before: Duration,
 }
@@ -28,7 +28,7 @@ impl Budget {
     }
 
     /// Waits until the attacker may go on, or until `end`.
-    pub(super) async fn rest(&self, end: Instant) -> Result<()> {
+    pub(crate) async fn rest(&self, end: Instant) -> Result<()> {
         let earned_at = (spent()?.saturating_sub(self.spent_before)) * 100 / SHARE_PERCENT;
         let ahead = earned_at.saturating_sub(self.begun.elapsed());
         if !ahead.is_zero() {

@@ -1,8 +1,10 @@
 //! Attacks on the doors of the web port, by strangers without a certificate, and by the tenant with his credential.
 
-use super::attacker::{Attacker, NO_ANSWER, OPEN, UNREAD};
-use super::frames::{HELD_MAX, STEP_MAX};
-use super::{good, heavy};
+use crate::attacker::Attacker;
+use crate::attacker::connections::HELD_MAX;
+use crate::attacker::tally::{NO_ANSWER, NOT_PROVED, OPEN, UNREAD};
+use crate::world::keys::{DATA_KEY, GOOD_KEY};
+use crate::world::probes::STEP_MAX;
 use anyhow::Result;
 use conclave_harness::{Door, WebConnection};
 use futures::future::join_all;
@@ -11,12 +13,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The outcome of a request that a door has refused because of its proof.
-pub(super) const NOT_PROVED: &str = "not proved";
-/// The outcome of a request that a door has refused because of its length.
-pub(super) const TOO_LONG: &str = "413";
-/// The outcome of a request to Vault's door that does not fit into its caller's share of memory.
-pub(super) const OVERLOADED: &str = "429";
 const CUT_OFF: &str = "cut off";
 
 /// A little less than a node accepts for all headers.
@@ -81,7 +77,7 @@ pub(super) async fn half_headers(attacker: &mut Attacker<'_>) -> Result<()> {
 
 pub(super) async fn half_signed_bodies(attacker: &mut Attacker<'_>) -> Result<()> {
     let forged = attacker.target.good_bearer.forged();
-    let request = without_end(forged.encrypt(Door::Aws, good::KEY, &vec![0; SIGNED_BYTES]));
+    let request = without_end(forged.encrypt(Door::Aws, GOOD_KEY, &vec![0; SIGNED_BYTES]));
     hold(attacker, HELD_MAX, &request).await
 }
 
@@ -92,7 +88,7 @@ fn batch(attacker: &Attacker<'_>) -> String {
 }
 
 fn encrypt_path() -> String {
-    heavy::DATA_KEY.replace('/', "/encrypt/")
+    DATA_KEY.replace('/', "/encrypt/")
 }
 
 pub(super) async fn half_batches(attacker: &mut Attacker<'_>) -> Result<()> {
@@ -172,7 +168,7 @@ pub(super) async fn forged_proofs(attacker: &mut Attacker<'_>) -> Result<()> {
                 Err(_) => attacker.note(NO_ANSWER),
             }
         }
-        let requests = Door::ALL.map(|door| forged.encrypt(door, good::KEY, b"x"));
+        let requests = Door::ALL.map(|door| forged.encrypt(door, GOOD_KEY, b"x"));
         let asking = connections.iter_mut().zip(requests.iter().cycle());
         let asking = asking.map(|(connection, request)| timeout(STEP_MAX, connection.ask(request)));
         for answer in join_all(asking).await {

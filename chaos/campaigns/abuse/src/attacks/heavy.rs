@@ -1,28 +1,20 @@
 //! Attacks by a tenant who uses his own keys as heavily as he can.
 
-use super::attacker::{Attacker, NO_ANSWER, outcome};
-use super::calls::{CALL_MAX, channels, converse};
+use crate::attacker::Attacker;
+use crate::attacker::flood::{CALL_MAX, channels, converse};
+use crate::attacker::tally::{NO_ANSWER, outcome};
+use crate::world::keys::{DATA_KEY, HSM_KEY, SOFTWARE_KEY, pairs};
 use anyhow::Result;
 use conclave_client::v1;
 use conclave_client::v1::batch_sign_request::{Item, item::Input};
 use conclave_client::v1::crypto_service_client::CryptoServiceClient;
 use conclave_client::v1::key_service_client::KeyServiceClient;
 use conclave_client::v1::use_request::Use;
-use conclave_harness::{Cluster, PRIMES_DEADLINE, requests};
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use std::collections::BTreeMap;
+use conclave_harness::requests;
+use futures::FutureExt as _;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Request;
-
-/// An RSA-4096 key.
-pub(super) const SOFTWARE_KEY: &str = "eve/software";
-/// An RSA-4096 key in the HSM.
-pub(super) const HSM_KEY: &str = "eve/hsm";
-/// A key with [`DATA_KEYS`] registered data keys.
-pub(super) const DATA_KEY: &str = "eve/data";
-/// With the largest labels, this many data keys make a page of 4 MiB.
-pub(super) const DATA_KEYS: u32 = 512;
 
 /// Concurrent batches.
 const BATCHES: usize = 256;
@@ -37,43 +29,16 @@ const WRITES: usize = 768;
 const SESSIONS: usize = 7;
 const SESSION_USES: usize = 256;
 
-/// Creates the tenant's keys.
-pub(super) async fn prepare(cluster: &Cluster) -> Result<()> {
-    let tenant = cluster.client("eve")?;
-    for (name, protection) in [
-        (SOFTWARE_KEY, v1::Protection::Software),
-        (HSM_KEY, v1::Protection::Hsm),
-    ] {
-        let key = requests::create_key_as(name, v1::Algorithm::Rsa4096, protection);
-        tenant
-            .with_deadline(PRIMES_DEADLINE)
-            .create_key(key)
-            .await?;
-    }
-    tenant.create_key(requests::create_key(DATA_KEY)).await?;
-    let registered = stream::iter(0..DATA_KEYS).map(|number| {
-        let request = v1::GenerateDataKeyRequest {
-            register: true,
-            labels: pairs(number.into()),
-            ..requests::data_key(DATA_KEY)
-        };
-        let tenant = &tenant;
-        async move { tenant.generate_data_key(request).await.map(drop) }
-    });
-    registered.buffer_unordered(64).try_collect::<()>().await?;
-    Ok(())
+pub(super) async fn software_batches(attacker: &mut Attacker<'_>) -> Result<()> {
+    batches(attacker, SOFTWARE_KEY).await
 }
 
-/// A context or labels of 7.9 KB, which is nearly the limit.
-fn pairs(number: u64) -> BTreeMap<String, String> {
-    let value = format!("{number:0254}");
-    (0..31)
-        .map(|name| (format!("{name:02}"), value.clone()))
-        .collect()
+pub(super) async fn hsm_batches(attacker: &mut Attacker<'_>) -> Result<()> {
+    batches(attacker, HSM_KEY).await
 }
 
 /// Signs batches of messages. The tenant soon gives up on most of them.
-pub(super) async fn batches(attacker: &mut Attacker<'_>, key: &'static str) -> Result<()> {
+async fn batches(attacker: &mut Attacker<'_>, key: &'static str) -> Result<()> {
     let channels = channels(attacker.target, &attacker.target.tenant)?;
     let item = Item {
         input: Some(Input::Message(b"a payment".to_vec())),

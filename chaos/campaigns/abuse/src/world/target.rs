@@ -1,13 +1,16 @@
 //! What the attacker knows: addresses, and certificates that it holds.
 
 use super::certificates::Bad;
-use super::peers::THIEF;
-use super::{console, good, heavy, ports, region};
+use super::keys::{self, GOOD_KEY};
+use super::{console, ports, region};
 use anyhow::Result;
 use conclave_harness::{Bearer, Cluster, Credentials, NODES, Options, every_call};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+
+/// The node whose certificate the attacker has.
+pub(crate) const THIEF: u64 = 3;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Target {
@@ -29,22 +32,22 @@ pub struct Target {
     /// The certificate of an administrator of the keyring `eve`.
     pub tenant: Credentials,
     /// The same administrator's credential.
-    pub(super) tenants_bearer: Bearer,
+    pub(crate) tenants_bearer: Bearer,
     /// The same administrator's session in the console.
-    pub(super) tenants_cookie: String,
+    pub(crate) tenants_cookie: String,
     /// The good client's credential. The attacker uses it only with a wrong secret.
-    pub(super) good_bearer: Bearer,
+    pub(crate) good_bearer: Bearer,
     /// The certificate of node 3.
     pub node: Credentials,
     /// Examples of requests that name what belongs to the good client.
-    pub(super) of_others: BTreeMap<String, Vec<u8>>,
+    pub(crate) of_others: BTreeMap<String, Vec<u8>>,
     /// Certificates that must be refused.
-    pub(super) bad: Vec<Bad>,
+    pub(crate) bad: Vec<Bad>,
 }
 
 impl Target {
     /// Starts a cluster with the good client's key, and with another tenant who has his own keys.
-    pub(super) async fn found() -> Result<(Cluster, Self)> {
+    pub(crate) async fn found() -> Result<(Cluster, Self)> {
         let mut cluster = Cluster::prepare(Options::default())?;
         let layout = cluster.layout();
         let bad = Bad::all(layout)?;
@@ -59,13 +62,13 @@ impl Target {
         );
         cluster.boot_all().await?;
         cluster.found().await?;
-        cluster.create_key(good::KEY).await?;
+        cluster.create_key(GOOD_KEY).await?;
         cluster.grant("eve", "eve", "admin").await?;
         cluster.grant("eve", "eve", "user").await?;
-        heavy::prepare(&cluster).await?;
+        keys::prepare(&cluster).await?;
         ports::prepare(&cluster).await?;
         region::link(&cluster).await?;
-        let of_others = every_call::prepare(&cluster, good::KEY).await?.0;
+        let of_others = every_call::prepare(&cluster, GOOD_KEY).await?.0;
         let layout = cluster.layout();
         let node = layout.dir().join("pki").join(format!("node{THIEF}.pem"));
         let target = Self {

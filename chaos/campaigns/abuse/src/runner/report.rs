@@ -1,8 +1,8 @@
 //! The result of a siege, for people and for programs.
 
-use super::Attack;
-use super::attacker::Tally;
 use super::good::Seen;
+use crate::attacker::tally::Tally;
+use crate::attacks::Attack;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
@@ -41,7 +41,7 @@ impl Measured {
             .then(|| format!("a node took {} MiB of memory", self.memory_mib));
         let all = self.broken.iter().cloned().chain(failed).chain(away);
         let all = all.chain(let_in).chain(memory);
-        let all = all.chain(self.tally.lacks(self.attack));
+        let all = all.chain(self.tally.lacks(self.attack.goal()));
         all.map(|text| format!("{}: {text}", self.attack)).collect()
     }
 }

@@ -1,7 +1,8 @@
 //! Attacks on the port for nodes, with the certificate of node 3.
 
-use super::Target;
-use super::attacker::{Attacker, NO_ANSWER, outcome};
+use crate::attacker::Attacker;
+use crate::attacker::tally::{NO_ANSWER, outcome};
+use crate::world::{THIEF, Target};
 use anyhow::Result;
 use conclave_core::{
     Actor, Authentication, Body, Change, Command, Later, NodeId, PrincipalName, RequestId, Write,
@@ -15,8 +16,6 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// The node whose certificate the attacker has.
-pub(super) const THIEF: u64 = 3;
 const CALL_MAX: Duration = Duration::from_secs(2);
 /// The format that nodes speak.
 const FORMAT: u32 = 1;

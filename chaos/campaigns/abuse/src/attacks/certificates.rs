@@ -1,44 +1,17 @@
 //! Attacks with certificates that must not let anybody in.
 
-use super::Target;
-use super::attacker::{Attacker, NO_ANSWER};
+use crate::attacker::Attacker;
+use crate::attacker::tally::NO_ANSWER;
+use crate::world::Target;
+use crate::world::certificates::CLOSED;
 use anyhow::Result;
 use conclave_env::{Expect, Network as _};
-use conclave_harness::{BareTls, Credentials, Layout, Pki};
-use serde::{Deserialize, Serialize};
+use conclave_harness::{BareTls, Credentials};
 use std::time::Duration;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
 const KNOCK_MAX: Duration = Duration::from_secs(5);
-const CLOSED: &str = "closed";
-
-/// A certificate that must be refused.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Bad {
-    credentials: Credentials,
-    /// The node's alert in the words of rustls, or [`CLOSED`].
-    refusal: String,
-}
-
-impl Bad {
-    /// All certificates name an administrator.
-    pub(super) fn all(layout: &Layout) -> Result<Vec<Self>> {
-        let elsewhere = Pki::create(&layout.dir().join("elsewhere"), layout.cluster_id())?;
-        let twin = format!("conclave://{}/principal/admin", "00".repeat(16));
-        let all = [
-            (layout.pki().expired("admin")?, "CertificateExpired"),
-            (layout.pki().revoked("admin")?, "CertificateRevoked"),
-            (elsewhere.principal("admin")?, "UnknownCA"),
-            (layout.pki().with_uri(&twin, "twin")?, CLOSED),
-        ];
-        let all = all.map(|(credentials, refusal)| Self {
-            credentials,
-            refusal: refusal.to_owned(),
-        });
-        Ok(all.into())
-    }
-}
 
 /// The first thing that a node says to a newcomer: a refusal, or `None` if it is the beginning of HTTP/2. With TLS 1.3,
 /// a client believes that it is connected until it reads.
