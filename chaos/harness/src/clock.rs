@@ -1,7 +1,8 @@
 //! Changes the wall clocks of real nodes. Each node loads libfaketime, which reads the offset of the clock from a file.
 //! The monotonic clock does not change.
 
-use super::cluster::{Cluster, NODES};
+use super::cluster::Cluster;
+use super::layout::NODES;
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};

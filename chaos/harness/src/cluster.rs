@@ -1,9 +1,12 @@
 //! A cluster of three `conclaved` processes in a temporary directory.
 
-use super::ceremony::Ceremony;
+mod ceremony;
+
+pub use ceremony::{Ceremony, Hand};
+
 use super::cli::{Cli, Ran};
 use super::isolation::admit_cluster;
-use super::layout::{Layout, Options};
+use super::layout::{Layout, NODES, Options};
 use super::network;
 use super::node::Node;
 use super::poll::until;
@@ -15,14 +18,11 @@ use conclave_env::os::OsEntropy;
 use conclave_tls::TlsNetwork;
 use std::collections::BTreeMap;
 use std::env;
-use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tempfile::TempDir;
 use tonic::transport::Channel;
-
-pub const NODES: RangeInclusive<u64> = 1..=3;
 
 /// If this variable is set, the cluster's directory stays after the test.
 const KEEP: &str = "CONCLAVE_KEEP";

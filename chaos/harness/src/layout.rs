@@ -1,6 +1,5 @@
 //! Writes the files of a cluster: configurations, certificates, tokens.
 
-use super::cluster::NODES;
 use super::node::Node;
 use super::pki::{Credentials, Pki};
 use super::ports;
@@ -12,7 +11,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+
+pub const NODES: RangeInclusive<u64> = 1..=3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HsmKind {

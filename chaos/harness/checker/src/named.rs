@@ -1,7 +1,15 @@
-//! Derives a key's purpose and algorithm from its name, so that every call treats a name alike.
+//! Derives a key's purpose and algorithm from its name, and a call's operation from the call's name, so that all code treats a name alike.
 
 use conclave_client::v1;
 use conclave_core::Purpose;
+
+/// The keyring whose rules change only with approvals.
+pub const GUARDED_KEYRING: &str = "vault";
+
+/// The audit log names a batch like the call for one item.
+pub fn operation_of(call: &'static str) -> &'static str {
+    call.strip_prefix("Batch").unwrap_or(call)
+}
 
 fn last(key: &str) -> &str {
     key.rsplit('/').next().unwrap_or_default()

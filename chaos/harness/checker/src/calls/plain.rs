@@ -4,7 +4,7 @@
 use super::Caller;
 use crate::answers;
 use crate::history::Answer;
-use crate::named::material_of;
+use crate::named::{material_of, operation_of};
 use conclave_client::{Client, ClientError, SharedSecret, v1};
 use conclave_core::Purpose;
 use conclave_examples::PEER;
@@ -91,17 +91,12 @@ fn secret(shared: SharedSecret) -> Answer {
     }
 }
 
-/// The audit log names a batch like the call for one item.
-pub fn operation(name: &'static str) -> &'static str {
-    name.strip_prefix("Batch").unwrap_or(name)
-}
-
 impl PlainUse {
     /// Finds a use by its operation in the audit log.
     pub fn of(operation: &str) -> Option<&'static Self> {
         PLAIN_USES
             .iter()
-            .find(|it| self::operation(it.name) == operation)
+            .find(|it| operation_of(it.name) == operation)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The calls that clients make, with their arguments.
 
 use super::{Changed, DataKeyPlace, MessageId, ProofId, ProofKind};
-use crate::calls::plain;
+use crate::named::operation_of;
 use conclave_core::Transition;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl Asked {
                 ProofKind::Code => "VerifyMac",
                 ProofKind::Signature => "Verify",
             },
-            Self::Plain { name, .. } => plain::operation(name),
+            Self::Plain { name, .. } => operation_of(name),
             Self::SetRotation { .. } => "SetKeyRotation",
             Self::Random => "GenerateRandom",
             Self::GetKey { .. } | Self::ReadRoot | Self::ProveRecord { .. } => return None,

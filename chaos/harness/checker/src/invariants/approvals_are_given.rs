@@ -4,10 +4,11 @@
 use super::Invariant;
 use crate::approver::Token;
 use crate::evidence::Evidence;
+use crate::named::GUARDED_KEYRING;
 use conclave_core::AuditRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const KEYRING: &str = "vault";
+pub const KEYRING: &str = GUARDED_KEYRING;
 pub const APPROVERS: [&str; 4] = ["cfo", "ciso", "dpo", "lead"];
 
 pub(super) const INVARIANT: Invariant = Invariant {

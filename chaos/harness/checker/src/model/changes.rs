@@ -2,8 +2,7 @@
 
 use super::{LENDER, Model, Reason};
 use crate::history::{Asked, History, KeySeen};
-use crate::invariants::approvals_are_given;
-use crate::named::keyring_of;
+use crate::named::{GUARDED_KEYRING, keyring_of};
 use conclave_core::{AuditRecord, KeyState, Transition};
 use std::collections::BTreeMap;
 
@@ -107,9 +106,7 @@ impl Model {
             "RewrapDataKeys" => self.judge_rewrap(record),
             "CreateAlias" | "UpdateAlias" => self.set_alias(record, operation == "UpdateAlias"),
             "DeleteAlias" => self.delete_alias(record),
-            "ChangeRules" if record.keyring != approvals_are_given::KEYRING => {
-                self.change_rule(record)
-            }
+            "ChangeRules" if record.keyring != GUARDED_KEYRING => self.change_rule(record),
             // The record names no key, so only an admin of all keyrings may do this.
             "ForgetPersonalData" if !may(self, "forget") => Err("PERMISSION_DENIED"),
             "ForgetPersonalData" => Ok(()),

@@ -1,6 +1,6 @@
 //! Holds the custody ceremony of a test cluster, and keeps the custodians' identities and shares.
 
-use super::cluster::Cluster;
+use super::Cluster;
 use anyhow::{Context as _, Result};
 use conclave_checker::shares::{confirmation, submission};
 use conclave_client::v1;
