@@ -4,7 +4,8 @@
 use super::arena::Arena;
 use super::draws::Draws;
 use super::report::Report;
-use super::{Kind, Settings, trials};
+use super::settings::{Kind, Settings};
+use super::trials::trials;
 use anyhow::{Context as _, Result, ensure};
 use conclave_client::v1::{NodeStatus, RaftRole};
 use conclave_harness::{Cluster, MemoryDisk, NODES, Options, can_mount, until};

@@ -1,7 +1,7 @@
 //! The random choices of trials. The same seed, kind and number draw the same trial. The machine decides when a process
 //! runs and what a client's call meets, so that does not repeat.
 
-use super::Kind;
+use super::settings::Kind;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;

@@ -4,8 +4,9 @@
 use super::arena::Arena;
 use super::draws::Draws;
 use super::report::Report;
+use super::settings::{Kind, Settings};
+use super::trials::trials;
 use super::workload::caller;
-use super::{Kind, Settings, trials};
 use anyhow::{Context as _, Result, ensure};
 use conclave_checker::calls::Caller;
 use conclave_checker::history::{Answer, Asked, CallId, Recorder};

@@ -3,7 +3,8 @@
 use super::arena::Arena;
 use super::draws::Draws;
 use super::report::Report;
-use super::{Kind, Settings, trials};
+use super::settings::{Kind, Settings};
+use super::trials::trials;
 use anyhow::Result;
 use conclave_harness::{Cluster, NODES, Options};
 use rand::seq::SliceRandom as _;

@@ -3,9 +3,9 @@
 
 mod racer;
 
-use super::Settings;
 use super::draws::Draws;
 use super::report::Report;
+use super::settings::Settings;
 use anyhow::{Context as _, Result};
 use conclave_checker::key_history::{Api, KeyCall, Outcome, is_conclusive, judge_keys};
 use conclave_harness::{Cluster, requests, until_in};

@@ -1,6 +1,6 @@
 //! The result of a run, for people and for programs.
 
-use super::Kind;
+use super::settings::Kind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
