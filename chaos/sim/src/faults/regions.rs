@@ -1,9 +1,10 @@
 //! The faults of a run with regions: cut and stalled links, paused and crashed nodes, new leaders, and clocks with different rates.
 
-use super::{CALLERS, Cut, HOME, STANDBY, Site, World};
-use crate::disaster::switch_off;
-use crate::machine::{Order, host};
 use crate::plan::{Stream, rng};
+use crate::world::hosts::host;
+use crate::world::machine::switch_off;
+use crate::world::orders::Order;
+use crate::world::regions::{CALLERS, Cut, HOME, STANDBY, Site, World};
 use conclave_env::Clock as _;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngCore as _};
@@ -50,7 +51,7 @@ enum Undo {
     Start(u64),
 }
 
-pub(super) struct Faults {
+pub(crate) struct Faults {
     rng: ChaCha8Rng,
     rates: Vec<u64>,
     next: Duration,
@@ -58,11 +59,11 @@ pub(super) struct Faults {
     active: BTreeMap<(usize, bool), (Duration, Undo)>,
     /// See [`Cut`].
     is_cut: bool,
-    pub(super) counts: BTreeMap<String, u64>,
+    pub(crate) counts: BTreeMap<String, u64>,
 }
 
 impl Faults {
-    pub(super) fn new(world: &World, sim: &Sim<'_>) -> Self {
+    pub(crate) fn new(world: &World, sim: &Sim<'_>) -> Self {
         let mut rng = rng(world.plan.seed, Stream::Nemesis);
         for region in 1..world.sites.len() {
             let latency = Duration::from_millis(rng.random_range(5..=75));
@@ -92,7 +93,7 @@ impl Faults {
     }
 
     /// Without `is_on`, all faults end.
-    pub(super) fn step(&mut self, world: &World, sim: &mut Sim<'_>, is_on: bool) {
+    pub(crate) fn step(&mut self, world: &World, sim: &mut Sim<'_>, is_on: bool) {
         let at = sim.elapsed();
         for (machine, rate) in world.machines_and_spare().zip(&self.rates) {
             let uptime_ms = u64::try_from(at.as_millis()).unwrap_or(0) * rate / 1_000;
@@ -121,7 +122,7 @@ impl Faults {
     }
 
     /// Begins a fault in the middle of some switchovers, and cuts the first home off for a takeover.
-    pub(super) fn aim_at_pair(&mut self, world: &World, sim: &Sim<'_>) {
+    pub(crate) fn aim_at_pair(&mut self, world: &World, sim: &Sim<'_>) {
         let (roles, mut notes) = (world.roles.lock(), world.notes.lock());
         if roles.have_changed && self.rng.random_ratio(1, 3) {
             self.next = Duration::ZERO;
@@ -145,7 +146,7 @@ impl Faults {
     }
 
     /// Restarts the nodes that must be upgraded, one at a time in each site.
-    pub(super) fn upgrade(&mut self, world: &World, sim: &mut Sim<'_>) {
+    pub(crate) fn upgrade(&mut self, world: &World, sim: &mut Sim<'_>) {
         let at = sim.elapsed();
         for (place, site) in world.sites.iter().enumerate() {
             if let Some(machine) = site.machines.iter().find(|it| it.awaits_upgrade(at))

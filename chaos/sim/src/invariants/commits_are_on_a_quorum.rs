@@ -6,7 +6,12 @@ use conclave_checker::invariants::Violation;
 use conclave_core::NodeId;
 
 /// Checks a newly applied entry. `holders` are the nodes that hold it durably.
-pub fn check(node: u64, index: u64, holders: &[NodeId], is_quorum: bool) -> Result<(), Violation> {
+pub(crate) fn check(
+    node: u64,
+    index: u64,
+    holders: &[NodeId],
+    is_quorum: bool,
+) -> Result<(), Violation> {
     if is_quorum {
         return Ok(());
     }

@@ -6,21 +6,21 @@ use conclave_checker::invariants::Violation;
 use conclave_core::{KeyId, KeyState, NodeId, Revision, State, VersionNumber};
 
 /// The wrapped key material of a version, which the cluster accepted.
-pub struct Material {
-    pub key: KeyId,
-    pub version: VersionNumber,
+pub(crate) struct Material {
+    pub(crate) key: KeyId,
+    pub(crate) version: VersionNumber,
     /// The bytes to search for on a disk.
-    pub blob: Vec<u8>,
+    pub(crate) blob: Vec<u8>,
 }
 
 /// The forgotten personal data of an audit record, or the removed material of a lent key.
-pub struct Forgotten {
-    pub revision: Revision,
+pub(crate) struct Forgotten {
+    pub(crate) revision: Revision,
     /// The bytes to search for on a disk: the stored data, and the seed of the command that brought it in.
-    pub bytes: [Vec<u8>; 2],
+    pub(crate) bytes: [Vec<u8>; 2],
 }
 
-pub fn check_forgotten(
+pub(crate) fn check_forgotten(
     node: u64,
     state: &State,
     forgotten: &[Forgotten],
@@ -41,7 +41,7 @@ pub fn check_forgotten(
 }
 
 /// Checks a node's disk, which `find` searches, against the node's own state.
-pub fn check(
+pub(crate) fn check(
     node: u64,
     state: &State,
     materials: &[Material],

@@ -5,7 +5,7 @@ use super::broken;
 use conclave_checker::invariants::Violation;
 use conclave_mem::MemStorage;
 
-pub fn check(node: u64, disk: &MemStorage) -> Result<(), Violation> {
+pub(crate) fn check(node: u64, disk: &MemStorage) -> Result<(), Violation> {
     disk.difference().map_or(Ok(()), |difference| {
         Err(broken(
             "disks_are_alike",

@@ -10,7 +10,7 @@ fn problem(detail: String) -> Result<(), Violation> {
 }
 
 /// Checks the state that the committed log makes.
-pub fn check(state: &State) -> Result<(), Violation> {
+pub(crate) fn check(state: &State) -> Result<(), Violation> {
     let Some(custody) = state.custody() else {
         return Ok(());
     };
@@ -34,7 +34,7 @@ pub fn check(state: &State) -> Result<(), Violation> {
 }
 
 /// Checks the state long after the last fault, if all members run.
-pub fn check_ended(state: &State) -> Result<(), Violation> {
+pub(crate) fn check_ended(state: &State) -> Result<(), Violation> {
     let open = state.custodians().succession();
     match (&open.handover, &open.renewal) {
         (None, None) => Ok(()),

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 /// The life in which a node led, by term and node.
 #[derive(Default)]
-pub struct LeaderIdsAreUsedOnce(BTreeMap<(u64, u64), u64>);
+pub(crate) struct LeaderIdsAreUsedOnce(BTreeMap<(u64, u64), u64>);
 
 impl LeaderIdsAreUsedOnce {
     /// Notes that a node leads. Returns whether this is the first time under this id.
-    pub fn leads(&mut self, node: u64, term: u64, life: u64) -> Result<bool, Violation> {
+    pub(crate) fn leads(&mut self, node: u64, term: u64, life: u64) -> Result<bool, Violation> {
         match self.0.insert((term, node), life) {
             None => Ok(true),
             Some(earlier) if earlier == life => Ok(false),
@@ -25,7 +25,7 @@ impl LeaderIdsAreUsedOnce {
     }
 
     /// The greatest id under which a node led.
-    pub fn greatest(&self) -> (u64, u64) {
+    pub(crate) fn greatest(&self) -> (u64, u64) {
         self.0
             .last_key_value()
             .map(|(id, _)| *id)
@@ -33,7 +33,7 @@ impl LeaderIdsAreUsedOnce {
     }
 
     /// How many ids had a leader.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.len()
     }
 }

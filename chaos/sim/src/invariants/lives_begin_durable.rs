@@ -6,7 +6,12 @@ use super::broken;
 use conclave_checker::invariants::Violation;
 
 /// Checks a row of the log that existed before the node started.
-pub fn check(node: u64, what: &str, found: &[u8], durable: Option<&[u8]>) -> Result<(), Violation> {
+pub(crate) fn check(
+    node: u64,
+    what: &str,
+    found: &[u8],
+    durable: Option<&[u8]>,
+) -> Result<(), Violation> {
     if durable == Some(found) {
         return Ok(());
     }

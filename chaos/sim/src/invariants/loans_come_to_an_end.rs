@@ -8,7 +8,7 @@ use conclave_core::{Key, State, TimeMs};
 const LATE_MS: u64 = 5_000;
 
 /// Checks the state that the committed log makes, long after the last fault.
-pub fn check(committed: &State, now: TimeMs) -> Result<(), Violation> {
+pub(crate) fn check(committed: &State, now: TimeMs) -> Result<(), Violation> {
     let is_late = |key: &&Key| {
         let until = key.info.fields().loan.as_ref().and_then(|it| it.until);
         until.is_some_and(|it| it.0 + LATE_MS < now.0)

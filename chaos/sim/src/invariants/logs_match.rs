@@ -9,10 +9,15 @@ use std::collections::BTreeMap;
 
 /// The hash of every entry that was ever written to a log, by index and leader.
 #[derive(Default)]
-pub struct LogsMatch(BTreeMap<(u64, (u64, NodeId)), u64>);
+pub(crate) struct LogsMatch(BTreeMap<(u64, (u64, NodeId)), u64>);
 
 impl LogsMatch {
-    pub fn written(&mut self, node: u64, entry: &LogEntry, hash: u64) -> Result<(), Violation> {
+    pub(crate) fn written(
+        &mut self,
+        node: u64,
+        entry: &LogEntry,
+        hash: u64,
+    ) -> Result<(), Violation> {
         let (index, leader) = (entry.index.0, entry.leader);
         let known = *self.0.entry((index, leader)).or_insert(hash);
         if known == hash {
@@ -29,7 +34,12 @@ impl LogsMatch {
     }
 
     /// Checks an entry that a node applies. `committed` is the hash of the entry that was first applied at this index.
-    pub fn applied(node: u64, index: u64, hash: u64, committed: u64) -> Result<(), Violation> {
+    pub(crate) fn applied(
+        node: u64,
+        index: u64,
+        hash: u64,
+        committed: u64,
+    ) -> Result<(), Violation> {
         if hash == committed {
             return Ok(());
         }

@@ -11,7 +11,7 @@ fn problem(detail: String) -> Result<(), Violation> {
 }
 
 /// Checks a new voter that has stored the log up to `reached`. A node's id is the entry that added it.
-pub fn check_promoted(node: NodeId, reached: u64) -> Result<(), Violation> {
+pub(crate) fn check_promoted(node: NodeId, reached: u64) -> Result<(), Violation> {
     if reached >= node.0 {
         return Ok(());
     }
@@ -20,7 +20,7 @@ pub fn check_promoted(node: NodeId, reached: u64) -> Result<(), Violation> {
     ))
 }
 
-pub fn check_unsealed(members: &Members, node: NodeId) -> Result<(), Violation> {
+pub(crate) fn check_unsealed(members: &Members, node: NodeId) -> Result<(), Violation> {
     if members
         .seats()
         .get(&node)
@@ -32,7 +32,7 @@ pub fn check_unsealed(members: &Members, node: NodeId) -> Result<(), Violation> 
 }
 
 /// Checks the members long after the last fault. A damaged node never catches up, and other new voters may wait for it.
-pub fn check_settled(
+pub(crate) fn check_settled(
     members: &Members,
     leader: Option<NodeId>,
     damaged: &[NodeId],

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 /// The identity that each machine's disk had first.
 #[derive(Default)]
-pub struct NodeIdsAreKept(BTreeMap<u64, Vec<u8>>);
+pub(crate) struct NodeIdsAreKept(BTreeMap<u64, Vec<u8>>);
 
 impl NodeIdsAreKept {
     /// Checks the identity that a machine's disk has now.
-    pub fn is(&mut self, machine: u64, identity: &[u8]) -> Result<(), Violation> {
+    pub(crate) fn is(&mut self, machine: u64, identity: &[u8]) -> Result<(), Violation> {
         let known = self.0.entry(machine).or_insert_with(|| identity.to_vec());
         let changed = known != identity;
         let twin = self

@@ -2,15 +2,18 @@
 //! nothing in silence (P6). `restores_keep_what_opened` checks the other direction.
 
 use super::destroyed_is_erased::Material;
-use crate::ledger::{Ledger, Shadow};
-use crate::lender::OWN_KEY;
+use super::watch::ledger::{Ledger, Shadow};
+use crate::world::shared::REWRAPPED_KEY;
 use anyhow::{Result, ensure};
 use conclave_backup::Verified;
 use conclave_checker::model::ISSUER;
 use conclave_core::{Key, KeyState, KeyVersion, State};
 use conclave_mem::MemStorage;
 
-pub fn check_backup(Verified { state, index, .. }: &Verified, ledger: &Ledger) -> Result<()> {
+pub(crate) fn check_backup(
+    Verified { state, index, .. }: &Verified,
+    ledger: &Ledger,
+) -> Result<()> {
     ensure!(
         state == Shadow::default().at(ledger, index.0),
         "the backup is not the state at entry {index}"
@@ -28,7 +31,7 @@ pub fn check_backup(Verified { state, index, .. }: &Verified, ledger: &Ledger) -
     Ok(())
 }
 
-pub fn check_state(old: &State, new: &State, is_loss_reported: bool) -> Result<()> {
+pub(crate) fn check_state(old: &State, new: &State, is_loss_reported: bool) -> Result<()> {
     ensure!(
         old.access().rules().eq(new.access().rules()),
         "the restored cluster has other rules"
@@ -98,8 +101,8 @@ fn check_key(
         };
         let life = |it: &KeyVersion| (it.life(), it.destruction.clone());
         let (before, after) = (life(version), life(restored));
-        // Only the lender has a policy that deactivates versions, and it deactivates none by hand.
-        let is_needed_again = name.as_str() == OWN_KEY
+        // Only this key has a policy that deactivates versions, and its owner deactivates none by hand.
+        let is_needed_again = name.as_str() == REWRAPPED_KEY
             && (number == is.info.primary || new.keys().data_key_count(is.info.id, number) > 0);
         // A destruction that was held back may have come with that of the whole key.
         let has_ended_with_key =
@@ -133,7 +136,7 @@ fn check_key(
     Ok(())
 }
 
-pub fn check_disk(
+pub(crate) fn check_disk(
     [old, new]: [&State; 2],
     materials: &[Material],
     disk: &MemStorage,

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use conclave_core::{AuditRecord, Key, KeyState, Life, State, Transition, VersionNumber};
 
 /// `records` is the whole log of the `old` cluster. The data keys of the `new` one are those of the backup.
-pub fn check(old: &State, new: &State, records: &[AuditRecord]) -> Result<()> {
+pub(crate) fn check(old: &State, new: &State, records: &[AuditRecord]) -> Result<()> {
     for is in new.keys().list("", None) {
         let Some(was) = old.keys().get(&is.info.name) else {
             continue;

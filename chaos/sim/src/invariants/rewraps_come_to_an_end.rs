@@ -6,7 +6,7 @@ use conclave_checker::invariants::Violation;
 use conclave_core::State;
 
 /// Checks the state that the committed log makes.
-pub fn check(committed: &State) -> Result<(), Violation> {
+pub(crate) fn check(committed: &State) -> Result<(), Violation> {
     match committed.keys().due_rewraps(1).next() {
         None => Ok(()),
         Some(due) => Err(broken(

@@ -5,7 +5,7 @@ use super::broken;
 use conclave_checker::invariants::Violation;
 use conclave_mem::MemStorage;
 
-pub fn check(
+pub(crate) fn check(
     node: u64,
     disk: &MemStorage,
     secrets: &[(&'static str, Vec<u8>)],

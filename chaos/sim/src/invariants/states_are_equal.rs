@@ -2,12 +2,12 @@
 //! log makes of an empty state, so the audit log never goes back (P5).
 
 use super::broken;
-use crate::ledger::Committed;
+use super::watch::ledger::Committed;
 use conclave_checker::invariants::Violation;
 use conclave_core::State;
 
 /// Compares a node's audit log with the ledger's at the same entry. This runs after every step, so it hashes nothing.
-pub fn check_root(
+pub(crate) fn check_root(
     node: u64,
     index: u64,
     state: &State,
@@ -31,7 +31,12 @@ pub fn check_root(
 }
 
 /// Compares a node's whole state with the state that the committed log makes.
-pub fn check(node: u64, index: u64, state: &State, expected: &State) -> Result<(), Violation> {
+pub(crate) fn check(
+    node: u64,
+    index: u64,
+    state: &State,
+    expected: &State,
+) -> Result<(), Violation> {
     if state == expected {
         return Ok(());
     }

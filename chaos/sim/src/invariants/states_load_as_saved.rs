@@ -5,7 +5,7 @@ use super::broken;
 use conclave_checker::invariants::Violation;
 use conclave_core::{State, Table};
 
-pub fn check(
+pub(crate) fn check(
     node: u64,
     state: &State,
     rows: impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)>,

@@ -6,7 +6,7 @@ use conclave_core::Table;
 use conclave_mem::MemStorage;
 use conclave_raft::inspect::STATE_DATABASE;
 
-pub fn check(node: u64, disk: &MemStorage) -> Result<(), Violation> {
+pub(crate) fn check(node: u64, disk: &MemStorage) -> Result<(), Violation> {
     for (name, end) in disk.rows(STATE_DATABASE, Table::Tiles.name()) {
         let [Ok(tile), Ok(end)] = [name, end].map(|it| it.try_into().map(u64::from_be_bytes))
         else {

@@ -11,7 +11,7 @@ use std::time::Duration;
 const TOLERANCE: Duration = Duration::from_secs(6);
 
 /// Checks the time of the newest command. `most` is how far the clocks of a majority can be ahead.
-pub fn check(recorded: TimeMs, right: TimeMs, most: Duration) -> Result<(), Violation> {
+pub(crate) fn check(recorded: TimeMs, right: TimeMs, most: Duration) -> Result<(), Violation> {
     let ahead = Duration::from_millis(recorded.0.saturating_sub(right.0));
     if ahead <= most + TOLERANCE {
         return Ok(());

@@ -6,7 +6,12 @@ use conclave_checker::invariants::Violation;
 use conclave_core::NodeId;
 
 /// Checks a new leader of `term`. `voters` are the nodes that durably hold a vote for it, or a later vote.
-pub fn check(node: u64, term: u64, voters: &[NodeId], is_quorum: bool) -> Result<(), Violation> {
+pub(crate) fn check(
+    node: u64,
+    term: u64,
+    voters: &[NodeId],
+    is_quorum: bool,
+) -> Result<(), Violation> {
     if is_quorum {
         return Ok(());
     }

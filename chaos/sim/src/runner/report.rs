@@ -1,6 +1,6 @@
 //! The result of a simulated run, as `simulate` prints it.
 
-use crate::machine::Machine;
+use crate::world::machine::Machine;
 use conclave_checker::invariants::Violation;
 use conclave_core::{AuditOutcome, AuditRecord, AuditSequence};
 use prost::Message as _;

@@ -1,9 +1,9 @@
-//! The simulated security officers. They change the rules and the limits of the clients. In a keyring of their own, they propose
-//! changes and approve them, rightly and wrongly.
+//! Security officers change the rules and the limits of the clients. In a keyring of their own, they propose changes and approve them,
+//! rightly and wrongly.
 
-use super::plan::{Stream, rng};
-use super::shared::{Shared, elapsed};
-use super::workload::now;
+use super::key_users::now;
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use conclave_checker::approver::Token;
 use conclave_checker::invariants::approvals_are_given::{APPROVERS, KEYRING};
 use conclave_checker::requests;
@@ -28,8 +28,7 @@ struct Officers {
     setup: Vec<(&'static str, String)>,
 }
 
-pub(crate) async fn run(shared: Shared) {
-    let mut rng = rng(shared.plan.seed, Stream::Officers);
+pub(super) async fn run(shared: Shared, mut rng: ChaCha8Rng) {
     let mut client = |name| {
         (
             name,
@@ -65,7 +64,7 @@ pub(crate) async fn run(shared: Shared) {
     };
     while shared.plan.has_officers && elapsed() < shared.plan.healing_from() {
         if let Some(_turn) = shared
-            .leaps
+            .fast_forward
             .turn()
             .filter(|_| shared.is_founded.load(Ordering::Relaxed))
         {

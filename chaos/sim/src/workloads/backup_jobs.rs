@@ -1,13 +1,12 @@
-//! Two backup jobs that take turns under faults, and what an erasure leaves of their backups.
+//! Two backup jobs that take turns under faults.
 
-use super::plan::{SERVICE_WITHIN, Stream, rng};
-use super::shared::{Shared, elapsed};
-use crate::invariants::destroyed_is_erased::Material;
-use anyhow::{Result, ensure};
-use conclave_backup::{Erasure, Pieces, Verified};
+use super::backups::read_backup;
+use crate::plan::SERVICE_WITHIN;
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use conclave_client::{Client, v1};
-use conclave_core::Level;
 use rand::{Rng as _, RngCore as _};
+use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -16,8 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const LEASE_MS: u64 = 10_000;
 const REPOSITORY: [u8; 16] = [7; 16];
 
-pub(super) async fn take_backups(shared: Shared) {
-    tokio::join!(biased; take_turns(&shared), take_last(&shared));
+pub(super) async fn run(shared: Shared, rng: ChaCha8Rng) {
+    tokio::join!(biased; take_turns(&shared, rng), take_last(&shared));
 }
 
 /// Only leaps of time make destructions due.
@@ -37,15 +36,14 @@ async fn take_last(shared: &Shared) {
     *shared.last_backup.lock() = read.ok().flatten().filter(is_whole);
 }
 
-async fn take_turns(shared: &Shared) {
-    let mut rng = rng(shared.plan.seed, Stream::Backups);
+async fn take_turns(shared: &Shared, mut rng: ChaCha8Rng) {
     for job in [1, 2].into_iter().cycle() {
         sleep(Duration::from_secs(rng.random_range(5..=50))).await;
         if !shared.plan.has_disaster || elapsed() >= shared.plan.healing_from() {
             return;
         }
         if let Some(_turn) = shared
-            .leaps
+            .fast_forward
             .turn()
             .filter(|_| shared.is_founded.load(Ordering::Relaxed))
         {
@@ -53,54 +51,6 @@ async fn take_turns(shared: &Shared) {
             drop(tokio::time::timeout(3 * PATIENCE, work(shared, client, job)).await);
         }
     }
-}
-
-/// `None` if the stream breaks.
-pub(super) async fn read_backup(
-    client: &Client,
-    destination: Option<v1::BackupDestination>,
-) -> Option<Vec<v1::BackupPiece>> {
-    let request = v1::TakeBackupRequest {
-        destination,
-        ..Default::default()
-    };
-    let (mut stream, mut pieces) = (client.take_backup(request).await.ok()?, Vec::new());
-    while let Some(piece) = stream.next().await.ok()? {
-        pieces.push(piece);
-    }
-    Some(pieces)
-}
-
-pub(super) fn pieces(all: &[v1::BackupPiece]) -> Pieces {
-    Box::new(Vec::from(all).into_iter().map(Ok))
-}
-
-/// `older` without all that `newest` calls destroyed. `None` if it has none of this, or is from before level 4.
-pub(super) fn erase(
-    (older, read): (&[v1::BackupPiece], &Verified),
-    newest: &Verified,
-    materials: &[Material],
-) -> Result<Option<Vec<v1::BackupPiece>>> {
-    let erasure = Erasure::after(newest, 0).filter(|_| read.state.level() >= Level::FOURTH);
-    let Some(erasure) = erasure else {
-        return Ok(None);
-    };
-    let records = read.state.audit().size();
-    if erasure.held_by(pieces(older), records)?.is_none() {
-        return Ok(None);
-    }
-    let erased: Vec<_> = erasure.apply(pieces(older)).collect::<Result<_, _>>()?;
-    for Material { key, version, blob } in materials {
-        let found = newest.state.keys().by_id(*key);
-        let found = found.and_then(|it| it.versions.get(*version));
-        let is_destroyed = found.is_some_and(|it| it.state == conclave_core::KeyState::Destroyed);
-        let mut rows = erased.iter().flat_map(|it| &it.rows);
-        ensure!(
-            !is_destroyed || !rows.any(|it| it.value.windows(blob.len()).any(|it| it == &blob[..])),
-            "an erased backup has the material of version {version} of key {key}"
-        );
-    }
-    Ok(Some(erased))
 }
 
 /// Below level 4, the cluster refuses all calls but those for the backup itself.

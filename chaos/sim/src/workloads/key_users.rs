@@ -1,19 +1,10 @@
-//! The simulated clients. They work until the run is over, and pause between their calls.
+//! The main workload: clients that create, change and use keys. The checker judges their history. They work until the run is over.
 
-use super::backup_jobs::take_backups;
-use super::custodians::{Custodians, Desk};
-use super::liar::Liar;
-use super::machine::{EPOCH_MS, Machine};
-use super::operator::Operator;
-use super::plan::{Stream, rng};
-use super::run::CLIENT_HOSTS;
-use super::shared::{Shared, elapsed};
-use super::upgrade::raise_level;
-use super::{clerk, lender, officers, prober, visitors};
+use crate::plan::{Stream, rng};
+use crate::world::shared::Shared;
+use crate::world::time::{EPOCH_MS, elapsed};
 use conclave_checker::calls::worker::{Now, PRINCIPALS, Worker};
 use conclave_checker::calls::{Caller, Stopwatch};
-use futures::FutureExt as _;
-use futures::future::LocalBoxFuture;
 use rand::{Rng as _, RngCore as _};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,38 +12,6 @@ use tokio::time::sleep;
 
 /// A request id is forgotten after ten minutes, so only younger calls are repeated.
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
-
-/// Everybody who calls the cluster from this client host.
-pub(super) fn people(
-    host: u64,
-    shared: &Shared,
-    desk: &Desk,
-    machines: &[Machine],
-) -> Vec<LocalBoxFuture<'static, ()>> {
-    let shared = || shared.clone();
-    let clients = (0..shared().plan.clients).filter(|it| it % CLIENT_HOSTS == host);
-    let workers = clients.map(|it| work(shared(), it).boxed_local());
-    let others = if host == 0 {
-        vec![
-            Custodians::new(shared(), desk.clone()).run().boxed_local(),
-            Liar::new(shared()).run().boxed_local(),
-            raise_level(shared()).boxed_local(),
-            prober::run(shared(), machines.to_vec()).boxed_local(),
-            take_backups(shared()).boxed_local(),
-            officers::run(shared()).boxed_local(),
-            visitors::run(shared()).boxed_local(),
-        ]
-    } else {
-        vec![
-            Operator::new(shared(), machines.to_vec())
-                .run()
-                .boxed_local(),
-            lender::run(shared(), machines.to_vec()).boxed_local(),
-            clerk::run(shared(), machines.to_vec()).boxed_local(),
-        ]
-    };
-    workers.chain(others).collect()
-}
 
 fn worker(shared: &Shared, number: u64) -> Worker {
     let mut entropy = rng(shared.plan.seed, Stream::ClientEntropy(number));
@@ -82,7 +41,7 @@ fn worker(shared: &Shared, number: u64) -> Worker {
 }
 
 pub(super) fn now(shared: &Shared) -> Now {
-    let (elapsed, leaps) = (elapsed(), &shared.leaps);
+    let (elapsed, leaps) = (elapsed(), &shared.fast_forward);
     let time = elapsed + leaps.ahead();
     Now {
         time_ms: u64::try_from(time.as_millis()).unwrap_or(0) + EPOCH_MS,
@@ -92,7 +51,8 @@ pub(super) fn now(shared: &Shared) -> Now {
     }
 }
 
-fn work(shared: Shared, number: u64) -> impl Future<Output = ()> {
+/// Makes the client at once, and its calls when the future is polled.
+pub(super) fn run(shared: Shared, number: u64) -> impl Future<Output = ()> {
     let mut worker = worker(&shared, number);
     async move {
         while !shared.is_founded.load(Ordering::Relaxed) {
@@ -103,7 +63,7 @@ fn work(shared: Shared, number: u64) -> impl Future<Output = ()> {
             let pause = -mean * (1.0 - worker.rng.random::<f64>()).ln();
             sleep(Duration::from_secs_f64(pause.min(mean * 6.0))).await;
             // No call may be under way when all clocks leap.
-            if let Some(_turn) = shared.leaps.turn() {
+            if let Some(_turn) = shared.fast_forward.turn() {
                 worker.now = now(&shared);
                 worker.work().await;
             }

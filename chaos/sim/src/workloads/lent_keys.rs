@@ -1,11 +1,11 @@
-//! The simulated lender. In a keyring of its own, it lends material, takes it back and lets it expire. It also changes labels and
-//! the policy for re-wraps. `conclave_checker::model` judges the loans by the audit log. Labels and policies are only compared after a restore.
+//! The owner of lent keys. In a keyring of its own, it lends material, takes it back and lets it expire. It also changes labels and the
+//! policy for re-wraps. `conclave_checker::model` judges the loans by the audit log. Labels and policies are only compared after a restore.
 
-use super::imports::Import;
-use super::machine::{Machine, Order};
-use super::plan::{Stream, rng};
-use super::shared::{Shared, elapsed};
-use super::workload::now;
+use super::key_users::now;
+use crate::world::orders::Order;
+use crate::world::orders::import::Import;
+use crate::world::shared::{REWRAPPED_KEY, Shared};
+use crate::world::time::elapsed;
 use conclave_checker::model::LENDER;
 use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
@@ -20,10 +20,6 @@ use tokio::time::sleep;
 
 const DEADLINE: Duration = Duration::from_secs(4);
 const LENT_KEYS: [&str; 3] = ["loans/lent-0", "loans/lent-1", "loans/lent-2"];
-/// It is rotated, and wraps registered data keys.
-pub(crate) const OWN_KEY: &str = "loans/own";
-/// No disk may ever have it in clear.
-pub(super) const MATERIAL: &[u8; 32] = b"the lender keeps these 32 bytes.";
 const PLAINTEXT: &[u8] = b"on loan";
 /// A short loan ends during the run, and a long one at a leap of the clocks.
 const LOANS_MS: [Option<u64>; 5] = [
@@ -34,48 +30,45 @@ const LOANS_MS: [Option<u64>; 5] = [
     None,
 ];
 
-struct Lender {
+struct KeyOwner {
     shared: Shared,
-    machines: Vec<Machine>,
     rng: ChaCha8Rng,
     client: Client,
     ciphertexts: Vec<Vec<u8>>,
 }
 
-pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
-    let mut rng = rng(shared.plan.seed, Stream::Lender);
+pub(super) async fn run(shared: Shared, mut rng: ChaCha8Rng) {
     if rng.random() {
         return;
     }
     let [admin, client] =
         ["admin", LENDER].map(|it| shared.client(it, rng.next_u64(), rng.next_u64(), DEADLINE));
     let mut roles = vec!["admin", "user"];
-    let mut lender = Lender {
+    let mut owner = KeyOwner {
         shared: shared.clone(),
-        machines,
         rng,
         client,
         ciphertexts: Vec::new(),
     };
     while elapsed() < shared.plan.healing_from() {
         let is_founded = shared.is_founded.load(Ordering::Relaxed);
-        if let Some(_turn) = shared.leaps.turn().filter(|_| is_founded) {
+        if let Some(_turn) = shared.fast_forward.turn().filter(|_| is_founded) {
             if let Some(role) = roles.last() {
                 let granted = admin.change_rules(requests::grant(LENDER, "loans", role));
                 if granted.await.is_ok() {
                     roles.pop();
                 }
-            } else if lender.rng.random_ratio(2, 3) {
-                drop(Box::pin(lender.work_on_a_loan()).await);
+            } else if owner.rng.random_ratio(2, 3) {
+                drop(Box::pin(owner.work_on_a_loan()).await);
             } else {
-                drop(Box::pin(lender.work_on_its_own_key()).await);
+                drop(Box::pin(owner.work_on_its_own_key()).await);
             }
         }
-        sleep(Duration::from_millis(lender.rng.random_range(20..1_200))).await;
+        sleep(Duration::from_millis(owner.rng.random_range(20..1_200))).await;
     }
 }
 
-impl Lender {
+impl KeyOwner {
     async fn work_on_a_loan(&mut self) -> Result<(), ClientError> {
         let name = *LENT_KEYS.choose(&mut self.rng).expect("there are some");
         let client = self.client.clone();
@@ -119,7 +112,12 @@ impl Lender {
         let lasts_ms = *LOANS_MS.choose(&mut self.rng).expect("there are some");
         let until = lasts_ms.map(|it| TimeMs(now(&self.shared).time_ms + it));
         let name = KeyName::new(name).expect("our own names are valid");
-        let running: Vec<_> = self.machines.iter().filter(|it| it.is_up()).collect();
+        let running: Vec<_> = self
+            .shared
+            .machines
+            .iter()
+            .filter(|it| it.is_up())
+            .collect();
         if let Some(machine) = running.choose(&mut self.rng) {
             machine.order(Order::Import(name, Import::Loan(until)));
         }
@@ -144,20 +142,20 @@ impl Lender {
     }
 
     async fn work_on_its_own_key(&mut self) -> Result<(), ClientError> {
-        let (client, name) = (&self.client, OWN_KEY.to_owned());
+        let (client, name) = (&self.client, REWRAPPED_KEY.to_owned());
         match self.rng.random_range(0..12) {
             0 => client
-                .create_key(requests::create_key(OWN_KEY))
+                .create_key(requests::create_key(REWRAPPED_KEY))
                 .await
                 .map(drop),
             1..3 => client
-                .rotate_key(requests::rotate_key(OWN_KEY))
+                .rotate_key(requests::rotate_key(REWRAPPED_KEY))
                 .await
                 .map(drop),
             3..6 => {
                 let request = v1::GenerateDataKeyRequest {
                     register: true,
-                    ..requests::data_key(OWN_KEY)
+                    ..requests::data_key(REWRAPPED_KEY)
                 };
                 client.generate_data_key(request).await.map(drop)
             }

@@ -1,11 +1,11 @@
-//! The simulated visitors. They log in, or show a credential, and call several nodes, also through the doors. Meanwhile an administrator changes
+//! Callers log in, or show a credential, and call several nodes, also through the AWS and Vault APIs. Meanwhile an administrator changes
 //! their bindings, credentials, hours and quotas. The audit log says what was done, and `conclave_checker::model` judges it.
 
-use super::machine::{CLUSTER, api, web};
-use super::network::SimNetwork;
-use super::plan::{Stream, rng};
-use super::shared::{Shared, elapsed};
-use super::workload::now;
+use super::key_users::now;
+use crate::world::hosts::{CLUSTER, api, web};
+use crate::world::network::SimNetwork;
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use conclave_checker::issuer;
 use conclave_checker::issuer::Signer;
 use conclave_checker::model::{ISSUER, THIEF};
@@ -36,10 +36,10 @@ const KEYS: [&str; 2] = ["lobby/k2", "queue/k2"];
 const SPARE: &str = "lobby/k5";
 /// The oldest caller, credential or rule goes when there are more.
 const KEPT_MAX: usize = 4;
-/// Around each full minute, the visitors call without a pause. The hours of rules begin and end there.
+/// Around each full minute, the callers call without a pause. The hours of rules begin and end there.
 const RUSH_MS: u64 = 400;
 
-struct Visitors {
+struct Logins {
     shared: Shared,
     rng: ChaCha8Rng,
     admin: Client,
@@ -56,10 +56,9 @@ fn binding(principal: &str, subject: &str) -> String {
     format!("bind {principal} to {ISSUER} when sub = {subject}")
 }
 
-pub(crate) async fn run(shared: Shared) {
-    let mut rng = rng(shared.plan.seed, Stream::Visitors);
+pub(super) async fn run(shared: Shared, mut rng: ChaCha8Rng) {
     let admin = shared.client("admin", rng.next_u64(), rng.next_u64(), DEADLINE);
-    let mut visitors = Visitors {
+    let mut logins = Logins {
         shared: shared.clone(),
         rng,
         admin,
@@ -75,28 +74,28 @@ pub(crate) async fn run(shared: Shared) {
         let pause_ms = if is_rush {
             10
         } else {
-            to_rush.min(visitors.rng.random_range(100..4_000))
+            to_rush.min(logins.rng.random_range(100..4_000))
         };
         sleep(Duration::from_millis(pause_ms)).await;
-        let turn = shared.leaps.turn();
+        let turn = shared.fast_forward.turn();
         if turn.is_none() || !shared.is_founded.load(Ordering::Relaxed) {
             continue;
         }
         if !is_set_up {
-            is_set_up = Box::pin(visitors.set_up()).await.is_ok();
+            is_set_up = Box::pin(logins.set_up()).await.is_ok();
         } else if is_rush {
-            join_all(visitors.calls(KEYS[0])).await;
+            join_all(logins.calls(KEYS[0])).await;
         } else {
-            let key = KEYS[visitors.rng.random_range(0..KEYS.len())];
-            let calls = join_all(visitors.calls(key));
-            drop(futures::join!(Box::pin(visitors.change()), calls));
-            let calls = join_all(visitors.calls(key));
-            futures::join!(Box::pin(visitors.handle_token()), calls);
+            let key = KEYS[logins.rng.random_range(0..KEYS.len())];
+            let calls = join_all(logins.calls(key));
+            drop(futures::join!(Box::pin(logins.change()), calls));
+            let calls = join_all(logins.calls(key));
+            futures::join!(Box::pin(logins.handle_token()), calls);
         }
     }
 }
 
-impl Visitors {
+impl Logins {
     async fn set_up(&mut self) -> Result<(), ClientError> {
         for key in KEYS {
             match self.admin.create_key(requests::create_key(key)).await {

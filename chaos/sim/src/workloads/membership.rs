@@ -1,10 +1,11 @@
 //! The simulated operator, who exchanges members while the cluster serves. Each new member gets a machine of its own.
 
-use super::machine::{Machine, api, host, peer};
-use super::plan::{Stream, rng};
-use super::shared::{Shared, elapsed};
-use conclave_client::v1::{self, MemberGoal};
-use conclave_client::{Client, ClientError};
+use crate::plan::Act;
+use crate::world::hosts::{api, host, peer};
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
+use conclave_client::v1::MemberGoal;
+use conclave_client::{Client, ClientError, v1};
 use conclave_core::NodeId;
 use conclave_core::members::{Goal, Members, Seat};
 use rand::seq::IteratorRandom as _;
@@ -17,53 +18,17 @@ use tonic::Code;
 
 const PAUSE: Duration = Duration::from_millis(300);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
-    /// Replaces a damaged voter, or else the oldest one.
-    Replace,
-    ReplaceByTiebreaker,
-    /// Begins a replacement, and removes the new node again soon.
-    Regret,
-    AddLearner,
-    /// Adds one voter by force.
-    AddVoter,
-    /// Gives all learners a vote.
-    Promote,
-    /// Keeps three voters, and turns the others into learners.
-    Demote,
-    /// Keeps three voters, and removes the others.
-    Shrink,
-    TransferLeader,
-    /// Gives one member, or all at once, another port for the other nodes.
-    Move,
-}
-
-impl Act {
-    pub fn needs_machine(self) -> bool {
-        !matches!(
-            self,
-            Self::Promote | Self::Demote | Self::Shrink | Self::TransferLeader | Self::Move
-        )
-    }
-}
-
-pub(crate) struct Operator {
+struct Operator {
     shared: Shared,
-    machines: Vec<Machine>,
     rng: ChaCha8Rng,
 }
 
-impl Operator {
-    pub(crate) fn new(shared: Shared, machines: Vec<Machine>) -> Self {
-        let rng = rng(shared.plan.seed, Stream::Operator);
-        Self {
-            shared,
-            machines,
-            rng,
-        }
-    }
+pub(super) async fn run(shared: Shared, rng: ChaCha8Rng) {
+    Operator { shared, rng }.run().await;
+}
 
-    pub(crate) async fn run(mut self) {
+impl Operator {
+    async fn run(mut self) {
         let plan = self.shared.plan.clone();
         for act in &plan.acts {
             sleep(Duration::from_millis(self.rng.random_range(500..=8_000))).await;
@@ -84,7 +49,8 @@ impl Operator {
     }
 
     fn is_damaged(&self, node: NodeId) -> bool {
-        self.machines
+        self.shared
+            .machines
             .iter()
             .any(|it| it.node() == Some(node) && it.is_damaged())
     }
@@ -150,7 +116,12 @@ impl Operator {
     }
 
     async fn add(&mut self, new: v1::AddMemberRequest) -> Option<NodeId> {
-        let machine = self.machines.iter().find(|it| it.node().is_none())?.clone();
+        let machine = self
+            .shared
+            .machines
+            .iter()
+            .find(|it| it.node().is_none())?
+            .clone();
         let request = v1::AddMemberRequest {
             name: host(machine.id),
             api_address: api(machine.id),
@@ -220,7 +191,7 @@ impl Operator {
         request: &v1::MoveMembersRequest,
     ) -> Option<Result<(), ClientError>> {
         let entropy = self.rng.next_u64();
-        let _turn = self.shared.leaps.turn()?;
+        let _turn = self.shared.fast_forward.turn()?;
         let client = self
             .shared
             .client_at("admin", machine, entropy, Duration::from_secs(4));
@@ -249,7 +220,7 @@ impl Operator {
     async fn call<T>(&mut self, call: impl AsyncFn(Client) -> Result<T, ClientError>) -> Option<T> {
         loop {
             let (first, entropy) = (self.rng.next_u32().into(), self.rng.next_u64());
-            if let Some(_turn) = self.shared.leaps.turn() {
+            if let Some(_turn) = self.shared.fast_forward.turn() {
                 let client = self
                     .shared
                     .client("admin", first, entropy, Duration::from_secs(4));

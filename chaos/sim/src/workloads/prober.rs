@@ -2,15 +2,17 @@
 //! are answered. So every run shows how soon the cluster serves again. Later, each unsealed node must answer a use, because a client
 //! would hide one node that fails.
 
-use super::machine::Machine;
-use super::plan::{SERVICE_WITHIN, Stream, rng};
-use super::shared::{Shared, elapsed};
+use crate::plan::SERVICE_WITHIN;
+use crate::world::machine::Machine;
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use conclave_checker::calls::{Caller, Stopwatch};
 use conclave_checker::history::{Asked, History};
 use conclave_checker::requests;
 use conclave_client::Client;
 use futures::future::join_all;
 use rand::RngCore as _;
+use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -18,10 +20,10 @@ use tokio::time::{sleep, timeout};
 const PAUSE: Duration = Duration::from_millis(100);
 const DEADLINE: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
+pub(super) async fn run(shared: Shared, mut entropy: ChaCha8Rng) {
     let (shared, healing_from) = (&shared, shared.plan.healing_from());
-    let mut entropy = rng(shared.plan.seed, Stream::Prober);
-    let greetings = machines
+    let greetings = shared
+        .machines
         .iter()
         .map(|it| greet(shared, it, entropy.next_u64()));
     let greetings = join_all(greetings);
@@ -32,7 +34,7 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
         until_answered(shared, principal, &client, asked).await;
     }
     sleep((healing_from + SERVICE_WITHIN).saturating_sub(elapsed())).await;
-    let uses = machines.iter().map(|machine| {
+    let uses = shared.machines.iter().map(|machine| {
         let client = shared.client_at("app", machine.id, entropy.next_u64(), DEADLINE);
         async move {
             while !machine.is_unsealed() {
@@ -56,7 +58,7 @@ async fn greet(shared: &Shared, machine: &Machine, mut entropy: u64) {
         sleep(PAUSE).await;
         let is_new = machine.is_unsealed() && machine.lives() > greeted;
         let is_founded = shared.is_founded.load(Ordering::Relaxed);
-        if let Some(_turn) = shared.leaps.turn().filter(|_| is_new && is_founded) {
+        if let Some(_turn) = shared.fast_forward.turn().filter(|_| is_new && is_founded) {
             (greeted, entropy) = (machine.lives(), entropy.wrapping_add(1));
             let client = shared.client_at("app", machine.id, entropy, DEADLINE);
             drop(client.generate_random(requests::random(1)).await);

@@ -1,18 +1,14 @@
 //! A thief who has the certificate and key of one node. The thief speaks in the name of another node, or sends messages
 //! in the stolen node's name that would stop a node for good if it believed them. No node may believe any of them.
 
-use super::machine::{CLUSTER, peer};
-use super::network::SimNetwork;
-use super::plan::{Stream, rng};
-use super::shared::Shared;
-use crate::invariants::broken;
-use conclave_checker::invariants::Violation;
+use crate::world::hosts::{CLUSTER, peer};
+use crate::world::network::SimNetwork;
+use crate::world::shared::Shared;
 use conclave_core::{Body, Command, NodeId, TimeMs};
 use conclave_env::RemoteIdentity;
 use conclave_harness::channel;
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
 use conclave_proto::peer::v1::{Frame, Kind, ProposeRequest};
-use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
@@ -20,70 +16,30 @@ use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What nodes answered to all lies.
-#[derive(Clone, Default)]
-pub(crate) struct Lies(Arc<Mutex<Told>>);
-
-#[derive(Default)]
-struct Told {
-    refused: u64,
-    believed: Option<String>,
-}
-
-impl Lies {
-    pub(crate) fn refused(&self) -> u64 {
-        self.0.lock().refused
-    }
-
-    /// Fails if a node has believed a lie.
-    pub(crate) fn check(&self) -> Result<(), Violation> {
-        let believed = self.0.lock().believed.take();
-        believed.map_or(Ok(()), |lie| {
-            Err(broken("peers_speak_for_themselves", "P3", lie))
-        })
-    }
-
-    fn note<T>(&self, lie: &str, answer: &Result<T, Status>) {
-        let mut told = self.0.lock();
-        match answer {
-            Ok(_) => told.believed = Some(lie.to_owned()),
-            Err(status) => {
-                // Any other error means that the node or the network was down.
-                let is_refused = matches!(
-                    status.code(),
-                    Code::PermissionDenied | Code::InvalidArgument
-                );
-                told.refused += u64::from(is_refused);
-            }
-        }
-    }
-}
-
-pub(crate) struct Liar {
+struct RoguePeer {
     shared: Shared,
     rng: ChaCha8Rng,
 }
 
-impl Liar {
-    pub(crate) fn new(shared: Shared) -> Self {
-        let rng = rng(shared.plan.seed, Stream::Liar);
-        Self { shared, rng }
-    }
+pub(super) async fn run(shared: Shared, rng: ChaCha8Rng) {
+    RoguePeer { shared, rng }.run().await;
+}
 
-    pub(crate) async fn run(mut self) {
+impl RoguePeer {
+    async fn run(mut self) {
         loop {
             sleep(Duration::from_millis(self.rng.random_range(2_000..=8_000))).await;
-            // A lie without an answer in time counts neither as refused nor as believed.
-            let _ = timeout(PATIENCE, self.lie()).await;
+            // A forgery without an answer in time counts neither as refused nor as accepted.
+            let _ = timeout(PATIENCE, self.forge()).await;
         }
     }
 
-    async fn lie(&mut self) {
+    async fn forge(&mut self) {
         let mut nodes: Vec<_> = self.shared.seated().into_iter().collect();
         nodes.shuffle(&mut self.rng);
         let [
@@ -107,7 +63,7 @@ impl Liar {
         let address = seat.map_or_else(|| peer(machine), |it| it.member.peer);
         let channel = channel(network, &address).expect("our own addresses");
         let mut client = PeerServiceClient::new(channel);
-        let (lie, answer) = match self.rng.random_range(0..4) {
+        let (forgery, answer) = match self.rng.random_range(0..4) {
             0 => {
                 let vote = client.call(vote(stolen, other, target)).await;
                 (format!("a vote of node {other}"), vote.map(drop))
@@ -133,8 +89,8 @@ impl Liar {
                 ("an entry that nobody can read".to_owned(), answer)
             }
         };
-        let lie = format!("node {target} took {lie} from node {stolen}");
-        self.shared.lies.note(&lie, &answer);
+        let forgery = format!("node {target} took {forgery} from node {stolen}");
+        self.shared.forgeries.note(&forgery, &answer);
     }
 }
 

@@ -1,29 +1,30 @@
 //! What the rest of the simulator knows about the custodians.
 
 use conclave_client::v1;
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connects the custodians with the rest of the simulator: requests of the nemesis, counts for the report, and the
-/// secrets to search for on disks.
+/// Connects the custodians with the rest of the simulator: requests of faults, and the secrets to search for on disks.
 #[derive(Clone, Default)]
-pub(crate) struct Desk(pub(super) Arc<Mutex<Papers>>);
+pub(crate) struct Custody(Arc<Mutex<Notes>>);
 
 #[derive(Default)]
-pub(super) struct Papers {
-    pub(super) seals: Vec<u64>,
-    pub(super) busy: Vec<u64>,
-    pub(super) to_deafen: Option<(u64, Duration)>,
-    pub(super) secrets: Vec<(&'static str, Vec<u8>)>,
-    seen: BTreeMap<&'static str, u64>,
-    pub(super) is_hurried: bool,
-    pub(super) switched_off: Vec<u64>,
-    pub(super) shares: Vec<v1::SubmitShareRequest>,
+pub(crate) struct Notes {
+    pub(crate) seals: Vec<u64>,
+    pub(crate) busy: Vec<u64>,
+    pub(crate) to_deafen: Option<(u64, Duration)>,
+    pub(crate) secrets: Vec<(&'static str, Vec<u8>)>,
+    pub(crate) is_hurried: bool,
+    pub(crate) switched_off: Vec<u64>,
+    pub(crate) shares: Vec<v1::SubmitShareRequest>,
 }
 
-impl Desk {
+impl Custody {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Notes> {
+        self.0.lock()
+    }
+
     pub(crate) fn ask_to_seal(&self, node: u64) {
         self.0.lock().seals.push(node);
     }
@@ -43,14 +44,10 @@ impl Desk {
         self.0.lock().secrets.clone()
     }
 
-    pub(crate) fn seen(&self) -> BTreeMap<&'static str, u64> {
-        self.0.lock().seen.clone()
-    }
-
     /// From now on custodians make only short pauses. They do not wait for the machines that the operator has switched off.
     pub(crate) fn hurry(&self, switched_off: Vec<u64>) {
-        let mut papers = self.0.lock();
-        (papers.is_hurried, papers.switched_off) = (true, switched_off);
+        let mut notes = self.0.lock();
+        (notes.is_hurried, notes.switched_off) = (true, switched_off);
     }
 
     pub(crate) fn shares_of(&self, set: &[u8]) -> Vec<v1::SubmitShareRequest> {
@@ -61,9 +58,5 @@ impl Desk {
             .filter(|it| it.set_id == set)
             .cloned()
             .collect()
-    }
-
-    pub(super) fn count(&self, what: &'static str) {
-        *self.0.lock().seen.entry(what).or_default() += 1;
     }
 }

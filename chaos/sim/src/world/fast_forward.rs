@@ -1,24 +1,18 @@
-//! Leaps of all clocks in the middle of a run. After a leap, versions reach their rotation periods and scheduled
+//! Fast-forwards all clocks in the middle of a run. After such a leap, versions reach their rotation periods and scheduled
 //! destructions are due. Otherwise the run would have to simulate an hour or a day.
 //!
 //! No client waits for an answer until all nodes know the new time. The cluster forgets a request id after ten minutes,
 //! as documented. A call that is repeated after that, because its answer was lost, would take effect twice.
 
-use super::plan::Leap;
+use crate::plan::Leap;
 use conclave_core::TimeMs;
 use conclave_raft::{Replica, Role};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Longer than the workload's rotation period.
-pub(super) const HOURS: Duration = Duration::from_secs(2 * 3_600);
-/// Longer than the day that destructions wait. The log's time never runs backwards, so it can be ahead of a leader's
-/// clock. The clocks are wrong by three minutes together at most.
-pub(super) const A_DAY: Duration = Duration::from_secs(86_400 + 180);
-
 /// The leaps of a run, and the client calls that they must wait for.
 #[derive(Debug, Default)]
-pub(crate) struct Leaps {
+pub(crate) struct FastForward {
     /// Earliest first.
     planned: Vec<Leap>,
     done: AtomicUsize,
@@ -29,7 +23,7 @@ pub(crate) struct Leaps {
 }
 
 /// Held by a client while it makes a call. No leap happens meanwhile.
-pub(crate) struct Turn<'a>(&'a Leaps);
+pub(crate) struct Turn<'a>(&'a FastForward);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
@@ -44,7 +38,7 @@ pub(crate) fn knows(replica: &Replica, new_time: TimeMs) -> bool {
     replica.time().map_or_else(follows, |time| time >= new_time)
 }
 
-impl Leaps {
+impl FastForward {
     pub(crate) fn new(planned: Vec<Leap>) -> Self {
         Self {
             planned,
@@ -102,13 +96,14 @@ impl Leaps {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::{A_DAY, HOURS};
 
     #[test]
     fn clocks_leap_when_nobody_works() {
         let second = Duration::from_secs;
         let leap = |at, by| Leap { at: second(at), by };
         let planned = [leap(2, HOURS), leap(4, A_DAY)];
-        let leaps = Leaps::new(planned.to_vec());
+        let leaps = FastForward::new(planned.to_vec());
         let (known, unknown) = (|| true, || false);
         assert_eq!(leaps.step(second(1), true, known), None);
         let turn = leaps.turn();
@@ -128,7 +123,7 @@ mod tests {
         assert_eq!(leaps.step(second(4), true, known), Some(planned[1]));
         assert_eq!((leaps.ahead(), leaps.done()), (HOURS + A_DAY, &planned[..]));
         assert_eq!(leaps.step(second(5), true, known), None);
-        let none = Leaps::new(Vec::new());
+        let none = FastForward::new(Vec::new());
         assert_eq!(none.step(second(4), true, known), None);
     }
 }

@@ -1,6 +1,6 @@
 //! The links between simulated hosts. The nemesis cuts and holds them here.
 
-use super::machine::host;
+use super::hosts::host;
 use std::collections::{BTreeMap, BTreeSet};
 use turmoil::Sim;
 

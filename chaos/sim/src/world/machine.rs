@@ -1,53 +1,37 @@
 //! One simulated machine: the disk, clock and HSM, which outlive the node, and the node that runs on it.
 
-use super::imports::{Import, import};
-use super::network::{SimNetwork, Wires};
-use super::plan::{Plan, Stream, rng};
+use super::config::config;
+use super::hosts::{CLUSTER, host};
+use super::network::SimNetwork;
+use super::orders::Order;
+use super::orders::import::import;
+use super::orders::reload::reload;
 use super::scratch::Scratch;
-use super::shared::elapsed;
-use conclave_core::{ClusterId, KeyName, Level, LogIndex, NodeId, Table, TimeMs};
+use super::time::{EPOCH_MS, elapsed};
+use super::wires::Wires;
+use crate::plan::{Plan, Stream, rng};
+use conclave_core::{ClusterId, Level, LogIndex, NodeId, Table, TimeMs};
 use conclave_env::{Env, RemoteIdentity};
 use conclave_hsm::SoftwareHsm;
 use conclave_mem::{MemClock, MemEntropy, MemStorage};
-use conclave_raft::Replica;
 use conclave_raft::inspect::STATE_DATABASE;
+use conclave_raft::{Replica, Role};
 use conclave_server::config::JoinFile;
 use conclave_server::{Config, Node, NodeContext};
 use conclave_storage::RocksStorage;
 use parking_lot::Mutex;
 use rand::RngCore as _;
-use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-
-pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
-pub(crate) const API_PORT: u16 = 7100;
-const PEER_PORT: u16 = 7200;
-const WEB_PORT: u16 = 7300;
-/// Begin of the simulated wall clock, in milliseconds since 1970 (2001-09-09). This is long past, so that a library
-/// that waits by the real clock until a simulated time does not wait at all.
-pub const EPOCH_MS: u64 = 1_000_000_000_000;
+use turmoil::Sim;
 
 /// How soon an ended process is started again, as in `cluster/deploy/conclaved.service`.
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
 const SPARE_PAUSE: Duration = Duration::from_millis(200);
-
-#[derive(Clone, Debug)]
-pub(crate) enum Order {
-    Transfer,
-    Snapshot,
-    Stop,
-    /// The simulator has no files, so the node only writes the record.
-    Reload,
-    Import(KeyName, Import),
-    /// Proposes a command of the next level.
-    #[cfg(feature = "next-level")]
-    Note(KeyName),
-}
 
 /// One machine. Clones are the same machine.
 #[derive(Clone)]
@@ -93,69 +77,6 @@ struct Running {
     replica: Option<Replica>,
 }
 
-pub(crate) fn host(id: u64) -> String {
-    format!("node-{id}")
-}
-
-/// The address at which a node serves clients.
-pub(crate) fn api(id: u64) -> String {
-    format!("{}:{API_PORT}", host(id))
-}
-
-pub(crate) fn web(id: u64) -> String {
-    format!("{}:{WEB_PORT}", host(id))
-}
-
-/// The address at which a node listens to other nodes.
-pub(crate) fn peer(id: u64) -> String {
-    format!("{}:{PEER_PORT}", host(id))
-}
-
-fn config(
-    plan: &Plan,
-    id: u64,
-    (cluster, founders): (ClusterId, RangeInclusive<u64>),
-    joining: Option<JoinFile>,
-) -> Config {
-    let console = plan.has_clerk().then(|| super::clerk::console(id));
-    let mut text = format!("[cluster]\nid = \"{cluster}\"\nadmins = [\"admin\"]\n");
-    let id = if joining.is_none() {
-        format!("id = {id}")
-    } else {
-        String::new()
-    };
-    for node in founders.filter(|_| joining.is_none()) {
-        let host = host(node);
-        write!(
-            text,
-            "[[cluster.members]]\nid = {node}\nname = \"{host}\"\napi = \"{host}:{API_PORT}\"\n\
-             peer = \"{host}:{PEER_PORT}\"\n"
-        )
-        .expect("a string takes all");
-    }
-    let raft = &plan.raft;
-    write!(
-        text,
-        "[node]\n{id}\ndata_dir = \"unused\"\n[tls]\nca = \"unused\"\ncert = \"unused\"\nkey = \"unused\"\n\
-         [web]\nlisten = \"any:{WEB_PORT}\"\ndoors = [\"aws\", \"vault\"]\n\
-         [hsm]\nkind = \"software\"\n[raft]\nheartbeat_ms = {}\nelection_timeout_min_ms = {}\n\
-         election_timeout_max_ms = {}\nsnapshot_every_entries = {}\nkeep_log_bytes = {}\n",
-        raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms, raft.snapshot_every, raft.keep
-    )
-    .expect("a string takes all");
-    if cluster == CLUSTER && plan.rotations_wait() {
-        text.push_str("[keys]\nrotation_waits_for_backup = true\n");
-    } else if plan.evicts() {
-        text.push_str("[keys]\ndestroyed_in_memory = 0\n");
-    }
-    let config = Config::parse_with(&text, Path::new("simulated.toml"), joining);
-    Config {
-        raise_level_after: plan.raise_level_after,
-        console,
-        ..config.expect("a plan draws a valid configuration")
-    }
-}
-
 impl Machine {
     /// The disk is empty. With `scratch`, it runs RocksDB beneath the model of a disk.
     pub(crate) fn new(plan: &Plan, id: u64, wires: &Wires, scratch: Option<&Scratch>) -> Self {
@@ -186,7 +107,6 @@ impl Machine {
                 ..Inner::default()
             })),
             seed: plan.seed,
-
             upgraded_at: plan.upgrades.get(place).or(plan.upgrades.first()).copied(),
             old_level: plan.old_level,
             wires: wires.clone(),
@@ -349,13 +269,13 @@ impl Machine {
                     }
                 }
                 Order::Stop => break,
-                Order::Reload => super::reloads::reload(node.context()).await,
+                Order::Reload => reload(node.context()).await,
                 // The audit log says what was done.
                 Order::Import(key, what) => {
                     tokio::task::spawn_local(import(Arc::clone(node.context()), key, what));
                 }
                 #[cfg(feature = "next-level")]
-                Order::Note(key) => super::upgrade::note(node.context(), key),
+                Order::Note(key) => super::orders::next_level::note(node.context(), key),
             }
         }
         node.shutdown().await;
@@ -468,11 +388,11 @@ impl Machine {
 }
 
 /// The rows from which the node would load its state.
-pub(super) fn state_rows(machine: &Machine) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
+pub(crate) fn state_rows(machine: &Machine) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
     state_rows_on(&machine.disk)
 }
 
-pub(super) fn state_rows_on(disk: &MemStorage) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
+pub(crate) fn state_rows_on(disk: &MemStorage) -> impl Iterator<Item = (Table, Vec<u8>, Vec<u8>)> {
     let tables = Table::ALL.into_iter();
     let loaded = tables.filter(|table| !Table::ON_DISK_ONLY.contains(table));
     loaded.flat_map(|table| {
@@ -480,4 +400,20 @@ pub(super) fn state_rows_on(disk: &MemStorage) -> impl Iterator<Item = (Table, V
         rows.into_iter()
             .map(move |(key, value)| (table, key, value))
     })
+}
+
+/// The node that leads the latest term, if there is one.
+pub(crate) fn leader(machines: &[Machine]) -> Option<u64> {
+    let leads = |machine: &Machine| {
+        let status = machine.replica()?.status();
+        (status.role == Role::Leader).then_some((status.term, machine.id))
+    };
+    machines.iter().filter_map(leads).max().map(|(_, id)| id)
+}
+
+/// Cuts the power. `seed` decides which unsynced writes the disk keeps.
+pub(crate) fn switch_off(sim: &mut Sim<'_>, machine: &Machine, seed: u64) {
+    machine.forget_node();
+    sim.crash(host(machine.id));
+    machine.disk.crash(seed);
 }

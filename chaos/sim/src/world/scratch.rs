@@ -1,8 +1,7 @@
 //! A temporary directory for runs whose disks are real.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// On most machines these files are in memory. The runs test RocksDB, not the speed of a disk.
 const IN_MEMORY: &str = "/dev/shm";

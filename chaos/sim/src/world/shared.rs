@@ -1,10 +1,15 @@
-//! What the simulated client hosts share, and how they connect to the nodes.
+//! The record that all parts of a run with one cluster share, and how clients connect to its nodes.
 
-use super::leap::Leaps;
-use super::liar::Lies;
-use super::machine::{api, host};
-use super::network::{SimNetwork, Wires};
-use super::plan::Plan;
+use super::custody::Custody;
+use super::fast_forward::FastForward;
+use super::forgeries::Forgeries;
+use super::hosts::{api, host};
+use super::machine::Machine;
+use super::network::SimNetwork;
+use super::scratch::Scratch;
+use super::trace::Trace;
+use super::wires::Wires;
+use crate::plan::Plan;
 use conclave_checker::history::Recorder;
 use conclave_client::v1::BackupPiece;
 use conclave_client::{Client, ClientConfig};
@@ -18,21 +23,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+/// The only key whose policy deactivates old versions. The workload `lent_keys` has it, and the checks of a restore allow for it.
+pub(crate) const REWRAPPED_KEY: &str = "loans/own";
+
+/// Clones are the same record.
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) plan: Arc<Plan>,
+    /// In the order of their ids.
+    pub(crate) machines: Vec<Machine>,
     pub(crate) wires: Wires,
+    pub(crate) trace: Trace,
+    pub(crate) custody: Custody,
     pub(crate) recorder: Recorder,
     /// Set when custodians have unsealed a node and the usual roles are granted. Then clients begin.
     pub(crate) is_founded: Arc<AtomicBool>,
     pub(crate) is_over: Arc<AtomicBool>,
-    pub(crate) leaps: Arc<Leaps>,
+    pub(crate) fast_forward: Arc<FastForward>,
     /// Counts plaintexts, so that no two are equal.
     pub(crate) plaintexts: Arc<AtomicU64>,
     /// How many clients send their uses over a shared stream, and how many make single calls.
     pub(crate) clients: Arc<[AtomicU64; 2]>,
-    /// What the thief said in the name of nodes.
-    pub(crate) lies: Lies,
+    pub(crate) forgeries: Forgeries,
     /// By the committed log.
     pub(crate) members: Arc<Mutex<Members>>,
     pub(crate) backups: Arc<Mutex<Vec<Vec<BackupPiece>>>>,
@@ -42,14 +54,47 @@ pub(crate) struct Shared {
     pub(crate) unserved: Arc<Mutex<BTreeSet<u64>>>,
     /// Calls that a node has refused because its disk was nearly full.
     pub(crate) disk_refusals: Arc<AtomicU64>,
-}
-
-/// Simulated time since the run began.
-pub(crate) fn elapsed() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
+    seen: Arc<Mutex<BTreeMap<&'static str, u64>>>,
 }
 
 impl Shared {
+    /// With `scratch`, the disks run RocksDB there.
+    pub(crate) fn new(plan: &Arc<Plan>, trace: &Trace, scratch: Option<&Scratch>) -> Self {
+        // RocksDB gives its databases random names, which are in the files of a checkpoint.
+        let wires = Wires::new(plan, scratch.is_none());
+        let machines = (1..=plan.nodes).map(|id| Machine::new(plan, id, &wires, scratch));
+        let calls = trace.clone();
+        Self {
+            plan: Arc::clone(plan),
+            machines: machines.collect(),
+            wires,
+            trace: trace.clone(),
+            custody: Custody::default(),
+            recorder: Recorder::told_to(Arc::new(move |at, text| calls.line(at, text))),
+            is_founded: Arc::default(),
+            is_over: Arc::default(),
+            fast_forward: Arc::new(FastForward::new(plan.leaps.clone())),
+            plaintexts: Arc::default(),
+            clients: Arc::default(),
+            forgeries: Forgeries::default(),
+            members: Arc::default(),
+            backups: Arc::default(),
+            last_backup: Arc::default(),
+            unserved: Arc::default(),
+            disk_refusals: Arc::default(),
+            seen: Arc::default(),
+        }
+    }
+
+    /// Counts an event for the report.
+    pub(crate) fn count(&self, what: &'static str) {
+        *self.seen.lock().entry(what).or_default() += 1;
+    }
+
+    pub(crate) fn seen(&self) -> BTreeMap<&'static str, u64> {
+        self.seen.lock().clone()
+    }
+
     /// The machines of the members, with the ids of their nodes.
     pub(crate) fn seated(&self) -> BTreeMap<u64, NodeId> {
         let members = self.members.lock();

@@ -66,7 +66,7 @@ impl Trace {
     }
 }
 
-pub(super) fn describe(record: &AuditRecord) -> String {
+pub(crate) fn describe(record: &AuditRecord) -> String {
     let outcome = if record.reason.is_empty() {
         "allowed"
     } else {

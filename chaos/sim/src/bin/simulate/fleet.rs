@@ -3,8 +3,7 @@
 use crate::Options;
 use crate::summary::Summary;
 use anyhow::{Context as _, Result};
-use conclave_sim::report::Broken;
-use conclave_sim::{Report, process};
+use conclave_sim::{Broken, Report, process};
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;

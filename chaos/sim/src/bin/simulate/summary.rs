@@ -1,7 +1,6 @@
 //! Sums up the reports of many seeds for `simulate`.
 
 use conclave_sim::Report;
-use conclave_sim::faults::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -191,7 +190,7 @@ impl Summary {
         {
             return operations.collect();
         }
-        let kinds = FaultKind::ALL.iter().map(|kind| format!("{kind:?}"));
+        let kinds = conclave_sim::fault_names().map(str::to_owned);
         let missed_kinds = kinds.filter(|kind| !self.seeds_by_fault.contains_key(kind));
         let rare = RARE
             .iter()

@@ -1,96 +1,76 @@
-//! The kinds of faults that the nemesis can cause.
+//! The list of faults. Each is a file in this folder, with a type that implements [`Fault`] and `Default`.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FaultKind {
-    /// The power of one node fails for a moment.
-    CrashShort,
-    /// The power of one node fails for longer than an election takes.
-    CrashLong,
-    CrashAll,
-    CrashBetweenWrites,
-    CrashAtSnapshot,
-    CrashAtInstall,
-    /// The power of a node fails while it is being unsealed or holds the ceremony.
-    CrashAtCeremony,
-    /// A node shuts down in order, and starts again.
-    Stop,
-    /// Two nodes do not reach each other, while others reach both.
-    PartitionPair,
-    /// One node's messages to another node are lost, but not those in the other direction.
-    PartitionOneWay,
-    PartitionGroups,
-    IsolateNode,
-    IsolateLeader,
-    SlowLink,
-    LossyLink,
-    /// One node's messages are held in both directions and then arrive all at once, as if the node had paused.
-    Pause,
-    Reset,
-    /// A clock is wrong by up to `Plan::skew_max`.
-    ClockSkew,
-    /// A clock jumps forwards or backwards, and later back.
-    ClockJump,
-    /// One clock is wrong by years for a long time.
-    ClockFar,
-    SlowDisk,
-    FullDisk,
-    BrokenDisk,
-    /// Bytes at rest change.
-    Damage,
-    FailingHsm,
-    /// An HSM's session ends, and its keys are lost.
-    LostSession,
-    /// An HSM is disconnected for some time.
-    UnpluggedHsm,
-    TransferLeader,
-    Seal,
-    /// All connections are narrow, so that a snapshot takes long to arrive.
-    NarrowLinks,
-    /// While a snapshot arrives, connections are reset or one of the two nodes loses its power.
-    BreakTransfer,
-    /// Nobody can open a connection to the leader, but it can open connections to all others.
-    WallLeader,
-    /// What a node has sent on its open connections arrives seconds later. Often, its next process runs by then.
-    LateConnections,
-    /// No sync of one disk ends for many seconds.
-    HangingDisk,
+use super::Fault;
+
+pub(super) struct Kind {
+    /// That of the type. Traces and reports have it.
+    pub(super) name: &'static str,
+    pub(super) new: fn() -> Box<dyn Fault>,
 }
 
-impl FaultKind {
-    pub const ALL: [Self; 34] = [
-        Self::CrashShort,
-        Self::CrashLong,
-        Self::CrashAll,
-        Self::CrashBetweenWrites,
-        Self::CrashAtSnapshot,
-        Self::CrashAtInstall,
-        Self::CrashAtCeremony,
-        Self::Stop,
-        Self::PartitionPair,
-        Self::PartitionOneWay,
-        Self::PartitionGroups,
-        Self::IsolateNode,
-        Self::IsolateLeader,
-        Self::SlowLink,
-        Self::LossyLink,
-        Self::Pause,
-        Self::Reset,
-        Self::ClockSkew,
-        Self::ClockJump,
-        Self::ClockFar,
-        Self::SlowDisk,
-        Self::FullDisk,
-        Self::BrokenDisk,
-        Self::Damage,
-        Self::FailingHsm,
-        Self::LostSession,
-        Self::UnpluggedHsm,
-        Self::TransferLeader,
-        Self::Seal,
-        Self::NarrowLinks,
-        Self::BreakTransfer,
-        Self::WallLeader,
-        Self::LateConnections,
-        Self::HangingDisk,
-    ];
+/// Declares the modules of the faults, and lists them in `POOL` and `OPTIONAL`.
+macro_rules! faults {
+    (
+        pool: [$($file:ident::$fault:ident,)*]
+        optional: [$($(#[$when:meta])* $own_file:ident::$own:ident,)*]
+    ) => {
+        $(mod $file;)*
+        $($(#[$when])* mod $own_file;)*
+
+        pub(super) const POOL: &[Kind] = &[
+            $(Kind { name: stringify!($fault), new: || Box::<$file::$fault>::default() },)*
+        ];
+        pub(super) const OPTIONAL: &[Kind] = &[
+            $($(#[$when])* Kind { name: stringify!($own), new: || Box::<$own_file::$own>::default() },)*
+        ];
+    };
 }
+
+faults! {
+    // The plan shuffles these, and they share one schedule. Another line or another order here changes every seed.
+    pool: [
+        crash_short::CrashShort,
+        crash_long::CrashLong,
+        crash_all::CrashAll,
+        crash_between_writes::CrashBetweenWrites,
+        crash_at_snapshot::CrashAtSnapshot,
+        crash_at_install::CrashAtInstall,
+        crash_at_ceremony::CrashAtCeremony,
+        stop::Stop,
+        partition_pair::PartitionPair,
+        partition_one_way::PartitionOneWay,
+        partition_groups::PartitionGroups,
+        isolate_node::IsolateNode,
+        isolate_leader::IsolateLeader,
+        slow_link::SlowLink,
+        lossy_link::LossyLink,
+        pause::Pause,
+        reset::Reset,
+        clock_skew::ClockSkew,
+        clock_jump::ClockJump,
+        clock_far::ClockFar,
+        slow_disk::SlowDisk,
+        full_disk::FullDisk,
+        broken_disk::BrokenDisk,
+        damage::Damage,
+        failing_hsm::FailingHsm,
+        lost_session::LostSession,
+        unplugged_hsm::UnpluggedHsm,
+        transfer_leader::TransferLeader,
+        seal::Seal,
+        narrow_links::NarrowLinks,
+        break_transfer::BreakTransfer,
+        wall_leader::WallLeader,
+        late_connections::LateConnections,
+        hanging_disk::HangingDisk,
+    ]
+    // Add a new fault here. It gets a stream and a schedule of its own, and a third of the seeds. The other seeds replay as before.
+    optional: [
+        #[cfg(test)] slow_storage::SlowStorage,
+    ]
+}
+
+const _: () = assert!(
+    POOL.len() == 34,
+    "this changes every seed: put a new fault under `optional`"
+);

@@ -1,9 +1,9 @@
 //! Judges the logs, the states and the disks at the end of a run with regions.
 
-use super::keys::DESTROYED;
-use super::{HOME, STANDBY, Site, World};
 use crate::invariants::broken;
-use crate::machine::{Machine, state_rows};
+use crate::world::machine::{Machine, state_rows};
+use crate::world::regions::keys::DESTROYED;
+use crate::world::regions::{HOME, STANDBY, Site, World};
 use conclave_checker::invariants::Violation;
 use conclave_core::audit::details::RegionRoot;
 use conclave_core::{
@@ -14,7 +14,7 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 
 /// Whether each node of home has a root that covers all records of the region.
-pub(super) fn is_root_current(world: &World, region: usize) -> bool {
+pub(crate) fn is_root_current(world: &World, region: usize) -> bool {
     let site = &world.sites[region];
     let length = |machine: &Machine| {
         machine
@@ -35,7 +35,7 @@ pub(super) fn is_root_current(world: &World, region: usize) -> bool {
 }
 
 /// The material of the key that will be destroyed, as each region has wrapped it.
-pub(super) fn blobs(world: &World) -> Vec<Vec<u8>> {
+pub(crate) fn blobs(world: &World) -> Vec<Vec<u8>> {
     let name = KeyName::new(DESTROYED).expect("our own names are valid");
     let blob = |state: &State| {
         let key = state.keys().get(&name)?;
@@ -52,7 +52,7 @@ pub(super) fn blobs(world: &World) -> Vec<Vec<u8>> {
         .collect()
 }
 
-pub(super) fn check_erased(world: &World, blobs: &[Vec<u8>]) {
+pub(crate) fn check_erased(world: &World, blobs: &[Vec<u8>]) {
     for (site, blob) in world.sites[1..].iter().zip(blobs) {
         if let Some(place) = site.machines.iter().find_map(|it| it.disk.find(blob)) {
             let detail = format!(
@@ -65,7 +65,7 @@ pub(super) fn check_erased(world: &World, blobs: &[Vec<u8>]) {
 }
 
 /// P5: each use has a record where it was made, and each home's log has only true roots of the regions' logs.
-pub(super) fn check_logs(world: &World) -> Result<(), Violation> {
+pub(crate) fn check_logs(world: &World) -> Result<(), Violation> {
     let logs: Vec<_> = world.sites.iter().map(leaves).collect();
     let records = |site: usize| {
         logs[site]
@@ -131,7 +131,7 @@ fn uncovered<T>(detail: String) -> Result<T, Violation> {
     Err(broken("one_trail_covers_regions", "P5", detail))
 }
 
-pub(super) fn leaves(site: &Site) -> Vec<Vec<u8>> {
+pub(crate) fn leaves(site: &Site) -> Vec<Vec<u8>> {
     let replicas = site.machines.iter().filter_map(Machine::replica);
     let logs = replicas.filter_map(|it| it.audit_records(AuditSequence(0), usize::MAX).ok());
     let longest = logs.max_by_key(Vec::len).unwrap_or_default();

@@ -1,86 +1,16 @@
 //! Looks into the sites of a pair after every step: at most one is home, and it has all that was acknowledged.
 
-use super::pair::other;
-use super::{STANDBY, World};
 use crate::invariants::broken;
-use crate::machine::Machine;
-use crate::trace::describe;
+use crate::world::machine::Machine;
+use crate::world::regions::{STANDBY, World, other};
+use crate::world::trace::describe;
 use conclave_checker::invariants::Violation;
-use conclave_core::{AuditOperation as Op, AuditRecord, AuditSequence, KeyName, State};
+use conclave_core::{AuditOperation as Op, AuditRecord, AuditSequence, State};
 use conclave_raft::Replica;
 use prost::Message as _;
 use std::time::Duration;
 
-/// What the sites have committed, as far as any node has applied it.
-#[derive(Default)]
-pub(super) struct Roles {
-    /// The site that is home, or that was home last.
-    pub(super) home: usize,
-    /// From a takeover until the old home has heard of it.
-    pub(super) may_have_two_homes: bool,
-    /// A site has stepped down or up in this step.
-    pub(super) have_changed: bool,
-    is_home: [bool; 2],
-    /// The longest audit log that each site has had. A node with a shorter one lags.
-    records: [u64; 3],
-    acknowledged: Vec<KeyName>,
-    /// The keys that each site must have now, and why.
-    owed: [Vec<(KeyName, Debt)>; 2],
-}
-
-/// Why a site must have a key.
-#[derive(Clone, Copy)]
-pub(super) enum Debt {
-    IsHome,
-    SteppedUp,
-    HasAnswered,
-    IsSecondSite,
-}
-
-impl Debt {
-    /// The invariant, and its reason.
-    fn words(self) -> (&'static str, &'static str) {
-        match self {
-            Self::IsHome => ("pairs_have_one_home", "is home"),
-            Self::SteppedUp => ("switchovers_lose_nothing", "has become home"),
-            Self::HasAnswered => ("standbys_have_what_they_answer", "has answered the call"),
-            Self::IsSecondSite => ("new_keys_are_in_two_sites", "is the second site"),
-        }
-    }
-}
-
-impl Roles {
-    pub(super) fn acknowledge(&mut self, key: &KeyName) {
-        self.acknowledged.push(key.clone());
-        self.demand(self.home, key, Debt::IsHome);
-    }
-
-    pub(super) fn demand(&mut self, site: usize, key: &KeyName, why: Debt) {
-        self.owed[site].push((key.clone(), why));
-    }
-
-    pub(super) fn has_no_home(&self) -> bool {
-        self.is_home == [false; 2]
-    }
-
-    /// Returns whether the site has become home after the other one.
-    fn note_role(&mut self, site: usize, state: &State) -> bool {
-        let regions = state.regions();
-        let is_home =
-            regions.home().is_none_or(|it| it.has_taken_over) && regions.fence().is_none();
-        let was_home = std::mem::replace(&mut self.is_home[site], is_home);
-        self.have_changed |= is_home != was_home;
-        let is_new = is_home && !was_home && self.home != site;
-        if is_new {
-            self.home = site;
-            let all = self.acknowledged.iter();
-            self.owed[site].extend(all.map(|it| (it.clone(), Debt::SteppedUp)));
-        }
-        is_new
-    }
-}
-
-pub(super) fn check(world: &World, at: Duration) -> Result<(), Violation> {
+pub(crate) fn check(world: &World, at: Duration) -> Result<(), Violation> {
     world.roles.lock().have_changed = false;
     for (place, site) in world.sites.iter().enumerate() {
         let known = world.roles.lock().records[place];
@@ -105,7 +35,7 @@ pub(super) fn check(world: &World, at: Duration) -> Result<(), Violation> {
 }
 
 /// Whether a node of the first home knows that it has lost its keyrings.
-pub(super) fn has_heard_of_takeover(machine: &Machine) -> bool {
+pub(crate) fn has_heard_of_takeover(machine: &Machine) -> bool {
     let has_heard = |state: &State| {
         let regions = state.regions();
         regions.fence().is_some()
@@ -117,7 +47,7 @@ pub(super) fn has_heard_of_takeover(machine: &Machine) -> bool {
 }
 
 /// Writes into the trace what each site has committed about its links.
-pub(super) fn trace_links(world: &World, at: Duration) {
+pub(crate) fn trace_links(world: &World, at: Duration) {
     for site in &world.sites {
         let line = |text: String| world.trace.line(at, &format!("{} {text}", site.name));
         let trace = |state: &State| {

@@ -7,7 +7,7 @@ mod uses;
 
 pub(crate) use restore::Restores;
 
-use crate::invariants::broken;
+use super::broken;
 use conclave_checker::history::History;
 use conclave_checker::invariants::Violation;
 use conclave_core::{AuditOutcome, AuditRecord, State};

@@ -1,6 +1,6 @@
 //! The life of each version, and what a restore has made of it.
 
-use crate::lender::OWN_KEY;
+use crate::world::shared::REWRAPPED_KEY;
 use anyhow::{Result, anyhow};
 use conclave_checker::specs::Spec as _;
 use conclave_checker::specs::restore::{Event, Life, Restore};
@@ -74,7 +74,7 @@ impl Restores {
                 .by_id(id)
                 .zip(new.keys().by_id(id))
                 .ok_or_else(|| anyhow!("key {id} of the backup is gone"))?;
-            if was.info.state != KeyState::Destroyed && was.info.name.as_str() != OWN_KEY {
+            if was.info.state != KeyState::Destroyed && was.info.name.as_str() != REWRAPPED_KEY {
                 let event = Event::Restore {
                     versions: lives(is).collect(),
                     next: is.next_version().0,

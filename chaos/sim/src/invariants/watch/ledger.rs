@@ -2,7 +2,7 @@
 //! both.
 
 use crate::invariants::destroyed_is_erased::{Forgotten, Material};
-use crate::traces::Traces;
+use crate::invariants::traces_follow_the_specs::Traces;
 use bytes::Bytes;
 use conclave_core::audit::forgotten_by;
 use conclave_core::custody::HandoverStep;
@@ -20,27 +20,27 @@ use std::time::Duration;
 /// nearest copy.
 const COPY_EVERY: u64 = 200;
 
-pub struct Committed {
+pub(crate) struct Committed {
     /// As stored by the node that applied the entry first.
-    pub bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
     entry: LogEntry,
     /// When the simulator first saw a node that had applied the entry.
-    pub applied: Duration,
+    pub(crate) applied: Duration,
     /// The audit log after the entry.
-    pub audit: AuditTree,
+    pub(crate) audit: AuditTree,
 }
 
 #[derive(Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// From index 0 without gaps.
-    pub entries: Vec<Committed>,
+    pub(crate) entries: Vec<Committed>,
     reference: State,
     copies: BTreeMap<u64, State>,
     /// How often each rare event was seen.
-    pub seen: BTreeMap<&'static str, u64>,
+    pub(crate) seen: BTreeMap<&'static str, u64>,
     /// Wrapped key material that the cluster accepted.
-    pub materials: Vec<Material>,
-    pub forgotten: Vec<Forgotten>,
+    pub(crate) materials: Vec<Material>,
+    pub(crate) forgotten: Vec<Forgotten>,
     pub(crate) traces: Traces,
     /// Personal data by the row of its record, with the seed of the command that brought it in.
     personal: BTreeMap<Vec<u8>, [Vec<u8>; 2]>,
@@ -51,7 +51,7 @@ pub struct Ledger {
 }
 
 /// The first 8 bytes of an entry's SHA-256 hash.
-pub fn short_hash(bytes: &[u8]) -> u64 {
+pub(crate) fn short_hash(bytes: &[u8]) -> u64 {
     let digest: [u8; 32] = Sha256::digest(bytes).into();
     let (first, _) = digest.split_first_chunk::<8>().expect("32 bytes have 8");
     u64::from_be_bytes(*first)
@@ -124,12 +124,16 @@ fn materials(write: Write) -> Vec<Material> {
 }
 
 impl Ledger {
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         u64::try_from(self.entries.len()).expect("a count fits 64 bits")
     }
 
     /// Adds the next entry, and returns the audit records that it makes.
-    pub fn push(&mut self, bytes: Vec<u8>, applied: Duration) -> Result<Vec<AuditRecord>, String> {
+    pub(crate) fn push(
+        &mut self,
+        bytes: Vec<u8>,
+        applied: Duration,
+    ) -> Result<Vec<AuditRecord>, String> {
         let index = self.count();
         let entry = log_entry(&bytes)?;
         let found = entry.index;
@@ -156,7 +160,7 @@ impl Ledger {
             }
         }
         #[cfg(feature = "next-level")]
-        super::upgrade::check_old_nodes_can_read(&self.reference, command.as_deref())?;
+        crate::invariants::old_nodes_can_read::check(&self.reference, command.as_deref())?;
         let changes = self.reference.take_changes();
         self.follow_personal_data(index, &seed, &changes);
         let leaves = changes.into_iter();
@@ -339,12 +343,12 @@ impl Ledger {
                 .has_erased(NodeId(node), destroyed)
     }
 
-    pub(super) fn committed(&self) -> &State {
+    pub(crate) fn committed(&self) -> &State {
         &self.reference
     }
 
     /// Whether the cluster still has to destroy or erase something, or to rewrap data keys.
-    pub fn awaits_something(&self) -> bool {
+    pub(crate) fn awaits_something(&self) -> bool {
         let erases = |node: &NodeId| self.reference.erasures().due(*node).is_some();
         let open = self.reference.custodians().succession();
         if self.reference.keys().all_rewraps_left() > 0
@@ -378,7 +382,7 @@ impl Ledger {
 
 /// The expected state of one node, which follows the node through the ledger.
 #[derive(Default)]
-pub struct Shadow {
+pub(crate) struct Shadow {
     /// How many entries are applied.
     count: u64,
     state: State,
@@ -386,7 +390,7 @@ pub struct Shadow {
 
 impl Shadow {
     /// The state after entry `index`, which must be committed.
-    pub fn at(&mut self, ledger: &Ledger, index: u64) -> &State {
+    pub(crate) fn at(&mut self, ledger: &Ledger, index: u64) -> &State {
         let wanted = index + 1;
         if self.count > wanted || self.count + COPY_EVERY < wanted {
             (self.count, self.state) = ledger.near(wanted);

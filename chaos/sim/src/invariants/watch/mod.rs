@@ -1,18 +1,19 @@
-//! Looks into all nodes after every step, and checks the properties of `invariants::inside`.
+//! Looks into all nodes after every step, and gives each invariant what it needs.
 
-use super::ledger::{Ledger, Shadow, short_hash};
-use super::machine::{Machine, state_rows};
-use super::quorums::{Quorums, durable_vote, holds_durably};
-use super::trace::{Trace, describe};
-use crate::invariants::leader_ids_are_used_once::LeaderIdsAreUsedOnce;
-use crate::invariants::leaders_are_complete::LeadersAreComplete;
-use crate::invariants::logs_match::LogsMatch;
-use crate::invariants::node_ids_are_kept::NodeIdsAreKept;
-use crate::invariants::{
+pub(crate) mod ledger;
+mod quorums;
+
+use super::leader_ids_are_used_once::LeaderIdsAreUsedOnce;
+use super::leaders_are_complete::LeadersAreComplete;
+use super::logs_match::LogsMatch;
+use super::node_ids_are_kept::NodeIdsAreKept;
+use super::{
     broken, commits_are_on_a_quorum, disks_are_alike, keys_survive_handovers, lives_begin_durable,
     members_change_safely, secrets_stay_inside, states_are_equal, states_load_as_saved,
     tiles_are_durable, votes_are_on_a_quorum,
 };
+use crate::world::machine::{Machine, state_rows};
+use crate::world::trace::{Trace, describe};
 use conclave_checker::calls::worker::CANARY;
 use conclave_checker::invariants::Violation;
 use conclave_core::{NodeId, State};
@@ -20,6 +21,8 @@ use conclave_env::store::Write;
 use conclave_mem::Written;
 use conclave_raft::inspect::{LOG_TABLE, META_TABLE, log_entry};
 use conclave_raft::{Replica, ReplicaStatus, Role};
+use ledger::{Ledger, Shadow, short_hash};
+use quorums::{Quorums, durable_vote, holds_durably};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -60,15 +63,6 @@ pub(crate) struct Watch {
     ids: NodeIdsAreKept,
     quorums: Quorums,
     trace: Trace,
-}
-
-/// The node that leads the latest term, if there is one.
-pub(crate) fn leader(machines: &[Machine]) -> Option<u64> {
-    let leads = |machine: &Machine| {
-        let status = machine.replica()?.status();
-        (status.role == Role::Leader).then_some((status.term, machine.id))
-    };
-    machines.iter().filter_map(leads).max().map(|(_, id)| id)
 }
 
 fn index_of(key: &[u8]) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! Finds out which nodes hold a vote or an entry durably, and whether they are a quorum while the voters change.
 
-use super::machine::Machine;
+use crate::world::machine::Machine;
 use conclave_core::NodeId;
 use conclave_raft::inspect::{
     LOG_TABLE, LogContent, LogEntry, META_TABLE, PURGED_ROW, VOTE_ROW, purged_index, vote,

@@ -2,9 +2,10 @@
 //! node, and do what it asks for.
 
 use super::{Custodians, NAMES};
-use crate::shared::elapsed;
+use crate::world::time::elapsed;
 use conclave_checker::shares::{confirmation, submission};
-use conclave_client::v1::{self, HandoverKind};
+use conclave_client::v1;
+use conclave_client::v1::HandoverKind;
 use conclave_crypto::{ShareFile, decrypt_with};
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
@@ -44,9 +45,9 @@ impl Custodians {
             return Some(());
         }
         if !handover.drawn {
-            self.desk.0.lock().busy.push(node);
+            self.shared.custody.lock().busy.push(node);
             self.approve(node, &status, &handover.digest).await;
-            self.desk.0.lock().busy.clear();
+            self.shared.custody.lock().busy.clear();
             return Some(());
         }
         for name in those(|it| !it.confirmed) {
@@ -110,7 +111,7 @@ impl Custodians {
         status: &v1::CustodyStatus,
         digest: &[u8],
     ) -> Option<()> {
-        let mut shares = self.desk.shares_of(&status.set_id);
+        let mut shares = self.shared.custody.shares_of(&status.set_id);
         shares.shuffle(&mut self.rng);
         for share in shares.into_iter().take(status.threshold.try_into().ok()?) {
             let client = self.client(&share.custodian, node);
@@ -144,7 +145,7 @@ impl Custodians {
         let (set, count) = (file.set.set_id.0.to_vec(), file.set.count);
         let files = self.files.entry(set.clone()).or_default();
         if files.iter().all(|it| it.custodian != file.custodian) {
-            self.desk.0.lock().shares.push(submission(&file));
+            self.shared.custody.lock().shares.push(submission(&file));
             files.push(file);
             if files.len() == usize::from(count) {
                 self.note_secrets(&self.files[&set]);

@@ -1,18 +1,15 @@
 //! The simulated custodians, and the administrator who founds the cluster. They join, hold the ceremony, confirm their
 //! shares, seal nodes, and unseal every sealed node.
 
-mod desk;
 mod handovers;
 
-pub(crate) use desk::Desk;
-
-use super::plan::{Stream, rng};
 use super::prober::until_answered;
-use super::shared::{Shared, elapsed};
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use conclave_checker::history::Asked;
 use conclave_checker::shares::confirmation;
-use conclave_client::v1::{self, SealState};
-use conclave_client::{Client, ClientError};
+use conclave_client::v1::SealState;
+use conclave_client::{Client, ClientError, v1};
 use conclave_crypto::{ShareFile, decrypt_with, generate_identity, share};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, RngCore as _};
@@ -35,9 +32,8 @@ struct Set {
     is_tried: bool,
 }
 
-pub(crate) struct Custodians {
+struct Custodians {
     shared: Shared,
-    desk: Desk,
     rng: ChaCha8Rng,
     /// The identity file of each custodian. It has one identity for each attempt to join, because the answer to an
     /// attempt can be lost.
@@ -52,23 +48,22 @@ pub(crate) struct Custodians {
     has_unsealed: bool,
 }
 
-impl Custodians {
-    pub(crate) fn new(shared: Shared, desk: Desk) -> Self {
-        let rng = rng(shared.plan.seed, Stream::Custodians);
-        Self {
-            shared,
-            desk,
-            rng,
-            identities: BTreeMap::new(),
-            joined: BTreeSet::new(),
-            set: None,
-            files: BTreeMap::new(),
-            is_settled: false,
-            has_unsealed: false,
-        }
-    }
+pub(super) async fn run(shared: Shared, rng: ChaCha8Rng) {
+    let custodians = Custodians {
+        shared,
+        rng,
+        identities: BTreeMap::new(),
+        joined: BTreeSet::new(),
+        set: None,
+        files: BTreeMap::new(),
+        is_settled: false,
+        has_unsealed: false,
+    };
+    custodians.run().await;
+}
 
-    pub(crate) async fn run(mut self) {
+impl Custodians {
+    async fn run(mut self) {
         loop {
             self.round().await;
             let is_ready = self.is_settled && self.has_unsealed;
@@ -78,7 +73,7 @@ impl Custodians {
             if is_ready && self.shared.plan.has_handovers {
                 self.hand_over().await;
             }
-            let hurried = self.desk.0.lock().is_hurried;
+            let hurried = self.shared.custody.lock().is_hurried;
             let pause = if hurried {
                 200
             } else {
@@ -102,12 +97,12 @@ impl Custodians {
         }
         for node in self.shared.seated().into_keys() {
             let asked = {
-                let mut papers = self.desk.0.lock();
-                if papers.switched_off.contains(&node) {
+                let mut notes = self.shared.custody.lock();
+                if notes.switched_off.contains(&node) {
                     continue;
                 }
-                let place = papers.seals.iter().position(|it| *it == node);
-                place.map(|place| papers.seals.remove(place))
+                let place = notes.seals.iter().position(|it| *it == node);
+                place.map(|place| notes.seals.remove(place))
             };
             let client = self.client("admin", node);
             let status = client.custody_status(v1::CustodyStatusRequest {}).await;
@@ -116,7 +111,7 @@ impl Custodians {
                 SealState::Unsealed if asked.is_some() => self.seal(node).await,
                 SealState::Unsealed if status.needs_new_shares => self.unseal(node, &status).await,
                 SealState::Sealed if self.shared.plan.unseals_itself(&status.seal_reason) => {
-                    self.desk.count("node left to find its HSM");
+                    self.shared.count("node left to find its HSM");
                 }
                 SealState::Sealed => self.unseal(node, &status).await,
                 // A careless custodian.
@@ -162,7 +157,7 @@ impl Custodians {
             recipient,
             ..v1::JoinRequest::default()
         };
-        self.desk.count("custodian joins");
+        self.shared.count("custodian joins");
         self.client(name, node).custody_join(request).await.is_ok()
     }
 
@@ -175,10 +170,10 @@ impl Custodians {
         };
         let node = self.any_node();
         let client = self.client("admin", node);
-        self.desk.0.lock().busy = vec![node];
-        self.desk.count("ceremony");
+        self.shared.custody.lock().busy = vec![node];
+        self.shared.count("ceremony");
         let held = client.custody_init(request).await;
-        self.desk.0.lock().busy.clear();
+        self.shared.custody.lock().busy.clear();
         let Ok(held) = held else { return };
         let open = |name: &'static str| {
             let given = held.shares.iter().find(|it| it.custodian == name);
@@ -211,7 +206,7 @@ impl Custodians {
         for (name, request) in confirmations {
             for _ in 0..self.rng.random_range(1..=2) {
                 let node = self.any_node();
-                self.desk.count("custodian confirms");
+                self.shared.count("custodian confirms");
                 let client = self.client(name, node);
                 match client.custody_confirm(request.clone()).await {
                     Ok(answer) => {
@@ -228,7 +223,7 @@ impl Custodians {
             }
         }
         if is_void {
-            self.desk.count("ceremony held again");
+            self.shared.count("ceremony held again");
             self.set = None;
         }
     }
@@ -241,17 +236,15 @@ impl Custodians {
             .get(..usize::from(first.set.threshold))
             .unwrap_or_default();
         let root = share::combine(enough, &first.set).expect("fresh shares rebuild the root key");
-        let mut papers = self.desk.0.lock();
-        papers
-            .secrets
-            .push(("the root key", root.expose().to_vec()));
+        let mut notes = self.shared.custody.lock();
+        notes.secrets.push(("the root key", root.expose().to_vec()));
         for share in shares {
-            papers.secrets.push(("a share", share.expose().to_vec()));
+            notes.secrets.push(("a share", share.expose().to_vec()));
         }
     }
 
     async fn unseal(&mut self, node: u64, status: &v1::CustodyStatus) {
-        let mut shares = self.desk.shares_of(&status.set_id);
+        let mut shares = self.shared.custody.shares_of(&status.set_id);
         let threshold = usize::try_from(status.threshold).expect("a small number");
         // The answer to a later ceremony was lost, which `confirm` will notice.
         if shares.len() < threshold.max(2) {
@@ -264,25 +257,25 @@ impl Custodians {
         if self.rng.random_ratio(1, 4) {
             let again = shares[0].clone();
             shares.insert(1, again);
-            self.desk.count("share submitted twice");
+            self.shared.count("share submitted twice");
         }
         if self.rng.random_ratio(1, 8) {
             let mut forged = shares[shares.len() - 1].clone();
             forged.share[40] ^= 1;
             shares.insert(0, forged);
-            self.desk.count("forged share");
+            self.shared.count("forged share");
         }
-        self.desk.0.lock().busy.push(node);
+        self.shared.custody.lock().busy.push(node);
         let done = if self.rng.random_ratio(1, 3) {
-            self.desk.count("unseal race");
+            self.shared.count("unseal race");
             self.submit_at_once(node, shares).await
         } else {
             self.submit_in_turn(node, shares).await
         };
-        self.desk.0.lock().busy.retain(|it| *it != node);
+        self.shared.custody.lock().busy.retain(|it| *it != node);
         if done {
             self.has_unsealed = true;
-            self.desk.count("unseal");
+            self.shared.count("unseal");
         }
     }
 
@@ -308,11 +301,11 @@ impl Custodians {
                 // The other custodians do not try a node that does not answer.
                 return false;
             }
-            let hurried = self.desk.0.lock().is_hurried;
+            let hurried = self.shared.custody.lock().is_hurried;
             if !hurried && self.shared.plan.has_deaf_cancels() && self.rng.random_ratio(1, 3) {
                 self.cancel_at_deaf_node(&custodian, node).await;
             } else if !hurried && self.rng.random_ratio(1, 10) {
-                self.desk.count("unseal cancelled");
+                self.shared.count("unseal cancelled");
                 // Often too short to learn whether the attempt was cancelled.
                 let patience = Duration::from_millis(self.rng.random_range(20..=300));
                 let entropy = self.rng.next_u64();
@@ -325,8 +318,8 @@ impl Custodians {
 
     /// The cancellation is committed, but the node does not learn this before it gives up waiting.
     async fn cancel_at_deaf_node(&mut self, custodian: &str, node: u64) {
-        self.desk.count("unseal cancelled at a deaf node");
-        self.desk.0.lock().to_deafen = Some((node, DEAF));
+        self.shared.count("unseal cancelled at a deaf node");
+        self.shared.custody.lock().to_deafen = Some((node, DEAF));
         let client = self.client(custodian, node);
         let cancelling = client.cancel_unseal(v1::CancelRequest::default());
         // The node hears again when all faults end. A longer pause would count as time in which the cluster does not serve.
@@ -341,7 +334,7 @@ impl Custodians {
             ..v1::SealRequest::default()
         };
         if client.seal(request).await.is_ok() {
-            self.desk.count("sealed on request");
+            self.shared.count("sealed on request");
         }
     }
 

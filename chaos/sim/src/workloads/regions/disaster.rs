@@ -3,14 +3,18 @@
 
 use super::admin::Admin;
 use super::founding::{Cluster, follow, unseal, until_done};
-use super::keys::{self, DESTROYED, LATE, LEAKED, ROTATED, STEADY, UNSHARED, encrypt};
+use super::keys::encrypt;
 use super::parting::{Decision, forget, leave, link_again, take_over};
 use super::votes::require_signatures;
-use super::{HOME, World, opening, verdict};
-use crate::backup_jobs::{pieces, read_backup};
-use crate::machine::{Machine, api, host, peer};
+use super::{keys, opening};
+use crate::invariants::regions::logs_and_disks;
 use crate::plan::{HEALING, Stream, rng};
-use crate::shared::elapsed;
+use crate::workloads::backups::{pieces, read_backup};
+use crate::world::hosts::{api, host, peer};
+use crate::world::machine::Machine;
+use crate::world::regions::keys::{DESTROYED, LATE, LEAKED, ROTATED, STEADY, UNSHARED};
+use crate::world::regions::{HOME, World};
+use crate::world::time::elapsed;
 use anyhow::{Context as _, Result, ensure};
 use conclave_backup::{Trust, pieces_of_entries};
 use conclave_checker::requests;
@@ -189,7 +193,7 @@ impl<'a> Disaster<'a> {
             until_done(world, || encrypt(world, &app, REGION, ROTATED)).await;
         }
         // So that the log of home is complete.
-        while !verdict::is_root_current(world, REGION) {
+        while !logs_and_disks::is_root_current(world, REGION) {
             sleep(PAUSE).await;
         }
     }
@@ -236,7 +240,7 @@ impl<'a> Disaster<'a> {
     /// Nobody uses the site any more, so its log is complete.
     async fn lose_and_restore(&self) -> Result<()> {
         let (world, site, spare) = (self.world, &self.world.sites[self.site], &self.world.spare);
-        let leaves = verdict::leaves(site);
+        let leaves = logs_and_disks::leaves(site);
         let trust = trust_in(&site.machines, &leaves).context("no node can sign")?;
         world.notes.lock().lost = Some(self.site);
         let entries = (0..)

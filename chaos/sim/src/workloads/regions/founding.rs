@@ -1,11 +1,13 @@
 //! Holds the ceremony of each cluster, links the regions, and shares the keyrings. No fault begins before this is done.
 
 use super::admin::Admin;
-use super::keys::{KEYRINGS, KEYS, LEAKED, PORTAL_RULE, create};
+use super::keys::create;
 use super::votes::{approval, ceremony_requires_signatures, forge_approvals};
-use super::{HOME, STANDBY, World};
-use crate::machine::{Machine, web};
-use crate::shared::elapsed;
+use crate::world::hosts::web;
+use crate::world::machine::Machine;
+use crate::world::regions::keys::{KEYRINGS, KEYS, LEAKED, PORTAL_RULE};
+use crate::world::regions::{HOME, STANDBY, World};
+use crate::world::time::elapsed;
 use conclave_checker::shares::{confirmation, submission};
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::regions::{Decision, Trust};

@@ -1,8 +1,8 @@
 //! The custodians of two sites bring home's HSM KEK into the HSMs of a region.
 
-use super::World;
 use super::founding::{Cluster, until_done};
-use crate::machine::Machine;
+use crate::world::machine::Machine;
+use crate::world::regions::World;
 use conclave_checker::shares::submission;
 use conclave_client::v1;
 use conclave_core::Fingerprint;

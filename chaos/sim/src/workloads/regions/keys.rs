@@ -1,26 +1,13 @@
-//! The keys of a run with regions, their versions, and their use.
+//! Creates, rotates, imports and uses the keys of a run with regions.
 
-use super::World;
 use super::admin::Admin;
 use super::founding::until_done;
-use crate::imports::Import;
-use crate::machine::Order;
+use crate::world::orders::Order;
+use crate::world::orders::import::Import;
+use crate::world::regions::World;
+use crate::world::regions::keys::ROTATED;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::KeyName;
-
-pub(super) const KEYRINGS: [&str; 2] = ["cards", "mail"];
-pub(super) const KEYS: [&str; 5] = [SUSPENDED, ROTATED, DESTROYED, UNSHARED, STEADY];
-pub(super) const PORTAL_RULE: &str = "allow portal user on cards";
-pub(super) const DESTROYED: &str = "cards/destroyed";
-/// Nothing changes it before the disaster.
-pub(super) const STEADY: &str = "cards/steady";
-pub(super) const SUSPENDED: &str = "cards/suspended";
-pub(super) const ROTATED: &str = "cards/rotated";
-/// It is created after the last backup.
-pub(super) const LATE: &str = "cards/late";
-/// Nobody uses it. It is marked as compromised after the last backup.
-pub(super) const LEAKED: &str = "cards/leaked";
-pub(super) const UNSHARED: &str = "mail/first";
 
 pub(super) async fn encrypt(
     world: &World,

@@ -1,11 +1,7 @@
 //! Raises the levels in a run with regions and an upgrade. The admins do not follow the manual: they always try home first.
 
-use super::{HOME, World};
-use crate::invariants::broken;
-use crate::machine::Machine;
-use conclave_checker::invariants::Violation;
+use crate::world::regions::World;
 use conclave_client::v1;
-use conclave_core::State;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -35,21 +31,4 @@ pub(super) async fn raise(world: &World) {
         }
     }
     world.count("level raised with regions");
-}
-
-/// Home renews no lease of a region with a lower level. So home must be the last to rise.
-pub(super) fn check(world: &World) -> Result<(), Violation> {
-    if world.plan.upgrades.is_empty() {
-        return Ok(());
-    }
-    let levels = &mut world.notes.lock().levels;
-    for (highest, site) in levels.iter_mut().zip(&world.sites) {
-        let replicas = site.machines.iter().filter_map(Machine::replica);
-        *highest = replicas.fold(*highest, |max, it| max.max(it.with_state(State::level)));
-    }
-    if levels.iter().all(|level| *level >= levels[HOME]) {
-        return Ok(());
-    }
-    let detail = format!("home has risen above a region: the levels are {levels:?}");
-    Err(broken("home_rises_last", "P8", detail))
 }

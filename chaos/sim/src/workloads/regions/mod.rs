@@ -1,21 +1,36 @@
 //! What callers and the admin do in a run with regions, and what callers must never see.
 
-use super::admin::Admin;
-use super::disaster::Disaster;
-use super::founding::{found, share, until_done};
-use super::keys::{
-    self, DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED, encrypt,
+mod admin;
+mod disaster;
+mod founding;
+mod hsm;
+mod keys;
+mod levels;
+mod names;
+mod opening;
+pub(crate) mod pair;
+mod pair_keys;
+mod parting;
+mod takeover;
+mod votes;
+
+use crate::invariants::regions::logs_and_disks;
+use crate::plan::{A_DAY, Stream, rng};
+use crate::world::orders::Order;
+use crate::world::regions::keys::{
+    DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED,
 };
-use super::ledger::Ledger;
-use super::opening::is_passing;
-use super::{HOME, STANDBY, World, levels, names, pair, takeover, verdict};
-use crate::leap::A_DAY;
-use crate::machine::Order;
-use crate::plan::{Stream, rng};
-use crate::shared::elapsed;
+use crate::world::regions::{HOME, STANDBY, World};
+use crate::world::time::elapsed;
+use admin::Admin;
 use conclave_client::{Client, ClientError, v1};
 use conclave_crypto::ShareFile;
+use disaster::Disaster;
+use founding::{found, share, until_done};
 use futures::future::{join, join_all, join3, join5};
+use keys::encrypt;
+use opening::is_passing;
+use pair_keys::Ledger;
 use rand::Rng as _;
 use std::cell::Cell;
 use std::time::Duration;
@@ -38,7 +53,7 @@ enum Right {
 /// The number of the acknowledged revocation, until the admin begins to undo it.
 type Taken = Cell<Option<u64>>;
 
-pub(super) async fn run(world: &World) {
+pub(crate) async fn run(world: &World) {
     let shares = Box::pin(found(world)).await;
     if world.has_pair {
         Box::pin(run_with_pair(world, &shares)).await;
@@ -104,17 +119,17 @@ async fn judge(world: &World) -> Option<Vec<Vec<u8>>> {
             until_done(world, || encrypt(world, &app, site, key)).await;
         }
     }
-    let blobs = verdict::blobs(world);
+    let blobs = logs_and_disks::blobs(world);
     destroy(world).await;
-    verdict::check_erased(world, &blobs);
+    logs_and_disks::check_erased(world, &blobs);
     // Home's log takes a region's root at intervals.
     while !sites()
         .skip(1)
-        .all(|it| verdict::is_root_current(world, it))
+        .all(|it| logs_and_disks::is_root_current(world, it))
     {
         sleep(PAUSE).await;
     }
-    let checked = verdict::check_logs(world);
+    let checked = logs_and_disks::check_logs(world);
     let checked = checked.map_err(|it| world.notes.lock().violation = Some(it));
     checked.is_ok().then_some(blobs)
 }

@@ -1,7 +1,7 @@
 //! An id names one key, also at a node that lags while the key's name goes to another key.
 
 use super::founding::until_done;
-use super::{HOME, World};
+use crate::world::regions::{HOME, World};
 use conclave_checker::requests;
 use conclave_client::{Client, v1};
 use futures::future::{join, join_all};

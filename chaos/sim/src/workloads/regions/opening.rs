@@ -1,7 +1,7 @@
 //! P2: all that has opened, and that nobody meant to end, still opens after a takeover or a new link.
 
-use super::World;
-use super::keys::DESTROYED;
+use crate::world::regions::World;
+use crate::world::regions::keys::DESTROYED;
 use conclave_client::{Client, v1};
 use std::time::Duration;
 use tokio::time::sleep;

@@ -1,10 +1,10 @@
 //! Home and one region form a pair, and exchange their roles at random moments (docs/operate/switchover.md).
 
 use super::founding::{Cluster, note_failure, until_done};
-use super::{HOME, STANDBY, World};
-use crate::machine::web;
 use crate::plan::{Stream, rng};
-use crate::shared::elapsed;
+use crate::world::hosts::web;
+use crate::world::regions::{HOME, STANDBY, World, other};
+use crate::world::time::elapsed;
 use conclave_client::v1;
 use conclave_crypto::ShareFile;
 use rand::Rng as _;
@@ -80,7 +80,7 @@ pub(super) async fn settle(world: &World, home: usize) {
 }
 
 /// Writes into the trace what each node says about its links.
-pub(super) async fn trace_status(world: &World) {
+pub(crate) async fn trace_status(world: &World) {
     for machine in world.machines() {
         let admin = world.client("admin", slice::from_ref(machine), false);
         let admin = admin.with_deadline(PAUSE);
@@ -89,10 +89,6 @@ pub(super) async fn trace_status(world: &World) {
         let line = format!("node {} says {status:?}", machine.id);
         world.trace.line(elapsed(), &line);
     }
-}
-
-pub(super) fn other(site: usize) -> usize {
-    if site == HOME { STANDBY } else { HOME }
 }
 
 async fn status(world: &World) -> [v1::Pair; 2] {

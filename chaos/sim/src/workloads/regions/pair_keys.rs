@@ -3,11 +3,11 @@
 
 use super::admin::Admin;
 use super::founding::{Cluster, until_done};
+use super::hsm;
 use super::keys::encrypt;
-use super::pair::other;
-use super::roles::Debt;
-use super::{HOME, STANDBY, World, hsm};
 use crate::plan::{Stream, rng};
+use crate::world::regions::roles::Debt;
+use crate::world::regions::{HOME, STANDBY, World, other};
 use conclave_checker::requests;
 use conclave_client::v1;
 use conclave_core::KeyName;
@@ -30,7 +30,7 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn draw(seed: u64) -> Self {
-        let mut rng = rng(seed, Stream::Ledger);
+        let mut rng = rng(seed, Stream::PairKeys);
         Self {
             has_hsm_keys: rng.random_ratio(1, 3),
             needs_second_site: rng.random_ratio(1, 3),
@@ -55,7 +55,7 @@ impl Ledger {
 
     /// Creates key after key until the faults end.
     pub(super) async fn write(self, world: &World) {
-        let (admin, mut rng) = (Admin::new(world), rng(world.plan.seed, Stream::Ledger));
+        let (admin, mut rng) = (Admin::new(world), rng(world.plan.seed, Stream::PairKeys));
         let apps = [HOME, STANDBY].map(|it| world.caller("app", it));
         for number in (0_u64..).take_while(|_| !world.is_healed()) {
             sleep(Duration::from_millis(rng.random_range(KEYS_APART_MS))).await;

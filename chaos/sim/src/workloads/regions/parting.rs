@@ -1,7 +1,7 @@
 //! The procedures that end or renew a link, as docs/operate/a-lost-home.md has them.
 
-use super::World;
 use super::founding::{Cluster, link, share_all, until_done};
+use crate::world::regions::World;
 use conclave_client::v1;
 use conclave_core::{Fingerprint, regions};
 

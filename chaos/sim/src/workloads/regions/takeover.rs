@@ -3,12 +3,14 @@
 
 use super::admin::Admin;
 use super::founding::{Cluster, note_failure, until_done};
-use super::keys::{self, LATE, ROTATED, STEADY, UNSHARED, encrypt};
+use super::keys::encrypt;
 use super::parting::{link_again, take_over};
-use super::roles::has_heard_of_takeover;
-use super::{Cut, HOME, STANDBY, World, opening, pair};
+use super::{keys, opening, pair};
+use crate::invariants::regions::pairs_have_one_home::has_heard_of_takeover;
 use crate::plan::{Stream, rng};
-use crate::shared::elapsed;
+use crate::world::regions::keys::{LATE, ROTATED, STEADY, UNSHARED};
+use crate::world::regions::{Cut, HOME, STANDBY, World};
+use crate::world::time::elapsed;
 use conclave_checker::requests;
 use conclave_client::{ClientError, v1};
 use conclave_crypto::ShareFile;

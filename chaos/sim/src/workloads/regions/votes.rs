@@ -1,7 +1,8 @@
 //! The custodians' votes in a run with regions, and those of a thief who has the authority and one share.
 
-use super::World;
 use super::founding::{Cluster, until_done};
+use crate::world::machine::Machine;
+use crate::world::regions::World;
 use conclave_checker::shares::{signed_vote, submission, vote_with_share};
 use conclave_client::v1;
 use conclave_core::custody::require_signatures_digest;
@@ -60,10 +61,7 @@ impl Cluster<'_> {
     }
 
     fn level(&self) -> Level {
-        let replicas = self
-            .machines
-            .iter()
-            .filter_map(crate::machine::Machine::replica);
+        let replicas = self.machines.iter().filter_map(Machine::replica);
         replicas
             .map(|it| it.with_state(State::level))
             .min()

@@ -1,6 +1,6 @@
 //! Orders and reports for one copy in a cloud. No material is delivered, because that takes RSA, which no seed decides.
 
-use super::{Clerk, NAME};
+use super::{NAME, Tenant};
 use anyhow::{Context as _, Result};
 use conclave_checker::requests;
 use conclave_client::v1;
@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom as _;
 pub(super) const KEY: &str = "desk/abroad2";
 const TARGET: &str = "desk/cloud";
 
-impl Clerk {
+impl Tenant {
     pub(super) async fn work_on_a_copy(&mut self) -> Result<()> {
         use v1::WantedState::{Deleted, Disabled, Enabled};
         let client = self.client.clone();

@@ -1,14 +1,12 @@
-//! The simulated clerk. In a keyring of its own, it takes data keys through their lives, and orders copies for a cloud, whose bridge it
-//! also plays. It keeps passkeys for the console, and sometimes finds a node whose disk is nearly full.
+//! A tenant with a keyring of its own. It takes data keys through their states, and orders copies for a cloud, whose bridge it also
+//! plays. It keeps passkeys for the console, and sometimes finds a node whose disk is nearly full.
 
 mod clouds;
 mod passkeys;
 
-pub(crate) use passkeys::console;
-
-use super::machine::Machine;
-use super::plan::{Stream, rng};
-use super::shared::{Shared, elapsed};
+use crate::world::machine::Machine;
+use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use anyhow::{Context as _, Result};
 use conclave_checker::model::KEY_OF_LIVES;
 use conclave_checker::requests;
@@ -29,30 +27,27 @@ const DISK_BYTES: u64 = 1 << 30;
 const LAST_ROOM_BYTES: u64 = 4_000;
 const DATA_KEYS_MAX: usize = 4;
 
-struct Clerk {
+struct Tenant {
     shared: Shared,
-    machines: Vec<Machine>,
     rng: ChaCha8Rng,
     admin: Client,
     client: Client,
     data_keys: Vec<Vec<u8>>,
 }
 
-pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
-    if !shared.plan.has_clerk() {
+pub(super) async fn run(shared: Shared, mut rng: ChaCha8Rng) {
+    if !shared.plan.has_tenant() {
         return;
     }
-    for machine in &machines {
+    for machine in &shared.machines {
         set_free(machine, DISK_BYTES);
     }
-    let mut rng = rng(shared.plan.seed, Stream::Clerk);
     let [admin, client] =
         ["admin", NAME].map(|it| shared.client(it, rng.next_u64(), rng.next_u64(), DEADLINE));
     let mut rules = vec![format!("limit {NAME} encrypt 5/day on {}", clouds::KEY)];
     rules.extend(["bridge", "user", "admin"].map(|it| format!("allow {NAME} {it} on {KEYRING}")));
-    let mut clerk = Clerk {
+    let mut tenant = Tenant {
         shared: shared.clone(),
-        machines,
         rng,
         admin,
         client,
@@ -61,9 +56,9 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
     // The last turn must end before the cluster has to serve again.
     while elapsed() + 2 * DEADLINE < shared.plan.healing_from() {
         let is_founded = shared.is_founded.load(Ordering::Relaxed);
-        if let Some(_turn) = shared.leaps.turn().filter(|_| is_founded) {
+        if let Some(_turn) = shared.fast_forward.turn().filter(|_| is_founded) {
             if let Some(rule) = rules.last() {
-                if clerk
+                if tenant
                     .admin
                     .change_rules(requests::add_rule(rule))
                     .await
@@ -73,10 +68,10 @@ pub(super) async fn run(shared: Shared, machines: Vec<Machine>) {
                 }
             } else {
                 // The audit log says what was done.
-                drop(Box::pin(clerk.work()).await);
+                drop(Box::pin(tenant.work()).await);
             }
         }
-        sleep(Duration::from_millis(clerk.rng.random_range(20..400))).await;
+        sleep(Duration::from_millis(tenant.rng.random_range(20..400))).await;
     }
 }
 
@@ -87,7 +82,7 @@ fn set_free(machine: &Machine, free: u64) {
     });
 }
 
-impl Clerk {
+impl Tenant {
     async fn work(&mut self) -> Result<()> {
         match self.rng.random_range(0..40) {
             0 => self.meet_a_full_disk().await,
@@ -106,6 +101,7 @@ impl Clerk {
     fn machine(&mut self) -> Machine {
         let seated = self.shared.seated();
         let seated: Vec<_> = self
+            .shared
             .machines
             .iter()
             .filter(|it| seated.contains_key(&it.id))

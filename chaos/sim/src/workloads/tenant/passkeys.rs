@@ -1,33 +1,19 @@
 //! Adds, uses, renews and revokes a passkey, each time at some node's console.
 
-use super::{Clerk, DEADLINE, NAME};
-use crate::machine::host;
-use crate::network::SimNetwork;
+use super::{DEADLINE, NAME, Tenant};
+use crate::world::hosts::{CONSOLE_PORT, host};
+use crate::world::network::SimNetwork;
 use anyhow::Result;
 use conclave_checker::approver::Token;
 use conclave_client::v1;
 use conclave_core::sha256;
 use conclave_env::RemoteIdentity;
 use conclave_harness::{Browser, WebConnection};
-use conclave_server::config::Console;
 use rand::{Rng as _, RngCore as _};
 use std::sync::Arc;
 use tokio::time::timeout;
 
-const CONSOLE_PORT: u16 = 7400;
-
-/// The simulated hosts have no common domain. Our token signs for any.
-pub(crate) fn console(machine: u64) -> Console {
-    Console {
-        listen: format!("any:{CONSOLE_PORT}"),
-        public_port: None,
-        domain: host(machine),
-        cert: "unused".into(),
-        key: "unused".into(),
-    }
-}
-
-impl Clerk {
+impl Tenant {
     pub(super) async fn work_on_a_passkey(&mut self) -> Result<()> {
         let (token, client) = (
             Token::of(&self.rng.next_u64().to_string()),

@@ -1,7 +1,6 @@
 //! Does on a node what `CreateImportJob` and `ImportKey` do, but without RSA. No seed decides the RSA keys that a node makes, so a run
 //! with them would not replay.
 
-use crate::lender::MATERIAL;
 use anyhow::{Context as _, Result};
 use conclave_checker::model::LENDER;
 use conclave_core::{
@@ -13,9 +12,12 @@ use conclave_env::{Remote, RemoteIdentity};
 use conclave_server::{NodeContext, VersionPlace};
 use std::sync::Arc;
 
+/// The material of all lent keys. No disk may ever have it in clear.
+pub(crate) const MATERIAL: &[u8; 32] = b"the lender keeps these 32 bytes.";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Import {
-    /// The lender gives a lent key its material, until this date.
+    /// The owner gives a lent key its material, until this date.
     Loan(Option<TimeMs>),
     /// `admin` brings the next version.
     Version,
