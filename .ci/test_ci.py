@@ -1,4 +1,4 @@
-"""Tests that the build cache never changes a result, with a small cargo project, and that steps report what they did not run."""
+"""Tests that the build cache never changes a result, that steps report what they did not run, and that circles of imports are found."""
 
 import os
 import shutil
@@ -104,3 +104,46 @@ class Report(Case):
         self.assertNotIn("0 failed", self.step("false", status=1))
         self.assertIn("no root", self.step("echo", "SKIPPED: no root", status=1))
         self.assertIn("did not run", self.step("echo", self.SLOW, status=1, ALL_TESTS="yes"))
+
+
+class Circles(Case):
+    def circles(self, files, *, status, source="chaos/campaigns/toy/src"):
+        """Checks a package in which `high` uses `low`, and which has these files, too."""
+        clone = Path(tempfile.mkdtemp(dir=self.folder))
+        files = {"lib.rs": "pub use high::High;", "high.rs": "use crate::low::Low;", "low/mod.rs": ""} | files
+        for name, text in files.items():
+            (clone / source / name).parent.mkdir(parents=True, exist_ok=True)
+            (clone / source / name).write_text(text)
+        (clone / source.partition("/src")[0] / "Cargo.toml").write_text(MANIFEST)
+        self.call("git", "-C", clone, "init")
+        return self.call("env", "--chdir", clone, HERE / "circles", status=status)
+
+    def test_a_circle_is_named_in_each_kind_of_package(self):
+        for source in ("crates/toy/src", "chaos/sim/src", "chaos/campaigns/toy/src", "chaos/sim/src/bin/toy"):
+            with self.subTest(source):
+                said = self.circles({"low/mod.rs": "use crate::high::High;"}, status=1, source=source)
+                self.assertRegex(said, f"{source} import each other: (high -> low -> high|low -> high -> low)")
+
+    def test_no_way_to_write_an_import_hides_it(self):
+        for name, text in (
+            ("low/mod.rs", "use super::High;"),
+            ("low/mod.rs", "use crate::{other::{a::{b}, c}, high};"),
+            ("low/part.rs", "use super::super::high::High;"),
+            ("low/attestation.rs", "use crate::high::High;"),
+            ("low/part.rs", 'fn f() { get("https://node", crate::high::f()) }'),
+            ("low/part.rs", "#[cfg(test)]\nmod tests {\n}\nuse crate::High;"),
+        ):
+            with self.subTest(text):
+                self.circles({name: text}, status=1)
+
+    def test_a_circle_through_the_root_counts(self):
+        files = {"lib.rs": "pub struct Settings;\npub fn run() { high::run() }", "low/mod.rs": "use super::Settings;"}
+        self.assertIn("lib.rs", self.circles(files, status=1))
+
+    def test_comments_tests_and_neighbours_make_no_circle(self):
+        files = {
+            "low/mod.rs": "/// See [`crate::High`].\n#[cfg(test)]\nmod tests {\n    use crate::High;\n}",
+            "low/part.rs": "use super::high;\nuse crate::{other::{high}};",
+            "low/tests.rs": "use crate::High;",
+        }
+        self.circles(files, status=0)
