@@ -62,7 +62,8 @@ pub(crate) fn http_head(text: &[u8]) -> Option<Parts> {
 
 /// A path in a folder of this process.
 pub(crate) fn scratch(name: &str) -> PathBuf {
-    let folder = std::env::var_os("FUZZ_SCRATCH").expect("chaos/campaigns/fuzz/run makes the folder");
+    let folder =
+        std::env::var_os("FUZZ_SCRATCH").expect("chaos/campaigns/fuzz/run makes the folder");
     PathBuf::from(folder).join(name)
 }
 

@@ -33,7 +33,9 @@ static TARGET: LazyLock<fn(&[u8])> =
             "rules" => rules::run,
             "shares" => shares::run,
             "sigv4" => sigv4::run,
-            other => panic!("there is no target {other:?}: start this program with chaos/campaigns/fuzz/run"),
+            other => panic!(
+                "there is no target {other:?}: start this program with chaos/campaigns/fuzz/run"
+            ),
         },
     );
 
