@@ -184,6 +184,8 @@ tests: tested-programs
 
 format:
 	@$(STEP) format sh -c 'cargo fmt --all --check && cargo fmt --manifest-path crates/bridge/Cargo.toml --check'
+	@# `cargo fmt` does not see the modules that the simulator's lists declare.
+	@cd chaos/sim/src && rustfmt --check --edition 2024 faults/kinds/*.rs workloads/*.rs workloads/*/mod.rs
 
 # Only campaigns by hand build these features, so nothing else would notice that they no longer compile.
 clippy:
