@@ -1,14 +1,16 @@
-//! Reads the guides: the commands that they show, and what these print.
+//! Reads the guides and the tutorials: the commands that they show, and what these print.
 
 use anyhow::{Context as _, Result};
 use std::fs;
 use std::iter::Peekable;
 
-const DIR: &str = "../../docs/guides";
+const DOCS: &str = "../../docs";
 /// Begins each line of a block of code.
 const INDENT: &str = "    ";
 /// Begins each command. Blocks without a command are not run.
 const PROMPT: &str = "$ ";
+/// Ends a command whose input follows it, up to the line `EOF`.
+const HERE_DOCUMENT: &str = "<<'EOF'";
 
 /// A command, and its output according to the guide.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,9 +28,11 @@ impl Step {
     }
 }
 
-/// A page of `docs/guides`.
+/// A page of `docs/guides` or `docs/tutorials`.
 pub(crate) struct Guide {
-    /// The file name in `docs/guides`.
+    /// The folder in `docs`.
+    pub(crate) folder: &'static str,
+    /// The file name in that folder.
     pub(crate) file: String,
     pub(crate) text: String,
     pub(crate) steps: Vec<Step>,
@@ -37,19 +41,36 @@ pub(crate) struct Guide {
 impl Guide {
     pub(crate) fn all() -> Result<Vec<Self>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(DIR).context(DIR)? {
+        for entry in fs::read_dir(format!("{DOCS}/guides")).context("docs/guides")? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             if name.strip_suffix(".md").is_some() {
                 files.push(name);
             }
         }
         files.sort();
-        let read = |file: String| {
-            let text = fs::read_to_string(format!("{DIR}/{file}")).context(file.clone())?;
-            let steps = steps(&text);
-            Ok(Self { file, text, steps })
-        };
-        files.into_iter().map(read).collect()
+        let read = |file: &String| Self::read("guides", file);
+        files.iter().map(read).collect()
+    }
+
+    pub(crate) fn read(folder: &'static str, file: &str) -> Result<Self> {
+        let path = format!("{DOCS}/{folder}/{file}");
+        let text = fs::read_to_string(&path).context(path)?;
+        Ok(Self {
+            folder,
+            file: file.to_owned(),
+            steps: steps(&text),
+            text,
+        })
+    }
+
+    /// The same page with other text in its commands and their output.
+    pub(crate) fn replace(self, from: &str, to: &str) -> Self {
+        let text = self.text.replace(from, to);
+        Self {
+            steps: steps(&text),
+            text,
+            ..self
+        }
     }
 }
 
@@ -94,7 +115,8 @@ fn printed(steps: &mut [Step], line: &str) {
 /// Joins a command with the lines that continue it.
 fn whole<'a>(first: &str, lines: &mut Peekable<impl Iterator<Item = (usize, &'a str)>>) -> String {
     let mut command = first.to_owned();
-    while command.ends_with('\\')
+    let has_input = first.ends_with(HERE_DOCUMENT);
+    while (command.ends_with('\\') || has_input && !command.ends_with("\nEOF"))
         && let Some((_, more)) = lines.next()
     {
         command.push('\n');
@@ -139,5 +161,13 @@ end
         ];
         assert_eq!(steps(text), expected);
         assert!(expected[2].is_refused() && !expected[1].is_refused());
+    }
+
+    #[test]
+    fn a_here_document_belongs_to_its_command() {
+        let found = steps("    $ cat <<'EOF'\n    a\n\n        $ b\n    EOF\n    a\n");
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].command, "cat <<'EOF'\na\n\n    $ b\nEOF");
+        assert_eq!(found[0].expected, ["a"]);
     }
 }

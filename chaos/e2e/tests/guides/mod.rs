@@ -4,6 +4,7 @@
 mod guide;
 mod matching;
 mod shell;
+mod tutorials;
 
 use anyhow::{Result, ensure};
 use conclave_harness::{Cluster, Options, requests};

@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result};
 use conclave_harness::{Cluster, NODES, binary, prerequisite};
 use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 /// The principals behind `--profile` in the guides, as in `cluster/dev/lib.sh`. They have only the roles that `make up`
@@ -27,24 +27,30 @@ pub(crate) async fn follow(cluster: &Cluster, guide: &Guide) -> Result<Vec<Strin
     let (home, records) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let profiles = records.path().join("profiles.toml");
     write_profiles(cluster, &profiles)?;
-    fs::write(
-        records.path().join("script"),
-        script(guide, records.path())?,
-    )?;
     let run = shell(cluster, home.path(), records.path())?
         .env("CONCLAVE_CONFIG", profiles)
-        .arg(records.path().join("script"))
-        .output();
-    let ended = timeout(GUIDE_MAX, run).await;
+        .arg(write_script(guide, records.path())?)
+        .spawn()?;
+    compare(guide, run, &records, GUIDE_MAX).await
+}
+
+/// Waits for a shell that runs the script of [`write_script`], and returns every difference from what the guide says.
+pub(crate) async fn compare(
+    guide: &Guide,
+    shell: Child,
+    records: &TempDir,
+    limit: Duration,
+) -> Result<Vec<String>> {
+    let ended = timeout(limit, shell.wait_with_output()).await;
     let mut faults = Vec::new();
     for (number, step) in guide.steps.iter().enumerate() {
-        let Some((seen, code)) = record(&records, number)? else {
+        let Some((seen, code)) = record(records, number)? else {
             let why = match &ended {
                 Ok(output) => {
                     let said = output.as_ref().map_or(&b""[..], |it| &it.stderr);
                     String::from_utf8_lossy(said).into_owned()
                 }
-                Err(_) => format!("it did not end within {GUIDE_MAX:?}"),
+                Err(_) => format!("it did not end within {limit:?}"),
             };
             faults.push(report(guide, step, &why, "none"));
             break;
@@ -70,7 +76,7 @@ fn record(records: &TempDir, number: usize) -> Result<Option<(String, String)>> 
 }
 
 /// Sources each command from a file of its own, as if it were typed: variables that it sets stay set.
-fn script(guide: &Guide, records: &Path) -> Result<String> {
+pub(crate) fn write_script(guide: &Guide, records: &Path) -> Result<PathBuf> {
     let mut script = String::from(CARGO);
     for (number, step) in guide.steps.iter().enumerate() {
         let at = records.join(number.to_string()).display().to_string();
@@ -80,7 +86,25 @@ fn script(guide: &Guide, records: &Path) -> Result<String> {
             ". '{at}' >'{at}.seen' 2>&1 </dev/null\necho $? >'{at}.code.new'; mv '{at}.code.new' '{at}.code'"
         )?;
     }
-    Ok(script)
+    let path = records.join("script");
+    fs::write(&path, script)?;
+    Ok(path)
+}
+
+/// A shell with these folders as its `PATH`, and without the user's own settings.
+pub(crate) fn new_shell(home: &Path, path: &str) -> Command {
+    let mut shell = Command::new("bash");
+    shell
+        .env_clear()
+        .env("PATH", path)
+        .env("HOME", home)
+        .env("LC_ALL", "C.UTF-8")
+        .current_dir(home)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    shell
 }
 
 /// A shell as after `. cluster/dev/run/env`.
@@ -95,24 +119,15 @@ fn shell(cluster: &Cluster, home: &Path, target: &Path) -> Result<Command> {
     let path = std::env::var("PATH").unwrap_or_default();
     let endpoints: Vec<&str> = NODES.map(|id| layout.api(id)).collect();
     let web: Vec<&str> = NODES.map(|id| layout.web(id)).collect();
-    let mut shell = Command::new("bash");
+    let mut shell = new_shell(home, &format!("{}:{path}:{clients}", bin.display()));
     shell
-        .env_clear()
-        .env("PATH", format!("{}:{path}:{clients}", bin.display()))
         .env("EXAMPLES", bin.join("examples"))
         .env("CARGO_TARGET_DIR", target)
-        .env("HOME", home)
-        .env("LC_ALL", "C.UTF-8")
         .env("CONCLAVE_ENDPOINTS", endpoints.join(","))
         .env("CONCLAVE_WEB", web.join(","))
         .env("CONCLAVE_CA", layout.pki().ca())
         .env("CONCLAVE_CERT", admin.cert)
-        .env("CONCLAVE_CERT_KEY", admin.key)
-        .current_dir(home)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
+        .env("CONCLAVE_CERT_KEY", admin.key);
     Ok(shell)
 }
 
@@ -147,9 +162,9 @@ fn report(guide: &Guide, step: &Step, seen: &str, code: &str) -> String {
         }
         indented
     };
-    let (file, line) = (&guide.file, step.line);
+    let (folder, file, line) = (guide.folder, &guide.file, step.line);
     format!(
-        "docs/guides/{file}:{line}: $ {}\n  expected{}:\n{}  seen, exit code {code}:\n{}",
+        "docs/{folder}/{file}:{line}: $ {}\n  expected{}:\n{}  seen, exit code {code}:\n{}",
         step.command,
         if step.is_refused() {
             ", and to fail"
