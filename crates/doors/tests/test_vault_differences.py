@@ -24,7 +24,7 @@ import cluster
 PAGE = Path(__file__).resolve().parents[3] / "docs/reference/vault-differences.md"
 SECTION = "## Answers that differ\n"
 HEAD = """
-A test makes this section. It sends the same {count} requests to OpenBao {version} and to the door, with the same key material. They cover
+A test makes this section. It sends the same {count} requests to OpenBao {version} and to Conclave, with the same key material. They cover
 each path and parameter of OpenBao's own OpenAPI description. Apart from this page, and from the texts of errors, the answers are equal,
 and each side decrypts and verifies what the other has made.
 

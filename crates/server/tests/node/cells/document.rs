@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 const HEAD: &str = "\
-# Every cell
+# What each state allows
 
 This page shows a node's answer to each operation on each key in each state. A test (`crates/server/tests/node/cells.rs`) tries
 all combinations of operation, algorithm, protection, state of the key, state of the version and role. It compares the answers
