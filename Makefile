@@ -182,11 +182,8 @@ tests: tested-programs
 	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) reference scripts) || failed=1; \
 	wait $$! && exit $$failed
 
-# The simulator's lists declare these modules in a macro, where cargo fmt does not see them.
-LISTED := $(wildcard $(addprefix chaos/sim/src/,faults/kinds/*.rs workloads/*.rs workloads/*/mod.rs))
-
 format:
-	@$(STEP) format sh -c 'cargo fmt --all --check && cargo fmt --manifest-path crates/bridge/Cargo.toml --check && rustfmt --edition 2024 --check $(LISTED)'
+	@$(STEP) format sh -c 'cargo fmt --all --check && cargo fmt --manifest-path crates/bridge/Cargo.toml --check'
 	@# `cargo fmt` does not see the modules that the simulator's lists declare.
 	@cd chaos/sim/src && rustfmt --check --edition 2024 faults/kinds/*.rs workloads/*.rs workloads/*/mod.rs
 
