@@ -53,10 +53,15 @@ pub(crate) fn read(
     output: Output,
 ) -> Result<Option<Statements>, CliError> {
     let path = path_of(beside);
+    let shown = conclave_input::shown(&path);
     if !path.is_file() {
+        if has_place(beside) {
+            output.note(&format!(
+                "There is no {shown}, so nothing here says whether backups or disks still have the destroyed material. Ask for it."
+            ));
+        }
         return Ok(None);
     }
-    let shown = conclave_input::shown(&path);
     let file = File::open(&path).map_err(BackupError::at(path.display()))?;
     let signed = serde_json::from_reader(BufReader::new(file.take(BYTES_MAX as u64)));
     let all = signed

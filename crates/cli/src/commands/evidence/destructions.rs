@@ -48,6 +48,9 @@ impl Destructions {
         verifier_key: &str,
         output: Output,
     ) -> Result<Option<usize>, CliError> {
+        if self.0.is_empty() && !copies::path_of(pack).is_file() {
+            return Ok(None);
+        }
         let is_own = |record| self.0.contains_key(&record);
         let Some(all) = copies::read(pack, verifier_key, is_own, output)? else {
             return Ok(None);

@@ -239,7 +239,7 @@ fn summary_text(report: &Report) -> String {
         .lines
         .iter()
         .filter(|it| it.grade == Grade::Exception);
-    let exceptions = exceptions.map(|it| format!("exception: {} {}", it.id, it.asks));
+    let exceptions = exceptions.map(|it| format!("exception: {} {} (not shown)", it.id, it.asks));
     let lines = [
         format!("report:    {}, {}", report.title, report.period),
         format!("lines:     {}", report.summary()),
