@@ -156,8 +156,8 @@ async fn certificates_hold(cluster: &Cluster, admin: &Client) -> Result<()> {
         for node in NODES {
             ensure!(said.contains(&format!("by node {node}, ")), "{said}");
         }
-        std::fs::remove_file(format!("{path}.copies"))?;
-        let alone = String::from_utf8(cli.run(&verify).await?.must_succeed()?.stderr)?;
+        fs::remove_file(format!("{path}.copies"))?;
+        let alone = cli.run(&verify).await?.must_succeed()?.stderr;
         ensure!(alone.contains(".copies, so nothing here says"), "{alone}");
         let log = audit_log(admin).await?;
         let leaf = |record: &str| Some(hex::encode(&log.get(record.parse::<usize>().ok()?)?.leaf));
