@@ -82,8 +82,8 @@ impl Nemesis {
         let (shared, effects, schedules) = (&self.shared, &mut self.effects, &mut self.schedules);
         let mut target = Target {
             sim,
-            watch,
             shared,
+            watch,
             effects,
         };
         let mut upkeep = target.injector(UPKEEP, &mut schedules[0].streams);
@@ -131,8 +131,8 @@ impl Nemesis {
         let (shared, effects) = (&self.shared, &mut self.effects);
         let mut target = Target {
             sim,
-            watch,
             shared,
+            watch,
             effects,
         };
         let mut upkeep = target.injector(UPKEEP, &mut self.schedules[0].streams);

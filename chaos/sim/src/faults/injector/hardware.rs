@@ -14,7 +14,7 @@ impl Injector<'_> {
         self.machine(node).set_skew_ms(skew);
         let length = self.millis(500, longest_ms);
         self.undo_after(length, move |injector| {
-            injector.machine(node).set_skew_ms(0)
+            injector.machine(node).set_skew_ms(0);
         });
         self.took_effect(&format!("node {node} by {skew} ms"));
     }
@@ -26,7 +26,7 @@ impl Injector<'_> {
         self.machine(node).disk.fail_writes(Some(error));
         let length = self.millis(200, 6_000);
         self.undo_after(length, move |injector| {
-            injector.machine(node).disk.fail_writes(None)
+            injector.machine(node).disk.fail_writes(None);
         });
         self.took_effect(&format!("node {node}"));
     }

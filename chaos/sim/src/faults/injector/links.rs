@@ -37,7 +37,7 @@ impl Injector<'_> {
             return;
         };
         self.undo_after(length, move |injector| {
-            injector.effects.links.mend(injector.sim, fault)
+            injector.effects.links.mend(injector.sim, fault);
         });
         let names: Vec<_> = links
             .iter()

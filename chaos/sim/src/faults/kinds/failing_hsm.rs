@@ -16,7 +16,7 @@ impl Fault for FailingHsm {
         }));
         let length = injector.millis(100, 6_000);
         injector.undo_after(length, move |injector| {
-            injector.machine(node).hsm.fail(None)
+            injector.machine(node).hsm.fail(None);
         });
         injector.took_effect(&format!("node {node}"));
     }
