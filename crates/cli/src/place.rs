@@ -69,17 +69,24 @@ impl Place {
 
     /// A node without a name is called like the first label of its host, or else after its number.
     pub(crate) fn member(&self, number: u64) -> Member {
+        self.member_or(format!("node{number}"))
+    }
+
+    /// The same for a node that has no number yet. It is called after its IP address, so a repeated command finds the same node.
+    pub(crate) fn new_member(&self) -> Member {
+        let parts = self.host.split(['.', ':', '[', ']']);
+        let parts: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
+        self.member_or(format!("node-{}", parts.join("-")))
+    }
+
+    fn member_or(&self, fallback: String) -> Member {
         let member = Member::default().at(&self.addresses(None));
         let label = member
             .host()
             .and_then(|it| it.split('.').next())
             .map(str::to_owned);
         Member {
-            name: self
-                .name
-                .clone()
-                .or(label)
-                .unwrap_or_else(|| format!("node{number}")),
+            name: self.name.clone().or(label).unwrap_or(fallback),
             ..member
         }
     }
@@ -88,6 +95,14 @@ impl Place {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn new_nodes_at_different_ip_addresses_get_different_names() {
+        let name = |text| Place::parse(text).unwrap().new_member().name;
+        assert_eq!(name("10.0.0.4"), "node-10-0-0-4");
+        assert_eq!(name("[fd00::5]:8000"), "node-fd00-5");
+        assert_eq!(name("kms4.example.net"), "kms4");
+    }
 
     #[test]
     fn names_and_ports_have_defaults() {

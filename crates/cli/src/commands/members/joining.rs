@@ -47,7 +47,7 @@ impl Cluster<'_> {
         learner: bool,
         old: Option<&str>,
     ) -> Result<(), CliError> {
-        let (session, member) = (self.session, place.member(0));
+        let (session, member) = (self.session, place.new_member());
         let known = self.named(&member.name).filter(|it| {
             it.joined && it.api_address == member.api && Some(it.name.as_str()) != old
         });
