@@ -11,8 +11,8 @@ HEAD = """\
 **No hardware has run.** The second column says what did:
 
 - *real module*: a software token that others wrote.
-- *imitation*: SoftHSM within the limits, and at the speed, that a vendor documents. [Its file](../../chaos/e2e/hsm/devices/README.md) names the
-  sources, and what is not known. The real device may do more, or less.
+- *imitation*: SoftHSM within the limits, and at the speed, that a vendor documents. [Its file](../../chaos/e2e/hsm/devices/README.md) names
+  the sources, and what is not known. The real device may do more, or less.
 - *imitation, source read*: the same, and we have compared our calls with the source of the vendor's module.
 - *read only*: nothing. The row is what we expect from the module's source.
 
