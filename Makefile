@@ -230,6 +230,8 @@ test-simulation: tested-programs
 	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/sim/seeds.txt --every-operation
 	@$(STEP) replays $(PROGRAMS)/simulate --seeds $(if $(IS_SLOW_TOO),20,2) --from 1000 --minutes 1 --twice
 	@$(STEP) far-members $(PROGRAMS)/simulate --profile far --seeds $(if $(IS_SLOW_TOO),10,1) --from 1 --minutes 3
+	@# A node of the new home that lagged by two switchovers told the standby to erase its copy.
+	@$(STEP) pair-seed $(PROGRAMS)/simulate --profile pair --seed 8210154 --minutes 1
 ifdef IS_SLOW_TOO
 	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
 	@$(STEP) more-seeds $(PROGRAMS)/simulate --seeds 16 --from 100 --minutes 3

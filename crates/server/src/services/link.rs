@@ -134,25 +134,25 @@ impl LinkApi {
         self.rate.wait(request.link, Duration::MAX).await;
         let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
         context.signer(&replica, deadline).await?;
-        let moved = |state: &State| state.regions().moved(context.config.cluster, request);
-        if replica.with_state(moved).is_some() {
-            context.catch_up(&replica, deadline).await?;
-            let moved = replica.with_state(moved).ok_or(Refusal::Conflict)?;
-            return Ok(Reply {
-                updates: vec![Update::Moved(moved)],
-                ..Reply::default()
-            });
-        }
-        let is_known = |state: &State| {
-            state
-                .regions()
-                .link(request.link)
-                .is_none_or(|(_, it)| it.has_given_all(request))
+        // Both come from one state. A copy with the revisions of an earlier home would look like one from another link, and the region
+        // would erase it.
+        let judge = |state: &State| {
+            let regions = state.regions();
+            let link = regions.link(request.link);
+            let is_known = link.is_none_or(|(_, it)| it.has_given_all(request));
+            (regions.moved(context.config.cluster, request), is_known)
         };
-        if !replica.with_state(is_known) {
+        if !matches!(replica.with_state(judge), (None, true)) {
             context.catch_up(&replica, deadline).await?;
-            if !replica.with_state(is_known) {
-                return Err(Refusal::from(RegionRefusal::KeepsKeys).into());
+            match replica.with_state(judge) {
+                (Some(moved), _) => {
+                    return Ok(Reply {
+                        updates: vec![Update::Moved(moved)],
+                        ..Reply::default()
+                    });
+                }
+                (None, false) => return Err(Refusal::from(RegionRefusal::KeepsKeys).into()),
+                (None, true) => {}
             }
         }
 
