@@ -240,6 +240,8 @@ SIGNED_IN = *ENROLLED, sign_in
 SESSION = fact("the session works", lambda it: it.values["browser"].gets("/account"))
 CODE = fact("the code works", lambda it: it.values["browser"].gets("/enrol", code=it.values["code"]))
 PASSKEY = fact("there is a passkey", passkeys)
+# A credential can name any principal, so the role on one keyring is not enough.
+CLUSTER_ADMIN = "access add 'allow {ring}.person admin on *'"
 APPROVER = "access add 'enrol {ring}.person {passkey[fingerprint]} on {ring}'"
 STORE = module("C_CreateObject")
 TARGET = "cloud target add {ring}/aws --aws 123456789012/eu-central-1 --prefix {ring}- --without-approvals --trust-bridge"
@@ -287,10 +289,10 @@ SLOW_ROWS = [
         "/access/edit?keyring={ring}",
         lambda it: {"act": "apply", "revision": it["revision"], "rules": f"{it['rules']}\ndeny app encrypt on {it['ring']}"},
     ).after(read_rules),
-    form("create_credential", "/access/credentials", lambda it: {"principal": "app", "scope": it["ring"], "days": 90}).after(
-        "access add 'allow {ring}.person admin on *'"
+    form("create_credential", "/access/credentials", lambda it: {"principal": "app", "scope": it["ring"], "days": 90}).after(CLUSTER_ADMIN),
+    form("revoke_credential", "/access/credentials/revoke", lambda it: {"rule": it["credential"]}, ends=True).after(
+        CLUSTER_ADMIN, find_credential
     ),
-    form("revoke_credential", "/access/credentials/revoke", lambda it: {"rule": it["credential"]}, ends=True).after(find_credential),
     button("activate", "{ring}/new").after("key create {ring}/new --pre-active"),
     button("resume").after("key suspend {k}"),
     button("enable").after("key disable {k}"),
