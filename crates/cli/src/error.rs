@@ -262,7 +262,7 @@ impl CliError {
             Self::Client(error) => error.remedy(),
             Self::DataKeysLeft(_) => {
                 "see the states with `conclave key get`: the key and its primary version must be ACTIVE, and an older version must \
-                 be able to decrypt. Do not destroy these versions"
+                 be able to decrypt. Do not destroy these versions. In a region, home does the work: run this command at home"
             }
             Self::File { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => {
                 Self::BrokenPipe.remedy()
