@@ -199,7 +199,7 @@ class Scene:
                 facts |= {f"{it} primary version is at least {place}"} if version["number"] <= key["primary_version"] else set()
                 facts |= {f"{it} version {place} has data keys"} if version["data_keys"] and place > 1 else set()
         facts = facts.union(*(find(self) for find in self.more_settings))
-        return {re.sub(r"[\w+/=]{43,}|[0-9a-f-]{16,}", "ID", it.replace(self.ring, "RING")) for it in facts}
+        return {re.sub(r"[\w+/=]{43,}|[0-9a-f-]{16,}|(?<=until )\S+Z", "ID", it.replace(self.ring, "RING")) for it in facts}
 
     def uses(self, site: Site) -> set[str]:
         """What callers can do in a site. Each fact about old data has the word "opens"."""

@@ -14,7 +14,7 @@ import pkcs11_program
 from browser import Browser
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from harness import run
-from rows import GUEST, Row, command, write
+from rows import GUEST, Row, command, give_token, write
 from scenes import Scene
 from sites import Site
 
@@ -152,7 +152,7 @@ def passkeys(scene: Scene) -> list[dict]:
     return scene.home(f"console passkeys --principal {scene.ring}.person")["passkeys"]
 
 
-def form(name: str, path: str, fields, ends: bool = False) -> Row:
+def form(name: str, path: str, fields, ends: bool = False, read=lambda _: None) -> Row:
     """The field `once` names the copy of the page, so a form that is sent again must leave a new key alone."""
 
     def act(scene: Scene) -> None:
@@ -160,13 +160,14 @@ def form(name: str, path: str, fields, ends: bool = False) -> Row:
         # A restore ends all sessions.
         if not browser.gets("/account"):
             browser.sign_in()
+        read(scene)
         browser.send(path.format(**scene.values), scene.address("console"), once=scene.ring, **fields(scene.values))
 
     return Row(f"form {name}", act, SIGNED_IN, ends=ends, by_id=True)
 
 
-def button(act: str, key: str = "{k}") -> Row:
-    return form(f"change_key {act}", f"/key?name={key}", lambda _: {"act": act})
+def button(act: str, key: str = "{k}", ends: bool = False) -> Row:
+    return form(f"change_key {act}", f"/key?name={key}", lambda _: {"act": act}, ends)
 
 
 def read_rules(scene: Scene) -> None:
@@ -177,7 +178,7 @@ def read_rules(scene: Scene) -> None:
 
 def find_credential(scene: Scene) -> None:
     rules = scene.command("access list {ring}")["rules"]
-    scene.values["credential"] = next(it["text"] for it in rules if it["text"].startswith("credential app"))
+    scene.values["credential"] = next(it["text"] for it in rules if re.match(rf"credential app \w+ for {scene.ring} ", it["text"]))
 
 
 def sign_out(act: str) -> Row:
@@ -280,18 +281,21 @@ SLOW_ROWS = [
     sign_out("sign-out-everywhere"),
     button("rotate"),
     button("suspend"),
-    button("disable"),
+    button("disable", ends=True),
     form("change_key label", "/key?name={k}", lambda _: {"act": "label", "label": "team", "value": "cards"}),
     form("change_key schedule", "/key?name={k}", lambda _: {"act": "schedule", "days": 30}),
     form("create_key", "/keys/new", lambda it: {"name": f"{it['ring']}/new", "labels": "team=cards"}),
     form(
         "edit_rules",
         "/access/edit?keyring={ring}",
-        lambda it: {"act": "apply", "revision": it["revision"], "rules": f"{it['rules']}\ndeny app encrypt on {it['ring']}"},
-    ).after(read_rules),
+        lambda it: {"act": "apply", "revision": it["revision"], "rules": f"{it['rules']}\ndeny app decrypt on {it['ring']}"},
+        ends=True,
+        # Other scenes change the rules on `*`, which would outdate the page.
+        read=read_rules,
+    ),
     form("create_credential", "/access/credentials", lambda it: {"principal": "app", "scope": it["ring"], "days": 90}).after(CLUSTER_ADMIN),
     form("revoke_credential", "/access/credentials/revoke", lambda it: {"rule": it["credential"]}, ends=True).after(
-        CLUSTER_ADMIN, find_credential
+        CLUSTER_ADMIN, give_token, find_credential
     ),
     button("activate", "{ring}/new").after("key create {ring}/new --pre-active"),
     button("resume").after("key suspend {k}"),

@@ -22,6 +22,10 @@ from slow_rows import SLOW_ROWS
 
 CHOSEN = [it for it in ROWS + SLOW_ROWS * ALL_TESTS if re.search(os.environ.get("ROWS", ""), it.name)]
 ON_ALL_KEYRINGS = ("access credential create",)
+# A login works only in the site that has made it (docs/operate/switchover.md).
+LOGINS = ("vault LogIn", "vault Create a token")
+# These have a login, a session or a proposal of the old home, and the way back ends them (docs/operate/a-lost-home.md).
+LEFT_BEHIND = re.compile(r"approve$|proposal |login$|vault (LogIn|Create a token|Renew)|console |form ")
 
 
 @dataclass
@@ -116,12 +120,12 @@ class Crossings(unittest.TestCase):
         for it, facts in stage.facts(scenes).items():
             self.judge(it, facts, True)
 
-    def scenes_in_a_pair(self) -> tuple[Stage, Site, list[Scene]]:
+    def scenes_in_a_pair(self, fits=lambda row: not row.name.startswith("cloud ")) -> tuple[Stage, Site, list[Scene]]:
         self.cli = self.enterContext(dev_cluster())
         stage, twin = Stage(Site.of(self.cli)), Site.of(self.enterContext(dev_cluster()))
         stage.home.link("twin", twin)
         twin.pair_with(stage.home, home=stage.home)
-        scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends])
+        scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends and fits(it)])
         for it in scenes:
             it.with_approval("region share {ring} twin --lease 1h")
         return stage, twin, scenes
@@ -139,7 +143,8 @@ class Crossings(unittest.TestCase):
         for it, facts in stage.facts(scenes).items():
             self.judge(it, facts, True)
             with self.subTest(it.row.name):
-                self.assertEqual(it.uses(twin), it.uses(stage.home) - {"admin opens the data key"}, "the sites differ")
+                only_home = {"admin opens the data key"} | ({"holder opens other 1"} if it.row.name in LOGINS else set())
+                self.assertEqual(it.uses(twin), it.uses(stage.home) - only_home, "the sites differ")
 
     @slow
     def test_before_a_switchover_and_a_takeover(self):
@@ -152,12 +157,21 @@ class Crossings(unittest.TestCase):
         self.judge_both_sites(stage, twin, scenes)
         self.fence(stage.home, twin)
         go_back(stage.home, twin, {it.ring for it in scenes})
+        self.judge_both_sites(stage, twin, [it for it in scenes if not LEFT_BEHIND.match(it.row.name)])
+
+    @slow
+    def test_a_keyring_with_a_cloud_target_stops_a_switchover(self):
+        stage, twin, scenes = self.scenes_in_a_pair(lambda row: row.name.startswith("cloud push"))
+        for it in scenes:
+            self.assertTrue(it.act())
+            self.assertIn("cloud target", stage.home.refusal("region switch-over twin"))
         self.judge_both_sites(stage, twin, scenes)
 
     @slow
     def test_in_a_standby(self):
         """The standby passes a row on to home, or refuses it."""
-        stage, twin, scenes = self.scenes_in_a_pair()
+        # A switchover outdates the proposals that wait.
+        stage, twin, scenes = self.scenes_in_a_pair(lambda row: not row.name.startswith("cloud ") and not row.name.endswith("approve"))
         stage.home("region switch-over twin")
         refused = [it for it in scenes if not it.act()]
         twin("region switch-over main")
@@ -170,7 +184,7 @@ class Crossings(unittest.TestCase):
     @slow
     def test_in_a_fenced_home(self):
         """The way back would lose what a fenced home acknowledges. It may change only its rules on `*`, which the manual says to repeat."""
-        stage, twin, scenes = self.scenes_in_a_pair()
+        stage, twin, scenes = self.scenes_in_a_pair(lambda row: not row.name.startswith("cloud ") and not LEFT_BEHIND.match(row.name))
         self.fence(stage.home, twin)
         to_repeat = [it for it in scenes if not it.act(timeout="2s") or it.row.name.startswith(ON_ALL_KEYRINGS)]
         go_back(stage.home, twin, {it.ring for it in scenes})
