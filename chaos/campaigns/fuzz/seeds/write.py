@@ -39,6 +39,7 @@ CONVERSIONS = {
     "request.pem": "req -new -key app.key -subj /CN=app",
     "revoked.pem": "ca -gencrl -config ca.cnf -name ca -cert ca.pem -keyfile ca.key -md sha256 -crldays 1",
     "chain.p7": "crl2pkcs7 -nocrl -certfile ca.pem -certfile app.pem -outform DER",
+    "streamed.p7": "cms -sign -stream -nodetach -in ca.cnf -signer app.pem -inkey app.key -outform DER",
     "plain.p12": "pkcs12 -export -in app.pem -inkey app.key -passout pass: -nomac -keypbe NONE -certpbe NONE",
     "locked.p12": "pkcs12 -export -nocerts -inkey app.key -passout pass: -iter 1",
     "without-mac.p12": "pkcs12 -export -nocerts -inkey app.key -passout pass: -iter 1 -nomac",
@@ -95,6 +96,12 @@ def rules() -> Seeds:
     yield f"credential ann {0:032} for a until 2027-03-01T12:00:00Z".encode()
     yield f"revoke certificate {0:064}".encode()
     yield b'deny * decrypt on a when context."a b" = "c""d" and source in fe80::/10'
+
+
+def manifests() -> Seeds:
+    blocks = re.findall(r"(?s)```toml\n(.*?)```", text_of("docs/**/*.md"))
+    yield from (block.encode() for block in blocks if "[keys." in block)
+    yield b'[keys."a/b"]\nprotection = "hsm"\nexportable = false\nrotate_every = "never"\nlabels = { a = "b" }\n[aliases]\n"a/c" = "a/b"'
 
 
 def sigv4() -> Seeds:
@@ -199,6 +206,12 @@ def proofs() -> Seeds:
         yield from (b"e\3" + edit, b"k" + edit, b"p" + struct.pack("<QQ", 3, 7) + edit)
 
 
+def successions() -> Seeds:
+    for edit in EDITS:
+        yield from (edit, parts(b"", edit))
+    yield parts(b"", b"", b"conclave-handover/1\nfrom 2\nto 3\nresult 0\naudit-key log\nthreshold 2\n")
+
+
 def files() -> Seeds:
     names = [*CONVERSIONS, "app.key", "ca.pem", "ann.ssh", "ann.ssh.pub", "issuer.json", "alice.identity", "alice.share", "token"]
     point = dict.fromkeys("xyd", b64(b"\1" * 32))
@@ -210,12 +223,19 @@ def files() -> Seeds:
         {"kty": "oct", "k": "AQAB"},
     ]
     joined = stored()["ca.pem"] + stored()["certificate.der"]
-    for data in [*(stored()[name] for name in names), *(json.dumps(key).encode() for key in keys), joined]:
+    without_length = b"\x30\x80" + stored()["plain.p12"][4:] + bytes(2)
+    for data in [*(stored()[name] for name in names), *(json.dumps(key).encode() for key in keys), joined, without_length]:
         yield from (b"o" + bytes([reader]) + data for reader in range(6))
         yield from (b"m\0" + data, b"m\2" + base64.encodebytes(data))
     blocks = {"trusted.pem": b"\2\2", "revoked.pem": b"\3\0", "request.pem": b"\4\0"}
     for name, start in (blocks | dict.fromkeys(["ann.ssh", "app.ssh", "cloud.ssh"], b"\0\1")).items():
         yield b"a" + start + base64.b64decode(stored()[name].split(b"-----")[2])
+    offer = b64(bytes(range(20)))
+    yield f"fHello\r\n> conclave-region-offer:{offer[:9]}=\r\n> {offer[9:]}\r\nBye".encode()
+    for kind, use in (0, "sig"), (1, "jwt-svid"), (1, "x509-svid"):
+        public = [{"kid": "k", "use": use, "x5c": ["AQAB"]} | key | {"d": None, "k": None} for key in keys]
+        yield b"j" + bytes([kind]) + json.dumps({"keys": public}).encode()
+    yield b"j\0" + stored()["issuer.json"]
     yield b"n" + parts(b"3233", b"17", b"413", b"61", b"53")
     for text in "> one\r\n\r\n  zwölf\rthree\n", b64(bytes(range(20))), bytes(range(20)).hex():
         yield from (b"t\x08" + text.encode(charset) for charset in ("utf-8", "utf-16", "utf-16-be"))
@@ -225,6 +245,7 @@ def files() -> Seeds:
 TARGETS: dict[Callable[[], Seeds], list[str]] = {
     kmip: ["doors/kmip/src/**/*"],
     rules: ["core/src/rules/*"],
+    manifests: ["manifest/src/parse", "types/src/algorithm", "core/src/rules/*"],
     sigv4: ["doors/aws/src/signature"],
     doors: ["doors/a*/src/**/*", "doors/vault/src/*", "doors/kit/src/**/*"],
     messages: [],
@@ -232,6 +253,7 @@ TARGETS: dict[Callable[[], Seeds], list[str]] = {
     backups: ["record/src/**/*", "core/src/rows"],
     journal: [],
     proofs: ["client/src/proof", "crypto/src/audit"],
+    successions: ["crypto/src/succession"],
     files: ["input/src/*"],
 }
 

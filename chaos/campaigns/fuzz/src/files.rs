@@ -5,10 +5,12 @@ use crate::input::{choose, parts};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_input::encoded::Decoder;
+use conclave_input::key_set::{self, IssuerKey};
 use conclave_input::text::tidy;
 use conclave_input::{Encoding, Input, InputError, Kind, Lines, Material, has_private_key};
 use std::io::Read as _;
 
+const OFFER_BYTES: usize = 20;
 const LABELS: [&str; 4] = [
     "PRIVATE KEY",
     "OPENSSH PRIVATE KEY",
@@ -64,6 +66,18 @@ pub(crate) fn run(input: &[u8]) {
                 .flatten()
             {
                 assert_eq!(file(&key).private_key(), Ok(key));
+            }
+        }
+        [b'f', mail @ ..] => {
+            let offer = |bytes| file(bytes).offer(|it| it.len() == OFFER_BYTES);
+            if let Ok(found) = offer(mail) {
+                assert_eq!(offer(found.as_bytes()).as_ref(), Ok(&found));
+            }
+        }
+        [b'j', kind, json @ ..] => {
+            let keys = key_set::read(&String::from_utf8_lossy(json), kind % 2 == 1);
+            for sentence in keys.iter().flatten().map(IssuerKey::left_out) {
+                assert!(!sentence.contains(char::is_control), "{sentence:?}");
             }
         }
         [b't', cut, bytes @ ..] => {

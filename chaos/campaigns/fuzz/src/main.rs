@@ -10,12 +10,14 @@ mod files;
 mod input;
 mod journal;
 mod kmip;
+mod manifests;
 mod messages;
 mod node;
 mod proofs;
 mod rules;
 mod shares;
 mod sigv4;
+mod successions;
 
 use libfuzzer_sys::{fuzz_crossover, fuzz_mutator, fuzz_target, fuzzer_mutate};
 use std::sync::LazyLock;
@@ -28,11 +30,13 @@ static TARGET: LazyLock<fn(&[u8])> =
             "files" => files::run,
             "journal" => journal::run,
             "kmip" => kmip::run,
+            "manifests" => manifests::run,
             "messages" => messages::run,
             "proofs" => proofs::run,
             "rules" => rules::run,
             "shares" => shares::run,
             "sigv4" => sigv4::run,
+            "successions" => successions::run,
             other => panic!(
                 "there is no target {other:?}: start this program with chaos/campaigns/fuzz/run"
             ),
