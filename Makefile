@@ -148,8 +148,9 @@ lint: prerequisites format clippy ## Format, clippy, the linters of the scripts,
 	@$(STEP) layers .ci/layers
 	@$(STEP) light-client .ci/light-client
 
-rolling-upgrade: prerequisites node ## Upgrades three nodes under load from the last release to this version. Needs root.
+rolling-upgrade: prerequisites node ## Upgrades a cluster, and a home with its region, under load from the last release. Needs root.
 	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
+	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) chaos/harness/run releases rolling
 
 mixed-regions: prerequisites node ## Links a region of 0.2.0 to a home of this version, and the other way round.
 	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) ALL_TESTS=yes chaos/harness/run releases test_mixed
