@@ -45,6 +45,15 @@ impl Call<'_> {
             preview.add.is_empty() && preview.remove.is_empty(),
         );
         let is_stale = self.fields.get("revision") != present.revision.to_string();
+        if is_empty {
+            // An earlier attempt may have made the change, and a region may still lack it.
+            ask!(self.access.list_rules(v1::ListRulesRequest {
+                keyring: present.keyring.clone(),
+                page_size: 1,
+                wait_for_regions: true,
+                ..Default::default()
+            }))?;
+        }
         if applies && is_empty {
             return Ok(reply::see_other(&next));
         }
