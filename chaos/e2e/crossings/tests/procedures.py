@@ -20,7 +20,7 @@ class Row:
     holds: Callable
     who: str = "admin"
     at: str = "home"
-    # The site in which its purpose is that old data no longer opens.
+    # The sites in which its purpose is that old data no longer opens, with spaces between them.
     ends: str = ""
     # It may fail while a region has a lease and cannot be reached. The region then comes back, so this row must be the last one.
     waits: bool = False
@@ -277,6 +277,11 @@ def fence_home(estate: Estate) -> None:
     assert not estate.opened("home"), "a fenced home serves"
 
 
+def is_sealed(estate: Estate) -> bool:
+    """A standby stops when it finds home sealed. A silent region serves until its lease ends, as the command says."""
+    return not estate.opened("home") and ("twin" not in estate.running or until(lambda: not estate.opened("twin"), "the standby stops"))
+
+
 def is_whole_again(estate: Estate) -> bool:
     return estate["twin"].is_home_of(estate.home) and estate.opens("twin") and estate.opens("home")
 
@@ -443,8 +448,7 @@ CUSTODY = [
         [
             Row("custody lost carol", lambda it: custodian(it, "carol")["lost"]),
             Row(f"custody rehearse {files('carol')}", lambda it: not custodian(it, "carol")["lost"], "carol"),
-            # A silent region serves until its lease ends, as the command says.
-            Row("custody seal --all --reason drill", lambda it: not it.opened("home"), ends="home"),
+            Row("custody seal --all --reason drill", is_sealed, ends="home twin"),
             do(f"custody unseal {files('carol')}", "carol"),
             Row("custody cancel", lambda it: not custody(it)["submitted_by"]),
             *unseal(lambda it: it.opens("home")),

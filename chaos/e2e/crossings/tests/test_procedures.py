@@ -6,7 +6,7 @@ import re
 import unittest
 
 from estates import Estate
-from harness import slow, until
+from harness import Failed, slow, until
 from procedures import PAIRS, PROCEDURES, TO_HOME, TO_TWIN, Procedure, Row, rotate
 
 CHOSEN = [it for it in PROCEDURES if any(re.search(os.environ.get("ROWS", ""), row.name) for row in it.rows)]
@@ -27,7 +27,7 @@ class Procedures(unittest.TestCase):
         for step in procedure.steps:
             opened = self.opened()
             if isinstance(step, Row):
-                opened.pop(step.ends, None)
+                opened = {site: old for site, old in opened.items() if site not in step.ends.split()}
                 cross(step)
             else:
                 step(self.estate)
@@ -92,10 +92,22 @@ class Procedures(unittest.TestCase):
         self.each((it for it in CHOSEN if it.has_home), situation)
 
     def test_in_a_pair_which_then_switches_over_and_back(self):
+        def switch(row: Row) -> None:
+            """Home refuses until a region has reported that it has erased what it has lost."""
+            until(lambda: self.estate.act(row) or "has not erased" not in str(self.estate.said), lambda: str(self.estate.said), pause_s=0.5)
+            self.assertNotIsInstance(self.estate.said, Failed)
+            self.check_effect(row)
+
         def situation(procedure: Procedure) -> None:
             self.estate.add_standby()
             self.follow(procedure, self.succeed)
-            self.follow(Procedure("switch", [TO_TWIN, rotate("twin"), TO_HOME, rotate("home")]), self.succeed)
+            self.follow(Procedure("switch", [TO_TWIN, rotate("twin")]), switch)
+            if procedure.name == "leave":
+                # Home has not removed this region, and takes it for silent.
+                self.assertFalse(self.estate.act(TO_HOME))
+                self.assertIn("region eu has not caught up", str(self.estate.said))
+            else:
+                self.follow(Procedure("switch back", [TO_HOME, rotate("home")]), switch)
 
         self.each((it for it in CHOSEN if it.has_home and it not in PAIRS), situation)
 
