@@ -2,11 +2,13 @@
 
 import os
 import re
+import shutil
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
-from harness import PROGRAMS, ROOT, Process, prerequisite, run, slow
+from harness import PROGRAMS, ROOT, TARGET, Process, prerequisite, run, slow
 from test_aws_clients import JAVASCRIPT_SDK
 
 PAGE = (ROOT / "docs/guides/first-encrypt.md").read_text()
@@ -35,6 +37,27 @@ class FirstEncrypt(unittest.TestCase):
         _, code = (ROOT / "crates/client/examples/first_encrypt.rs").read_text().split(")]\n\n", 1)
         self.assertEqual(block("Rust", "rust"), code)
         self.assertEqual(self.shell(f"'{PROGRAMS}/examples/first_encrypt'"), "hello\n")
+
+    @slow
+    def test_rust_without_the_default_features(self) -> None:
+        """In a project of its own, because our workspace switches all features on."""
+        project, target = self.folder / "first", TARGET / "light-client"
+
+        def cargo(line: str, folder: Path = project) -> None:
+            subprocess.run(["cargo", "--quiet", *line.split()], cwd=folder, env=os.environ | {"CARGO_TARGET_DIR": str(target)}, check=True)
+
+        cargo("new first --vcs none", self.folder)
+        shutil.copy(ROOT / "Cargo.lock", project)
+        cargo(f"add conclave-client --path {ROOT}/crates/client --no-default-features")
+        cargo("add tokio --features macros,rt-multi-thread")
+        (project / "src/main.rs").write_text(block("Rust", "rust"))
+        cargo("build --config profile.dev.debug=false")
+        self.assertEqual(self.shell(f"'{target}/debug/first'"), "hello\n")
+        for convert, refused in [
+            ('pkcs12 -export -in "$CONCLAVE_CERT" -inkey "$CONCLAVE_CERT_KEY" -passout pass:', "a PKCS#12 file in this build"),
+            ('pkcs8 -topk8 -in "$CONCLAVE_CERT_KEY" -passout pass:secret', "a key with a passphrase in this build"),
+        ]:
+            self.assertIn(refused, self.shell(f"openssl {convert} -out key; ! CONCLAVE_CERT_KEY=key '{target}/debug/first' 2>&1"))
 
     def test_curl(self) -> None:
         self.assertEqual(self.shell(block("curl", "sh")), "hello\n")
