@@ -22,7 +22,7 @@ A test (`chaos/e2e/hsm/test_devices.py`) runs one node on each token, with `hsm.
 test rewrites this page. `make test` runs it on SoftHSM, and `make test-all` on the other tokens.
 The row of openCryptoki needs root, and comes from `chaos/harness/run opencryptoki`.
 
-| device | what ran | start | ceremony | restart without custodians | SOFTWARE keys | HSM keys | TLS key | seal |
+| device | what ran | start | ceremony | restart without custodians | SOFTWARE keys | HSM keys | TLS key | wrapping mechanism |
 |---|---|---|---|---|---|---|---|---|
 """
 REAL, IMITATION, SOURCE_READ, READ_ONLY = KINDS = ("real module", "imitation", "imitation, source read", "read only")

@@ -128,7 +128,7 @@ pub(crate) fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), Cl
     Err(CliError::Nodes {
         problem,
         remedy: "start the missing nodes, and look at the logs and the network of all nodes. If most nodes are gone for good, make a \
-                 new cluster from one that is left: `conclaved restore --survivor` (manual: Disaster recovery)",
+                 new cluster from one that is left: `conclaved restore --survivor` (manual: Two of three nodes are lost)",
     })
 }
 

@@ -160,7 +160,7 @@ impl Device {
                 None => {
                     let path = self.link.config.sealed_kek.display();
                     let why = if has_file {
-                        "is damaged or old, or its seal key is gone"
+                        "is damaged or old, or its wrapping key is gone"
                     } else {
                         "is missing"
                     };

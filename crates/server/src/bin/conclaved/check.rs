@@ -286,7 +286,7 @@ impl Findings {
                 "device",
                 &format_args!("{manufacturer} {model}, firmware {firmware}"),
             )?;
-            line("seal", &report.seal)?;
+            line("wrapping mechanism", &report.seal)?;
             line("key wrap (RFC 5649)", &report.key_wrap.unwrap_or("none"))?;
             line(
                 "TLS key in the HSM",
