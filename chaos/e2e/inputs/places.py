@@ -107,6 +107,8 @@ def vote(command: str, refusal: str) -> list[Place]:
     words = command.split()[: 2 if command.startswith("hsm ") else 1]
     name, line = f"conclave region {' '.join(words)}", f"conclave region {command} --profile alice"
     share, identity = runs(f"{line} --share {{}} --identity {ALICE}.identity"), runs(f"{line} --share {ALICE}.share --identity {{}}")
+    # A rekey that an earlier test has left would refuse the vote first.
+    share, identity = (needs(World.abandon_handover, it) for it in (share, identity))
     return [
         Place(f"{name} --share", "share", file(f"{ALICE}.share"), until_refused(share, refusal)),
         Place(f"{name} --identity", "age identity", file(f"{ALICE}.identity"), until_refused(identity, refusal)),

@@ -254,12 +254,16 @@ kind = 'software'
             raise Failed(f"`{line}` has made no proposal: {answer}")
         return number[1]
 
+    def abandon_handover(self) -> None:
+        if self.stage:
+            self.cli("custody abandon")
+        self.stage = ""
+
     def handover(self, stage: str) -> bytes:
         """Brings a reshare to the stage `join`, `approve` or `accept`. Returns the new identity of Alice, which is in `next.identity`."""
         if stage == self.stage:
             return self.cli.read("next.identity")
-        if self.stage:
-            self.cli("custody abandon")
+        self.abandon_handover()
         self.stage = stage
         (self.cli.folder / "next.identity").unlink(missing_ok=True)
         self.cli("custody keygen --out next.identity")

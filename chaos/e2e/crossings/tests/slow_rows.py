@@ -13,7 +13,7 @@ from hashlib import sha256
 import pkcs11_program
 from browser import Browser
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from harness import run
+from harness import Failed, run
 from rows import GUEST, Row, command, give_token, write
 from scenes import Scene
 from sites import Site
@@ -161,7 +161,9 @@ def form(name: str, path: str, fields, ends: bool = False, read=lambda _: None) 
         if not browser.gets("/account"):
             browser.sign_in()
         read(scene)
-        browser.send(path.format(**scene.values), scene.address("console"), once=scene.ring, **fields(scene.values))
+        page = browser.send(path.format(**scene.values), scene.address("console"), once=scene.ring, **fields(scene.values))
+        if "Somebody else has changed" in page:
+            raise Failed("the page was outdated, and the console asks again")
 
     return Row(f"form {name}", act, SIGNED_IN, ends=ends, by_id=True)
 
