@@ -62,7 +62,7 @@ class Site:
 
     def require_signatures(self) -> None:
         logs = "".join(it.said for it in self.processes.values())
-        pins = "".join(f" --trust-node {it}" for it in re.findall(r'fingerprint\W+([0-9a-f-]{20,})', logs))
+        pins = "".join(f" --trust-node {it}" for it in re.findall(r"fingerprint\W+([0-9a-f-]{20,})", logs))
         for who in QUORUM:
             self.cli(self.custodian(who, f"require-signatures --yes{pins}"))
 
