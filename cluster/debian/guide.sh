@@ -401,9 +401,13 @@ door_answers() {
 }
 
 test_door() {
+    local host
     expect 7 '' door_answers
-    printf '\n[web]\nlisten = "[::]:8200"\ndoors = ["vault"]\n' | on kms1 tee --append /etc/conclave/node.toml >/dev/null
-    on kms1 systemctl reload conclaved
+    # On all, or the status warns that the members differ.
+    for host in "${hosts[@]}"; do
+        printf '\n[web]\nlisten = "[::]:8200"\ndoors = ["vault"]\n' | on "$host" tee --append /etc/conclave/node.toml >/dev/null
+        on "$host" systemctl reload conclaved
+    done
     wait_until door_answers
     expect 0 '"sealed":false' door_answers
     step_done 'a reload switches a door on'
