@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from harness import Cluster, Failed, dev_cluster
-from probes import answer, difference, refusal
+from harness import Cluster, dev_cluster
+from probes import answer, expect, refusal
 
 MESSAGE = b"from a linked cluster\n"
 # Home's `app` in the region, and the region's own administrator.
@@ -37,10 +37,6 @@ def make(folder: Path, port: int) -> None:
         cli(f"audit prove {size - 1} --region region1-admin --out record.proof")
         verify = "audit verify record.proof --verifier-key " + cli("audit root")["verifier_key"]
         cli.write("saved.json", json.dumps({"link": link(cli), "data_key": data_key, "verify": verify, "proved": answer(cli, verify)}))
-    # These files have paths of this machine.
-    for file in folder.glob("cluster/**/env"):
-        file.write_text("")
-    (folder / "conclaved.log").unlink()
 
 
 def carry_on(folder: Path, behind_s: int) -> None:
@@ -67,8 +63,3 @@ def carry_on(folder: Path, behind_s: int) -> None:
 def link(cli: Cluster) -> dict[str, Any]:
     (region,) = cli("region status")["regions"]
     return {name: region[name] for name in LINK}
-
-
-def expect(what: str, now: object, then: object) -> None:
-    if problem := difference(now, then):
-        raise Failed(f"{what}: {problem}")

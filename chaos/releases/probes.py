@@ -54,6 +54,11 @@ def difference(now: Any, then: Any, path: str = "") -> str | None:
     return next(filter(None, found), None)
 
 
+def expect(what: str, now: object, then: object) -> None:
+    if problem := difference(now, then):
+        raise Failed(f"{what}: {problem}")
+
+
 def output(cluster: Cluster, line: str) -> str:
     return sha256(cluster.data(line))
 

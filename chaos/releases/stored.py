@@ -6,7 +6,9 @@ import time
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+import aged
 import linked
+import paired
 from harness import Cluster, dev_cluster, run
 from planned import Planned
 from populate import Population
@@ -26,12 +28,15 @@ def make(folder: Path, archive: Path) -> None:
         cluster.write("records.json", cluster.data("audit list --start 0 --limit 4000000000"))
     Planned(folder / "planned").make()
     linked.make(folder / "linked", PORT + 20)
+    paired.make(folder / "paired", PORT + 40)
+    aged.make(folder / "aged", PORT + 60)
     checks = ",\n".join(map(json.dumps, population.checks))
     cluster.write("checks.json", f'{{"time": {cluster.now()}, "checks": [\n{checks}\n]}}\n')
-    # This file and RocksDB's LOG have paths of this machine. Only whether this one exists counts.
-    (folder / "cluster/env").write_text("")
-    (folder / "conclaved.log").unlink()
-    run(f"tar --create --xz --file '{archive}' --owner 0 --group 0 --exclude .cache --exclude LOG .", folder=folder)
+    # These files and the logs have paths of this machine. Only whether these exist counts.
+    for file in folder.glob("**/cluster/**/env"):
+        file.write_text("")
+    logs = "--exclude conclaved.log --exclude LOG --exclude 'LOG.old.*'"
+    run(f"tar --create --xz --file '{archive}' --owner 0 --group 0 --exclude .cache {logs} .", folder=folder)
 
 
 class Stored:

@@ -8,9 +8,11 @@ import unittest
 from functools import cache
 from pathlib import Path
 
+import aged
 import command_line
 import interface
 import linked
+import paired
 import populate
 from harness import ROOT, prerequisite
 from planned import Planned
@@ -102,19 +104,24 @@ class StoredData(Case):
             with stored.start() as cluster:
                 self.assert_none(stored.problems(cluster), advice)
 
-    def test_the_planned_cluster_carries_on(self):
+    def carry_on(self, name, steps):
+        # A release lacks the folders for the features of later ones.
         for stored, advice in self.each():
-            # 0.1.0 had no `cluster plan`.
-            if (folder := stored.folder / "planned").exists():
+            if (folder := stored.folder / name).exists():
                 with self.subTest(advice):
-                    Planned(folder, stored.behind_s).carry_on()
+                    steps(folder, stored.behind_s)
+
+    def test_the_planned_cluster_carries_on(self):
+        self.carry_on("planned", lambda folder, behind_s: Planned(folder, behind_s).carry_on())
 
     def test_a_home_and_its_region_carry_on(self):
-        for stored, advice in self.each():
-            # 0.1.0 had no regions.
-            if (folder := stored.folder / "linked").exists():
-                with self.subTest(advice):
-                    linked.carry_on(folder, stored.behind_s)
+        self.carry_on("linked", linked.carry_on)
+
+    def test_a_pair_carries_on(self):
+        self.carry_on("paired", paired.carry_on)
+
+    def test_a_cluster_with_a_past_carries_on(self):
+        self.carry_on("aged", aged.carry_on)
 
     def test_the_backup_is_restored(self):
         for stored, advice in self.each():

@@ -79,6 +79,7 @@ def dev_cluster(
     *,
     nodes: int = 1,
     regions: int = 0,
+    pair: bool = False,
     port: int | None = None,
     log: str = "error",
     behind_s: int = 0,
@@ -90,7 +91,7 @@ def dev_cluster(
     """
     with ExitStack() as stack:
         folder = folder or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="conclave-", ignore_cleanup_errors=True)))
-        line = f"conclaved dev --data cluster --regions {regions} --log {log}"
+        line = f"conclaved dev --data cluster --regions {regions} --log {log}" + " --pair" * pair
         if not (folder / "cluster").exists():
             # With `--port 0`, another test could take a port between two starts. `conclaved dev --help` has the offsets.
             offsets = (100 * kind + 10 * region + node for kind in range(6) for region in range(regions + 1) for node in range(nodes))
