@@ -2,7 +2,7 @@
 
 use crate::incidents::cluster::{CUSTODIANS, Cluster, PROOF, custody, who, wrapped};
 use crate::incidents::handover::{ID, KEK, NEW, confirm_share};
-use conclave_core::custody::{Drawn, HandoverKind, HandoverStep, Signers};
+use conclave_core::custody::{Drawn, HandoverKind, HandoverStep, RequireSignatures, Signers};
 use conclave_core::refusal::{HandoverRefusal, Malformation};
 use conclave_core::{Change, Custodian, Generation, Level, Refusal, sha256};
 
@@ -178,4 +178,40 @@ fn new_secrets_need_level_4_and_signatures() {
         Cluster::with_custody().write("root", proposal()),
         Err(HandoverRefusal::SecretsNeedSignatures.into())
     );
+}
+
+#[test]
+fn an_older_cluster_requires_signatures_once_and_for_the_shares_and_regions_that_it_has() {
+    let mut cluster = Cluster::with_custody();
+    let mut require = |it: RequireSignatures| {
+        let change = Change::RequireSignatures(Box::new(it));
+        cluster.by_node(1, change).map(drop)
+    };
+    let right = RequireSignatures {
+        set: custody().set,
+        signers: signers(CUSTODIANS),
+        integrity_tag: vec![7; custody().wrapped.integrity_key.tag.len()],
+    };
+    let changed = |change: fn(&mut RequireSignatures)| {
+        let mut wrong = right.clone();
+        change(&mut wrong);
+        wrong
+    };
+    let other_shares = changed(|it| it.set = ID);
+    let other_regions = changed(|it| it.signers.inherited = [sha256(b"unlinked")].into());
+    let too_few_keys = changed(|it| it.signers.keys.truncate(1));
+    assert_eq!(require(other_shares), Err(Refusal::Conflict));
+    assert_eq!(require(other_regions), Err(Refusal::Conflict));
+    assert_eq!(
+        require(too_few_keys),
+        Err(Refusal::Malformed(Malformation::Custody))
+    );
+
+    assert_eq!(require(right.clone()), Ok(()));
+    let other_keys = changed(|it| it.signers = signers(["dora", "thief"]));
+    assert_eq!(require(other_keys), Err(Refusal::Conflict));
+    let state = cluster.reloaded();
+    let custody = state.custodians().custody().expect("a ceremony");
+    assert_eq!(custody.signers(), Some(&right.signers));
+    assert_eq!(custody.wrapped.integrity_key.tag, right.integrity_tag);
 }
