@@ -39,7 +39,7 @@ roots_are_equal() {
     as admin status --output json | jq --exit-status '[.nodes[].audit_root | strings] | length == 3 and (unique | length == 1)'
 }
 
-release=$(cat "$(printf '%s\n' "$repository"/chaos/releases/*.*/commit | sort --version-sort | tail -n 1)")
+release=$("$repository/chaos/releases/build" --commit)
 make_packages "$old" 1.0-1 conclaved conclave
 make_packages "$new" 2.0-1 conclaved conclave
 make_network
