@@ -1,7 +1,9 @@
 """Custodians with enrolled profiles follow docs/operate/rekey-by-hand.md, and an operator learns which shares a backup needs."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
+from test_day_two import Terminal, guide
 from world import Case
 
 NEW = "--share new-share.age --identity new-identity.txt"
@@ -26,6 +28,23 @@ def drill(ops, options):
 
 
 class Rekey(Case):
+    def test_a_custodian_who_has_lost_her_files_gets_a_new_share(self):
+        world = self.world(1)
+        world.custodians = [*world.custodians, carol := world.person("carol")]
+        world.plan("--hsm software --threshold 2").start().hold_ceremony()
+        for name in "share.age", "identity.txt":
+            (carol.profile / name).unlink()
+        people = {it.name: it for it in (world.ops, *world.custodians)}
+        with ThreadPoolExecutor(len(people)) as pool:
+            terminals = []
+            for name, line in guide("rekey.md", "A share is lost"):
+                terminals.append(Terminal(pool, people[name], line))
+                terminals[-1].waits_or_ends()
+            for terminal in terminals:
+                terminal.ends()
+        carol("custody rehearse")
+        self.assertEqual([it["lost"] for it in world.ops("custody status")["nodes"][0]["custodians"]], [False] * 3)
+
     def test_no_profile_keeps_a_discarded_share_and_a_drill_names_the_set_that_it_needs(self):
         world = self.world(1).plan().start().hold_ceremony()
         ops, alice, bob, dave = world.ops, world.alice, world.bob, world.person("dave")
