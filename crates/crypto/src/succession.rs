@@ -14,6 +14,7 @@ use std::fmt;
 
 const HEADER: &str = "conclave-succession/1";
 const HANDOVER: &str = "conclave-handover/1";
+const SIGNATURE: &str = "signature ";
 
 /// What a verifier trusts: one verifier key, or a succession.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,17 +78,15 @@ impl AuditKeys {
         let all = lines;
         lines.take(HEADER);
         let (mut now, mut retired) = (Holders::read(&mut lines)?, Vec::new());
-        loop {
+        while lines.0.first() == Some(&HANDOVER) {
             let begin = lines;
-            if lines.take(HANDOVER) != Some("") {
-                break;
-            }
+            lines.take(HANDOVER);
             for name in ["from ", "to ", "result "] {
                 lines.take(name).ok_or(DAMAGED)?;
             }
             let next = Holders::read(&mut lines)?;
             let statement = begin.text_before(lines);
-            now.check(&statement, std::iter::from_fn(|| lines.take("signature ")))?;
+            now.check(&statement, std::iter::from_fn(|| lines.take(SIGNATURE)))?;
             if next.key != now.key {
                 let end = lines.take("retired ").and_then(end_of_log);
                 retired.push((now.key.to_owned(), end.ok_or(DAMAGED)?));
@@ -145,8 +144,15 @@ impl AuditKeys {
 
     /// Whether both are successions, and `later` is the same or only has more handovers.
     pub fn leads_to(&self, later: &Self) -> bool {
-        let rest = later.body.strip_prefix(&self.body);
-        self.is_succession() && rest.is_some_and(|it| it.is_empty() || it.starts_with(HANDOVER))
+        let mut rest = later.statements();
+        self.is_succession()
+            && self.statements().all(|it| rest.next() == Some(it))
+            && rest.next().is_none_or(|it| it == HANDOVER)
+    }
+
+    /// The lines without the custodians' signatures. The thief of an audit key can reorder those, which must not make a fork.
+    fn statements(&self) -> impl Iterator<Item = &str> {
+        self.body.lines().filter(|it| !it.starts_with(SIGNATURE))
     }
 
     /// Verifies a checkpoint. A retired key counts only up to its last record.

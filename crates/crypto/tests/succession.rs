@@ -116,6 +116,22 @@ fn a_verifier_never_goes_back_and_takes_no_fork() {
 }
 
 #[test]
+fn the_thief_of_an_audit_key_cannot_keep_a_verifier_from_the_next_one() {
+    let reshare = |signers: &[u8]| beginning() + &handover(1, 2, signers);
+    let genuine = reshare(&[10, 11]) + &handover(2, 3, &[20, 21]) + &retired(40);
+    let genuine = sign(&seed(2), &genuine);
+    for odd in [
+        beginning() + "conclave-handover/1x\n",
+        reshare(&[10, 11]) + "conclave-handover/12\n",
+        reshare(&[11, 10]),
+        reshare(&[10, 11, 11]),
+    ] {
+        let known = follow(&beginning(), &sign(&seed(1), &odd)).unwrap_or_else(|_| beginning());
+        assert_eq!(follow(&known, &genuine).as_ref(), Ok(&genuine), "{odd}");
+    }
+}
+
+#[test]
 fn a_single_key_follows_nothing() {
     let offered = sign(&seed(2), &second());
     assert_eq!(
