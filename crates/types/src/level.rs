@@ -13,7 +13,7 @@ impl Level {
     pub const SECOND: Self = Self(2);
     /// The level of release 0.2.0. It is frozen, too.
     pub const THIRD: Self = Self(3);
-    /// The open level. Everything that is new since release 0.2.0 belongs to it.
+    /// The level of release 0.3.0. It is frozen, too, so anything new needs another level.
     pub const FOURTH: Self = Self(4);
     /// The highest level that this version of the program supports.
     #[cfg(not(feature = "next-level"))]
