@@ -1,5 +1,7 @@
 """Backup jobs take turns, and status says what they find."""
 
+import fcntl
+import os
 import shutil
 
 from harness import Process, dev_cluster, run, share, until
@@ -36,6 +38,19 @@ class Jobs(Watching):
             self.register(cli, "demo/first")
             self.assert_warns(cli, "no backup has 1 of the registered data keys")
             self.assertEqual(self.metric(cli, "backup_missing_data_keys"), 1)
+
+    def test_a_record_just_after_the_first_backup_is_saved_once(self):
+        # A full pipe holds the job where it reports the backup that it has stored.
+        os.mkfifo(self.folder / "pipe")
+        pipe = self.enterContext((self.folder / "pipe").open("r+b", buffering=0))
+        pipe.write(bytes(size := fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ)))
+        line = "sh -c 'exec conclave backup take --every 1d --records-every 1s --to repository >pipe'"
+        with self.start() as cli, Process(line, self.folder / "job.log", cli.variables) as process:
+            until(self.files)
+            cli("random 1")
+            pipe.read(size)
+            until(lambda: len(self.files("*.records")) > 1, "the confirmation is saved")
+            self.assertEqual(process.said, "")
 
     def test_a_backup_that_is_gone_or_damaged_is_named_and_replaced(self):
         def cut(file):

@@ -219,7 +219,7 @@ impl Keeper {
         shown["bytes_written"] = stored.bytes.into();
         self.tell(self.output.print(|| text(&shown), || shown.clone()));
         let (size, manifest) = (log.size(), verified.manifest.clone());
-        let new = Last {
+        let mut new = Last {
             name: name.clone(),
             log,
             taken,
@@ -230,7 +230,13 @@ impl Keeper {
         if self.args.every.is_some() {
             // First saves the records for the earlier backup, because the new one may be damaged later.
             let saved = self.follow().await;
-            replaced = self.last.lock().await.replace(new);
+            let mut last = self.last.lock().await;
+            // If the job knew no earlier backup, it has saved these records for the new one.
+            if let Some(resumed) = last.take_if(|it| it.name == new.name) {
+                new.log = resumed.log;
+            }
+            replaced = last.replace(new);
+            drop(last);
             replaced.take_if(|it| !it.is_replaceable || saved.is_err());
             self.tell(saved);
             kept = self.follow().await;
