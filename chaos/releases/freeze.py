@@ -40,7 +40,7 @@ def record(into: Path, work: Path) -> None:
     write(into / "logs.txt", logs(work))
     buf = [prerequisite("modules") + "/.bin/buf", "build", "proto", "--exclude-source-info", "--output", str(into / "proto.binpb")]
     subprocess.run(buf, cwd=ROOT, check=True)
-    write(into / "interface.txt", sorted(set.intersection(*(interface.listing(set()) for _ in range(TOURS)))))
+    write(into / "interface.txt", sorted(set.intersection(*(interface.listing() for _ in range(TOURS)))))
     (work / "stored").mkdir()
     stored.make(work / "stored", into / "stored.tar.xz")
 

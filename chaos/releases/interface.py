@@ -91,7 +91,9 @@ def of_cluster(folder: Path, commands: set[str]) -> Iterator[str]:
     yield from configuration(folder / "cluster")
 
 
-def listing(released: set[str]) -> set[str]:
+def listing() -> set[str]:
+    # Only the records know the old names that the help no longer shows.
+    released = {line for it in HERE.glob("*/interface.txt") for line in it.read_text().splitlines()}
     commands = command_line.commands(released)
     with tempfile.TemporaryDirectory() as folder:
         return {*commands, *of_cluster(Path(folder), commands), *sources(released), *libraries.rust(), *libraries.python()}

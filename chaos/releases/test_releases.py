@@ -33,7 +33,7 @@ EXCUSED = {it.partition(" # ")[0] for it in lines(HERE / "exceptions.txt") if " 
 
 @cache
 def present():
-    return interface.listing(set().union(*(lines(it / "interface.txt") for it in RELEASES)))
+    return interface.listing()
 
 
 class Case(unittest.TestCase):
