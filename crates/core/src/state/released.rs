@@ -24,39 +24,7 @@ use std::path::Path;
 
 /// The lines of variants and fields that only outcomes and rows have, and that no release has. `Command::since` cannot guard them.
 /// So add a line here only after you have made `apply` check `State::level` before it writes the new thing.
-const GUARDED_IN_APPLY: &[&str] = &[
-    // Only commands of level 4 get these.
-    "Outcome.7 EachWrittenAtHome: list",
-    "Outcome.7 EachWrittenAtHome: list enum Result",
-    "Refusal.50 Changed: enum ChangedRefusal",
-    "RegionRefusal.30 NoHandBack: string",
-    "RegionRefusal.31 NotOffered: tuple(2)",
-    "RegionRefusal.33 ExportDenied: tuple(2)",
-    "Refusal.51 WrappedKeyUsed: tuple(16)",
-    "Act.36 Compromise: unit",
-    "Act.37 Forward: unit",
-    "HandoverRefusal.10 SecretsNeedSignatures: unit",
-    "HandoverRefusal.11 Unsigned: unit",
-    "HandoverRefusal.12 SuccessionFull: unit",
-    "Handover.7 later: option struct HandoverFields(4)",
-    "SuccessionFields.1 later: option struct Chain(2)",
-    "RegionRefusal.35 WrongSignature: unit",
-    "RegionRefusal.36 OldSignature: unit",
-    // Only in a cluster that requires signatures, which needs level 4.
-    "RegionRefusal.34 NeedsSignature: unit",
-    "RegionRefusal.37 NeedsCustodians: unit",
-    // Only after a handover of level 4.
-    "LoginRefusal.7 OldCredential: struct Rule(6)",
-    // Only steps and events of level 4 get this.
-    "RegionRefusal.41 Pair: enum PairRefusal",
-    // Only nodes give these.
-    "NameRefusal.3 WrapsObjects: tuple(2)",
-    "RegionRefusal.29 KeepsKeys: unit",
-    "RegionRefusal.32 MayBeLastCopy: unit",
-    "RegionRefusal.38 NeedsShare: unit",
-    "RegionRefusal.39 Unsigned: unit",
-    "RegionRefusal.40 ForeignAuthority: unit",
-];
+const GUARDED_IN_APPLY: &[&str] = &[];
 
 /// Relative to the package, where tests run.
 const RELEASES: &str = "../../chaos/releases";
