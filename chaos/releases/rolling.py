@@ -98,6 +98,7 @@ class Rolling(unittest.TestCase):
             site.unseal()
         until(lambda: self.old.attempt(f"decrypt {VISITOR}", self.ciphertext).stdout == MESSAGE, "the region serves")
         self.rounds: Counter[str] = Counter()
+        self.home_is_new = threading.Event()
 
     def use_at_home(self, _number: int) -> None:
         self.assertEqual(self.old.data("decrypt", self.old.data("encrypt demo/first", MESSAGE)), MESSAGE)
@@ -107,8 +108,12 @@ class Rolling(unittest.TestCase):
         self.assertEqual(self.old.data("decrypt", self.old.data(f"encrypt demo/first {VISITOR}", MESSAGE)), MESSAGE)
 
     def create_and_revoke(self, number: int) -> None:
+        waits_for_the_region = self.home_is_new.is_set()
         self.old(f"key create demo/new-{number}")
         ciphertext = self.old.data(f"encrypt demo/new-{number}", MESSAGE)
+        # A node of 0.2.0 may answer before a region has the new key.
+        if not waits_for_the_region:
+            until(lambda: b"KEY_NOT_FOUND" not in self.old.attempt(f"decrypt {VISITOR}", ciphertext).stderr, "the region has the key")
         self.assertEqual(self.old.data(f"decrypt {VISITOR}", ciphertext), MESSAGE)
         self.old(f"key disable demo/new-{number}")
         self.assertIn(b"KEY_STATE", self.old.attempt(f"decrypt {VISITOR}", ciphertext).stderr)
@@ -124,6 +129,7 @@ class Rolling(unittest.TestCase):
             site.change(1, OLD)
             for node in NODES:
                 site.change(node, PROGRAMS)
+            self.home_is_new.set()
         self.assertIn(b"region1", self.new.attempt("cluster level --raise").stderr)
         for site in self.region, self.home:
             site.raise_level()

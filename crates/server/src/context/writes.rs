@@ -242,6 +242,10 @@ impl NodeContext {
             Change::ScheduleDestruction { .. } | Change::UpdateKey(_)
         );
         let again = has_no_material.then(|| write.clone());
+        let is_home_below_level_4 = |it: Replica| {
+            it.with_state(|it| it.level() < Level::FOURTH && !it.regions().links().is_empty())
+        };
+        let is_old_home = self.replica.any().is_some_and(is_home_below_level_4);
         match (self.pipeline.write_with_others(asker, write).await?, again) {
             (
                 Outcome::Written(Err(Refusal::Conflict))
@@ -252,6 +256,8 @@ impl NodeContext {
                 let alone = self.commit_alone(asker, write).await;
                 alone.map_err(ServiceError::after_commit)
             }
+            // Below level 4, the outcome of a shared entry does not say that the proposer must wait for regions.
+            (Outcome::Written(answer), _) if is_old_home => Ok(Outcome::WrittenAtHome(answer)),
             (outcome, _) => Ok(outcome),
         }
     }

@@ -147,13 +147,20 @@ impl World {
 
     /// The running nodes of one cluster, sealed and without custody.
     pub(crate) async fn cluster(nodes: u64) -> Vec<Self> {
+        Self::cluster_at(nodes, Level::NEWEST).await
+    }
+
+    pub(crate) async fn cluster_at(nodes: u64, level: Level) -> Vec<Self> {
         let network = MemNetwork::new(RemoteIdentity::Node(NodeId(1)));
         let mut worlds = Vec::new();
         for id in 1..=nodes {
             let network = network.seen_by(RemoteIdentity::Node(NodeId(id)));
             let hsm = Arc::new(conclave_mem::seeded_hsm(id));
-            let machine = (MemStorage::new(), hsm.clone(), hsm as Arc<dyn Hsm>);
-            worlds.push(Self::prepare(id, nodes, network, machine).await);
+            let storage = MemStorage::with_sync_delay(Duration::ZERO);
+            let machine = (storage, hsm.clone(), hsm as Arc<dyn Hsm>);
+            let mut world = Self::prepare(id, nodes, network, machine).await;
+            world.level = level;
+            worlds.push(world);
         }
         futures::future::join_all(worlds.iter_mut().map(Self::run)).await;
         worlds

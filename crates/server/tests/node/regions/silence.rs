@@ -6,6 +6,7 @@ use crate::data_keys::{get, register};
 use crate::keys::{Step, transition};
 use crate::web_doors::credential;
 use crate::world::{World, assert_reason, eventually};
+use conclave_core::Level;
 use conclave_proto::v1 as wire;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -32,6 +33,37 @@ async fn an_addition_works_in_a_healthy_region_when_its_call_returns() {
     home.rotate(KEY).await;
     for site in [&home, &region] {
         assert_eq!(site.key(KEY).await.primary_version, 2);
+    }
+}
+
+/// A follower has its answer from the leader before it has applied the change. One of the two nodes is a follower.
+#[tokio::test(start_paused = true)]
+async fn a_follower_gives_a_region_time_for_a_new_key() {
+    for (level, called) in [Level::THIRD, Level::NEWEST]
+        .into_iter()
+        .flat_map(|level| [(level, 1), (level, 2)])
+    {
+        let mut nodes = World::cluster_at(3, level).await;
+        nodes[0].hold_ceremony().await;
+        let home = &nodes[0];
+        home.create(KEY, wire::Protection::Software).await;
+        home.grant("app", "demo").await;
+        let region = home.neighbour(1).await;
+        home.link("eu", &region).await;
+        home.share("demo", "eu").await.unwrap();
+        region.serves(KEY).await;
+        region.cut_off(home).await;
+
+        nodes[called].shares = std::mem::take(&mut nodes[0].shares);
+        let node = &nodes[called];
+        for custodian in 0..2 {
+            node.submit(custodian).await.unwrap();
+        }
+        node.storage.set_sync_delay(Duration::from_millis(100));
+        let began = Instant::now();
+        node.create(OTHER, wire::Protection::Software).await;
+        let has_waited = began.elapsed() >= Duration::from_secs(3);
+        assert!(has_waited, "node {called} at {level:?}");
     }
 }
 
