@@ -40,9 +40,12 @@ pub(crate) fn run(input: &[u8]) {
         }
         [b'k', edits @ ..] => {
             let key = edited(VERIFIER_KEY.as_bytes(), edits);
-            let verified =
-                verify_checkpoint(&String::from_utf8_lossy(&key), PROOFS[0].checkpoint());
-            assert_eq!(verified.is_ok(), key == VERIFIER_KEY.as_bytes());
+            let text = String::from_utf8_lossy(&key);
+            // The key may stand alone in a file, or on its line in the record of a ceremony.
+            let in_record = (text.lines()).find_map(|it| it.trim().strip_prefix("verifier key "));
+            let is_genuine = in_record.unwrap_or(&text).trim() == *VERIFIER_KEY;
+            let verified = verify_checkpoint(&text, PROOFS[0].checkpoint());
+            assert_eq!(verified.is_ok(), is_genuine);
         }
         [b's', text @ ..] => signed(&String::from_utf8_lossy(text)),
         [b'p', rest @ ..] => {
