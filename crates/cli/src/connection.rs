@@ -5,21 +5,12 @@
 use crate::error::CliError;
 use crate::options::Global;
 use crate::profiles::Enrolled;
+use conclave_admin::Settings;
 use conclave_input::{Input, Kind, locate, toml_error, variable};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
-    pub(crate) endpoints: Vec<String>,
-    pub(crate) ca: PathBuf,
-    pub(crate) cert: PathBuf,
-    pub(crate) cert_key: PathBuf,
-    /// The id of the cluster, if it is a region and the certificate is of its home.
-    pub(crate) region: Option<String>,
-}
 
 pub(crate) struct LoginSettings {
     pub(crate) web: Vec<String>,

@@ -1,11 +1,8 @@
 //! All limits of the command line. Those of files are in [`conclave_input::Kind`].
 
+pub(crate) use conclave_admin::limits::*;
 use std::time::Duration;
 
-/// The default deadline for custody calls. An HSM may need long to import a key.
-pub(crate) const CUSTODY_DEADLINE: Duration = Duration::from_secs(30);
-/// How long finding the members may take.
-pub(crate) const DISCOVERY_MAX: Duration = Duration::from_secs(5);
 /// If the endpoints name different members, they are asked once more after this time.
 pub(crate) const AGREEMENT_PAUSE: Duration = Duration::from_secs(1);
 /// How long a node may take to give its status.
@@ -90,8 +87,6 @@ pub(crate) const LEAF_BYTES_MAX: usize = 1 << 20;
 pub(crate) const BACKUP_LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// The least time from the start of one early backup to the next.
 pub(crate) const EARLY_BACKUPS_APART: Duration = Duration::from_secs(30);
-/// How often a command that waits for other people looks at the cluster.
-pub(crate) const WAITING_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// `authority list` marks a certificate that ends within this time.
 pub(crate) const RENEWAL_NOTICE_MS: u64 = 60 * 86_400_000;
 /// How often a backup schedule asks whether the authority has renewed its certificate.
@@ -104,8 +99,6 @@ pub(crate) const VAULT_ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The most that a node proves at once.
 pub(crate) const PROOFS_PER_CALL: usize = 100;
-/// As in Linux, a path leads through at most this many symbolic links.
-pub(crate) const SYMLINKS_MAX: usize = 40;
 /// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
 pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
 /// How long `region pair` waits for the other site's answer, unless `--timeout` says otherwise.

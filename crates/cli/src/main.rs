@@ -7,20 +7,16 @@ mod copies;
 mod destination;
 mod draft;
 mod error;
-mod files;
-mod fleet;
 mod guesses;
 mod habits;
 mod help;
 mod https;
 mod limits;
-mod manifest;
 mod options;
 mod output;
 mod parse;
 mod parse_bytes;
 mod place;
-mod profiles;
 mod progress;
 #[cfg(test)]
 mod reference;
@@ -34,6 +30,7 @@ mod waiting;
 
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 use commands::line::Cli;
+use conclave_admin::{files, fleet, manifest, profiles};
 use conclave_client::contains_secret;
 use conclave_env::os::harden_process;
 use error::CliError;

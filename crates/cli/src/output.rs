@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::stdout;
 use clap::ValueEnum;
+pub(crate) use conclave_admin::text::{join_lines, one_line, printable};
 use conclave_proto::text::is_hidden;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -119,22 +120,6 @@ fn json_text(value: &Value) -> String {
 pub(crate) fn say(text: &str) {
     let mut out = io::stderr().lock();
     drop(writeln!(out, "{text}"));
-}
-
-/// Replaces hidden characters, so that a text cannot control the terminal, or look like another text.
-pub(crate) fn printable(text: &str) -> String {
-    join_lines(text.split('\n'))
-}
-
-/// Like [`printable`], and a user's text in it cannot begin another line.
-pub(crate) fn one_line(text: &str) -> String {
-    conclave_proto::text::printable(text, usize::MAX)
-}
-
-/// Joins lines, so that there are no more of them than were given.
-pub(crate) fn join_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let lines = lines.into_iter().map(|it| one_line(it.as_ref()));
-    lines.collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

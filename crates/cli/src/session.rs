@@ -1,15 +1,15 @@
 //! The options, output and client of a command.
 
-use crate::connection::{self, LoginSettings, Settings};
+use crate::connection::{self, LoginSettings};
 use crate::error::CliError;
-use crate::limits::CUSTODY_DEADLINE;
 use crate::options::Global;
 use crate::output::Output;
-use crate::profiles::Enrolled;
+use conclave_admin::{Context, Profile, Settings};
 use conclave_client::limits::DEADLINE_DEFAULT;
 use conclave_client::{Client, ClientConfig, ClientError};
 use conclave_core::ClusterId;
 use conclave_env::RemoteIdentity;
+use conclave_env::os::OsClock;
 use conclave_pki::Certificate;
 use conclave_tls::Subject;
 use std::path::PathBuf;
@@ -36,31 +36,29 @@ impl Session {
         self.has_called.load(Relaxed)
     }
 
-    /// A client with the usual deadline.
-    pub(crate) fn client(&self) -> Result<Client, CliError> {
-        self.open(DEADLINE_DEFAULT)
+    /// Returns what a procedure needs.
+    pub(crate) fn context(&self) -> Context<'_> {
+        Context {
+            profile: self,
+            clock: &OsClock,
+            dialog: &self.output,
+        }
     }
 
-    /// A client with time for ceremonies.
+    pub(crate) fn client(&self) -> Result<Client, CliError> {
+        self.context().client()
+    }
+
     pub(crate) fn custody_client(&self) -> Result<Client, CliError> {
-        self.open(CUSTODY_DEADLINE)
+        self.context().custody_client()
+    }
+
+    pub(crate) fn deadline_or(&self, default: Duration) -> Duration {
+        self.context().deadline_or(default)
     }
 
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline_or(DEADLINE_DEFAULT)
-    }
-
-    pub(crate) fn deadline_or(&self, default: Duration) -> Duration {
-        self.global.timeout.unwrap_or(default)
-    }
-
-    pub(crate) fn settings(&self) -> Result<Settings, CliError> {
-        connection::resolve(&self.global)
-    }
-
-    /// The profile, if it was enrolled.
-    pub(crate) fn enrolled(&self) -> Option<Enrolled> {
-        Enrolled::with_certificate(&self.settings().ok()?.cert)
     }
 
     /// Also without a certificate. May be empty.
@@ -92,20 +90,6 @@ impl Session {
         )
     }
 
-    /// The cluster that our certificate names.
-    pub(crate) fn cluster(&self) -> Option<ClusterId> {
-        self.subject().ok()?.cluster
-    }
-
-    pub(crate) fn principal(&self) -> Result<String, CliError> {
-        match self.subject()?.identity {
-            RemoteIdentity::Principal(name) => Ok(name.to_string()),
-            other @ (RemoteIdentity::Node(_) | RemoteIdentity::Stranger(_)) => Err(CliError::Tls {
-                problem: format!("your certificate names {other}"),
-            }),
-        }
-    }
-
     fn subject(&self) -> Result<Subject, CliError> {
         let path = self.settings()?.cert;
         let found = Certificate::read_all(&path)?
@@ -124,8 +108,31 @@ impl Session {
     ) -> Result<LoginSettings, CliError> {
         connection::resolve_login(&self.global, web, out)
     }
+}
 
-    fn open(&self, deadline: Duration) -> Result<Client, CliError> {
+impl Profile for Session {
+    fn timeout(&self) -> Option<Duration> {
+        self.global.timeout
+    }
+
+    fn settings(&self) -> Result<Settings, CliError> {
+        connection::resolve(&self.global)
+    }
+
+    fn principal(&self) -> Result<String, CliError> {
+        match self.subject()?.identity {
+            RemoteIdentity::Principal(name) => Ok(name.to_string()),
+            other @ (RemoteIdentity::Node(_) | RemoteIdentity::Stranger(_)) => Err(CliError::Tls {
+                problem: format!("your certificate names {other}"),
+            }),
+        }
+    }
+
+    fn cluster(&self) -> Option<ClusterId> {
+        self.subject().ok()?.cluster
+    }
+
+    fn connect(&self, deadline: Duration) -> Result<Client, CliError> {
         let Settings {
             endpoints,
             ca,
@@ -145,7 +152,6 @@ impl Session {
             }
         })?;
         self.has_called.store(true, Relaxed);
-        let deadline = self.deadline_or(deadline);
         Ok(Client::connect(config.with_deadline(deadline))?)
     }
 }

@@ -8,29 +8,13 @@ pub(crate) mod regions;
 mod observed;
 
 use crate::output::{join_lines, one_line};
+pub(crate) use conclave_admin::text::{day, time, time_ms};
 use conclave_client::store::v1::{CreatedKey, PersonalData};
 use conclave_client::{store, v1};
 use conclave_core::{Algorithm, ImportMethod, RotationPeriod};
 pub(crate) use copies::{copies_json, copies_text};
 pub(crate) use keys::{key_json, key_text, public_key_json, rewrap_progress};
-use prost_types::Timestamp;
 use serde_json::{Value, json};
-
-/// A time in RFC 3339.
-pub(crate) fn time(at: Option<&Timestamp>) -> String {
-    at.map_or_else(|| "-".to_owned(), Timestamp::to_string)
-}
-
-pub(crate) fn day(at: Option<&Timestamp>) -> String {
-    time(at).chars().take(10).collect()
-}
-
-/// Converts milliseconds since the Unix epoch to RFC 3339.
-pub(crate) fn time_ms(at: u64) -> String {
-    let seconds = i64::try_from(at / 1_000).unwrap_or(i64::MAX);
-    let nanos = i32::try_from(at % 1_000 * 1_000_000).expect("less than a second");
-    Timestamp { seconds, nanos }.to_string()
-}
 
 /// The name of an enum's value without its prefix, `ACTIVE`.
 fn bare<E: TryFrom<i32>>(value: i32, prefix: &str, name: impl Fn(&E) -> &'static str) -> String {
@@ -365,6 +349,7 @@ pub(crate) fn short(hash: &[u8]) -> String {
 mod tests {
     use super::*;
     use conclave_client::store::v1::AuditRecord;
+    use prost_types::Timestamp;
     use std::collections::BTreeMap;
 
     #[test]

@@ -5,6 +5,7 @@
 use crate::error::CliError;
 use clap::ArgMatches;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The commands whose output is all that they make, and of which a part is of use, by their last word.
@@ -40,7 +41,10 @@ pub(crate) fn write(mut bytes: &[u8]) -> Result<(), CliError> {
                 bytes = &bytes[written..];
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(CliError::stdout(error)),
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => {
+                return Err(CliError::BrokenPipe);
+            }
+            Err(error) => return Err(CliError::file("write", Path::new("standard output"))(error)),
         }
     }
     Ok(())

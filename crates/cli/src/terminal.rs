@@ -2,7 +2,10 @@
 
 use crate::error::CliError;
 use crate::limits::TERMINAL_TEXT_BYTES_MAX;
-use crate::{output, stdout};
+use crate::output::{self, Output};
+use crate::stdout;
+use async_trait::async_trait;
+use conclave_admin::{Dialog, Question, Topic};
 use conclave_client::{ClientError, StreamSummary};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{self, IsTerminal as _};
@@ -47,19 +50,46 @@ impl TerminalText {
     }
 }
 
+#[async_trait]
+impl Dialog for Output {
+    fn note(&self, text: &str) {
+        Self::note(*self, text);
+    }
+
+    fn warn(&self, text: &str) {
+        self.warning(text);
+    }
+
+    fn explain(&self, text: &str) {
+        output::say(&output::printable(text));
+    }
+
+    fn report_failure(&self, error: &CliError) {
+        self.error(error);
+    }
+
+    fn can_ask(&self) -> bool {
+        can_ask()
+    }
+
+    async fn ask(&self, question: Question<'_>) -> Result<String, CliError> {
+        ask(&output::printable(question.text)).await
+    }
+
+    async fn ask_secret(&self, text: &str) -> Result<Zeroizing<String>, CliError> {
+        ask_secret(&output::printable(text)).await
+    }
+}
+
 /// Fails unless the user agrees.
 pub(crate) async fn confirm(question: &str, has_agreed: bool) -> Result<(), CliError> {
-    if has_agreed {
-        return Ok(());
-    }
-    let answer = ask(&format!("{question} [y/N]")).await;
-    if answer.is_ok_and(|it| is_yes(&it)) {
-        return Ok(());
-    }
-    Err(CliError::NothingDone {
-        problem: "you did not agree".to_owned(),
-        remedy: "answer y, or add --yes",
-    })
+    let dialog: &dyn Dialog = &Output::default();
+    dialog.confirm(Topic::Proceed, question, has_agreed).await
+}
+
+pub(crate) async fn choose_secret(question: &str) -> Result<Zeroizing<String>, CliError> {
+    let dialog: &dyn Dialog = &Output::default();
+    dialog.choose_secret(question).await
 }
 
 pub(crate) fn is_yes(answer: &str) -> bool {
@@ -95,18 +125,6 @@ pub(crate) async fn ask_secret(question: &str) -> Result<Zeroizing<String>, CliE
     }
     output::say(question);
     read_line().await.map(Zeroizing::new)
-}
-
-/// Somebody who chooses a passphrase types it twice.
-pub(crate) async fn choose_secret(question: &str) -> Result<Zeroizing<String>, CliError> {
-    let typed = ask_secret(question).await?;
-    if typed != ask_secret("Once more:").await? {
-        return Err(CliError::NothingDone {
-            problem: "the two passphrases differ".to_owned(),
-            remedy: "run the command again",
-        });
-    }
-    Ok(typed)
 }
 
 async fn read_line() -> Result<String, CliError> {

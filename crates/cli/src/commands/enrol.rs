@@ -10,6 +10,7 @@ use crate::profiles::Enrolled;
 use crate::session::Session;
 use crate::waiting::{WaitArgs, Waiting};
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::{Client, ClientConfig, v1};
 use conclave_env::os::OsEntropy;
 use conclave_env::{Expect, Network};
@@ -76,10 +77,7 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         connection::profiles_file()?,
         session.profile().unwrap_or(name.as_str()),
     );
-    let (profile, mut waiting) = (
-        Enrolled::named(&file, label),
-        args.wait.begin(session.output),
-    );
+    let (profile, mut waiting) = (Enrolled::named(&file, label), args.wait.begin(session));
     check_free(&profile, label, &invitation)?;
     get_certificate(
         &profile,
@@ -162,7 +160,7 @@ async fn get_certificate(
     profile: &Enrolled,
     (invitation, is_custodian): (&Invitation, bool),
     args: &EnrolArgs,
-    (session, waiting): (&Session, &mut Waiting),
+    (session, waiting): (&Session, &mut Waiting<'_>),
 ) -> Result<(), CliError> {
     let mark = profile.dir().join("invitation");
     if Input::read(&mark, Kind::SETTINGS).is_ok_and(|it| it.raw() == invitation.id().as_bytes()) {
@@ -185,7 +183,7 @@ async fn get_certificate(
     replace(&profile.key(), pending.key.pem())?;
     replace(&profile.cert(), certificate.pem())?;
     replace(&profile.ca(), bundle(&authorities))?;
-    profile.save_endpoints(&invitation.endpoints())?;
+    profile.save_endpoints(&invitation.endpoints(), session.context().clock.now())?;
     Ok(replace(&mark, invitation.id())?)
 }
 
@@ -263,7 +261,7 @@ impl Pending {
         &self,
         invitation: &Invitation,
         session: &Session,
-        waiting: &mut Waiting,
+        waiting: &mut Waiting<'_>,
     ) -> Result<(Certificate, Vec<Certificate>), CliError> {
         let network = dialer(&self.ca, invitation)?;
         let endpoints = invitation.endpoints();
@@ -345,7 +343,11 @@ async fn check_not_foreign(network: &dyn Network, endpoints: &[String]) -> Resul
 }
 
 /// False after the ceremony: then only a handover takes new custodians.
-async fn join(recipient: &str, session: &Session, waiting: &mut Waiting) -> Result<bool, CliError> {
+async fn join(
+    recipient: &str,
+    session: &Session,
+    waiting: &mut Waiting<'_>,
+) -> Result<bool, CliError> {
     let client = session.client()?;
     loop {
         let request = v1::JoinRequest {

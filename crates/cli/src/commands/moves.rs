@@ -8,6 +8,7 @@ use crate::place::Place;
 use crate::profiles::Enrolled;
 use crate::session::Session;
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::{Client, v1};
 use conclave_core::NodeId;
 use conclave_core::members::Addresses;
@@ -246,5 +247,8 @@ fn remember(
             .and_then(|it| moves.get(&it.id))
             .map_or(old, |it| it.api.clone())
     };
-    profile.save_endpoints(&session.endpoints().into_iter().map(new).collect::<Vec<_>>())
+    profile.save_endpoints(
+        &session.endpoints().into_iter().map(new).collect::<Vec<_>>(),
+        session.context().clock.now(),
+    )
 }

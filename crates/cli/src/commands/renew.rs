@@ -10,6 +10,7 @@ use crate::files::rewrite;
 use crate::limits::STATUS_MAX;
 use crate::session::Session;
 use crate::show;
+use conclave_admin::Profile as _;
 use conclave_client::{Client, ClientConfig, v1};
 use conclave_env::os::OsEntropy;
 use conclave_env::{Network as _, RemoteIdentity};
@@ -67,7 +68,7 @@ pub(crate) async fn run(args: &RenewArgs, session: &Session) -> Result<(), CliEr
         .enrolled()
         .filter(|_| session.has_endpoint_options())
     {
-        profile.save_endpoints(&session.endpoints())?;
+        profile.save_endpoints(&session.endpoints(), session.context().clock.now())?;
         session.output.note("your profile now has these endpoints");
     }
     let text = || {

@@ -7,6 +7,7 @@ use crate::fleet::{self, Answer};
 use crate::limits::{CATCHING_UP_PAUSE, ENDED_LOOK_MAX, STATUS_MAX};
 use crate::session::Session;
 use crate::{show, table};
+use conclave_admin::Profile as _;
 use conclave_client::{Client, ClientError, v1};
 use conclave_env::{Expect, Network as _};
 use conclave_tls::{Distrust, DistrustReason, TlsDialer};

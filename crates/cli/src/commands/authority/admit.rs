@@ -139,7 +139,7 @@ impl Admitter {
 
 pub(crate) async fn run(args: AdmitArgs, session: &Session) -> Result<(), CliError> {
     let mut admitter = Admitter::new(args.authority.open().await?);
-    let mut waiting = args.wait.map(|it| Waiting::new(it, session.output));
+    let mut waiting = args.wait.map(|it| Waiting::new(it, &session.output));
     loop {
         let visit = admitter.visit(session).await?;
         let invited = admitter

@@ -5,6 +5,7 @@ use super::visit::Visit;
 use crate::error::CliError;
 use crate::session::Session;
 use clap::{ArgGroup, Args};
+use conclave_admin::Profile as _;
 use conclave_client::{ClientError, v1};
 use conclave_core::ClusterId;
 use conclave_pki::{Authority, Certificate, Ledger, Signer};

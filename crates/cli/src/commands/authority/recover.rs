@@ -14,6 +14,7 @@ use crate::session::Session;
 use crate::waiting::{WaitArgs, Waiting, so_far};
 use crate::{fleet, output, table, terminal};
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::NodeId;
 use conclave_env::RemoteIdentity;
@@ -61,7 +62,7 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) async fn run(args: &RecoverArgs, session: &Session) -> Result<(), CliError> {
     let mut admitter = Admitter::new(open_or_make(args, session).await?);
-    let mut waiting = args.wait.begin(session.output);
+    let mut waiting = args.wait.begin(session);
     if admitter.authority.ledger.stage == Stage::Introducing {
         let burnt = install(&mut admitter.authority, args, &mut waiting, session).await?;
         renew_principals(&mut admitter, args, &burnt, session).await?;
@@ -151,7 +152,7 @@ async fn open_or_make(args: &RecoverArgs, session: &Session) -> Result<Authority
 async fn install(
     authority: &mut Authority,
     args: &RecoverArgs,
-    waiting: &mut Waiting,
+    waiting: &mut Waiting<'_>,
     session: &Session,
 ) -> Result<Vec<NodeId>, CliError> {
     let (ledger, client) = (&authority.ledger, session.client()?);

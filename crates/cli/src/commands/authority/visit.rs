@@ -126,7 +126,7 @@ impl Visit {
         if self.leased_regions().is_empty() {
             return Ok(());
         }
-        let mut waiting = Waiting::new(session.deadline_or(REGIONS_WAIT), session.output);
+        let mut waiting = Waiting::new(session.deadline_or(REGIONS_WAIT), &session.output);
         // A node that was just revoked may no longer hear of the regions. So it counts only if no other node has answered.
         let (known, revoked): (Vec<_>, _) = self
             .answered()

@@ -11,6 +11,7 @@ use crate::session::Session;
 use crate::waiting::WaitArgs;
 use crate::{output, terminal};
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::Client;
 use conclave_client::v1::{self, CustodyStatus};
 use conclave_env::RemoteIdentity;
@@ -82,7 +83,7 @@ pub(crate) async fn run(args: CeremonyArgs, session: &Session) -> Result<(), Cli
         admitter,
         agreed_to: (!args.yes).then(String::new),
     };
-    let mut waiting = args.wait.begin(session.output);
+    let mut waiting = args.wait.begin(session);
     let answers = loop {
         let missing = match ceremony.step().await {
             Ok(Ok(answers)) => break answers,

@@ -110,7 +110,7 @@ async fn nodes_in_need(
     step: HsmKekStep,
 ) -> Result<Vec<Node>, CliError> {
     let (mut waiting, members) = (
-        Waiting::new(session.deadline_or(CARD_WAIT), session.output),
+        Waiting::new(session.deadline_or(CARD_WAIT), &session.output),
         sender.members().await?,
     );
     let all = loop {
@@ -185,7 +185,7 @@ fn not_ready(step: HsmKekStep) -> CliError {
 /// The giver shares no key of protection HSM until it has heard of the step.
 async fn wait_for_giver(session: &Session, giver: Fingerprint) -> Result<(), CliError> {
     let client = session.custody_client()?;
-    let mut waiting = Waiting::new(session.deadline_or(CARD_WAIT), session.output);
+    let mut waiting = Waiting::new(session.deadline_or(CARD_WAIT), &session.output);
     loop {
         let status = client.custody_status(v1::CustodyStatusRequest {}).await?;
         let keks = status.hsm_keks.unwrap_or_default();

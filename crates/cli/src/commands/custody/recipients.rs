@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::profiles::Enrolled;
 use crate::session::Session;
 use crate::{files, output, terminal};
+use conclave_admin::Profile as _;
 use conclave_client::v1;
 use conclave_input::{Input, Kind};
 use std::path::PathBuf;

@@ -10,6 +10,7 @@ use crate::session::Session;
 use crate::waiting::Waiting;
 use crate::{files, fleet};
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::v1::{self, CustodyStatus, HandoverKind, ProposeHandoverRequest};
 use conclave_input::{Input, Kind};
 use std::collections::BTreeSet;
@@ -105,7 +106,7 @@ async fn follow(
     session: &Session,
 ) -> Result<CustodyStatus, CliError> {
     let client = session.custody_client()?;
-    let (mut waiting, mut shown) = (Waiting::new(time, session.output), String::new());
+    let (mut waiting, mut shown) = (Waiting::new(time, &session.output), String::new());
     loop {
         if let Some(admitter) = admitter.as_mut().filter(|it| !it.invited().is_empty()) {
             admitter.visit(session).await?;

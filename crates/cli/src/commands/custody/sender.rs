@@ -12,6 +12,7 @@ use crate::limits::DISCOVERY_MAX;
 use crate::session::Session;
 use crate::{output, terminal};
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::v1::{self, CustodyStatus};
 use conclave_client::{Client, ClientError};
 use conclave_crypto::ShareFile;

@@ -6,6 +6,7 @@ use crate::error::CliError;
 use crate::profiles::Enrolled;
 use crate::session::Session;
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::v1;
 use conclave_crypto::{CryptoError, ShareFile, decrypt_with};
 use conclave_input::{Input, Kind};

@@ -57,7 +57,7 @@ pub(super) enum Progress {
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
     let mut sender = args.share.open(session).await?;
     if let Some(time) = args.wait {
-        let mut waiting = Waiting::new(time, session.output);
+        let mut waiting = Waiting::new(time, &session.output);
         while let Some(missing) = round(&mut sender).await? {
             waiting.pause(&missing).await?;
         }

@@ -8,6 +8,7 @@ use crate::fleet;
 use crate::limits::STATUS_MAX;
 use crate::place::Place;
 use crate::waiting::so_far;
+use conclave_admin::Profile as _;
 use conclave_client::v1;
 use conclave_core::NodeId;
 use conclave_env::RemoteIdentity;
@@ -88,7 +89,7 @@ impl Cluster<'_> {
             self.invite(&mut admitter, self.client.add_member(request).await?, new)
                 .await?
         };
-        let mut waiting = new.wait.begin(session.output);
+        let mut waiting = new.wait.begin(session);
         let now = loop {
             match self.look(&mut admitter, id, replaces.map(NodeId)).await? {
                 Ok(now) => break now,

@@ -153,7 +153,7 @@ pub(super) async fn give_back(
             return show_counted(session, missing);
         }
     }
-    let mut waiting = Waiting::new(session.deadline_or(HAND_BACK_WAIT), session.output);
+    let mut waiting = Waiting::new(session.deadline_or(HAND_BACK_WAIT), &session.output);
     while let Some(home) = look().await?.filter(is_open) {
         waiting
             .pause(&format!("home to take the keys ({})", home.problem))

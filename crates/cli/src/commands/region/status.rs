@@ -30,7 +30,7 @@ pub(super) async fn show(session: &Session) -> Result<(), CliError> {
 
 pub(super) async fn wait(session: &Session) -> Result<(), CliError> {
     let client = session.client()?;
-    let mut waiting = Waiting::new(2 * Duration::from_millis(*LEASE_MS.end()), session.output);
+    let mut waiting = Waiting::new(2 * Duration::from_millis(*LEASE_MS.end()), &session.output);
     loop {
         let all = client.get_regions(v1::GetRegionsRequest {}).await?;
         let is_standby = |it: &v1::Pair| {

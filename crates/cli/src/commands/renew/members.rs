@@ -6,6 +6,7 @@ use crate::fleet::{self, Node};
 use crate::output::Output;
 use crate::profiles::Enrolled;
 use conclave_client::{Client, v1};
+use conclave_env::{Clock as _, os::OsClock};
 
 /// Adds the voters that answer, and drops the endpoints that have left. Most endpoints must say so, or one hostile node could become
 /// the only one. A profile with another address, such as that of a load balancer, stays as it is.
@@ -48,7 +49,7 @@ pub(super) async fn follow(
         }
     }
     if endpoints != before && !endpoints.is_empty() {
-        profile.follow(&endpoints)?;
+        profile.follow(&endpoints, OsClock.now())?;
         output.note(&format!(
             "note: the members have changed, so your profile now calls {}",
             endpoints.join(", ")

@@ -4,6 +4,7 @@ use super::renew;
 use crate::limits::{PROFILE_LOOK_INTERVAL_MS, PROFILE_LOOK_MAX, PROFILE_NOTICE_MS};
 use crate::profiles::Enrolled;
 use crate::session::Session;
+use conclave_admin::Profile as _;
 use conclave_env::Clock as _;
 use conclave_env::os::OsClock;
 use conclave_pki::Certificate;
@@ -54,7 +55,11 @@ pub(crate) async fn keep_current(session: &Session) {
     let is_locked = lock
         .as_ref()
         .is_some_and(|it| flock(it, FlockOperation::LockExclusive).is_ok());
-    if !is_locked || profile.note_look(&profile.followed()).is_err() {
+    if !is_locked
+        || profile
+            .note_look(&profile.followed(), session.context().clock.now())
+            .is_err()
+    {
         return;
     }
     let renewal = renew(session, session.deadline_or(PROFILE_LOOK_MAX), None).await;

@@ -9,6 +9,7 @@ use crate::error::CliError;
 use crate::limits::STATUS_MAX;
 use crate::session::Session;
 use crate::show;
+use conclave_admin::Profile as _;
 use conclave_client::{Client, ClientConfig, ClientError, v1};
 use conclave_core::TimeMs;
 use conclave_env::RemoteIdentity;
@@ -31,7 +32,7 @@ pub(super) async fn lead(
         .filter(|_| is_enrolled)
         .map(|it| it.sender(session));
     let (mut sender, mut admitter) = (sender.transpose()?, Admitter::new(authority));
-    let mut waiting = args.wait.begin(session.output);
+    let mut waiting = args.wait.begin(session);
     while let Some(missing) = step(&mut admitter, sender.as_mut(), args.yes, session).await? {
         let pause = waiting.pause(&missing);
         admitter.authority.release_during(pause).await??;
@@ -83,7 +84,7 @@ fn move_profile(authority: &mut Authority, session: &Session) -> Result<bool, Cl
         replace(&profile.ca(), bundle(authority.ledger.authorities()))?;
         replace(&profile.cert(), new.pem())?;
     }
-    profile.save_endpoints(&endpoints(&authority.ledger))?;
+    profile.save_endpoints(&endpoints(&authority.ledger), session.context().clock.now())?;
     Ok(true)
 }
 

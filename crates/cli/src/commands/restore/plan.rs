@@ -9,6 +9,7 @@ use crate::error::CliError;
 use crate::limits::DISCOVERY_MAX;
 use crate::session::Session;
 use crate::{output, show, terminal};
+use conclave_admin::Profile as _;
 use conclave_client::v1;
 use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
 use conclave_env::os::OsEntropy;
@@ -24,7 +25,7 @@ pub(super) async fn plan(
     (opener, ledger): (&Opener, Option<Ledger>),
     session: &Session,
 ) -> Result<Authority, CliError> {
-    let (place, mut waiting) = (whole_name(&args.from), args.wait.begin(session.output));
+    let (place, mut waiting) = (whole_name(&args.from), args.wait.begin(session));
     let (reading, plan) = loop {
         let reading = block_in_place(|| Reading::of(args, &place, opener))?;
         let plan = choose(args, &reading, ledger.as_ref())?;

@@ -16,6 +16,7 @@ use crate::fleet::{self, Answer};
 use crate::session::Session;
 use crate::waiting::Waiting;
 use crate::{files, output, terminal};
+use conclave_admin::Profile as _;
 use conclave_client::v1::{self, CustodyStatus};
 use conclave_client::{Client, ClientError};
 use conclave_crypto::{ShareFile, decrypt_with, recipient_of};
@@ -39,7 +40,7 @@ struct Custodian<'a> {
 
 pub(super) async fn attend(
     args: &AttendArgs,
-    mut waiting: Waiting,
+    mut waiting: Waiting<'_>,
     session: &Session,
 ) -> Result<(), CliError> {
     let paths = args.send.share.paths(session)?;

@@ -22,6 +22,7 @@ use crate::limits::PROOF_AGE_MAX_MS;
 use crate::session::Session;
 use crate::waiting::WaitArgs;
 use clap::Args;
+use conclave_admin::Profile as _;
 use conclave_client::v1::CustodyStatus;
 use conclave_client::{Client, ClientError};
 use conclave_env::Clock as _;
@@ -105,7 +106,7 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     let shares = Shares(args.send.share.paths(session)?);
     keep_current(session).await;
-    let (client, mut waiting) = (session.custody_client()?, args.wait.begin(session.output));
+    let (client, mut waiting) = (session.custody_client()?, args.wait.begin(session));
     let mut view = loop {
         match View::take(&client).await {
             Ok(view) => break view,

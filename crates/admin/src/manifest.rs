@@ -1,10 +1,11 @@
-//! Connects `conclave-manifest` to the client, and to the errors of commands.
+//! Connects `conclave-manifest` to the client, and to the errors of procedures.
 
-use crate::error::CliError;
+use crate::error::Error;
 use conclave_client::{Client, ClientError, v1};
 use conclave_manifest::{Cause, Cluster, Failure};
 
-pub(crate) struct Calls<'a>(pub(crate) &'a Client);
+/// The calls that a manifest makes.
+pub struct Calls<'a>(pub &'a Client);
 
 macro_rules! forward {
     ($($call:ident = $service:ident::$method:ident($request:ident) -> $answer:ident;)+) => {
@@ -24,7 +25,7 @@ impl Cluster for Calls<'_> {
     conclave_manifest::for_each_call!(forward);
 }
 
-impl From<Failure<ClientError>> for CliError {
+impl From<Failure<ClientError>> for Error {
     fn from(Failure { line, cause }: Failure<ClientError>) -> Self {
         let error = match cause {
             Cause::Wrong { text, remedy } => Self::Usage {

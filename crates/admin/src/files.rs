@@ -1,6 +1,6 @@
 //! Reads the start of a stream, and writes files that only their owner can read.
 
-use crate::error::CliError;
+use crate::error::Error;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
@@ -9,37 +9,37 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use zeroize::Zeroizing;
 
 /// In place of a path, this means standard input or standard output.
-pub(crate) const STANDARD_STREAM: &str = "-";
+pub const STANDARD_STREAM: &str = "-";
 
 /// Reads at most one byte more than `max`, so that the caller can tell that the input is too long. `path` names the input in errors.
-pub(crate) async fn read_start(
+pub async fn read_start(
     input: impl AsyncRead + Unpin,
     path: Option<&Path>,
     max: usize,
-) -> Result<Zeroizing<Vec<u8>>, CliError> {
+) -> Result<Zeroizing<Vec<u8>>, Error> {
     // Large enough at once: growing would leave parts of the input behind in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(max + 1));
     let read = input.take(max as u64 + 1).read_to_end(&mut bytes).await;
-    read.map_err(CliError::file("read", input_name(path)))?;
+    read.map_err(Error::file("read", input_name(path)))?;
     Ok(bytes)
 }
 
-pub(crate) fn input_name(path: Option<&Path>) -> &Path {
+pub fn input_name(path: Option<&Path>) -> &Path {
     path.unwrap_or(Path::new("standard input"))
 }
 
 /// Writes a new file, mode 0600, and syncs it. Never overwrites.
-pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let mut file = create_new(path)?;
-    let dir = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
         .and_then(|()| File::open(dir.unwrap_or(Path::new(".")))?.sync_all())
-        .map_err(CliError::file("write", path))
+        .map_err(Error::file("write", path))
 }
 
 /// Replaces a file, or makes it, mode 0600. After a crash, it is either the old or the new file.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     check_is_file(path)?;
     let mut draft = path.as_os_str().to_owned();
     draft.push(".new");
@@ -47,29 +47,29 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     write_new(Path::new(&draft), bytes)?;
     let renamed =
         fs::rename(&draft, path).and_then(|()| File::open(path.with_file_name("."))?.sync_all());
-    renamed.map_err(CliError::file("write", path))
+    renamed.map_err(Error::file("write", path))
 }
 
 /// Like [`replace`], but keeps the file's owner and mode, because a service may read it.
-pub(crate) fn rewrite(path: &Path, text: &str) -> Result<(), CliError> {
+pub fn rewrite(path: &Path, text: &str) -> Result<(), Error> {
     let path = &conclave_input::locate(Path::new(""), path)
         .canonicalize()
-        .map_err(CliError::file("write", path))?;
-    let old = fs::metadata(path).map_err(CliError::file("write", path))?;
+        .map_err(Error::file("write", path))?;
+    let old = fs::metadata(path).map_err(Error::file("write", path))?;
     conclave_pki::files::replace(path, text)?;
     // Only root can do this, and only root needs it.
     drop(chown(path, Some(old.uid()), Some(old.gid())));
-    fs::set_permissions(path, old.permissions()).map_err(CliError::file("write", path))
+    fs::set_permissions(path, old.permissions()).map_err(Error::file("write", path))
 }
 
-pub(crate) fn with_ending(path: &Path, ending: &str) -> PathBuf {
+pub fn with_ending(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
     name.into()
 }
 
 /// Makes a new, empty file, mode 0600. Never overwrites.
-pub(crate) fn create_new(path: &Path) -> Result<File, CliError> {
+pub fn create_new(path: &Path) -> Result<File, Error> {
     check_is_file(path)?;
     let opened = OpenOptions::new()
         .write(true)
@@ -78,34 +78,34 @@ pub(crate) fn create_new(path: &Path) -> Result<File, CliError> {
         .open(path);
     opened.map_err(|error| {
         if error.kind() == ErrorKind::AlreadyExists {
-            return CliError::Exists {
+            return Error::Exists {
                 path: path.to_owned(),
             };
         }
-        CliError::file("create", path)(error)
+        Error::file("create", path)(error)
     })
 }
 
 /// Makes a directory and those above it, mode 0700, unless it is there.
-pub(crate) fn create_dir(path: &Path) -> Result<(), CliError> {
+pub fn create_dir(path: &Path) -> Result<(), Error> {
     check_is_file(path)?;
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(path)
-        .map_err(CliError::file("create", path))
+        .map_err(Error::file("create", path))
 }
 
-/// The path, and each path to which it leads as a symbolic link. The last one need not exist.
-pub(crate) fn links(path: &Path) -> impl Iterator<Item = PathBuf> {
-    let follow = |it: &PathBuf| Some(it.parent()?.join(fs::read_link(it).ok()?));
+/// Returns the path, and each path to which it leads as a symbolic link. The last one need not exist.
+pub fn links(path: &Path) -> impl Iterator<Item = PathBuf> {
+    let follow = |link: &PathBuf| Some(link.parent()?.join(fs::read_link(link).ok()?));
     std::iter::successors(Some(path.to_owned()), follow).take(crate::limits::SYMLINKS_MAX)
 }
 
 /// Refuses `-` for a result that cannot go to standard output. Nobody wants a file of this name.
-pub(crate) fn check_is_file(path: &Path) -> Result<(), CliError> {
+pub fn check_is_file(path: &Path) -> Result<(), Error> {
     if path.starts_with(STANDARD_STREAM) || path == Path::new("/dev/stdout") {
-        return Err(CliError::Usage {
+        return Err(Error::Usage {
             problem: "this result cannot go to standard output".to_owned(),
             remedy: "give the path of a file",
         });
@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         assert!(matches!(
             write_new(&path, b"two"),
-            Err(CliError::Exists { .. })
+            Err(Error::Exists { .. })
         ));
         assert_eq!(fs::read(&path).unwrap(), b"one");
     }

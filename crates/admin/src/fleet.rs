@@ -1,6 +1,6 @@
 //! Calls each node of the cluster.
 
-use crate::error::CliError;
+use crate::error::Error;
 use crate::limits::DISCOVERY_MAX;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::limits::MEMBERS_MAX;
@@ -9,20 +9,20 @@ use std::collections::BTreeMap;
 use tonic::Code;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Node {
+pub struct Node {
     /// 0 if not known.
-    pub(crate) id: u64,
+    pub id: u64,
     /// Its name, or its address if the name is not known.
-    pub(crate) name: String,
+    pub name: String,
     /// `host:port`.
-    pub(crate) address: String,
-    pub(crate) votes: bool,
-    pub(crate) is_tiebreaker: bool,
+    pub address: String,
+    pub votes: bool,
+    pub is_tiebreaker: bool,
 }
 
 impl Node {
     /// A node without a known id and name.
-    pub(crate) fn unknown(address: &str) -> Self {
+    pub fn unknown(address: &str) -> Self {
         Self {
             id: 0,
             name: address.to_owned(),
@@ -32,8 +32,8 @@ impl Node {
         }
     }
 
-    /// A client for this node alone. The list of members may come from a liar, so the node must prove its id.
-    pub(crate) fn client(&self, client: &Client) -> Result<Client, ClientError> {
+    /// Makes a client for this node alone. The list of members may come from a liar, so the node must prove its id.
+    pub fn client(&self, client: &Client) -> Result<Client, ClientError> {
         match self.id {
             0 => client.node(&self.address),
             id => client.member(id, &self.address),
@@ -41,19 +41,19 @@ impl Node {
     }
 }
 
-pub(crate) type Answer<T> = (Node, Result<T, ClientError>);
+pub type Answer<T> = (Node, Result<T, ClientError>);
 
 /// Asks any node for the members. If no node answers, uses the configured endpoints.
-pub(crate) async fn discover(client: &Client) -> Vec<Node> {
+pub async fn discover(client: &Client) -> Vec<Node> {
     let quick = client.with_deadline(client.deadline().min(DISCOVERY_MAX));
     let answer = quick.members(v1::MembersRequest::default()).await;
-    let nodes = answer.map(|it| running(&it.members)).ok();
-    let nodes = nodes.filter(|it| !it.is_empty());
+    let nodes = answer.map(|answer| running(&answer.members)).ok();
+    let nodes = nodes.filter(|nodes| !nodes.is_empty());
     nodes.unwrap_or_else(|| client.endpoints().map(Node::unknown).collect())
 }
 
 /// Calls all nodes at the same time.
-pub(crate) async fn ask_each<T, F>(
+pub async fn ask_each<T, F>(
     client: &Client,
     nodes: Vec<Node>,
     ask: impl Fn(Client) -> F,
@@ -76,14 +76,14 @@ where
 
 /// Compares the audit logs of nodes. If two logs have the same size but different roots, somebody
 /// has changed the history.
-pub(crate) fn compare_roots<'a>(
+pub fn compare_roots<'a>(
     roots: impl Iterator<Item = (&'a str, u64, &'a [u8])>,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     let mut seen: BTreeMap<u64, (&str, &[u8])> = BTreeMap::new();
     for (name, size, root) in roots {
         let (first, expected) = *seen.entry(size).or_insert((name, root));
         if expected != root {
-            return Err(CliError::Nodes {
+            return Err(Error::Nodes {
                 problem: format!(
                     "the audit logs of {first} and {name} contradict each other at {size} records"
                 ),
@@ -95,22 +95,22 @@ pub(crate) fn compare_roots<'a>(
     Ok(())
 }
 
-/// What to show instead of a node's condition.
-pub(crate) fn without_answer(error: &ClientError) -> &'static str {
+/// Returns what to show instead of a node's condition.
+pub fn without_answer(error: &ClientError) -> &'static str {
     match error.call() {
         Some(call) if !call.reason.is_empty() => "refused",
         Some(_) | None => "unreachable",
     }
 }
 
-/// Warns if the nodes that answer cannot decide anything.
-pub(crate) fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), CliError> {
+/// Fails if the nodes that answer cannot decide anything.
+pub fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), Error> {
     let known = answers
         .iter()
         .filter_map(|(_, answer)| answer.as_ref().ok());
     let voters = answers.iter().filter(|(node, _)| node.votes);
     let (up, all) = (
-        voters.clone().filter(|(_, it)| it.is_ok()).count(),
+        voters.clone().filter(|(_, answer)| answer.is_ok()).count(),
         voters.count(),
     );
     let problem = if up * 2 <= all {
@@ -125,29 +125,29 @@ pub(crate) fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), Cl
     } else {
         return Ok(());
     };
-    Err(CliError::Nodes {
+    Err(Error::Nodes {
         problem,
         remedy: "start the missing nodes, and look at the logs and the network of all nodes. If most nodes are gone for good, make a \
                  new cluster from one that is left: `conclaved restore --survivor` (manual: Two of three nodes are lost)",
     })
 }
 
-/// An error if one of the nodes failed.
-pub(crate) fn everyone_answered<T>(answers: &[Answer<T>]) -> Result<(), CliError> {
+/// Fails if one of the nodes has failed.
+pub fn everyone_answered<T>(answers: &[Answer<T>]) -> Result<(), Error> {
     let failed = answers.iter().filter(|(_, answer)| answer.is_err());
     let names: Vec<&str> = failed.map(|(node, _)| node.name.as_str()).collect();
     if names.is_empty() {
         return Ok(());
     }
-    Err(CliError::Nodes {
+    Err(Error::Nodes {
         problem: format!("not done on {}", names.join(", ")),
         remedy: "see above what each node said, and repeat the command",
     })
 }
 
-/// Whether a command that waits should try again.
-pub(crate) fn may_pass(error: &ClientError) -> bool {
-    let is_of_network = error.call().is_some_and(|it| it.reason.is_empty());
+/// Returns whether a procedure that waits should try again.
+pub fn may_pass(error: &ClientError) -> bool {
+    let is_of_network = error.call().is_some_and(|call| call.reason.is_empty());
     is_of_network
         || matches!(
             error.code(),
@@ -155,40 +155,40 @@ pub(crate) fn may_pass(error: &ClientError) -> bool {
         )
 }
 
-pub(crate) fn someone_answered<T>(answers: &[Answer<T>]) -> Result<(), CliError> {
+pub fn someone_answered<T>(answers: &[Answer<T>]) -> Result<(), Error> {
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         return Ok(());
     }
     // A node that refuses the certificate is not tried again, and it tells more than a node that is down.
     let errors = answers
         .iter()
-        .filter_map(|(_, it)| it.as_ref().err()?.call());
-    let cause = errors.min_by_key(|it| it.attempts);
-    Err(CliError::Nodes {
+        .filter_map(|(_, answer)| answer.as_ref().err()?.call());
+    let cause = errors.min_by_key(|call| call.attempts);
+    Err(Error::Nodes {
         problem: cause.map_or_else(
             || "no node answered".to_owned(),
-            |it| format!("no node answered ({it})"),
+            |call| format!("no node answered ({call})"),
         ),
         remedy: "check the addresses, that the nodes run, and that --ca, --cert and --cert-key \
                  belong to this cluster. After a move, run `conclave renew --endpoint …`. A revoked certificate needs a new invitation",
     })
 }
 
-/// The members that have joined. If a newer member has the same address, the older one is gone. Empty if the list is longer than any
+/// Returns the members that have joined. If a newer member has the same address, the older one is gone. Empty if the list is longer than any
 /// true list, because a liar could keep the command busy with it.
-pub(crate) fn running(members: &[v1::Member]) -> Vec<Node> {
+pub fn running(members: &[v1::Member]) -> Vec<Node> {
     if members.len() > MEMBERS_MAX {
         return Vec::new();
     }
-    let joined = members.iter().filter(|it| it.joined);
+    let joined = members.iter().filter(|member| member.joined);
     let is_gone = |old: &v1::Member| {
         joined
             .clone()
-            .any(|it| it.node_id > old.node_id && it.api_address == old.api_address)
+            .any(|new| new.node_id > old.node_id && new.api_address == old.api_address)
     };
     joined
         .clone()
-        .filter(|it| !is_gone(it))
+        .filter(|member| !is_gone(member))
         .cloned()
         .map(known)
         .collect()
@@ -225,7 +225,10 @@ mod tests {
             ([led, lost, lost], Some("only 1 of 3 nodes answer: ")),
             ([lonely, lonely, lost], Some("no node leads, ")),
         ] {
-            let answers: Vec<_> = (1..).zip(answers).map(|(id, it)| answer(id, it)).collect();
+            let answers: Vec<_> = (1..)
+                .zip(answers)
+                .map(|(id, leader)| answer(id, leader))
+                .collect();
             let error = someone_leads(&answers).err().map(|error| error.to_string());
             match (&error, text) {
                 (Some(error), Some(text)) => assert!(error.starts_with(text), "{error}"),

@@ -1,0 +1,35 @@
+//! Makes times, and text from other people, fit for a message.
+
+use prost_types::Timestamp;
+
+/// Writes a time in RFC 3339, or `-` if there is none.
+pub fn time(at: Option<&Timestamp>) -> String {
+    at.map_or_else(|| "-".to_owned(), Timestamp::to_string)
+}
+
+pub fn day(at: Option<&Timestamp>) -> String {
+    time(at).chars().take(10).collect()
+}
+
+/// Converts milliseconds since the Unix epoch to RFC 3339.
+pub fn time_ms(at: u64) -> String {
+    let seconds = i64::try_from(at / 1_000).unwrap_or(i64::MAX);
+    let nanos = i32::try_from(at % 1_000 * 1_000_000).expect("less than a second");
+    Timestamp { seconds, nanos }.to_string()
+}
+
+/// Replaces hidden characters, so that a text cannot control the terminal, or look like another text.
+pub fn printable(text: &str) -> String {
+    join_lines(text.split('\n'))
+}
+
+/// Like [`printable`], and a user's text in it cannot begin another line.
+pub fn one_line(text: &str) -> String {
+    conclave_proto::text::printable(text, usize::MAX)
+}
+
+/// Joins lines, so that there are no more of them than were given.
+pub fn join_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let lines = lines.into_iter().map(|line| one_line(line.as_ref()));
+    lines.collect::<Vec<_>>().join("\n")
+}
