@@ -147,3 +147,16 @@ class Circles(Case):
             "low/tests.rs": "use crate::High;",
         }
         self.circles(files, status=0)
+
+    def test_a_circle_inside_a_folder_is_named_at_each_depth(self):
+        for folder, parent in (("low", "low/mod.rs"), ("low/deep", "low/deep.rs")):
+            module = folder.replace("/", "::")
+            grouped = "use crate::{a, " + module + "::{b, Job}};"
+            for text in ("use super::job::Job;", "use super::Job;", f"use crate::{module}::job;", grouped):
+                with self.subTest(folder=folder, text=text):
+                    files = {parent: "pub use job::Job;", f"{folder}/job.rs": "fn f() { super::take::f() }", f"{folder}/take.rs": text}
+                    self.assertRegex(self.circles(files, status=1), f"src/{folder} import each other: (job -> take|take -> job)")
+
+    def test_a_child_may_use_the_items_of_its_parent(self):
+        files = {"low/mod.rs": "pub struct Low;\npub fn run() { part::run() }", "low/part.rs": "use super::Low;"}
+        self.circles(files, status=0)
