@@ -1,19 +1,12 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
-mod acknowledging;
 mod credentials;
-mod home_line;
-mod notice;
 mod observing;
-mod pair;
 mod regions;
-pub(crate) mod second_site;
 pub(crate) mod tombstones;
 mod writes;
 
-pub(crate) use home_line::HomeLine;
-pub(crate) use notice::Notice;
-pub(crate) use regions::{Links, until};
+pub(crate) use regions::{HomeLine, Links, Notice, second_site, until};
 
 use crate::callers::optimistic::Optimistic;
 use crate::callers::{Caller, Party, Pool, Portion, Slot, Terms};

@@ -1,20 +1,15 @@
 //! The background jobs of a node: form the cluster, tick, rotate keys, re-wrap data keys, erase destroyed keys, watch the HSM,
 //! follow the archive, keep the leases of regions, raise the level, leave the cluster, and recover the storage.
 
-mod announce;
 mod archive;
 mod credentials;
 mod eviction;
-mod following;
-mod hand_back;
 mod handshake;
-mod home_connection;
 mod hsm;
-mod hsm_cards;
-mod leases;
 mod leave;
 mod level;
 mod observations;
+mod regions;
 mod renewal;
 mod rewrap;
 pub(crate) mod rotation;
@@ -27,15 +22,15 @@ use crate::limits::{
 };
 use crate::replica::Slot;
 use crate::stopping::pause;
-use conclave_core::State;
 use conclave_core::refusal::SharedThing;
-use conclave_core::{Body, Command, Level};
+use conclave_core::{Body, Command, Level, State};
 use conclave_raft::{Replica, Role};
 use credentials::warn_daily;
 pub(crate) use credentials::{certificate_end, warnings};
-pub(crate) use hand_back::home_has_all_keys;
-pub(crate) use home_connection::channel_to_home;
 pub(crate) use level::check_support;
+pub(crate) use regions::hand_back::home_has_all_keys;
+pub(crate) use regions::home_connection::channel_to_home;
+use regions::{announce, hsm_cards, leases};
 use rewrap::rewrap_data_keys;
 use rotation::rotate_due_keys;
 use std::sync::Arc;

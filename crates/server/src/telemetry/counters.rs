@@ -1,4 +1,4 @@
-//! The metrics that a node counts while it works. `services/metrics.rs` adds those that it reads at a scrape.
+//! The metrics that a node counts while it works. `services/status/metrics.rs` adds those that it reads at a scrape.
 
 use super::names::Names;
 use crate::error::ServiceError;

@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use crate::limits::{
     ATTESTATION_BYTES_MAX, ATTESTATION_CERTIFICATES_MAX, ATTESTATION_PEM_BYTES_MAX,
 };
-use crate::services::{cloud, convert};
+use crate::services::{clouds, convert};
 use crate::uses::{Chosen, Delivery, Export, Named, Recipient};
 use conclave_core::access::ApprovalStep;
 use conclave_core::clouds::{Cloud, CloudTarget, Trust};
@@ -92,7 +92,7 @@ impl CryptoApi {
         public: &PublicKey,
     ) -> Result<Delivery, ServiceError> {
         let (target, attestation) = (
-            cloud::target_name(&asked.target)?,
+            clouds::target_name(&asked.target)?,
             asked.attestation.clone().unwrap_or_default(),
         );
         let version = key

@@ -4,7 +4,7 @@ use super::CryptoApi;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::FIRST_USES_AT_ONCE;
-use crate::services::key::KeyApi;
+use crate::services::keys::KeyApi;
 use conclave_core::{Act, Call, EncryptionContext, KeyName, Reason, RequestId, Target};
 use conclave_proto::v1 as wire;
 use futures::FutureExt as _;

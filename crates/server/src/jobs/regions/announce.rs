@@ -1,0 +1,100 @@
+//! Each node of a pair calls the other site, and each node of a cluster that has taken over calls the former home (docs/adr/0079).
+
+use super::home_connection::{Connection, Problem, signed_request};
+use crate::context::NodeContext;
+use crate::error::ServiceError;
+use crate::limits::{
+    ANNOUNCE_INTERVAL, ANNOUNCE_URGENT_INTERVAL, ANNOUNCED_BYTES_MAX, LINK_COMMIT_PATIENCE,
+    TICK_INTERVAL,
+};
+use crate::stopping::{pause, stopped};
+use conclave_core::regions::{Announcement, Home, PairEvent};
+use conclave_raft::{Replica, Role};
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+#[derive(Default)]
+struct Announcer {
+    connection: Option<Connection>,
+    /// Counts the connections, to try the addresses in turn.
+    dialled: usize,
+    /// The digest of this cluster's contact, as the other site has it.
+    contact: Option<[u8; 16]>,
+}
+
+pub(crate) async fn announce(context: Arc<NodeContext>, mut stopping: watch::Receiver<bool>) {
+    let (mut announcer, mut rest) = (Announcer::default(), TICK_INTERVAL);
+    while pause(&mut stopping, rest).await {
+        rest = TICK_INTERVAL;
+        let Ok(replica) = context.replica.get() else {
+            continue;
+        };
+        let found =
+            replica.with_state(|it| Some((it.announcement()?, it.regions().home()?.clone())));
+        let Some((announcement, home)) = found else {
+            announcer = Announcer::default();
+            context.links.announcing.lock().take();
+            continue;
+        };
+        // People wait for a proposal, and there are two homes until a takeover is heard.
+        let is_urgent = announcement.site.is_some() || !home.later.taken.is_empty();
+        rest = if is_urgent {
+            ANNOUNCE_URGENT_INTERVAL
+        } else {
+            ANNOUNCE_INTERVAL
+        };
+        let called = tokio::select! {
+            biased;
+            () = stopped(stopping.clone()) => return,
+            called = Box::pin(announcer.call(&context, &replica, &home, announcement)) => called,
+        };
+        *context.links.announcing.lock() = called.err().map(|it| it.text);
+    }
+}
+
+impl Announcer {
+    async fn call(
+        &mut self,
+        context: &NodeContext,
+        replica: &Replica,
+        home: &Home,
+        mut announcement: Announcement,
+    ) -> Result<(), Problem> {
+        let deadline = Instant::now() + LINK_COMMIT_PATIENCE;
+        let unsealed = context.signer(replica, deadline).await?;
+        let (offer, keys) = replica.with_state(|state| context.offer(state, &unsealed))?;
+        drop(unsealed);
+        announcement.link = offer.fingerprint();
+        // Nodes may have different files for a moment, so one of them speaks for the standby.
+        let speaks = !home.has_taken_over && replica.status().role == Role::Leader;
+        let contact = speaks.then(|| replica.with_state(|state| context.contact(state)));
+        announcement.contact =
+            contact.filter(|it| self.contact.is_some_and(|known| known != it.digest()));
+        let request = announcement.encode();
+        if request.len() > ANNOUNCED_BYTES_MAX {
+            self.contact = None;
+            return Err(ServiceError::invalid(
+                "this site's authorities and revocation lists",
+                format!("may take {ANNOUNCED_BYTES_MAX} bytes in a pair: revoke with rules, or replace the authority"),
+            )
+            .into());
+        }
+        let message = Announcement::signed_form(&request);
+        let request = signed_request(&keys, home, request, &message)?;
+
+        let known = self.connection.take();
+        let known = known.filter(|it| it.leads_to(home.cluster, &home.web));
+        let mut connection = if let Some(connection) = known {
+            connection
+        } else {
+            self.dialled += 1;
+            Connection::open_any(context, (home.cluster, &home.web), self.dialled).await?
+        };
+        let answer = connection.announce(request).await?;
+        (self.connection, self.contact) = (Some(connection), Some(answer.contact));
+        let pair = home.later.partner.as_ref().map(|it| it.id);
+        let event = PairEvent::Answered((pair, announcement.site.map(|it| it.since)), answer);
+        Ok(context.commit_news(replica, event).await?)
+    }
+}

@@ -1,0 +1,80 @@
+//! Says whether a version has the material that a caller brings. So an import can check what an earlier run has stored.
+
+use super::KeyApi;
+use crate::callers::Caller;
+use crate::error::ServiceError;
+use conclave_core::{Act, Denial, ImportJobId, Protection, Refusal, VersionNumber};
+use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
+
+impl KeyApi {
+    pub(super) async fn compare(
+        &self,
+        caller: &Caller,
+        id: ImportJobId,
+        asked: wire::VersionName,
+        wrapped: &[u8],
+    ) -> Result<wire::Key, ServiceError> {
+        let (context, name) = (&self.0, self.0.key_name(caller, &asked.name).await?);
+        let (number, replica) = (
+            VersionNumber(asked.version),
+            context.read(caller, Linearizable).await?,
+        );
+        let (job, info, version, shown) = replica.with_state(|state| {
+            for act in [Act::ImportKey, Act::ReadKey] {
+                caller.may(state, act, state.keys().target(&name))?;
+            }
+            let is_usable = |it: &&conclave_core::ImportJob| {
+                it.keyring == name.keyring() && it.expires_at > caller.reads(state).time
+            };
+            let job = state
+                .keys()
+                .import_job(id)
+                .filter(is_usable)
+                .ok_or(Refusal::ImportJobNotFound(id))?;
+            let key = state
+                .keys()
+                .get(&name)
+                .ok_or_else(|| Refusal::KeyNotFound(name.clone()))?;
+            let version = key
+                .versions
+                .get(number)
+                .ok_or_else(|| Refusal::VersionNotFound {
+                    name: name.clone(),
+                    version: number,
+                })?;
+            Ok::<_, ServiceError>((
+                job.clone(),
+                key.info.clone(),
+                version.clone(),
+                Self::shown(state, key),
+            ))
+        })?;
+        if [job.protection, info.protection].contains(&Protection::Hsm) {
+            return Err(ServiceError::invalid(
+                "same_as",
+                "the key and the job need protection SOFTWARE",
+            ));
+        }
+        self.check_not_ended(caller, id).await?;
+        let private = job.wrapped.as_ref().ok_or(Refusal::ImportJobUsed(id))?;
+        let stored = version
+            .wrapped
+            .as_ref()
+            .ok_or_else(|| Denial::NoMaterial(name.clone()))?;
+        let unsealed = context.unsealed()?;
+        let given = unsealed
+            .open_import((id, &job), private, (wrapped, true), &caller.asker())
+            .await?;
+        let given = given.ok_or_else(|| ServiceError::WrappedKeyInvalid {
+            algorithm: info.algorithm.as_str(),
+            takes: conclave_crypto::import::takes(info.algorithm, info.protection),
+        })?;
+        if !unsealed.is_same((&info, number), (stored, version.public.as_deref()), given)? {
+            return Err(ServiceError::OtherMaterial {
+                key: name.to_string(),
+                version: number.0,
+            });
+        }
+        Ok(shown)
+    }
+}
