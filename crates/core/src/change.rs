@@ -17,7 +17,7 @@ use crate::keys::{
     DataKeyChange, ExpectedAlias, Goal, ImportTarget, KeySpec, KeyUpdate, NewImportJob,
     RewrapPolicy, Rewrapped, describe_labels, level_of_data_key,
 };
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::lifecycle::Transition;
 use crate::material::{Material, Wrapped};
 use crate::members::MemberChange;
@@ -204,14 +204,14 @@ impl Change {
             Self::RotateKey { name, version: it, .. } =>
                 of(Op::RotateKey, May::RotateKey, version(name, Some(*it))).by(By::PermittedOrNode),
             Self::PrepareRotation { name, version: it, .. } =>
-                of(Op::PrepareRotation, May::RotateKey, version(name, Some(*it))).by(By::Node).since(Level::THIRD),
+                of(Op::PrepareRotation, May::RotateKey, version(name, Some(*it))).by(By::Node).needs(Feature::PreparedRotations),
             Self::RotateOffSchedule { name, version: it, .. } =>
-                of(Op::RotateKey, May::RotateKey, version(name, Some(*it))).since(Level::THIRD),
+                of(Op::RotateKey, May::RotateKey, version(name, Some(*it))).needs(Feature::OffScheduleRotations),
             Self::ReleaseName { name } =>
-                of(Op::ReleaseKeyName, May::DestroyKey, key(name)).since(Level::THIRD),
+                of(Op::ReleaseKeyName, May::DestroyKey, key(name)).needs(Feature::NameRelease),
             // Its parts need their own permissions, and have their own records.
             Self::UpdateKey(update) =>
-                of(Op::UpdateKey, May::ReadKey, key(&update.name)).not_in_history().since(Level::FOURTH),
+                of(Op::UpdateKey, May::ReadKey, key(&update.name)).not_in_history().needs(Feature::AtomicKeyUpdates),
             Self::SetRotation { name, every } =>
                 of(Op::SetKeyRotation, May::RotateKey, key(name))
                     .detail(Rotation { period_ms: every.map_or(0, RotationPeriod::as_ms) }),
@@ -251,17 +251,17 @@ impl Change {
                 match target {
                     ImportTarget::Key { spec, .. } => spec.describe(it, material),
                     ImportTarget::Version { .. } => it.detail(material),
-                    ImportTarget::Loan { .. } => it.detail(material).since(Level::SECOND),
+                    ImportTarget::Loan { .. } => it.detail(material).needs(Feature::LentKeys),
                 }
             }
-            Self::RemoveMaterial { name } => of(Op::RemoveKeyMaterial, May::DestroyKey, key(name)).since(Level::SECOND),
+            Self::RemoveMaterial { name } => of(Op::RemoveKeyMaterial, May::DestroyKey, key(name)).needs(Feature::LentKeys),
 
             Self::Rules(change) => change.describe(),
 
             // A repeated ceremony makes new shares, so the first answer would be wrong.
             Self::InitCustody(it) => of(Op::InitCustody, May::InitCustody, cluster).not_remembered().detail(it.share_set())
                 .since(it.since()),
-            Self::RequireSignatures(it) => of(Op::RequireSignatures, May::ChangeCustody, cluster).by(By::Node).since(Level::FOURTH)
+            Self::RequireSignatures(it) => of(Op::RequireSignatures, May::ChangeCustody, cluster).by(By::Node).needs(Feature::CustodianSignatures)
                 .detail(format!("set {}; regions that stay linked: {}", it.set, it.signers.inherited.len())),
             // Joining gives no power: the ceremony names the custodians.
             Self::JoinCustody { recipient } =>
@@ -303,7 +303,7 @@ impl Change {
         | Self::Import { material, .. } = self
             && material.later.import.is_some()
         {
-            return since.max(Level::FOURTH);
+            return since.max(Feature::ImportMarks.level());
         }
         since
     }
@@ -315,12 +315,14 @@ impl Change {
     )]
     pub fn shares_entries_since(&self) -> Option<Level> {
         match self {
-            Self::CreateKey { .. } => Some(Level::SECOND),
+            Self::CreateKey { .. } => Some(Feature::SharedCreations.level()),
             Self::RotateKey { .. }
             | Self::PrepareRotation { .. }
             | Self::RotateOffSchedule { .. }
-            | Self::ScheduleDestruction { .. } => Some(Level::FOURTH),
-            Self::UpdateKey(update) if update.may_share_entry() => Some(Level::FOURTH),
+            | Self::ScheduleDestruction { .. } => Some(Feature::SharedKeyChanges.level()),
+            Self::UpdateKey(update) if update.may_share_entry() => {
+                Some(Feature::SharedKeyChanges.level())
+            }
             _ => None,
         }
     }

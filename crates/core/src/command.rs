@@ -5,7 +5,7 @@ use crate::change::Change;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, JobId, KeyId, NodeId, RequestId, TimeMs};
 use crate::keys::ResolvedIds;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::names::PrincipalName;
 use crate::places::BackupJob;
 use crate::regions::LinkEvent;
@@ -82,13 +82,13 @@ impl Command {
                     .iter()
                     .filter_map(|it| it.change.shares_entries_since());
                 let levels = writes.iter().map(Write::since).chain(sharing);
-                levels.fold(Level::SECOND, Level::max)
+                levels.fold(Feature::SharedCreations.level(), Level::max)
             }
-            Body::BackupJob { .. } | Body::Evict(_) | Body::ShortenDestructions { .. } => {
-                Level::FOURTH
-            }
+            Body::BackupJob { .. } => Feature::BackupJobs.level(),
+            Body::Evict(_) => Feature::Tombstones.level(),
+            Body::ShortenDestructions { .. } => Feature::ShortDestructions.level(),
             Body::Link(event) => event.since(),
-            Body::CustodianCertificate { .. } => Level::THIRD,
+            Body::CustodianCertificate { .. } => Feature::CustodianCertificates.level(),
             Body::Form { .. } | Body::FormAt { .. } | Body::Tick | Body::Compare => Level::FIRST,
         }
     }
@@ -179,7 +179,7 @@ impl Write {
     fn since(&self) -> Level {
         let mut since = self.change.since();
         if *self.later != WriteFields::default() {
-            since = since.max(Level::FOURTH);
+            since = since.max(Feature::ResolvedIds.level());
         }
         match &self.actor {
             Actor::Principal(_, proof) => since.max(proof.since()),

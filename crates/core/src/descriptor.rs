@@ -2,7 +2,7 @@
 
 use crate::context::Labels;
 use crate::ids::{DataKeyId, VersionNumber};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::names::KeyName;
 use crate::rules::{Act, Scope};
 use conclave_record::details::Detail;
@@ -75,6 +75,10 @@ impl<'a> Descriptor<'a> {
     pub(crate) fn since(self, level: Level) -> Self {
         let since = self.since.max(level);
         Self { since, ..self }
+    }
+
+    pub(crate) fn needs(self, feature: Feature) -> Self {
+        self.since(feature.level())
     }
 
     pub(crate) fn not_remembered(self) -> Self {

@@ -75,7 +75,7 @@ pub use keys::{
     KeyView, Keys, LabelFilter, LifeStep, Loan, NewDataKey, NewImportJob, NewRotation, Origin,
     Restoration, RewrapPolicy, Rewrapped, Usage, VersionView, Versions,
 };
-pub use level::Level;
+pub use level::{Feature, Level};
 pub use lifecycle::{Direction, KeyState, Life, Transition};
 pub use material::{ImportMarks, Material, Wrapped};
 pub use names::{KeyName, KeyringName, NameError, PrincipalName, RegionName};

@@ -7,7 +7,7 @@ use crate::capacity::Capacity;
 use crate::entry::Entry;
 use crate::erasure::{Erasures, Spent};
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::names::KeyringName;
 use crate::places::Places;
 use crate::refusal::Refusal;
@@ -32,6 +32,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.level.has(feature)
+    }
+
     /// Records something that `apply` has done without a request.
     pub(crate) fn record_event(&mut self, entry: Entry, operation: AuditOperation, note: Note) {
         self.record_by_node(
@@ -83,7 +87,7 @@ impl Shared {
 
     /// Remembers that a data key is gone. Earlier levels have no row for this.
     pub(crate) fn spend(&mut self, id: DataKeyId, why: Spent) {
-        if self.level >= Level::FOURTH {
+        if self.has(Feature::SpentDataKeys) {
             self.erasures.spent.add(&mut self.rows, id, why);
         }
     }
@@ -94,7 +98,7 @@ impl Shared {
             return Err(Refusal::NotNextLevel { asked: to, level });
         }
         self.set_level(to);
-        if to == Level::FOURTH {
+        if to == Feature::CopyTracking.level() {
             self.note_unlisted(now);
         }
         Ok(())

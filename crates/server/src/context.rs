@@ -23,7 +23,7 @@ use arc_swap::ArcSwap;
 use conclave_core::members::Addresses;
 use conclave_core::rules::Effect;
 use conclave_core::{
-    Authentication, CredentialId, Custody, Level, LogIndex, PrincipalName, Refusal, State,
+    Authentication, CredentialId, Custody, Feature, Level, LogIndex, PrincipalName, Refusal, State,
 };
 use conclave_door_kit::WithoutWaiting;
 use conclave_door_vault::LongInputs;
@@ -175,7 +175,7 @@ impl NodeContext {
         caller.waits_for_regions = extensions.get::<WithoutWaiting>().is_none();
         // Nodes of an older release could not open or verify the results.
         if extensions.get::<LongInputs>().is_some()
-            && self.level().is_ok_and(|it| it >= Level::FOURTH)
+            && self.level().is_ok_and(|it| it.has(Feature::LongInputs))
         {
             caller.input_bytes_max = LONG_INPUT_BYTES_MAX;
         }

@@ -1,7 +1,7 @@
 //! How callers and approvers prove who they are.
 
 use crate::ids::{CredentialId, Fingerprint};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use serde::{Deserialize, Serialize};
 
 /// A caller's proof. A certificate is named by the SHA-256 of its public key: anybody can change the bytes of an ECDSA signature
@@ -56,8 +56,8 @@ impl Authentication {
 
     pub fn since(&self) -> Level {
         match self {
-            Self::Forwarded { .. } => Level::FOURTH,
-            Self::HomeCertificate(_) => Level::THIRD,
+            Self::Forwarded { .. } => Feature::Forwarding.level(),
+            Self::HomeCertificate(_) => Feature::Regions.level(),
             Self::Certificate(_) | Self::Login(_) | Self::Credential(_) | Self::Console(_) => {
                 Level::FIRST
             }

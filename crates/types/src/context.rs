@@ -1,6 +1,6 @@
 //! Encryption contexts and labels: small maps of text.
 
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{KEY_LABELS_BYTES_MAX, KEY_LABELS_MAX, PAIR_BYTES, PAIRS_BYTES_MAX, PAIRS_MAX};
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,7 @@ impl Pairs {
 
     /// The labels of a key, which may be more and longer.
     pub fn of_key(pairs: BTreeMap<String, String>) -> Result<Self, PairsError> {
-        Self::within(pairs, Level::THIRD)
+        Self::within(pairs, Feature::ManyLabels.level())
     }
 
     /// The first level at which a key may have these labels.
@@ -55,14 +55,14 @@ impl Pairs {
             .flat_map(|(name, value)| [name.len(), value.len()])
             .sum();
         if self.len() > PAIRS_MAX || bytes > PAIRS_BYTES_MAX {
-            Level::THIRD
+            Feature::ManyLabels.level()
         } else {
             Level::FIRST
         }
     }
 
     fn within(pairs: BTreeMap<String, String>, level: Level) -> Result<Self, PairsError> {
-        let (max, bytes_max) = if level >= Level::THIRD {
+        let (max, bytes_max) = if level.has(Feature::ManyLabels) {
             (KEY_LABELS_MAX, KEY_LABELS_BYTES_MAX)
         } else {
             (PAIRS_MAX, PAIRS_BYTES_MAX)

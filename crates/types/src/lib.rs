@@ -33,7 +33,7 @@ pub use ids::{
     ImportJobId, KekNumber, KeyId, LogIndex, NodeId, ProposalId, RequestId, Revision, SetId,
     TimeMs, UptimeMs, VersionNumber,
 };
-pub use level::Level;
+pub use level::{Feature, Level};
 pub use names::{KeyName, KeyringName, NameError, PrincipalName, RegionName};
 
 use sha2::{Digest as _, Sha256};

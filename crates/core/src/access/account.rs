@@ -4,7 +4,7 @@
 use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::TimeMs;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{
     CHALLENGE_AHEAD_MS, CHALLENGE_LIFE_MS, FINGERPRINT_BYTES_MAX, PASSKEY_PART_BYTES_MAX,
 };
@@ -151,7 +151,7 @@ impl Account {
 impl ConsoleStep {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
         let by = |operation, act| {
-            Descriptor::new(operation, act, About::Scope(Scope::All)).since(Level::SECOND)
+            Descriptor::new(operation, act, About::Scope(Scope::All)).needs(Feature::Console)
         };
         let of = |operation| by(operation, Act::LogIn);
         match self {

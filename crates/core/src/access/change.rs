@@ -6,7 +6,7 @@ use crate::codec::{self, Later};
 use crate::custody::Custodians;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::Revision;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{
     LIMITS_PER_SUBJECT_MAX, RULES_PER_CHANGE_MAX, RULES_PER_KEYRING_MAX, RULES_PER_SUBJECT_MAX,
 };
@@ -175,7 +175,7 @@ impl Access {
                     .filter_map(|it| it.credential(*id))
                     .count()
                     > 1
-                    || shared.level >= Level::SECOND && self.is_ambiguous(*id))
+                    || shared.has(Feature::UnambiguousCredentials) && self.is_ambiguous(*id))
             {
                 return Err(LoginRefusal::Twice(rule.clone().into()).into());
             }

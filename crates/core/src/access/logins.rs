@@ -9,7 +9,7 @@ use crate::audit::Replayed;
 use crate::codec::{self, Later};
 use crate::entry::Entry;
 use crate::ids::TimeMs;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{ISSUERS_MAX, LOGIN_KEPT_MS, LOGINS_MAX, TICK_WORK_MAX};
 use crate::names::PrincipalName;
 use crate::refusal::{LimitedThing, LoginRefusal, Refusal};
@@ -268,7 +268,7 @@ impl Logins {
         }
         // A token ends with its credential, but a proposal outlives the token.
         let has_tokens = |it: &&Rule| {
-            shared.level >= Level::THIRD
+            shared.has(Feature::VaultTokens)
                 && matches!((&it.principal, it.identity()), (Some(name), Some(Identity::Credential { id, .. })) if access.credential(name, *id).is_none())
         };
         let names = ended

@@ -8,7 +8,7 @@ use crate::codec::{self, Later};
 use crate::descriptor::{About, Descriptor};
 use crate::entry::Entry;
 use crate::ids::TimeMs;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{LONG_TOKEN_MAX_MS, TOKEN_AGE_MAX_MS, TOKEN_GENERATIONS_MAX, TOKEN_TTL_MAX_MS};
 use crate::names::PrincipalName;
 use crate::refusal::{LoginRefusal, Refusal};
@@ -134,10 +134,10 @@ impl TokenStep {
         let of = |operation| {
             Descriptor::new(operation, Act::LogIn, About::Scope(Scope::All))
                 .not_remembered()
-                .since(if self.is_long() {
-                    Level::FOURTH
+                .needs(if self.is_long() {
+                    Feature::LongVaultTokens
                 } else {
-                    Level::THIRD
+                    Feature::VaultTokens
                 })
         };
         match self {

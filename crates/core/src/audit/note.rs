@@ -2,7 +2,7 @@
 
 use crate::context::{Labels, Pairs};
 use crate::ids::KeyId;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use conclave_record::details::Detail;
 use conclave_record::{AuditOperation, AuditOutcome, AuditRecord, CreatedKey, Signature};
 
@@ -50,7 +50,7 @@ impl Note {
             detail: words.join("; "),
             // Earlier levels have only the text.
             details: match self.detail {
-                Detail::Typed(details) if level >= Level::THIRD => Some(details),
+                Detail::Typed(details) if level.has(Feature::TypedAuditDetails) => Some(details),
                 Detail::Typed(_) | Detail::Text(_) => None,
             },
             key: self.key,

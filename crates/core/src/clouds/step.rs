@@ -5,7 +5,7 @@ use super::target::CloudTarget;
 use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{Revision, VersionNumber};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX, TEXT_BYTES_MAX};
 use crate::names::KeyName;
 use crate::rules::{Act, Scope};
@@ -138,7 +138,7 @@ impl CloudStep {
                     .detail(format!("{} with {count} keys", it.target))
             }
         };
-        it.since(Level::SECOND)
+        it.needs(Feature::Clouds)
     }
 
     pub fn is_bounded(&self) -> bool {

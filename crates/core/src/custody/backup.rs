@@ -6,7 +6,7 @@ use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::entry::Entry;
 use crate::ids::{LogIndex, SetId, TimeMs};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::places::{Destination, RepositoryErasure};
 use crate::refusal::{HandoverRefusal, Refusal};
 use crate::rules::{Act, Actor, Scope};
@@ -49,10 +49,10 @@ impl BackupStep {
             Self::TakeTo(to) => of(Op::TakeBackup)
                 .detail(to.details())
                 .not_remembered()
-                .since(Level::FOURTH),
+                .needs(Feature::BackupJobs),
             Self::ReadIdentity => of(Op::ReadBackupIdentity)
                 .not_remembered()
-                .since(Level::FOURTH),
+                .needs(Feature::BackupJobs),
             Self::Erased(done) => {
                 let (name, through) = (&done.repository.name, done.through);
                 let but = if done.left.is_empty() {
@@ -64,7 +64,7 @@ impl BackupStep {
                     .detail(format!(
                         "{name}: all that was destroyed up to revision {through}{but}"
                     ))
-                    .since(Level::FOURTH)
+                    .needs(Feature::BackupJobs)
             }
         }
     }
@@ -135,7 +135,7 @@ impl Custodians {
         if let Some(backup) = self
             .succession
             .backup
-            .filter(|_| shared.level >= Level::THIRD)
+            .filter(|_| shared.has(Feature::BackupTimeCorrection))
         {
             let time = backup.time.min(now);
             self.note_backup(shared, Backup { time, ..backup });

@@ -8,7 +8,7 @@ use super::set::Custody;
 use crate::codec::Later;
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{Generation, KekNumber, KeyId, NodeId, Revision, SetId, TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{CUSTODIANS_MAX, OVERLAP_MAX_MS, SHARE_PROVED_WITHIN_MS};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
@@ -300,10 +300,9 @@ impl HandoverStep {
                 Act::ChangeCustody,
                 replace_secrets_kind(HandoverKind::RotateRoot.as_str(), *overlap_ms),
             )
-            .since(Level::FOURTH),
-            Self::DrawSigned { id, .. } => {
-                by_node(Op::DrawHandover, format!("handover {id}")).since(Level::FOURTH)
-            }
+            .needs(Feature::ServiceKeyRotation),
+            Self::DrawSigned { id, .. } => by_node(Op::DrawHandover, format!("handover {id}"))
+                .needs(Feature::CustodianSignatures),
             Self::Abandon { id } => of(
                 Op::AbandonHandover,
                 Act::ChangeCustody,

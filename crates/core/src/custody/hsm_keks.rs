@@ -5,7 +5,7 @@ use super::Custodians;
 use crate::codec::{self, DecodeError, Later};
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{ClusterId, Fingerprint, SetId};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{HSM_CARD_BYTES_MAX, HSM_KEKS_TAKEN_MAX};
 use crate::refusal::{Malformation, Refusal};
 use crate::rows::Table;
@@ -199,7 +199,7 @@ impl HsmKekEvent {
         };
         Descriptor::new(operation, Act::Unseal, About::Scope(Scope::All))
             .detail(words)
-            .since(Level::FOURTH)
+            .needs(Feature::HsmKeysInRegions)
     }
 
     pub(super) fn is_bounded(&self) -> bool {

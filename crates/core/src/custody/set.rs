@@ -4,7 +4,7 @@ use super::service::WrappedService;
 use super::signers::Signers;
 use crate::codec::Later;
 use crate::ids::{Generation, SetId};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{CUSTODIANS_MAX, RECIPIENT_BYTES_MAX, TEXT_BYTES_MAX};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
@@ -104,7 +104,7 @@ impl Custody {
         if self.later.later == Later::default() {
             Level::FIRST
         } else {
-            Level::FOURTH
+            Feature::CustodianSignatures.level()
         }
     }
 

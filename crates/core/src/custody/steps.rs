@@ -10,7 +10,7 @@ use crate::audit::Note;
 use crate::codec::Later;
 use crate::entry::Entry;
 use crate::ids::{Revision, SetId};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{CUSTODIAN_CHAIN_BYTES_MAX, ENCRYPTED_SHARE_BYTES_MAX, OLD_SETS_MAX};
 use crate::members::Members;
 use crate::names::PrincipalName;
@@ -263,7 +263,7 @@ impl Custodians {
             .iter()
             .map(Vec::len)
             .fold(chain.len(), usize::saturating_add);
-        if shared.level < Level::THIRD || bytes > CUSTODIAN_CHAIN_BYTES_MAX {
+        if !shared.has(Feature::CustodianCertificates) || bytes > CUSTODIAN_CHAIN_BYTES_MAX {
             return;
         }
         let mut certificates = std::mem::take(&mut self.succession.later.certificates);

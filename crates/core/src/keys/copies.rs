@@ -12,7 +12,7 @@ use crate::custody::Custodians;
 use crate::entry::Entry;
 use crate::erasure::{Cause, Spent};
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::lifecycle::{KeyState, Life};
 use crate::limits::{
     ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS, TAKEOVER_SKIPPED_VERSIONS,
@@ -101,7 +101,8 @@ impl Keys {
             shared.record_by_node(entry, operation, note);
         }
         // After a switchover, another region may still have a data key that this one has never got.
-        let is_known = self.remove_data_key(shared, id).is_some() || shared.level >= Level::FOURTH;
+        let is_known =
+            self.remove_data_key(shared, id).is_some() || shared.has(Feature::SpentDataKeys);
         if is_known && new.is_none() {
             shared.spend(id, Spent::Deleted);
         }
@@ -125,7 +126,7 @@ impl Keys {
             let waits = destruction.as_deref_mut().filter(|it| it.done.is_none());
             waits.map(|it| it.at = it.at.max(entry.time.plus(SPARED_DESTRUCTION_WAIT_MS)))
         };
-        let skips = shared.level >= Level::FOURTH;
+        let skips = shared.has(Feature::HandBack);
         for (id, name) in self.all_of(keyring) {
             self.update(shared, entry, &name, |key, rows| {
                 if skips {

@@ -5,7 +5,7 @@ use super::data_key_life::{DataKeyFields, DataKeyLife, unique_labels};
 use crate::codec::{self, Later};
 use crate::context::{EncryptionContext, Labels};
 use crate::ids::{DataKeyId, KeyId, RequestId, Revision, TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{
     DATA_KEY_BYTES, DATA_KEY_WRAPPED_BYTES_INCLUDED, DATA_KEY_WRAPPED_BYTES_MAX, LIFE_BYTES,
     SHORT_DATA_KEY_WRAPPED_BYTES_MAX,
@@ -121,7 +121,7 @@ pub(crate) fn extra_bytes(wrapped: &[u8]) -> usize {
 pub(crate) fn level_of_data_key(wrapped: &[u8]) -> Level {
     if (SHORT_DATA_KEY_WRAPPED_BYTES_MAX + 1..=DATA_KEY_WRAPPED_BYTES_MAX).contains(&wrapped.len())
     {
-        Level::THIRD
+        Feature::LongDataKeys.level()
     } else {
         Level::FIRST
     }

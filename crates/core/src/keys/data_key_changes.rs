@@ -9,7 +9,7 @@ use crate::codec::Later;
 use crate::context::Labels;
 use crate::entry::Entry;
 use crate::ids::{DataKeyId, KeyId};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::refusal::{DataKeyRefusal, Refusal};
 use crate::shared::Shared;
 use conclave_record::{AuditRecord, UnreadableRecord};
@@ -175,7 +175,7 @@ fn changed_data_key(
         .after(step, entry.time)
         .map_err(|state| DataKeyRefusal::WrongState(id, state))?;
     Ok(DataKey {
-        labels: changed_labels(&old.labels, set, remove, Level::SECOND)?,
+        labels: changed_labels(&old.labels, set, remove, Feature::DataKeyLifecycle.level())?,
         revision: entry.revision,
         later: DataKeyFields::with(Some(life)),
         ..old.clone()

@@ -5,7 +5,7 @@ use crate::codec::Later;
 use crate::context::Labels;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{DataKeyId, Revision, TimeMs};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::lifecycle::{Direction, KeyState};
 use crate::rules::Act;
 use conclave_record::AuditOperation as Op;
@@ -155,7 +155,7 @@ impl DataKeyChange {
         Descriptor::new(operation, Act::ChangeDataKey, About::DataKey(self.id))
             .detail(describe_labels(&self.set, &self.remove))
             .not_in_history()
-            .since(Level::SECOND)
+            .needs(Feature::DataKeyLifecycle)
     }
 }
 

@@ -5,7 +5,7 @@ use super::origin::Loan;
 use crate::algorithm::{OaepHash, Protection, RsaSize};
 use crate::codec::Later;
 use crate::ids::{ImportJobId, KeyId, SetId, TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::material::Wrapped;
 use crate::names::{KeyName, KeyringName};
 use crate::period::ImportLife;
@@ -69,7 +69,7 @@ impl ImportMethod {
 
     pub(crate) fn since(self) -> Level {
         match self.rsa().0 {
-            RsaSize::Bits2048 => Level::SECOND,
+            RsaSize::Bits2048 => Feature::Rsa2048Imports.level(),
             RsaSize::Bits3072 | RsaSize::Bits4096 => Level::FIRST,
         }
     }
@@ -126,7 +126,7 @@ pub struct NewImportJob {
 impl NewImportJob {
     pub(crate) fn since(&self) -> Level {
         if self.later.is_reusable {
-            Level::THIRD
+            Feature::ReusableImportJobs.level()
         } else {
             self.method.since()
         }

@@ -3,7 +3,7 @@
 use super::next_level::NextFields;
 use crate::codec::Later;
 use crate::ids::{TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use serde::{Deserialize, Serialize};
 
 /// Fixed at creation. Every origin but the default needs protection SOFTWARE.
@@ -91,8 +91,8 @@ impl Origin {
     pub(crate) fn since(self) -> Level {
         match self {
             Self::Own => Level::FIRST,
-            Self::Lent | Self::Vault | Self::VaultDerived => Level::SECOND,
-            Self::VaultConvergent => Level::THIRD,
+            Self::Lent | Self::Vault | Self::VaultDerived => Feature::VaultKeys.level(),
+            Self::VaultConvergent => Feature::ConvergentKeys.level(),
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::access::Access;
 use crate::algorithm::Protection;
 use crate::entry::Entry;
 use crate::ids::{KeyId, TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::lifecycle::KeyState;
 use crate::limits::SHARED_KEY_BYTES_MAX;
 use crate::names::KeyName;
@@ -131,7 +131,7 @@ pub(crate) fn check_shareable(
         Err(RegionRefusal::TooLarge(name()))
     } else if info.state == KeyState::Destroyed {
         Ok(())
-    } else if info.protection == Protection::Hsm && level < Level::FOURTH {
+    } else if info.protection == Protection::Hsm && !level.has(Feature::HsmKeysInRegions) {
         Err(RegionRefusal::InHsm(name()))
     } else if info.fields().origin == Origin::Lent {
         Err(RegionRefusal::Lent(name()))

@@ -5,7 +5,7 @@ use crate::audit::Note;
 use crate::codec::Later;
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{DiskId, NodeId, Revision};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{MEMBERS_MAX, REMOVED_MEMBERS_MAX, VOTERS_MAX};
 use crate::refusal::MemberRefusal;
 use crate::rows::{Rows, Table};
@@ -120,7 +120,7 @@ impl MemberChange {
             Self::Move(all) => {
                 let all = all.iter().map(|(id, to)| format!("node {id} to {to}"));
                 let detail = all.collect::<Vec<_>>().join(", ");
-                of(Op::MoveMembers, Act::ManageMembers, detail).since(Level::THIRD)
+                of(Op::MoveMembers, Act::ManageMembers, detail).needs(Feature::MemberMoves)
             }
         }
     }

@@ -5,7 +5,7 @@ use crate::codec::Later;
 use crate::context::Pairs;
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::TimeMs;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{
     FAILURE_SOURCES_MAX, OBSERVED_TEXT_BYTES_MAX, RELOADED_SETTINGS_MAX, TRUSTED_MAX,
 };
@@ -91,7 +91,9 @@ impl Report {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
         let of = |operation| {
             let it = Descriptor::new(operation, Act::Seal, About::Scope(Scope::All));
-            it.by(By::Node).since(Level::FOURTH).not_remembered()
+            it.by(By::Node)
+                .needs(Feature::Observations)
+                .not_remembered()
         };
         match &self.observation {
             Observation::Reload { changed } => {

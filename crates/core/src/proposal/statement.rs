@@ -8,7 +8,7 @@ use crate::codec::Later;
 use crate::context::Labels;
 use crate::ids::{ClusterId, ProposalId, TimeMs, VersionNumber};
 use crate::keys::{DataKeyChange, ImportTarget, KeySpec, LifeStep};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::lifecycle::Transition;
 use crate::members::{Goal, MemberChange};
 use crate::names::KeyName;
@@ -37,7 +37,9 @@ pub(crate) fn statement(
         write,
         ..
     } = proposal;
-    let acts = if level < Level::FOURTH && matches!(write.change, Change::ReleaseName { .. }) {
+    let acts = if !level.has(Feature::ApprovalFacts)
+        && matches!(write.change, Change::ReleaseName { .. })
+    {
         vec![write.change.operation().to_owned()]
     } else {
         lines(&write.change)

@@ -8,7 +8,7 @@ use crate::audit::Note;
 use crate::entry::Entry;
 use crate::ids::{ClusterId, Fingerprint, Revision};
 use crate::keys::{Keys, check_shareable};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{LEASE_ROUND_TRIPS_MIN, QUOTA_PERCENT, REGIONS_MAX, SHARES_MAX};
 use crate::names::{KeyringName, RegionName};
 use crate::refusal::{Refusal, RegionRefusal};
@@ -69,7 +69,7 @@ impl Regions {
             has_credentials,
             entry.revision,
         );
-        if shared.level >= Level::FOURTH {
+        if shared.has(Feature::CustodianSignatures) {
             link.later.proposed = entry.revision;
         }
         self.put_link(shared, name, Some(link));

@@ -7,7 +7,7 @@ use super::pair::Handover;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs, VersionNumber};
 use crate::keys::{DataKey, KeyCopy};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{
     ADDRESS_BYTES_MAX, CHECKPOINT_BYTES_MAX, MEMBERS_MAX, PUBLIC_KEY_BYTES_MAX, SHARES_MAX,
     TEXT_BYTES_MAX, TRUST_BYTES_MAX, USES_REPORTED_MAX,
@@ -293,11 +293,10 @@ impl Update {
 
     pub(super) fn since(&self) -> Level {
         match self {
-            Self::CredentialKeys(_)
-            | Self::OtherSite(_)
-            | Self::Paired(_)
-            | Self::StepUp(_)
-            | Self::Moved(_) => Level::FOURTH,
+            Self::CredentialKeys(_) => Feature::ServiceKeyRotation.level(),
+            Self::OtherSite(_) | Self::Paired(_) | Self::StepUp(_) | Self::Moved(_) => {
+                Feature::Pairs.level()
+            }
             Self::Contact(_)
             | Self::ServiceKey(_)
             | Self::Shares { .. }
@@ -307,7 +306,7 @@ impl Update {
             | Self::EndLogins
             | Self::Key(_)
             | Self::DataKey(..)
-            | Self::Position(..) => Level::THIRD,
+            | Self::Position(..) => Feature::Regions.level(),
         }
     }
 

@@ -9,7 +9,7 @@ use crate::access::{Access, Logins};
 use crate::codec;
 use crate::ids::{ClusterId, Revision};
 use crate::keys::Keys;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::REPLY_BYTES;
 use crate::names::KeyringName;
 use crate::rules::{EVERY, Identity, Rule};
@@ -170,7 +170,7 @@ impl Regions {
                 .updates
                 .push(Update::Position(keyring.clone(), position));
         }
-        if level >= Level::FOURTH {
+        if level.has(Feature::Pairs) {
             reply.updates.extend(self.pair_updates(link, request));
         }
         reply

@@ -8,7 +8,7 @@ use crate::codec::Later;
 use crate::custody::{CustodianSignature, HsmNews};
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{ClusterId, Fingerprint, Revision, SetId};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{CUSTODIAN_SIGNATURE_BYTES_MAX, LEASE_MS, QUOTA_PERCENT};
 use crate::names::{KeyringName, RegionName};
 use crate::rules::{Act, Scope};
@@ -122,13 +122,17 @@ pub enum LinkEvent {
 impl LinkEvent {
     pub(crate) fn since(&self) -> Level {
         match self {
-            Self::Renew { request, .. } if request.later != Later::default() => Level::FOURTH,
+            Self::Renew { request, .. } if request.later != Later::default() => {
+                Feature::Pairs.level()
+            }
             Self::Receive { updates, .. } => {
                 let levels = updates.iter().map(Update::since);
-                levels.fold(Level::THIRD, Level::max)
+                levels.fold(Feature::Regions.level(), Level::max)
             }
-            Self::Renew { .. } | Self::Expire { .. } => Level::THIRD,
-            Self::HandBack { .. } | Self::HsmKeks(_) | Self::Pair(_) => Level::FOURTH,
+            Self::Renew { .. } | Self::Expire { .. } => Feature::Regions.level(),
+            Self::HandBack { .. } => Feature::HandBack.level(),
+            Self::HsmKeks(_) => Feature::HsmKeysInRegions.level(),
+            Self::Pair(_) => Feature::Pairs.level(),
         }
     }
 }
@@ -157,19 +161,19 @@ impl RegionStep {
             Self::Approve { .. } => of(Op::ApproveRegion, Act::Unseal),
             Self::Remove { .. } => of(Op::RemoveRegion, Act::ManageMembers),
             Self::Share { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring),
-            Self::ShareWithSecondSite { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring).since(Level::FOURTH),
+            Self::ShareWithSecondSite { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring).needs(Feature::SecondSite),
             Self::Unshare { keyring, .. } => on(Op::UnshareKeyring, Act::ManageAccess, keyring),
             Self::Follow { .. } => of(Op::FollowHome, Act::ManageMembers),
             Self::Leave => of(Op::LeaveHome, Act::ManageMembers),
             Self::TakeOver(_) => of(Op::ApproveTakeover, Act::Unseal),
-            Self::Sign { .. } => of(Op::ApproveRegion, Act::Unseal).since(Level::FOURTH),
-            Self::Decide(decision, _) => of(operation_of(decision), Act::Unseal).since(Level::FOURTH),
-            Self::ProposePair(_) => of(Op::ProposePair, Act::ManageMembers).since(Level::FOURTH),
-            Self::ApprovePair(..) => of(Op::ApprovePair, Act::Unseal).since(Level::FOURTH),
-            Self::SwitchOver(_) => of(Op::SwitchOver, Act::ManageMembers).since(Level::FOURTH),
+            Self::Sign { .. } => of(Op::ApproveRegion, Act::Unseal).needs(Feature::CustodianSignatures),
+            Self::Decide(decision, _) => of(operation_of(decision), Act::Unseal).needs(Feature::HandBack),
+            Self::ProposePair(_) => of(Op::ProposePair, Act::ManageMembers).needs(Feature::Pairs),
+            Self::ApprovePair(..) => of(Op::ApprovePair, Act::Unseal).needs(Feature::Pairs),
+            Self::SwitchOver(_) => of(Op::SwitchOver, Act::ManageMembers).needs(Feature::Pairs),
         };
         let keeps_keys = matches!(self, Self::Add { offer, .. } if offer.later != Later::default());
-        let it = it.since(if keeps_keys { Level::FOURTH } else { Level::THIRD });
+        let it = it.needs(if keeps_keys { Feature::HandBack } else { Feature::Regions });
         if let Self::Share { name, link, lease_ms, .. } | Self::ShareWithSecondSite { name, link, lease_ms, .. } = self {
             let (region, fingerprint) = (name.to_string(), link.to_string());
             return it.detail(Sharing { region, fingerprint, lease_ms: *lease_ms, second_site: self.needs_second_site() });

@@ -7,7 +7,7 @@ use crate::access::{Access, Logins};
 use crate::entry::Entry;
 use crate::ids::{DataKeyId, KeyId, Revision};
 use crate::keys::{Key, Keys};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::TICK_WORK_MAX;
 use crate::names::KeyringName;
 use crate::rows::Table;
@@ -79,7 +79,7 @@ impl Regions {
         access: &Access,
         keys: &mut Keys,
     ) {
-        let knows_stops = shared.level >= Level::FOURTH;
+        let knows_stops = shared.has(Feature::SecondSite);
         let is_ready = |key: &&Key| {
             let (keyring, revision) = (key.info.name.keyring(), key.info.revision);
             let has_second_site = !self.lacks_second_site(&keyring, revision);

@@ -1,6 +1,6 @@
 //! What callers do, and the roles: names for sets of acts.
 
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -107,15 +107,15 @@ impl Act {
     }
 
     pub(crate) fn since(self) -> Level {
-        if self >= Self::Compromise {
-            Level::FOURTH
-        } else if self >= Self::Deactivate {
-            Level::THIRD
-        } else if self >= Self::ChangeDataKey {
-            Level::SECOND
-        } else {
-            Level::FIRST
-        }
+        let newest_first = [
+            (Self::Forward, Feature::Forwarding),
+            (Self::Compromise, Feature::CompromisePermission),
+            (Self::Deactivate, Feature::DeactivatePermission),
+            (Self::Bridge, Feature::Clouds),
+            (Self::ChangeDataKey, Feature::DataKeyLifecycle),
+        ];
+        let found = newest_first.into_iter().find(|(first, _)| self >= *first);
+        found.map_or(Level::FIRST, |(_, feature)| feature.level())
     }
 
     /// Custodians need no rule for this act.

@@ -5,7 +5,7 @@ use super::call::{Call, Target, has};
 use super::identity::Identity;
 use crate::codec::Later;
 use crate::ids::TimeMs;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::names::{KeyName, KeyringName, PrincipalName};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
@@ -113,7 +113,7 @@ impl Rule {
     /// The level that a cluster needs for this rule.
     pub(crate) fn since(&self) -> Level {
         let since = |act| match (self.requirement(), act) {
-            (Some(_), Act::ImportKey | Act::ManageMembers) => Level::FOURTH,
+            (Some(_), Act::ImportKey | Act::ManageMembers) => Feature::MoreDualControl.level(),
             _ => act.since(),
         };
         self.acts.named().map(since).fold(Level::FIRST, Level::max)

@@ -4,7 +4,7 @@ use super::Shared;
 use crate::codec::{self, Later};
 use crate::entry::Entry;
 use crate::ids::{JobId, KeyId, PlaceId, Revision, TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{EXPORT_RECIPIENTS_MAX, PLACES_MAX};
 use crate::places::{
     BackupJob, Destination, Exported, JOBS_ROW, Place, PlaceKind, Recipient, RepositoryErasure,
@@ -34,7 +34,7 @@ impl Shared {
 
     /// Notes that copies from before `time` may be missing in the list.
     pub(crate) fn note_unlisted(&mut self, time: TimeMs) {
-        if self.level >= Level::FOURTH && self.places.unlisted_until < Some(time) {
+        if self.has(Feature::CopyTracking) && self.places.unlisted_until < Some(time) {
             self.places.unlisted_until = Some(time);
             self.rows
                 .save(Table::Meta, UNLISTED_ROW, &(time, Later(())));
@@ -57,7 +57,7 @@ impl Shared {
 
     /// If the list is full, the oldest place leaves it. Repositories and regions leave it last, because destroyed keys wait for them.
     fn put_place(&mut self, id: PlaceId, place: Place) {
-        if self.level < Level::FOURTH {
+        if !self.has(Feature::CopyTracking) {
             return;
         }
         let all = &mut self.places.all;
@@ -87,7 +87,7 @@ impl Shared {
         mut to: Recipient,
         now: TimeMs,
     ) {
-        if self.level < Level::FOURTH {
+        if !self.has(Feature::CopyTracking) {
             return;
         }
         let all = self.places.exports.entry(key).or_default();

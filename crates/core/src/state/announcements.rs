@@ -4,7 +4,7 @@ use super::State;
 use crate::codec::Later;
 use crate::entry::Entry;
 use crate::ids::{Fingerprint, Revision};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::refusal::{Malformation, Refusal};
 use crate::regions::{Announcement, Answer, Claim, PairEvent, Proposal, Site};
 
@@ -48,7 +48,7 @@ impl State {
 
     /// Whether the event would change anything. Sites repeat their announcements, and a node commits only news.
     pub fn is_news(&self, event: &PairEvent) -> Result<bool, Refusal> {
-        self.check_level(Level::FOURTH)?;
+        self.require(Feature::Pairs)?;
         if !event.is_bounded() {
             return Err(Refusal::Malformed(Malformation::Text));
         }

@@ -6,7 +6,7 @@ use crate::change::Change;
 use crate::entry::Entry;
 use crate::ids::Revision;
 use crate::keys::LifeStep;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::APPROVALS_MAX;
 use crate::members::{Member, MemberChange};
 use crate::names::PrincipalName;
@@ -14,8 +14,7 @@ use crate::proposal::Proposal;
 use crate::refusal::ApprovalRefusal;
 use crate::rules::{ACTS, Act, Effect, Rule, Target};
 use conclave_record::Signature;
-use conclave_types::Signed;
-use conclave_types::sha256;
+use conclave_types::{Signed, sha256};
 use std::collections::BTreeSet;
 
 impl State {
@@ -163,7 +162,7 @@ impl State {
         }
         // A member without a host name is at `NAME.DOMAIN`. The domain is the passkey's own, so no member can choose a second one.
         let is_domain = |it: &str| {
-            self.shared.level >= Level::SECOND
+            self.has(Feature::Console)
                 && signature
                     .authenticator_data
                     .starts_with(&sha256(it.as_bytes()))

@@ -9,7 +9,7 @@ use crate::custody::HandoverStep;
 use crate::descriptor::{About, By, Descriptor};
 use crate::entry::Entry;
 use crate::keys::{ImportTarget, Key};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::lifecycle::Transition;
 use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
@@ -183,16 +183,16 @@ impl State {
         own: Act,
         change: &Change,
     ) -> impl Iterator<Item = Act> + use<> {
-        let knows_deactivate = self.shared.level >= Level::THIRD;
+        let knows_deactivate = self.has(Feature::DeactivatePermission);
         let deactivates = knows_deactivate
             && matches!(change, Change::SetRewrap { policy, .. } if policy.deactivate_old);
         let is_step =
             |step| matches!(change, Change::Transition { transition, .. } if *transition == step);
         let is_deactivation = knows_deactivate && is_step(Transition::Deactivate);
         // At level 3, such a policy also needs `state`.
-        let own = if is_deactivation || (deactivates && self.shared.level >= Level::FOURTH) {
+        let own = if is_deactivation || (deactivates && self.has(Feature::CompromisePermission)) {
             Act::Deactivate
-        } else if is_step(Transition::MarkCompromised) && self.shared.level >= Level::FOURTH {
+        } else if is_step(Transition::MarkCompromised) && self.has(Feature::CompromisePermission) {
             Act::Compromise
         } else {
             own

@@ -5,7 +5,7 @@ use crate::clouds::RemoteState;
 use crate::custody::OldSet;
 use crate::ids::{AuditSequence, NodeId, PlaceId, Revision, TimeMs, VersionNumber};
 use crate::keys::{Destroyed, Key, KeyVersion};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::names::KeyName;
 use crate::places::CopyStatus::{Erased, Locked, OutOfReach, Pending};
 use crate::places::{Copy, CopyKind, CopyStatus, Exported, Place, PlaceKind, Recipient, Statement};
@@ -196,7 +196,7 @@ impl State {
         let is_imported = it.versions().any(|(_, version)| version.imported);
         let until = self.places().unlisted_until();
         let has_gap =
-            until.is_some_and(|until| it.made_at <= until) || self.level() < Level::FOURTH;
+            until.is_some_and(|until| it.made_at <= until) || !self.has(Feature::CopyTracking);
         let origin = "where the material was imported from";
         let tapes = "copies that others have made of disks and backups, such as tapes";
         let gap = "earlier backups, exports, nodes and regions: see the audit log";

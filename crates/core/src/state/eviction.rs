@@ -4,7 +4,7 @@ use super::State;
 use crate::entry::Entry;
 use crate::ids::KeyId;
 use crate::keys::{Key, tombstones};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::TICK_WORK_MAX;
 
 impl State {
@@ -37,7 +37,7 @@ impl State {
         let Some(done) = info.destruction.as_ref().and_then(|it| it.done) else {
             return false;
         };
-        self.level() >= Level::FOURTH
+        self.has(Feature::Tombstones)
             && tombstones::fits(key)
             // Home and its regions compare their keys after a disaster.
             && !info.is_of_home()

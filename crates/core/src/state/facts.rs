@@ -8,7 +8,7 @@ use crate::clouds::CloudStep;
 use crate::descriptor::About;
 use crate::ids::{DataKeyId, NodeId};
 use crate::keys::ImportTarget;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::members::MemberChange;
 use crate::names::KeyName;
 use crate::proposal::{Proposal, indented};
@@ -24,7 +24,7 @@ impl State {
     }
 
     pub(super) fn facts(&self, change: &Change) -> Vec<String> {
-        if self.level() < Level::FOURTH {
+        if !self.has(Feature::ApprovalFacts) {
             return Vec::new();
         }
         let mut facts = match change.describe().about {

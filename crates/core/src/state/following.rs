@@ -5,7 +5,7 @@ use crate::audit::Note;
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{ClusterId, Revision};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{KEY_SET_BYTES_MAX, SHARES_MAX, TEXT_BYTES_MAX};
 use crate::names::KeyringName;
 use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
@@ -27,7 +27,7 @@ impl State {
         (cluster, web, trust): (ClusterId, &[String], &Trust),
         note: &mut Note,
     ) -> Result<(), Refusal> {
-        if self.level() >= Level::FOURTH {
+        if self.has(Feature::HomeTrust) {
             note.detail =
                 format!("follow cluster {cluster}, and trust {}", authorities(trust)).into();
             // A former home that has moved must still hear of the takeover.
@@ -83,7 +83,7 @@ impl State {
             _ if self.regions.fence().is_some() => return Err(PairRefusal::Fenced.into()),
             _ if !self.regions.links().is_empty() => return Err(RegionRefusal::IsHome.into()),
             Some(it) if it.cluster == cluster && !it.has_taken_over => it.clone(),
-            Some(old) if !old.keyrings.is_empty() && self.level() >= Level::FOURTH => {
+            Some(old) if !old.keyrings.is_empty() && self.has(Feature::HandBack) => {
                 let (mut home, shared_rules) =
                     (Home::new(cluster, entry.revision), old.later.shares_rules);
                 (home.keyrings, home.rules_changed) = (old.keyrings.clone(), entry.revision);
@@ -99,7 +99,7 @@ impl State {
             None => Home::new(cluster, entry.revision),
         };
         let mut trust = trust.clone();
-        if self.level() >= Level::FOURTH {
+        if self.has(Feature::HomeTrust) {
             if home.since == entry.revision || !self.requires_signatures() {
                 home.later.vouched_authorities = authority_digests(&trust);
             }

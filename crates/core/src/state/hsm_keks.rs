@@ -6,7 +6,7 @@ use crate::change::Change;
 use crate::custody::{HsmCard, HsmNews};
 use crate::ids::{ClusterId, Fingerprint};
 use crate::keys::{ImportTarget, Key, KeySpec};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::names::KeyringName;
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
 use crate::regions::{Link, LinkState, Share};
@@ -124,7 +124,7 @@ impl State {
     }
 
     pub(super) fn note_hsm_news(&mut self, news: &HsmNews) -> Result<(), Refusal> {
-        self.check_level(Level::FOURTH)?;
+        self.require(Feature::HsmKeysInRegions)?;
         if !news.is_bounded() {
             return Err(Refusal::Malformed(Malformation::Text));
         }

@@ -53,7 +53,7 @@ use crate::custody::Custodians;
 use crate::entry::{Entry, Verify, no_signatures};
 use crate::ids::{ClusterId, LogIndex, NodeId, Revision, TimeMs};
 use crate::keys::Keys;
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::limits::{RULES_PER_KEYRING_MAX, TIME_CORRECTED_MIN_MS};
 use crate::members::{Members, Membership};
 use crate::names::PrincipalName;
@@ -143,7 +143,7 @@ impl State {
                 Outcome::None
             }
             Body::BackupJob { id, job } => {
-                let may_work = self.check_level(Level::FOURTH).is_ok()
+                let may_work = self.has(Feature::BackupJobs)
                     && self.shared.renew_backup_job(id, *job, entry.time);
                 Outcome::Written(may_work.then_some(Written::Done).ok_or(Refusal::Conflict))
             }
@@ -152,7 +152,7 @@ impl State {
                 Outcome::None
             }
             Body::ShortenDestructions { wait_ms } => {
-                if self.level() >= Level::FOURTH && self.custody().is_none() {
+                if self.has(Feature::ShortDestructions) && self.custody().is_none() {
                     self.keys.shorten_wait(&mut self.shared.rows, wait_ms);
                 }
                 Outcome::None

@@ -5,7 +5,7 @@ use super::home_rules::is_on;
 use crate::audit::{Note, Replay, Replayed};
 use crate::entry::Entry;
 use crate::erasure::Cause;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::lifecycle::KeyState;
 use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
@@ -88,7 +88,7 @@ impl State {
         keyring: &KeyringName,
     ) {
         self.drop_keyring((entry, cause), home, keyring);
-        let words = if self.level() >= Level::FOURTH {
+        let words = if self.has(Feature::HandBack) {
             cause.words()
         } else {
             ""
@@ -155,7 +155,7 @@ impl State {
 
     pub(super) fn take_over(&mut self, entry: Entry, mut home: Home) {
         self.join_rules(entry);
-        let knows_pairs = self.level() >= Level::FOURTH;
+        let knows_pairs = self.has(Feature::Pairs);
         // The row of level 3 has no room for the entry.
         let now = if knows_pairs {
             entry.revision

@@ -8,13 +8,12 @@ use crate::custody::{Custodians, Custody, OldSet};
 use crate::erasure::Erasures;
 use crate::ids::{ClusterId, NodeId, Revision, TimeMs};
 use crate::keys::{Key, Keys};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::members::Members;
 use crate::names::{KeyName, PrincipalName};
 use crate::observations::Observations;
 use crate::places::Places;
-use crate::refusal::Refusal;
-use crate::refusal::SharedThing;
+use crate::refusal::{Refusal, SharedThing};
 use crate::regions::Regions;
 use crate::rules::{Act, Authentication, Rule, Standing};
 use std::collections::BTreeSet;
@@ -22,6 +21,11 @@ use std::collections::BTreeSet;
 impl State {
     pub fn level(&self) -> Level {
         self.shared.level
+    }
+
+    /// Whether the level of the cluster has the feature.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.shared.has(feature)
     }
 
     pub fn keys(&self) -> &Keys {
@@ -89,8 +93,8 @@ impl State {
             .logins
             .standing(&self.access, principal, authentication, time);
         // A token from a certificate is a bearer's secret all the same. At level 3, it counts as the certificate.
-        let is_token =
-            matches!(authentication, Authentication::Login(_)) && self.level() >= Level::FOURTH;
+        let is_token = matches!(authentication, Authentication::Login(_))
+            && self.has(Feature::TokensAreBearers);
         if is_token && standing == Standing::Certified {
             Standing::LoggedIn
         } else {
@@ -166,6 +170,11 @@ impl State {
     /// Recorded time: the latest time of all commands, unless an administrator has corrected it.
     pub fn time(&self) -> TimeMs {
         self.time
+    }
+
+    /// Refuses a request for a feature that the level of the cluster lacks.
+    pub fn require(&self, feature: Feature) -> Result<(), Refusal> {
+        self.check_level(feature.level())
     }
 
     /// Refuses a change or a use that needs a higher level. It must not get into the log, not even as the record of a refusal,

@@ -7,7 +7,7 @@ use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{DataKeyId, Fingerprint};
 use crate::keys::{DataKey, Holding};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::members::Seat;
 use crate::names::{KeyringName, RegionName};
 use crate::outcome::{Outcome, WriteResult};
@@ -139,7 +139,7 @@ impl State {
         keyring: &KeyringName,
         items: &[Update],
     ) -> Result<(), Refusal> {
-        self.check_level(Level::FOURTH)?;
+        self.require(Feature::HandBack)?;
         self.regions.check_hand_back(link, keyring)?;
         let is_former_home = self.regions.partner_with(link).is_some();
         let (keys, shared, place) = (&mut self.keys, &mut self.shared, (entry, keyring));

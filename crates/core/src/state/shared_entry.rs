@@ -5,7 +5,7 @@ use crate::change::Change;
 use crate::command::Write;
 use crate::descriptor::About;
 use crate::entry::Entry;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::WRITES_PER_COMMAND_MAX;
 use crate::outcome::Outcome;
 use crate::refusal::Refusal;
@@ -26,7 +26,7 @@ impl State {
     }
 
     pub(super) fn write_each(&mut self, entry: Entry, writes: &[Write]) -> Outcome {
-        if writes.len() > WRITES_PER_COMMAND_MAX || self.level() < Level::SECOND {
+        if writes.len() > WRITES_PER_COMMAND_MAX || !self.has(Feature::SharedCreations) {
             return Outcome::BatchRefused;
         }
         let answer = |write: &Write| {
@@ -42,7 +42,7 @@ impl State {
             matches!(&write.change, Change::CreateKey { spec, .. }
                 if !self.shared.in_regions.contains(&spec.name.keyring()))
         };
-        let is_home = self.level() >= Level::FOURTH && !self.regions.links().is_empty();
+        let is_home = self.has(Feature::SharedKeyChanges) && !self.regions.links().is_empty();
         if is_home && !writes.iter().all(stays_here) {
             Outcome::EachWrittenAtHome(answers)
         } else {
@@ -64,7 +64,7 @@ impl State {
         let Actor::Principal(principal, _) = &write.actor else {
             return false;
         };
-        self.level() >= Level::FOURTH
+        self.has(Feature::SharedKeyChanges)
             && (self.requests.find(principal, write.request, entry.time)).is_some()
     }
 }

@@ -4,7 +4,7 @@ use super::State;
 use crate::change::Change;
 use crate::context::Labels;
 use crate::keys::{ImportTarget, Key};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::refusal::RegionRefusal;
@@ -94,7 +94,7 @@ impl State {
         name: &KeyName,
         labels: &Labels,
     ) -> Result<(), RegionRefusal> {
-        if self.level() < Level::FOURTH
+        if !self.has(Feature::ExportGuards)
             || self.shared.in_regions.is_empty()
             || !self.is_shared(name)
         {

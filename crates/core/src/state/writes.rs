@@ -6,12 +6,11 @@ use crate::audit::Note;
 use crate::change::Change;
 use crate::command::Write;
 use crate::context::EncryptionContext;
-use crate::custody::BackupStep;
-use crate::custody::CustodyEvent;
+use crate::custody::{BackupStep, CustodyEvent};
 use crate::descriptor::{About, By};
 use crate::entry::Entry;
 use crate::ids::{ProposalId, RequestId};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::limits::{RESOLVED_IDS_MAX, TEXT_BYTES_MAX, TOMBSTONE_BYTES_MAX};
 use crate::outcome::{WriteResult, Written};
 use crate::refusal::{Malformation, Refusal};
@@ -256,7 +255,7 @@ impl State {
 
     /// From level 4: refuses a change that would bring material where it may not be.
     fn check_material(&self, entry: Entry, write: &Write) -> Result<(), Refusal> {
-        if self.level() < Level::FOURTH {
+        if !self.has(Feature::ExportGuards) {
             return Ok(());
         }
         self.check_import(&write.change, (entry.time, entry.clock))?;

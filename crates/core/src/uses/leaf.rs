@@ -3,7 +3,7 @@
 use super::{UseRecord, UsedKey};
 use crate::audit::{Fields, words_for};
 use crate::ids::{NodeId, TimeMs};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::names::KeyName;
 use conclave_record::details::Export;
 use conclave_record::{AuditOutcome, Details};
@@ -68,7 +68,7 @@ pub(crate) fn use_leaf(
     leaf.bytes(28, it.authentication.id());
     leaf.bytes(30, it.exported_to.as_ref().map_or(&[], |it| it.as_slice()));
     leaf.bytes(31, personal_data_hash);
-    if let Some(export) = export.filter(|_| level >= Level::THIRD) {
+    if let Some(export) = export.filter(|_| level.has(Feature::TypedAuditDetails)) {
         export.encode(&mut leaf.0);
     }
     leaf.0

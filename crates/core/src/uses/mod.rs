@@ -18,7 +18,7 @@ use crate::codec::{self, Later};
 use crate::context::EncryptionContext;
 use crate::ids::{AuditSequence, KeyId, RequestId, Revision, TimeMs, VersionNumber};
 use crate::keys::{DataKeyUse, KeyInfo, level_of_data_key};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::UseRefusal;
 use crate::rules::{Act, Authentication};
@@ -168,19 +168,16 @@ pub struct UseFields {
 
 impl UseRecord {
     pub(crate) fn since(&self) -> Level {
-        let since = self.operation.since();
+        let mut since = self.operation.since().max(self.authentication.since());
+        if self.refusal == Some(UseRefusal::AskHome) {
+            since = since.max(Feature::Regions.level());
+        }
         match self.data_key.as_deref() {
-            _ if self.authentication.since() == Level::FOURTH => Level::FOURTH,
-            _ if self.authentication.since() == Level::THIRD
-                || self.refusal == Some(UseRefusal::AskHome) =>
-            {
-                Level::THIRD
-            }
-            Some(DataKeyUse::Register(new)) if new.later.life.is_some() => {
-                level_of_data_key(&new.wrapped).max(Level::SECOND)
-            }
-            _ if self.later.target.is_some() => Level::SECOND,
-            Some(DataKeyUse::Register(new)) => level_of_data_key(&new.wrapped).max(since),
+            Some(DataKeyUse::Register(new)) if new.later.life.is_some() => since
+                .max(level_of_data_key(&new.wrapped))
+                .max(Feature::DataKeyLifecycle.level()),
+            _ if self.later.target.is_some() => since.max(Feature::Clouds.level()),
+            Some(DataKeyUse::Register(new)) => since.max(level_of_data_key(&new.wrapped)),
             Some(DataKeyUse::Of { .. }) | None => since,
         }
     }

@@ -114,8 +114,8 @@ pub struct NodeState {
     pub is_sealed: bool,
     /// Whether the node can use no shared keyring: it has lost all its leases, or its cluster is fenced.
     pub lacks_lease: bool,
-    /// The cluster's feature level, as far as this node knows. Below 3, nodes of 0.1.0 may get the next request.
-    pub level: u32,
+    /// Whether the level of the cluster has Vault's own formats. Without them, nodes of 0.1.0 may get the next request.
+    pub has_vault_formats: bool,
 }
 
 /// Whether the node refused a call for this reason.

@@ -58,7 +58,7 @@ impl Exchange<'_> {
     async fn convert(&mut self, key: &Key, groups: &[Group<Sealed>]) -> Outcomes {
         let mut opened = self.open(&key.name, groups).await?.into_iter();
         let mut unbound = self.open_without_context(key, groups).await?.into_iter();
-        let foreign_is_unbound = !key_view::is_derived(key) && self.visit.node.level >= 3;
+        let foreign_is_unbound = !key_view::is_derived(key) && self.visit.node.has_vault_formats;
         let (mut requests, mut outcomes) = (Vec::new(), Vec::new());
         for group in groups {
             for Sealed { aad, .. } in group.inputs() {

@@ -8,7 +8,7 @@ use crate::observed::{Observed, Permissions};
 use crate::step::{Change, Stage, Step};
 use conclave_core::algorithm::{Mechanism, ReceivingKind};
 use conclave_core::limits::ALIASES_PER_KEY_MAX;
-use conclave_core::{Act, Algorithm, KeyName, Labels, Level, PairsError};
+use conclave_core::{Act, Algorithm, Feature, KeyName, Labels, PairsError};
 use conclave_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -185,5 +185,5 @@ fn check_move(
 }
 
 fn merged(present: &Labels, wanted: &Labels) -> Result<Labels, PairsError> {
-    present.changed(wanted, &BTreeSet::new(), Level::THIRD)
+    present.changed(wanted, &BTreeSet::new(), Feature::ManyLabels.level())
 }

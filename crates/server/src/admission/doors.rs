@@ -16,7 +16,7 @@ use crate::time::system_time;
 use bytes::Bytes;
 use conclave_core::observations::LoginKind;
 use conclave_core::rules::Scope;
-use conclave_core::{Authentication, CredentialId, Ended, PrincipalName};
+use conclave_core::{Authentication, CredentialId, Ended, Feature, PrincipalName};
 use conclave_crypto::credential::long_access_key;
 use conclave_door_kit::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
 use conclave_env::{Remote, RemoteIdentity};
@@ -339,18 +339,18 @@ fn node_state(context: &NodeContext, replica: Option<&conclave_raft::Replica>) -
         it.with_state(|state| {
             let lacks_lease = context.why_no_lease(state).is_some();
             (
-                state.level().number(),
+                state.has(Feature::VaultFormats),
                 state.custody().is_some(),
                 lacks_lease,
             )
         })
     });
-    let (level, is_initialized, lacks_lease) = known.unwrap_or_default();
+    let (has_vault_formats, is_initialized, lacks_lease) = known.unwrap_or_default();
     NodeState {
         is_initialized,
         is_sealed: context.unsealed().is_err(),
         lacks_lease,
-        level,
+        has_vault_formats,
     }
 }
 

@@ -8,7 +8,7 @@ use crate::limits::{RELOAD_RECORD_MAX, SHORT_RECORD_MAX};
 use crate::observer::{delivered_events, trusted};
 use conclave_core::members::Seat;
 use conclave_core::observations::{CertificateEvent, LoginKind, Observation, Report, ReportId};
-use conclave_core::{Actor, Change, Later, Level, RequestId, State, Write};
+use conclave_core::{Actor, Change, Feature, Later, RequestId, State, Write};
 use conclave_env::network::Port;
 use futures::FutureExt as _;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl NodeContext {
 
     /// Queues a record. Below level 4 there is none, but the newest trust waits for this level.
     pub fn observe(&self, caller: Option<&Caller>, observation: Observation) {
-        let is_early = self.level().is_ok_and(|it| it < Level::FOURTH);
+        let is_early = self.level().is_ok_and(|it| !it.has(Feature::Observations));
         if is_early && !matches!(observation, Observation::Trust { .. }) {
             return;
         }
@@ -106,7 +106,7 @@ impl NodeContext {
         let replica = self.replica.get()?;
         let takes_reports = |state: &State| {
             let seat = state.members().seats().get(&self.config.node);
-            state.level() >= Level::FOURTH && seat.is_some_and(Seat::has_joined)
+            state.has(Feature::Observations) && seat.is_some_and(Seat::has_joined)
         };
         while replica.with_state(takes_reports) {
             if let Some(write) = self.observer.next_report() {

@@ -4,7 +4,7 @@ use super::NodeContext;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use conclave_core::keys::tombstones;
-use conclave_core::{Change, Denial, Key, Level, UseRecord};
+use conclave_core::{Change, Denial, Feature, Key, UseRecord};
 use conclave_raft::Replica;
 
 impl NodeContext {
@@ -21,7 +21,7 @@ impl NodeContext {
             // A key in memory may be evicted before `apply` sees the change.
             let held = replica.with_state(|state| {
                 let key = state.keys().get(name)?;
-                let may_go = state.level() >= Level::FOURTH && tombstones::fits(key);
+                let may_go = state.has(Feature::Tombstones) && tombstones::fits(key);
                 Some(may_go.then(|| tombstones::encode(key)))
             });
             if let Some(Some(tombstone)) = held {

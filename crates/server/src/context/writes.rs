@@ -10,8 +10,8 @@ use crate::limits::DECISIONS_MAX;
 use crate::pipeline::{Judged, Refused};
 use crate::telemetry::Stage;
 use conclave_core::{
-    Actor, Body, Change, Command, Impact, Later, Level, Outcome, Refusal, RequestId, State, Write,
-    Written,
+    Actor, Body, Change, Command, Feature, Impact, Later, Outcome, Refusal, RequestId, State,
+    Write, Written,
 };
 use conclave_raft::Replica;
 use futures::FutureExt as _;
@@ -179,7 +179,7 @@ impl NodeContext {
     /// Below level 4, `apply` cannot check the caller's ids. So the node checks them on a current state.
     async fn propose_for(&self, caller: &Caller, change: Change) -> Result<Written, ServiceError> {
         let (mut write, resolved) = (caller.write(change), caller.resolved.lock().clone());
-        if resolved.is_empty() || self.level()? >= Level::FOURTH {
+        if resolved.is_empty() || self.level()?.has(Feature::ResolvedIds) {
             write.later.resolved = resolved;
         } else {
             let replica = self.replica.get()?;
@@ -242,10 +242,13 @@ impl NodeContext {
             Change::ScheduleDestruction { .. } | Change::UpdateKey(_)
         );
         let again = has_no_material.then(|| write.clone());
-        let is_home_below_level_4 = |it: Replica| {
-            it.with_state(|it| it.level() < Level::FOURTH && !it.regions().links().is_empty())
+        let is_old_home = |state: &State| {
+            !state.has(Feature::SharedKeyChanges) && !state.regions().links().is_empty()
         };
-        let is_old_home = self.replica.any().is_some_and(is_home_below_level_4);
+        let is_old_home = self
+            .replica
+            .any()
+            .is_some_and(|replica| replica.with_state(is_old_home));
         match (self.pipeline.write_with_others(asker, write).await?, again) {
             (
                 Outcome::Written(Err(Refusal::Conflict))

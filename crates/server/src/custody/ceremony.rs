@@ -9,7 +9,7 @@ use crate::material::{self, Keks, Unsealed, keep_from_swap, own_hsm_kek, random}
 use conclave_core::custody::{Drawn, Signers};
 use conclave_core::refusal::Malformation;
 use conclave_core::{
-    Act, Change, ClusterId, Custodian, Custody, Generation, Later, Level, PrincipalName, Refusal,
+    Act, Change, ClusterId, Custodian, Custody, Feature, Generation, Later, PrincipalName, Refusal,
     SetId,
 };
 use conclave_crypto::hsm_kek::HsmKek;
@@ -39,7 +39,8 @@ pub(crate) async fn hold_ceremony(
     let closings = context.seal.closings().await;
     let recipients = check_before(context, caller, &custodians, threshold).await?;
     let custodians = custodians.into_iter().zip(recipients).collect();
-    let signers = (requires_signatures && context.level()? >= Level::FOURTH).then(Signers::default);
+    let is_signed = requires_signatures && context.level()?.has(Feature::CustodianSignatures);
+    let signers = is_signed.then(Signers::default);
     let (drawn, keks, own) = draw(context, custodians, threshold, signers).await?;
     let cluster = context.config.cluster;
     let unsealed = Unsealed::open(&context.env, cluster, &drawn.custody, keks).await?;
@@ -73,7 +74,7 @@ async fn draw(
     let (env, cluster) = (&context.env, context.config.cluster);
     let (root_key, mut custody) = new_custody(env, cluster, threshold).await?;
     custody.later.later.signers = signers;
-    if context.level()? >= Level::FOURTH {
+    if context.level()?.has(Feature::ServiceKeyRotation) {
         let service = material::first_service(env, (cluster, custody.generation), &root_key);
         custody.later.later.service = Some(service.await?);
     }

@@ -9,7 +9,7 @@ use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::material::{Attempt, Unsealed, give_hsm_keks, keep_from_swap, own_hsm_kek};
 use conclave_core::custody::{HsmKekEvent, HsmKekStep};
-use conclave_core::{Change, Custody, CustodyEvent, Later, Level, Refusal, State};
+use conclave_core::{Change, Custody, CustodyEvent, Feature, Later, Refusal, State};
 use std::collections::BTreeMap;
 
 /// The step that a share with this digest is for. `None` if it is for something else.
@@ -34,7 +34,7 @@ pub(crate) async fn approve_hsm_kek_step(
     let _turn = context.seal.turn.lock().await;
     let (cluster, closings) = (context.config.cluster, context.seal.closings().await);
     let custody = replica.with_state(|state| {
-        state.check_level(Level::FOURTH)?;
+        state.require(Feature::HsmKeysInRegions)?;
         state.custody().cloned().ok_or(Refusal::NoCustody)
     })?;
     let unsealed = context.unsealed()?;

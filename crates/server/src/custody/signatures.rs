@@ -9,7 +9,7 @@ use crate::error::{ServiceError, ShareProblem};
 use crate::material::{anchor, check_anchor, keep_from_swap};
 use conclave_core::custody::{RequireSignatures, Signers, require_signatures_digest};
 use conclave_core::refusal::HandoverRefusal;
-use conclave_core::{Change, Custody, Level, Refusal, State, sha256};
+use conclave_core::{Change, Custody, Feature, Refusal, State, sha256};
 use conclave_crypto::custodian::CustodianKey;
 use conclave_crypto::{RootKey, Share, approval, share};
 use std::collections::BTreeSet;
@@ -56,7 +56,7 @@ pub(crate) async fn require_signatures(
     );
     let _turn = context.seal.turn.lock().await;
     let (mut custody, inherited) = replica.with_state(|state| {
-        state.check_level(Level::FOURTH)?;
+        state.require(Feature::CustodianSignatures)?;
         let custody = state.custodians().check_requiring_signatures()?.clone();
         let approved = proposal(context, state).filter(|it| it.0 == digest);
         Ok::<_, Refusal>((custody, approved.ok_or(HandoverRefusal::NotFound)?.1))

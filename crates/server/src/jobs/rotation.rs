@@ -10,7 +10,8 @@ use crate::limits::{
 use crate::material::{VersionPlace, is_made_of_primes};
 use crate::stopping::pause;
 use conclave_core::{
-    Change, Key, KeyId, KeyName, Level, Protection, Refusal, State, TimeMs, VersionNumber, Wrapped,
+    Change, Feature, Key, KeyId, KeyName, Level, Protection, Refusal, TimeMs, VersionNumber,
+    Wrapped,
 };
 use conclave_raft::{Replica, Role};
 use futures::future::join_all;
@@ -76,7 +77,7 @@ pub(crate) async fn rotate_due_keys(
         };
         // Earlier levels cannot prepare a rotation, and the setting must not be ignored.
         if context.settings().keys.rotation_waits_for_backup
-            && replica.with_state(State::level) < Level::THIRD
+            && !replica.with_state(|state| state.has(Feature::PreparedRotations))
         {
             continue;
         }

@@ -11,7 +11,7 @@ use conclave_core::limits::{TOKEN_AGE_MAX_MS, TOKEN_TTL_MAX_MS};
 use conclave_core::observations::LoginKind;
 use conclave_core::rules::Scope;
 use conclave_core::{
-    Actor, Authentication, Change, Ended, Level, PrincipalName, Standing, State, sha256,
+    Actor, Authentication, Change, Ended, Feature, PrincipalName, Standing, State, sha256,
 };
 use conclave_crypto::Secret;
 use conclave_door_kit::tokens::{Evidence, Life, Terms, Tokens};
@@ -119,7 +119,7 @@ impl TokenApi {
         let settings = self.context.settings();
         let web = settings.web.as_ref();
         let life_ms = web.map_or(TOKEN_TTL_MAX_MS, |it| it.vault_token_minutes * 60_000);
-        if life_ms <= TOKEN_TTL_MAX_MS || self.context.level()? >= Level::FOURTH {
+        if life_ms <= TOKEN_TTL_MAX_MS || self.context.level()?.has(Feature::LongVaultTokens) {
             return Ok(life_ms);
         }
         self.warned.call_once(|| {
@@ -255,7 +255,7 @@ impl Tokens for TokenApi {
             .context
             .replica
             .get()?
-            .with_state(|state| state.check_level(Level::THIRD));
+            .with_state(|state| state.require(Feature::VaultTokens));
         level.map_err(ServiceError::from)?;
         let secret = Secret::<32>::from_fn(|it| self.context.env.entropy.fill(it));
         let secret = Zeroizing::new(hex::encode(secret.expose()));

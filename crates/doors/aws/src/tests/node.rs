@@ -71,7 +71,7 @@ pub(super) fn visit(operation: &str, body: &str) -> Visit {
         now: UNIX_EPOCH,
         node: NodeState {
             is_initialized: true,
-            level: 3,
+            has_vault_formats: true,
             is_sealed: false,
             lacks_lease: false,
         },

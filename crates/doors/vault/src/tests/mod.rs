@@ -104,7 +104,7 @@ fn visit(line: &str, body: &str) -> Visit {
         now: UNIX_EPOCH,
         node: NodeState {
             is_initialized: true,
-            level: 3,
+            has_vault_formats: true,
             is_sealed: false,
             lacks_lease: false,
         },

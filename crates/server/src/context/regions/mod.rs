@@ -17,7 +17,7 @@ use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
 use conclave_core::{
-    ClusterId, KeyringName, Later, Level, Operation, Refusal, Revision, State, TimeMs, UptimeMs,
+    ClusterId, Feature, KeyringName, Later, Operation, Refusal, Revision, State, TimeMs, UptimeMs,
     UseRecord,
 };
 use conclave_crypto::link::RegionKeys;
@@ -138,7 +138,7 @@ impl NodeContext {
             .home()
             .ok_or(Refusal::from(RegionRefusal::NoHome))?;
         let (mut offer, keys) = self.offer_to(state, unsealed, (home.first(), home.salt()))?;
-        if state.level() >= Level::FOURTH {
+        if state.has(Feature::HandBack) {
             offer.later.keeps = home.keyrings.keys().cloned().collect();
         }
         Ok((offer, keys))

@@ -46,7 +46,7 @@ impl NodeContext {
     }
 
     /// Waits until a region has the key's newest version. This node must have applied the change that made it.
-    pub(crate) async fn await_second_site_of_key(
+    pub(super) async fn await_second_site_of_key(
         &self,
         caller: &Caller,
         name: &KeyName,

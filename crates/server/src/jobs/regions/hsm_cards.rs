@@ -9,7 +9,7 @@ use crate::limits::{HSM_CARD_INTERVAL, LINK_COMMIT_PATIENCE, LINK_CONNECT_MAX, T
 use crate::stopping::{pause, stopped};
 use conclave_core::custody::{HsmExchange, HsmKeks, HsmNews, HsmReceiver};
 use conclave_core::regions::{Home, LinkEvent};
-use conclave_core::{Body, Command, Later, Level, State};
+use conclave_core::{Body, Command, Feature, Later, State};
 use conclave_raft::Replica;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,8 @@ impl Job {
             let is_alone = regions.home().is_none() && regions.links().is_empty();
             let followed = regions.home().filter(|it| !it.has_taken_over);
             let keks = state.custodians().hsm_keks();
-            let is_needed = (!is_alone || keks.own.is_some()) && state.level() >= Level::FOURTH;
+            let is_needed =
+                (!is_alone || keks.own.is_some()) && state.has(Feature::HsmKeysInRegions);
             is_needed.then(|| (keks.clone(), followed.cloned()))
         };
         let (Some((keks, home)), Ok(unsealed)) = (replica.with_state(look), context.unsealed())

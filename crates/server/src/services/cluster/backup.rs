@@ -10,7 +10,7 @@ use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
 use crate::material::LogToSign;
 use conclave_backup::{Manifest, Packer, SETTINGS_ROW};
 use conclave_core::custody::{Backup, BackupStep};
-use conclave_core::{Act, Change, Level, Refusal, State, Table, Target};
+use conclave_core::{Act, Change, Feature, Refusal, State, Table, Target};
 use conclave_proto::v1::{BackupPiece, TakeBackupRequest};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -28,7 +28,7 @@ impl ClusterApi {
         asked: TakeBackupRequest,
     ) -> Result<Pieces, ServiceError> {
         let (context, segments_held) = (Arc::clone(&self.0), asked.segments_held);
-        let lists_places = context.replica.get()?.with_state(State::level) >= Level::FOURTH;
+        let lists_places = context.level()?.has(Feature::CopyTracking);
         let to = asked.destination.as_ref().map(destination).transpose()?;
         let to = to.filter(|_| lists_places).map(Box::new);
         let change = Change::Backup(to.map_or(BackupStep::Take, BackupStep::TakeTo));
@@ -100,7 +100,7 @@ impl Sender {
         let replica = self.context.replica.get()?;
         let (mut export, seen) = parallel::block_in_place(|| replica.export(segments_held, look));
         let (log, time, set, mut packer) = seen?;
-        if replica.with_state(State::level) >= Level::FOURTH {
+        if replica.with_state(|state| state.has(Feature::BackupJobs)) {
             let settings = self.context.settings().portable.clone().into_bytes();
             let row = (SETTINGS_ROW.to_vec(), settings);
             self.send(packer.pack((Table::Meta, vec![row]))).await?;

@@ -13,7 +13,7 @@ use conclave_core::limits::{
 use conclave_core::observations::plain_within;
 use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure, Retention};
 use conclave_core::{
-    Act, Body, Change, Command, JobId, Later, Level, Outcome, PlaceId, Revision, Target, TimeMs,
+    Act, Body, Change, Command, Feature, JobId, Later, Outcome, PlaceId, Revision, Target, TimeMs,
 };
 use conclave_proto::v1 as wire;
 
@@ -110,7 +110,7 @@ impl ClusterApi {
     fn check_job(&self, caller: &Caller) -> Result<(), ServiceError> {
         self.0.replica.get()?.with_state(|state| {
             caller.may(state, Act::TakeBackup, Target::CLUSTER)?;
-            Ok(state.check_level(Level::FOURTH)?)
+            Ok(state.require(Feature::BackupJobs)?)
         })
     }
 }

@@ -11,7 +11,7 @@ use crate::uses::{Chosen, Delivery, Export, Named, Recipient};
 use conclave_core::access::ApprovalStep;
 use conclave_core::clouds::{Cloud, CloudTarget, Trust};
 use conclave_core::limits::CLOUD_NAME_BYTES_MAX;
-use conclave_core::{Change, Level, PrincipalName, Refusal, State, sha256};
+use conclave_core::{Change, Feature, PrincipalName, Refusal, State, sha256};
 use conclave_crypto::attestation::Attestation;
 use conclave_crypto::oaep::EncryptingKey;
 use conclave_crypto::{OaepHash, PublicKey};
@@ -104,7 +104,7 @@ impl CryptoApi {
             .read(caller, Linearizable)
             .await?
             .with_state(|state: &State| {
-                state.check_level(Level::SECOND)?;
+                state.require(Feature::Clouds)?;
                 let is_due = state
                     .decide_delivery(&caller.call(state), &key.name, version, &target)
                     .is_ok();

@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::time::timestamp;
 use conclave_core::regions::LinkState;
-use conclave_core::{Level, State, TimeMs};
+use conclave_core::{Feature, State, TimeMs};
 
 impl NodeContext {
     /// How many credentials of the previous service key still work, and when the last of them ends.
@@ -22,7 +22,7 @@ impl NodeContext {
                 timestamp(end)
             )
         });
-        let is_whole = state.level() >= Level::FOURTH
+        let is_whole = state.has(Feature::ServiceKeyRotation)
             && state.custody().is_some_and(|it| it.service().is_none());
         let links = state.regions().links().iter();
         let with_key = links.filter(|(_, it)| {

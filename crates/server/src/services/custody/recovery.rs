@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::limits::{BACKUP_AGE_MAX_MS, CERTIFICATE_NOTE_MAX};
 use crate::time::timestamp;
-use conclave_core::{Body, Command, Custody, Level, PrincipalName, State, TimeMs};
+use conclave_core::{Body, Command, Custody, Feature, PrincipalName, State, TimeMs};
 use conclave_env::{Chain, Remote};
 use conclave_proto::v1::Recovery;
 use std::collections::BTreeSet;
@@ -27,8 +27,9 @@ impl NodeContext {
         let custody = state.custody().filter(|it| it.unconfirmed().is_none())?;
         let (backup, now) = (state.custodians().succession().backup, self.env.clock.now());
         let voters = state.members().those(|seat| seat.votes).len();
-        let unable =
-            (state.level() >= Level::THIRD).then(|| self.unable_custodians(state, custody));
+        let unable = state
+            .has(Feature::CustodianCertificates)
+            .then(|| self.unable_custodians(state, custody));
         let able = unable
             .as_ref()
             .map(|it| custody.custodians.len() - it.len());
@@ -49,7 +50,8 @@ impl NodeContext {
         let has_old_shares = backup.is_some_and(|it| it.set != custody.set);
         let kinds = faults.iter().map(|(kind, _)| *kind);
         let kinds: BTreeSet<_> = kinds.chain(has_old_shares.then_some(OLD_SHARES)).collect();
-        if self.settings().keys.rotation_waits_for_backup && state.level() < Level::THIRD {
+        if self.settings().keys.rotation_waits_for_backup && !state.has(Feature::PreparedRotations)
+        {
             warnings.push("keys.rotation_waits_for_backup needs level 3, so this node rotates no key: run `conclave cluster level --raise`".to_owned());
         }
         if voters == 1 {
@@ -102,7 +104,8 @@ impl NodeContext {
                 .later
                 .certificates
                 .get(custodian);
-            state.level() >= Level::THIRD && known.is_none_or(|known| **known != **chain)
+            state.has(Feature::CustodianCertificates)
+                && known.is_none_or(|known| **known != **chain)
         };
         let Some(replica) = self.replica.get().ok().filter(|it| it.with_state(is_news)) else {
             return;

@@ -5,7 +5,7 @@ use crate::material::Attempt;
 use crate::time::timestamp;
 use conclave_core::custody::{Handover, HandoverKind, HsmCard, OldSet};
 use conclave_core::{
-    ClusterId, Custodian, Fingerprint, Level, PrincipalName, SetId, State, TimeMs,
+    ClusterId, Custodian, Feature, Fingerprint, PrincipalName, SetId, State, TimeMs,
 };
 use conclave_proto::v1 as wire;
 use parking_lot::Mutex;
@@ -132,7 +132,7 @@ fn hsm_keks(context: &NodeContext, state: &State, set: SetId) -> Option<wire::Hs
             lacking_algorithms: lacking.cloned().collect(),
         }
     };
-    (state.level() >= Level::FOURTH).then(|| wire::HsmKeks {
+    state.has(Feature::HsmKeysInRegions).then(|| wire::HsmKeks {
         fingerprint: receiver
             .map(|it| it.fingerprint().to_string())
             .unwrap_or_default(),

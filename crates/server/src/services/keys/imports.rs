@@ -13,9 +13,9 @@ use crate::services::convert;
 use crate::time::timestamp;
 use conclave_core::keys::JobFields;
 use conclave_core::{
-    Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
-    KeyName, KeySpec, KeyringName, Later, Level, Loan, Material, NewImportJob, Protection, Refusal,
-    State, TimeMs, VersionNumber, Wrapped, Written, sha256,
+    Act, Algorithm, Change, Feature, ImportJob, ImportJobId, ImportLife, ImportMethod,
+    ImportTarget, KeyId, KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob,
+    Protection, Refusal, State, TimeMs, VersionNumber, Wrapped, Written, sha256,
 };
 use conclave_crypto::PublicKey;
 use conclave_proto::v1 as wire;
@@ -417,7 +417,7 @@ impl KeyApi {
         let (asker, private) = (&caller.asker(), &private);
         let marked = |mut material: Material, secret: &[u8]| {
             let marks = || unsealed.import_marks(&job, place.target.name(), wrapped, secret);
-            material.later.import = (bound.level >= Level::FOURTH).then(marks);
+            material.later.import = bound.level.has(Feature::ImportMarks).then(marks);
             material
         };
         if job.protection == Protection::Hsm {

@@ -10,7 +10,7 @@ use conclave_core::limits::VERSIONS_PER_KEY_MAX;
 use conclave_core::refusal::{ChangedRefusal, NameRefusal};
 use conclave_core::regions::Extent;
 use conclave_core::{
-    Act, Change, ExpectedKey, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate, Level,
+    Act, Change, ExpectedKey, Feature, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate,
     NewRotation, Refusal, Revision, VersionNumber,
 };
 use conclave_proto::v1::ReadConsistency::Linearizable;
@@ -69,7 +69,7 @@ impl KeyApi {
         }
         let written = if update.parts().next().is_none() {
             None
-        } else if context.level()? >= Level::FOURTH {
+        } else if context.level()?.has(Feature::AtomicKeyUpdates) {
             let pieces = update.clone().pieces().into_iter();
             let pieces = pieces.map(|it| Change::UpdateKey(it.into())).collect();
             context.write_all(caller, pieces, true).await?

@@ -8,7 +8,7 @@ use crate::material::Unsealed;
 use conclave_core::keys::{Holding, KeyCopy};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{HandBack, Home, LinkEvent, Reply, Update};
-use conclave_core::{Body, ClusterId, Command, Fingerprint, Level, Outcome, Refusal, State};
+use conclave_core::{Body, ClusterId, Command, Feature, Fingerprint, Outcome, Refusal, State};
 use conclave_crypto::link::RegionKeys;
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
@@ -90,7 +90,7 @@ impl LinkApi {
             for item in &mut items {
                 drop_needless_material(state, item);
             }
-            state.check_level(Level::FOURTH)
+            state.require(Feature::HandBack)
         })?;
         check_hsm_keks(unsealed, &items)?;
         let mut wrapped = Reply {

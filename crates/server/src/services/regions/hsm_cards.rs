@@ -7,7 +7,7 @@ use crate::limits::LINK_COMMIT_PATIENCE;
 use conclave_core::custody::{HsmExchange, HsmNews};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{LinkEvent, LinkState};
-use conclave_core::{Body, Command, Level, Refusal};
+use conclave_core::{Body, Command, Feature, Refusal};
 use conclave_proto::peer::v1::RenewRequest;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -30,7 +30,7 @@ impl LinkApi {
         let site = link.offer.region;
         let card = asked.card.take().ok_or_else(unreadable)?;
         let is_known = replica.with_state(|state| {
-            state.check_level(Level::FOURTH)?;
+            state.require(Feature::HsmKeysInRegions)?;
             Ok::<_, Refusal>(state.custodians().hsm_keks().sites.get(&site) == Some(&card))
         })?;
         if !is_known {

@@ -25,8 +25,8 @@ use conclave_core::limits::{LEASE_DEFAULT_MS, LEASE_MS, MEMBERS_MAX, QUOTA_PERCE
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Decision, HandBack, Offer, Proof, RegionStep, ShareState, Trust};
 use conclave_core::{
-    Act, Change, ClusterId, Fingerprint, KeyringName, Later, Level, Refusal, RegionName, Standing,
-    State, Target,
+    Act, Change, ClusterId, Feature, Fingerprint, KeyringName, Later, Refusal, RegionName,
+    Standing, State, Target,
 };
 use conclave_input::OFFER_PREFIX;
 use conclave_proto::v1::ReadConsistency::Linearizable;
@@ -187,7 +187,7 @@ impl RegionApi {
             )
         })?;
         let mut offer = offer(&asked.offer)?;
-        if self.0.level()? < Level::FOURTH {
+        if !self.0.level()?.has(Feature::HandBack) {
             // The region can then only find out that home lacks nothing.
             offer.later = Later::default();
         }
@@ -261,7 +261,9 @@ impl RegionApi {
         };
         // Below level 4, `apply` does not look at single keys.
         let change = Change::Region(step.clone().into());
-        if self.0.level()? < Level::FOURTH && self.0.authorise(caller, &change).await?.is_none() {
+        if !self.0.level()?.has(Feature::ExportGuards)
+            && self.0.authorise(caller, &change).await?.is_none()
+        {
             let check = |state: &State| state.check_first_copy(&caller.call(state), &change);
             self.0
                 .replica

@@ -7,7 +7,7 @@ use conclave_core::custody::CustodianSignature;
 use conclave_core::limits::CUSTODIAN_SIGNATURE_BYTES_MAX;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Proof, RegionStep, Vote};
-use conclave_core::{Level, Refusal, SetId, TimeMs};
+use conclave_core::{Feature, Level, Refusal, SetId, TimeMs};
 use conclave_crypto::Share;
 use conclave_proto::v1 as wire;
 use zeroize::Zeroizing;
@@ -50,7 +50,7 @@ impl Voted {
             Share::from_bytes(share)
                 .map_err(|it| ServiceError::invalid("share", it))?
                 .proof()
-        } else if level >= Level::FOURTH {
+        } else if level.has(Feature::CustodianSignatures) {
             return Err(Refusal::from(RegionRefusal::NeedsShare).into());
         } else {
             let proof = self.proof.as_slice().try_into();
