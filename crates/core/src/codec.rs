@@ -3,6 +3,10 @@
 //! Enums grow only at their end, and structs only in their field `later`. A node uses new variants and fields only when the
 //! level of the cluster allows them (docs/adr/0024).
 
+mod later_fields;
+
+pub(crate) use later_fields::{Group, later_fields};
+
 use conclave_types::sha256;
 use serde::de::{DeserializeOwned, Visitor};
 use serde::ser::Error as _;
@@ -69,6 +73,7 @@ pub(crate) fn digest<T: Serialize>(value: &T) -> [u8; 16] {
 ///
 /// The fields are encoded as a byte string, which is empty while they have their default values. So a new version of the program
 /// writes the same bytes as an old one until somebody sets a new field. `T` grows in the same way: it ends with its own `later`.
+/// The macro `later_fields!` hides this nesting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Later<T>(pub T);
 
@@ -184,7 +189,23 @@ mod tests {
         Third { name, later, end }
     }
 
+    later_fields! {
+        #[expect(unreachable_pub, reason = "the macro makes public structs")]
+        pub struct FlatFields {
+            Notes { note: String, }
+            Owners { owner: Option<u64>, }
+        }
+    }
+
     proptest! {
+        #[test]
+        fn flat_fields_have_the_bytes_of_nested_ones(note in "[a-z]{0,3}", owner in any::<Option<u64>>()) {
+            let nested = encode(&third(String::new(), 0, note.clone(), owner).later);
+            let flat = Later(FlatFields { note, owner });
+            prop_assert_eq!(&encode(&flat), &nested);
+            prop_assert_eq!(decode::<Later<FlatFields>>(&nested)?, flat);
+        }
+
         #[test]
         fn versions_read_each_other_up_to_the_level_of_both(
             name in "[a-z]{0,9}", end in any::<u8>(), note in "[a-z]{0,200}", owner in any::<Option<u64>>(),

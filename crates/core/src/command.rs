@@ -2,7 +2,7 @@
 //! already contains ids, random bytes and wrapped material.
 
 use crate::change::Change;
-use crate::codec::{self, DecodeError, Later};
+use crate::codec::{self, DecodeError, Later, later_fields};
 use crate::ids::{ClusterId, JobId, KeyId, NodeId, RequestId, TimeMs};
 use crate::keys::ResolvedIds;
 use crate::level::{Feature, Level};
@@ -159,20 +159,18 @@ pub struct Write {
     pub later: Later<WriteFields>,
 }
 
-/// The fields that a write has since the fourth level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WriteFields {
-    /// If one of these keys has lost its name, the outcome is a conflict.
-    pub resolved: ResolvedIds,
-    pub later: Later<WithTombstone>,
-}
-
-/// For a write that names a key which `apply` may no longer know (docs/adr/0078).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WithTombstone {
-    /// From [`crate::keys::tombstones::encode`], or empty.
-    pub tombstone: Vec<u8>,
-    pub later: Later<()>,
+later_fields! {
+    /// The fields that a write has gained since the first level.
+    pub struct WriteFields {
+        WriteFields {
+            /// If one of these keys has lost its name, the outcome is a conflict.
+            resolved: ResolvedIds,
+        }
+        WithTombstone {
+            /// For a key that `apply` may no longer know (docs/adr/0078). From [`crate::keys::tombstones::encode`], or empty.
+            tombstone: Vec<u8>,
+        }
+    }
 }
 
 impl Write {

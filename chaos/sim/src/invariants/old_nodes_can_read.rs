@@ -3,7 +3,7 @@
 /// Old nodes of the simulator are the same program, and can read everything. This refuses what a real old node could not read. It
 /// does not ask `Command::since`, because that is the code under test.
 pub(crate) fn check(state: &conclave_core::State, command: Option<&[u8]>) -> Result<(), String> {
-    use conclave_core::{Body, Change, Command, Later, Level};
+    use conclave_core::{Body, Change, Command, Level};
     if state.level() >= Level::NEWEST {
         return Ok(());
     }
@@ -16,7 +16,7 @@ pub(crate) fn check(state: &conclave_core::State, command: Option<&[u8]>) -> Res
     match state
         .keys()
         .list("", None)
-        .find(|it| it.info.fields().later != Later::default())
+        .find(|key| !key.info.fields().note.is_empty())
     {
         Some(key) => Err(format!("old nodes cannot read key {}", key.info.name)),
         None => Ok(()),

@@ -36,18 +36,18 @@ impl Custodians {
     /// Without the signature of the newest audit key. `None` unless the cluster requires signatures.
     pub fn audit_succession(&self) -> Option<String> {
         if self.has_signed_handovers() {
-            return Some(self.succession.later.later.text.clone());
+            return Some(self.succession.later.text.clone());
         }
         let custody = self.custody.as_ref();
         custody.filter(|it| it.signers().is_some()).map(beginning)
     }
 
     pub fn has_signed_handovers(&self) -> bool {
-        !self.succession.later.later.text.is_empty()
+        !self.succession.later.text.is_empty()
     }
 
     pub(super) fn check_room_in_succession(&self) -> Result<(), HandoverRefusal> {
-        if self.succession.later.later.text.len() >= SUCCESSION_BYTES_MAX {
+        if self.succession.later.text.len() >= SUCCESSION_BYTES_MAX {
             return Err(HandoverRefusal::SuccessionFull);
         }
         Ok(())
@@ -56,7 +56,7 @@ impl Custodians {
     /// Adds the lines of a handover that takes effect now. If it has a new audit key, the old one counts only for `log`.
     pub(super) fn extend_succession(&mut self, old: &Custody, lines: &str, log: &AuditTree) {
         let is_replaced = |it: &Custody| it.audit_verifier_key != old.audit_verifier_key;
-        let text = &mut self.succession.later.later.text;
+        let text = &mut self.succession.later.text;
         if text.is_empty() {
             *text = beginning(old);
         }

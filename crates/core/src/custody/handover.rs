@@ -5,7 +5,7 @@
 
 use super::backup::Backup;
 use super::set::Custody;
-use crate::codec::Later;
+use crate::codec::{Later, later_fields};
 use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{Generation, KekNumber, KeyId, NodeId, Revision, SetId, TimeMs, VersionNumber};
 use crate::level::Feature;
@@ -190,20 +190,18 @@ pub struct Succession {
     pub later: Later<SuccessionFields>,
 }
 
-/// The fields that came with the third level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SuccessionFields {
-    /// The certificates with which custodians last proved their shares, each with its intermediate ones, in DER.
-    pub certificates: BTreeMap<PrincipalName, Vec<Vec<u8>>>,
-    pub later: Later<Chain>,
-}
-
-/// The field that came with the fourth level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chain {
-    /// See [`super::Custodians::audit_succession`]. Empty until a signed handover has replaced the shares.
-    pub text: String,
-    pub later: Later<()>,
+later_fields! {
+    /// The fields that the succession has gained since the second level.
+    pub struct SuccessionFields {
+        SuccessionFields {
+            /// The certificates with which custodians last proved their shares, each with its intermediate ones, in DER.
+            certificates: BTreeMap<PrincipalName, Vec<Vec<u8>>>,
+        }
+        Chain {
+            /// See [`super::Custodians::audit_succession`]. Empty until a signed handover has replaced the shares.
+            text: String,
+        }
+    }
 }
 
 impl Succession {

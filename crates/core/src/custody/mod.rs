@@ -14,8 +14,8 @@ mod steps;
 
 pub use backup::{Backup, BackupStep};
 pub use handover::{
-    Chain, Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, Renewal,
-    Succession, SuccessionFields, handover_digest, replace_secrets_kind,
+    Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, Renewal, Succession,
+    SuccessionFields, handover_digest, replace_secrets_kind,
 };
 pub use hsm_keks::{
     HsmCard, HsmExchange, HsmKekEvent, HsmKekStep, HsmKeks, HsmNews, HsmReceiver, Parcel, TakenKek,
@@ -23,7 +23,7 @@ pub use hsm_keks::{
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;
 pub use service::{OldCredentials, WrappedService};
-pub use set::{Custodian, Custody, CustodyFields, HandedOver, RootWrapped};
+pub use set::{Custodian, Custody, CustodyFields, RootWrapped};
 pub use signers::{
     CustodianSignature, RequireSignatures, Signatures, Signers, authority_decision,
     custodian_statement, require_signatures_digest,

@@ -48,7 +48,7 @@ pub struct OldCredentials {
 
 impl Custody {
     pub fn service(&self) -> Option<&WrappedService> {
-        self.later.later.service.as_ref()
+        self.later.service.as_ref()
     }
 
     /// How often the service secret was replaced.

@@ -2,7 +2,7 @@
 
 use super::service::WrappedService;
 use super::signers::Signers;
-use crate::codec::Later;
+use crate::codec::{Later, later_fields};
 use crate::ids::{Generation, SetId};
 use crate::level::{Feature, Level};
 use crate::limits::{CUSTODIANS_MAX, RECIPIENT_BYTES_MAX, TEXT_BYTES_MAX};
@@ -73,24 +73,22 @@ pub struct Custody {
     pub wrapped: RootWrapped,
     /// Verifies checkpoints of the audit log.
     pub audit_verifier_key: String,
-    pub later: Later<HandedOver>,
-}
-
-/// What the first custody of the first level lacks.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandedOver {
-    pub first_set: Option<SetId>,
-    /// The software KEK before the present one, until it wraps nothing any more.
-    pub old_kek: Option<Wrapped>,
     pub later: Later<CustodyFields>,
 }
 
-/// The fields that came with the fourth level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CustodyFields {
-    pub signers: Option<Signers>,
-    pub service: Option<WrappedService>,
-    pub later: Later<()>,
+later_fields! {
+    /// What the first custody of the first level lacks.
+    pub struct CustodyFields {
+        HandedOver {
+            first_set: Option<SetId>,
+            /// The software KEK before the present one, until it wraps nothing any more.
+            old_kek: Option<Wrapped>,
+        }
+        CustodyFields {
+            signers: Option<Signers>,
+            service: Option<WrappedService>,
+        }
+    }
 }
 
 impl Custody {
@@ -101,10 +99,12 @@ impl Custody {
 
     /// The level that the cluster must have for this custody.
     pub(crate) fn since(&self) -> Level {
-        if self.later.later == Later::default() {
-            Level::FIRST
-        } else {
+        if self.later.signers.is_some() {
             Feature::CustodianSignatures.level()
+        } else if self.later.service.is_some() {
+            Feature::ServiceKeyRotation.level()
+        } else {
+            Level::FIRST
         }
     }
 

@@ -89,7 +89,7 @@ impl Signers {
 impl Custody {
     /// `None` unless the cluster requires signatures.
     pub fn signers(&self) -> Option<&Signers> {
-        self.later.later.signers.as_ref()
+        self.later.signers.as_ref()
     }
 
     /// Covers everything that decides whether a decision is signed. It also covers the secrets under the root key. Their own tags are
@@ -181,7 +181,7 @@ impl Custodians {
         if custody.set != new.set || custody.signers().is_some() {
             return Err(Refusal::Conflict);
         }
-        custody.later.later.signers = Some(new.signers.clone());
+        custody.later.signers = Some(new.signers.clone());
         (custody.wrapped.integrity_key.tag).clone_from(&new.integrity_tag);
         if !custody.is_well_formed() {
             return Err(Refusal::Malformed(Malformation::Custody));

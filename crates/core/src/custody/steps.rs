@@ -326,9 +326,9 @@ impl Custodians {
 
         if kind == HandoverKind::Reshare {
             // A renewal may be under way. Its old KEK is only in the present custody.
-            let signers = new.later.later.signers.take();
+            let signers = new.later.signers.take();
             (new.wrapped, new.later) = (old.wrapped.clone(), old.later.clone());
-            new.later.later.signers = signers;
+            new.later.signers = signers;
         } else {
             self.succession.renewal = Some(Renewal::default());
         }

@@ -132,7 +132,7 @@ impl Keys {
                 if skips {
                     key.info.last_lost = last_possible_version(key, entry.time);
                 }
-                key.info.fields_mut().later.is_of_home = false;
+                key.info.fields_mut().is_of_home = false;
                 key.info.promote();
                 spare(&mut key.info.destruction);
                 for (number, version) in key.versions.iter_mut() {
@@ -154,7 +154,7 @@ impl Keys {
     ) {
         for (_, name) in self.all_of(keyring) {
             self.update(shared, entry, &name, |key, _| {
-                key.info.fields_mut().later.is_of_home = is_of_home;
+                key.info.fields_mut().is_of_home = is_of_home;
             });
         }
     }
@@ -218,7 +218,7 @@ impl Keys {
         };
         let mut info = copy.info.clone();
         info.revision = entry.revision;
-        info.fields_mut().later.is_of_home = true;
+        info.fields_mut().is_of_home = true;
         local(
             &mut info.destruction,
             earlier.and_then(|it| it.info.destruction.as_deref()),

@@ -2,8 +2,9 @@
 
 use super::Keys;
 use super::data_key::RewrapPolicy;
+use super::fields::SpecFields;
 use super::key::{Key, KeyInfo, KeyVersion, KeyView, Usage, Versions};
-use super::origin::{Origin, SpecFields};
+use super::origin::Origin;
 use super::sharing::check_shareable;
 use crate::algorithm::{Algorithm, Protection, Purpose};
 use crate::codec::Later;
@@ -55,15 +56,15 @@ impl KeySpec {
             self.rotate_every,
             self.exportable,
         );
-        let mut change = Descriptor {
+        let change = Descriptor {
             created: Some((&self.labels, created)),
             ..change
         }
         .since(self.algorithm.since())
-        .since(self.labels.since());
+        .since(self.labels.since())
+        .since(self.later.since());
         if self.later.origin != Origin::Own {
             self.later.origin.as_str().clone_into(&mut material.origin);
-            change = change.since(self.later.origin.since());
         }
         change.detail(material)
     }
@@ -119,9 +120,8 @@ impl Keys {
             last_lost: VersionNumber(0),
             destruction: None,
             revision: entry.revision,
-            later: Later::default(),
+            later: Later(spec.later.of_new_key()),
         };
-        info.fields_mut().origin = origin;
         if shared.with_second_site.contains(&keyring) {
             info.hold_back_all();
         }
@@ -206,7 +206,7 @@ impl Keys {
             material,
         )?;
         self.update(shared, entry, name, |key, _| {
-            key.info.fields_mut().later.period_start = start.map(|it| (number, it));
+            key.info.fields_mut().period_start = start.map(|it| (number, it));
         });
         self.view_of(name)
     }

@@ -261,7 +261,7 @@ impl Keys {
         let life = unscheduled(info.life());
         info.set_life(life.after(stop).unwrap_or(life));
         (info.activate_at, info.destruction, info.revision) = (None, None, entry.revision);
-        info.fields_mut().later.is_of_home = false;
+        info.fields_mut().is_of_home = false;
         let versions = Versions::default();
         Key { info, versions }
     }

@@ -2,7 +2,8 @@
 
 use super::data_key::RewrapPolicy;
 use super::destruction::Destruction;
-use super::origin::{KeyFields, ViewFields};
+use super::fields::KeyFields;
+use super::origin::ViewFields;
 use crate::algorithm::{Algorithm, Protection};
 use crate::codec::Later;
 use crate::context::Labels;
@@ -14,13 +15,12 @@ use crate::names::KeyName;
 use crate::period::RotationPeriod;
 use serde::{Deserialize, Serialize};
 
-/// What a key or a version has only while it is DISABLED or `DESTROY_SCHEDULED`. `T` has the fields that came later.
+/// What a version has only while it is DISABLED or `DESTROY_SCHEDULED`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WayBack<T: Default + PartialEq> {
+pub struct WayBack {
     /// See [`Life::earlier`].
     pub earlier: Option<KeyState>,
-    #[serde(bound(deserialize = "T: serde::de::DeserializeOwned"))]
-    pub later: Later<T>,
+    pub later: Later<()>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ pub struct KeyVersion {
     /// Has its own row, so that a use does not write the material again.
     #[serde(skip)]
     pub usage: Usage,
-    pub later: Later<WayBack<()>>,
+    pub later: Later<WayBack>,
 }
 
 impl KeyVersion {
@@ -186,7 +186,7 @@ pub struct KeyInfo {
     pub destruction: Option<Box<Destruction>>,
     /// Changes with every change of the key, its versions or its aliases.
     pub revision: Revision,
-    pub later: Later<WayBack<KeyFields>>,
+    pub later: Later<KeyFields>,
 }
 
 impl Key {
@@ -241,11 +241,11 @@ impl Key {
 
 impl KeyInfo {
     pub fn fields(&self) -> &KeyFields {
-        &self.later.later
+        &self.later
     }
 
     pub(crate) fn fields_mut(&mut self) -> &mut KeyFields {
-        &mut self.later.later
+        &mut self.later
     }
 
     pub fn life(&self) -> Life {
@@ -270,7 +270,7 @@ impl KeyInfo {
     }
 
     pub(super) fn period_start(&self, primary_created_at: TimeMs) -> TimeMs {
-        match self.fields().later.period_start {
+        match self.fields().period_start {
             // A correction of time may have moved the version back.
             Some((number, start)) if number == self.primary => start.min(primary_created_at),
             Some(_) | None => primary_created_at,

@@ -10,6 +10,7 @@ mod data_keys;
 mod destruction;
 mod erase;
 mod erased_backups;
+mod fields;
 mod hand_back;
 mod import_job;
 mod imports;
@@ -18,6 +19,7 @@ mod key;
 mod labels;
 mod list;
 mod loans;
+#[cfg(feature = "next-level")]
 mod next_level;
 mod origin;
 mod release;
@@ -45,15 +47,15 @@ pub use data_key_life::{DataKeyChange, DataKeyFields, DataKeyLife, LifeStep, UNI
 pub(crate) use data_keys::DataKeys;
 pub use destruction::{Destroyed, Destruction};
 pub use erased_backups::{ErasedRows, without_material};
+pub use fields::{KeyFields, SpecFields};
 pub use hand_back::Holding;
 pub use import_job::{ImportJob, ImportMethod, ImportTarget, JobFields, NewImportJob};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Usage, VersionView, Versions, WayBack};
 pub(crate) use labels::{check_label_change, describe_labels};
 pub use list::{AliasPage, KeyFilter, KeyListing, KeyPage, LabelFilter};
-pub use next_level::NextFields;
 #[cfg(feature = "next-level")]
 pub use next_level::SetNote;
-pub use origin::{KeyFields, Loan, Origin, SpecFields, ThirdFields, ViewFields};
+pub use origin::{Loan, Origin, ViewFields};
 pub use release::ResolvedIds;
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;

@@ -1,43 +1,28 @@
-//! What a next version of the program could add: one change, and one field of keys. With the feature `next-level`, the simulator
-//! proves that nodes of both versions work together (docs/internals/simulation.md). No other program uses this feature.
+//! What a next version of the program could add: one change, and one field of keys, which is in `fields.rs`. With
+//! the feature `next-level`, the simulator proves that nodes of both versions work together (docs/internals/simulation.md).
+//! No other program uses this feature.
 
-#[cfg(not(feature = "next-level"))]
-pub type NextFields = ();
+use crate::descriptor::{About, Descriptor};
+use crate::level::Level;
+use crate::names::KeyName;
+use crate::rules::Act;
+use conclave_record::AuditOperation;
+use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "next-level")]
-pub use with_feature::{NextFields, SetNote};
+/// Writes a note on a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetNote {
+    pub name: KeyName,
+    pub note: String,
+}
 
-#[cfg(feature = "next-level")]
-mod with_feature {
-    use crate::codec::Later;
-    use crate::descriptor::{About, Descriptor};
-    use crate::level::Level;
-    use crate::names::KeyName;
-    use crate::rules::Act;
-    use conclave_record::AuditOperation;
-    use serde::{Deserialize, Serialize};
-
-    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-    pub struct NextFields {
-        pub note: String,
-        pub later: Later<()>,
-    }
-
-    /// Writes a note on a key.
-    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    pub struct SetNote {
-        pub name: KeyName,
-        pub note: String,
-    }
-
-    impl SetNote {
-        pub(crate) fn describe(&self) -> Descriptor<'_> {
-            let about = About::Key(&self.name, None);
-            let it = Descriptor::new(AuditOperation::SetKeyNote, Act::LabelKey, about);
-            Descriptor {
-                since: Level::NEWEST,
-                ..it
-            }
+impl SetNote {
+    pub(crate) fn describe(&self) -> Descriptor<'_> {
+        let about = About::Key(&self.name, None);
+        let it = Descriptor::new(AuditOperation::SetKeyNote, Act::LabelKey, about);
+        Descriptor {
+            since: Level::NEWEST,
+            ..it
         }
     }
 }

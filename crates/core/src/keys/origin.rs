@@ -1,8 +1,7 @@
 //! Where a key's material comes from, if this changes what the key can do (docs/adr/0042).
 
-use super::next_level::NextFields;
 use crate::codec::Later;
-use crate::ids::{TimeMs, VersionNumber};
+use crate::ids::TimeMs;
 use crate::level::{Feature, Level};
 use serde::{Deserialize, Serialize};
 
@@ -29,34 +28,6 @@ pub struct Loan {
     pub fingerprint: [u8; 32],
     /// When a tick removes the material.
     pub until: Option<TimeMs>,
-    pub later: Later<()>,
-}
-
-/// The fields that a key has since the second level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyFields {
-    pub origin: Origin,
-    /// `None` until a lent key gets its material for the first time.
-    pub loan: Option<Box<Loan>>,
-    pub later: Later<ThirdFields>,
-}
-
-/// The fields that a key has since the third level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ThirdFields {
-    /// While this version is the primary one, the rotation period counts from this time.
-    pub period_start: Option<(VersionNumber, TimeMs)>,
-    /// See [`super::KeyInfo::next_primary`].
-    pub next_primary: Option<VersionNumber>,
-    /// See [`super::KeyInfo::is_of_home`].
-    pub is_of_home: bool,
-    pub later: Later<NextFields>,
-}
-
-/// The fields that a new key has since the second level.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SpecFields {
-    pub origin: Origin,
     pub later: Later<()>,
 }
 

@@ -84,12 +84,12 @@ impl Key {
 impl KeyInfo {
     /// Whether this cluster is a region, and has the key from its home.
     pub fn is_of_home(&self) -> bool {
-        self.fields().later.is_of_home
+        self.fields().is_of_home
     }
 
     /// The version that becomes primary when all regions have it. For a new key that waits for a second site, it is primary already.
     pub fn next_primary(&self) -> Option<VersionNumber> {
-        self.fields().later.next_primary
+        self.fields().next_primary
     }
 
     /// Whether the version waits for the regions.
@@ -100,11 +100,11 @@ impl KeyInfo {
 
     /// Makes all versions of a new key wait for a second site.
     pub(super) fn hold_back_all(&mut self) {
-        self.fields_mut().later.next_primary = Some(self.primary);
+        self.fields_mut().next_primary = Some(self.primary);
     }
 
     pub fn promote(&mut self) {
-        let next = self.fields_mut().later.next_primary.take();
+        let next = self.fields_mut().next_primary.take();
         self.primary = self.primary.max(next.unwrap_or_default());
     }
 
@@ -114,7 +114,7 @@ impl KeyInfo {
         if waits && next == Some(primary) {
             self.hold_back_all();
         } else if waits || self.primary > primary.max(next.unwrap_or_default()) {
-            self.fields_mut().later.next_primary = next.max(Some(self.primary));
+            self.fields_mut().next_primary = next.max(Some(self.primary));
             self.primary = primary;
         }
     }

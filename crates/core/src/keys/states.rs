@@ -81,7 +81,7 @@ impl Keys {
     ) -> Result<KeyView, Refusal> {
         self.find(&it.name)?;
         self.update(shared, entry, &it.name, |key, _| {
-            key.info.fields_mut().later.later.note.clone_from(&it.note);
+            key.info.fields_mut().note.clone_from(&it.note);
         });
         self.view_of(&it.name)
     }

@@ -123,7 +123,7 @@ impl State {
         write: &Write,
         approved: Option<ProposalId>,
     ) -> WriteResult {
-        let tombstone = &write.later.later.tombstone;
+        let tombstone = &write.later.tombstone;
         let recalled = self.keys.recall(&mut self.shared, tombstone);
         let answer = self.decide_and_record(entry, write, approved);
         if let Some(recalled) = recalled {
@@ -297,6 +297,6 @@ fn is_bounded(write: &Write) -> bool {
         || matches!(&write.change, Change::Observed(report) if !report.is_bounded());
     !too_long
         && write.later.resolved.len() <= RESOLVED_IDS_MAX
-        && write.later.later.tombstone.len() <= TOMBSTONE_BYTES_MAX
+        && write.later.tombstone.len() <= TOMBSTONE_BYTES_MAX
         && write.source.len() <= TEXT_BYTES_MAX
 }

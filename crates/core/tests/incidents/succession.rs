@@ -24,7 +24,7 @@ fn proposal() -> Change {
 
 pub(crate) fn unconfirmed() -> Cluster {
     let (mut cluster, mut first) = (Cluster::with_joined(), custody());
-    first.later.later.signers = Some(signers(CUSTODIANS));
+    first.later.signers = Some(signers(CUSTODIANS));
     cluster.must("root", Change::InitCustody(Box::new(first)));
     cluster
 }
@@ -51,13 +51,13 @@ fn approve(cluster: &mut Cluster, proposal: Change, suffix: &str) -> Drawn {
     custody.custodians = NEW
         .map(|name| Custodian::new(who(name), recipient(name), &PROOF))
         .into();
-    custody.later.later.signers = Some(signers(["new1", "new2"]));
+    custody.later.signers = Some(signers(["new1", "new2"]));
     let pending = cluster.state.custodians().succession().handover.as_ref();
     let service = conclave_core::custody::WrappedService {
         number: 1,
         ..Default::default()
     };
-    custody.later.later.service = pending.filter(|it| it.replaces_secrets()).map(|_| service);
+    custody.later.service = pending.filter(|it| it.replaces_secrets()).map(|_| service);
     "audit+2".clone_into(&mut custody.audit_verifier_key);
     let shares = vec![vec![1]; 2];
     Drawn { custody, shares }
@@ -114,7 +114,7 @@ fn only_the_present_custodians_sign_the_exact_result() {
         |it| it.custody.check_value[0] ^= 1,
         |it| it.custody.wrapped.hsm_kek.blob[0] ^= 1,
         |it| it.custody.audit_verifier_key.push('0'),
-        |it| it.custody.later.later.signers = Some(signers(["new1", "thief"])),
+        |it| it.custody.later.signers = Some(signers(["new1", "thief"])),
     ];
     for change in changes {
         let mut forged = drawn.clone();

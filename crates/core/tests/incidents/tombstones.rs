@@ -48,7 +48,7 @@ fn a_tombstone_frees_its_place_and_keeps_the_key_on_the_disk() {
     let row = &cluster.clone().rows()[&(Table::History, tombstones::row(ID))];
     assert_eq!(tombstones::decode(row), destroyed);
     let mut write = write_of([9; 16], "root", Change::ReleaseName { name: key("a/k") });
-    write.later.later.tombstone.clone_from(row);
+    write.later.tombstone.clone_from(row);
     let released = cluster.apply(Body::Write(write));
     assert!(matches!(released, Outcome::Written(Ok(_))), "{released:?}");
     assert_eq!(cluster.state.keys().count(), 0);

@@ -186,7 +186,7 @@ impl NodeContext {
             self.catch_up(&replica, caller.deadline).await?;
             replica.with_state(|state| caller.check_resolved(state))?;
         }
-        write.later.later.tombstone = self.tombstone_for(caller, &write.change).await?;
+        write.later.tombstone = self.tombstone_for(caller, &write.change).await?;
         self.propose_write(write, caller.deadline).await
     }
 

@@ -73,10 +73,10 @@ async fn draw(
 ) -> Result<(Drawn, Keks, HsmKek), ServiceError> {
     let (env, cluster) = (&context.env, context.config.cluster);
     let (root_key, mut custody) = new_custody(env, cluster, threshold).await?;
-    custody.later.later.signers = signers;
+    custody.later.signers = signers;
     if context.level()?.has(Feature::ServiceKeyRotation) {
         let service = material::first_service(env, (cluster, custody.generation), &root_key);
-        custody.later.later.service = Some(service.await?);
+        custody.later.service = Some(service.await?);
     }
     let drawn = deal(cluster, &root_key, custodians, custody)?;
     let keks = Keks::import(env, cluster, &drawn.custody, &root_key).await?;
@@ -128,7 +128,7 @@ pub(super) fn deal(
     };
     let shares = share::split(root_key, &set).map_err(|e| ServiceError::invalid("threshold", e))?;
     let proofs: Vec<_> = shares.iter().map(Share::proof).collect();
-    if let Some(signers) = &mut custody.later.later.signers {
+    if let Some(signers) = &mut custody.later.signers {
         signers.keys = key_ids(&shares);
     }
     material::anchor(cluster, root_key, &mut custody)?;

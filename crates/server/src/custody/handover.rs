@@ -132,7 +132,7 @@ async fn draw(
         let overlap_ms = handover.replaces_secrets().then(|| handover.overlap_ms());
         let new = (custody.generation, root_key);
         let service = material::next_service(env, cluster, (now, &old_root), new, overlap_ms);
-        custody.later.later.service = service.await?;
+        custody.later.service = service.await?;
     }
     if handover.replaces_secrets() {
         material::replace_audit_key(env, cluster, &mut custody, root_key).await?;

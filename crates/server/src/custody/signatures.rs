@@ -26,7 +26,7 @@ pub(super) fn with_inherited_links(
 ) -> Result<Custody, ServiceError> {
     let (cluster, mut custody) = (context.config.cluster, now.clone());
     check_anchor(cluster, root_key, now)?;
-    if let Some(signers) = &mut custody.later.later.signers {
+    if let Some(signers) = &mut custody.later.signers {
         signers.inherited = context.replica.get()?.with_state(|state| {
             let signed = state.regions().linked().filter(|(decision, signatures)| {
                 now.has_decided((cluster, approval::verify), decision, signatures)
@@ -77,7 +77,7 @@ pub(crate) async fn require_signatures(
         detail: it.to_string(),
     })?);
     drop(complete);
-    custody.later.later.signers = Some(Signers {
+    custody.later.signers = Some(Signers {
         keys,
         inherited,
         ..Signers::default()

@@ -43,7 +43,7 @@ pub(crate) fn anchor(
     let tag = PrivateMaterial::from_slice(&wrap::bind_tag(&integrity, ANCHOR_LABEL, &digest));
     let anchor = tag.and_then(|it| kwp::wrap(&kek, &it)).map_err(failed)?;
     custody.wrapped.integrity_key.tag = integrity_tag(&integrity, cluster, custody);
-    if let Some(signers) = &mut custody.later.later.signers {
+    if let Some(signers) = &mut custody.later.signers {
         signers.anchor = anchor;
     }
     Ok(())

@@ -50,7 +50,6 @@ pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, Service
         exportable: asked.exportable,
         later: Later(SpecFields {
             origin: origin(asked.origin)?,
-            later: Later::default(),
         }),
     })
 }

@@ -147,7 +147,7 @@ async fn a_state_without_its_signers_keeps_a_node_sealed() {
         .unwrap();
     drop(replica);
     let mut stripped = real.clone();
-    stripped.later.later.signers = None;
+    stripped.later.signers = None;
     home.stop().await;
     let (table, key, row) = home.row_with(&real.check_value);
     let forged = postcard::to_extend(&stripped, row[..1].to_vec()).unwrap();

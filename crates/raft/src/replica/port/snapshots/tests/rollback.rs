@@ -34,7 +34,7 @@ fn ceremony(signers: Option<Signers>, last: u8) -> Vec<Entry> {
         audit_verifier_key: "audit+1".to_owned(),
         later: Later::default(),
     };
-    custody.later.later.signers = signers;
+    custody.later.signers = signers;
     let joins = custodians.map(|it| {
         (
             it,

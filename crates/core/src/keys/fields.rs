@@ -1,0 +1,62 @@
+//! The fields that keys have gained since the first level. A new stored field of a key is declared here, and nowhere else in this
+//! package.
+
+use super::origin::{Loan, Origin};
+use crate::codec::later_fields;
+use crate::ids::{TimeMs, VersionNumber};
+use crate::level::Level;
+use crate::lifecycle::KeyState;
+
+later_fields! {
+    /// The later fields of [`super::KeyInfo`].
+    pub struct KeyFields {
+        WayBack {
+            /// See [`crate::Life::earlier`].
+            earlier: Option<KeyState>,
+        }
+        KeyFields {
+            origin: Origin,
+            /// `None` until a lent key gets its material for the first time.
+            loan: Option<Box<Loan>>,
+        }
+        ThirdFields {
+            /// While this version is the primary one, the rotation period counts from this time.
+            period_start: Option<(VersionNumber, TimeMs)>,
+            /// See [`super::KeyInfo::next_primary`].
+            next_primary: Option<VersionNumber>,
+            /// See [`super::KeyInfo::is_of_home`].
+            is_of_home: bool,
+        }
+        // The group of the open level comes here, before the simulator's.
+        #[cfg(feature = "next-level")]
+        NextFields {
+            note: String,
+        }
+    }
+}
+
+later_fields! {
+    /// The later fields of [`super::KeySpec`]: those that the owner chooses for a new key.
+    pub struct SpecFields {
+        SpecFields {
+            origin: Origin,
+        }
+    }
+}
+
+impl SpecFields {
+    /// The level that the cluster must have for these values.
+    pub(super) fn since(&self) -> Level {
+        let Self { origin } = self;
+        origin.since()
+    }
+
+    /// The fields with which the new key begins.
+    pub(super) fn of_new_key(&self) -> KeyFields {
+        let Self { origin } = self.clone();
+        KeyFields {
+            origin,
+            ..KeyFields::default()
+        }
+    }
+}
