@@ -1,25 +1,23 @@
 //! The changes that a write can make. `Change::describe` says everything about a change except how it is carried out.
 
+mod fingerprint;
 mod impact;
 mod parts;
 
 use crate::access::{ApprovalStep, ConsoleStep, LoginStep, RulesChange};
 use crate::audit::Reach;
 use crate::clouds::CloudStep;
-use crate::codec;
 use crate::context::Labels;
 use crate::custody::{BackupStep, Custody, CustodyEvent, HandoverStep, RequireSignatures};
 use crate::descriptor::{About, By, Descriptor};
-use crate::ids::{
-    AttemptId, AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, VersionNumber,
-};
+use crate::ids::{AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, VersionNumber};
 use crate::keys::{
-    DataKeyChange, ExpectedAlias, Goal, ImportTarget, KeySpec, KeyUpdate, NewImportJob,
-    RewrapPolicy, Rewrapped, describe_labels, level_of_data_key,
+    DataKeyChange, ExpectedAlias, ImportTarget, KeySpec, KeyUpdate, NewImportJob, RewrapPolicy,
+    Rewrapped, describe_labels, level_of_data_key,
 };
 use crate::level::{Feature, Level};
 use crate::lifecycle::Transition;
-use crate::material::{Material, Wrapped};
+use crate::material::Material;
 use crate::members::MemberChange;
 use crate::names::KeyName;
 use crate::observations::Report;
@@ -296,12 +294,9 @@ impl Change {
     /// The level that the cluster must have for this change.
     pub fn since(&self) -> Level {
         let since = self.describe().since;
-        if let Self::CreateKey { material, .. }
-        | Self::RotateKey { material, .. }
-        | Self::PrepareRotation { material, .. }
-        | Self::RotateOffSchedule { material, .. }
-        | Self::Import { material, .. } = self
-            && material.later.import.is_some()
+        if self
+            .new_material()
+            .is_some_and(|(_, material)| material.later.import.is_some())
         {
             return since.max(Feature::ImportMarks.level());
         }
@@ -337,104 +332,9 @@ impl Change {
         names.into_iter().flatten()
     }
 
-    /// Where the change can matter to regions. `None` if it cannot.
-    pub fn reach(&self) -> Option<Scope> {
-        let it = self.describe();
-        match it.about {
-            About::Key(name, _) | About::Alias(name, _) => Some(Scope::Keyring(name.keyring())),
-            About::DataKey(_) => Some(Scope::All),
-            // The last approval makes a change of any kind.
-            About::Scope(scope) => matches!(
-                it.operation,
-                Op::ChangeRules
-                    | Op::RefreshIssuer
-                    | Op::Approve
-                    | Op::ShareKeyring
-                    | Op::UnshareKeyring
-                    | Op::RemoveRegion
-            )
-            .then_some(scope),
-        }
-    }
-
     /// Whether a caller who lost the answer can safely repeat the request.
     pub fn is_remembered(&self) -> bool {
         self.describe().is_remembered
-    }
-
-    /// A digest of the client's request, without the fields that the proposer added. Retries of one request have the
-    /// same digest, also if their nodes run different versions of the program.
-    pub(crate) fn fingerprint(&self) -> [u8; 16] {
-        let mut asked = self.clone();
-        asked.forget_proposer();
-        codec::digest(&asked)
-    }
-
-    /// Clears the fields that the client did not choose.
-    fn forget_proposer(&mut self) {
-        let nothing = || Material::from(Wrapped::nothing());
-        if let Self::CreateKey {
-            id, set, material, ..
-        } = self
-        {
-            (*id, *set, **material) = (KeyId::default(), SetId::default(), nothing());
-        }
-        if let Self::RotateKey {
-            id,
-            version,
-            material,
-            ..
-        }
-        | Self::RotateOffSchedule {
-            id,
-            version,
-            material,
-            ..
-        } = self
-        {
-            (*id, *version, **material) = (KeyId::default(), VersionNumber::default(), nothing());
-        }
-        if let Self::CreateImportJob(new) = self {
-            (new.id, new.set) = (ImportJobId::default(), SetId::default());
-            (new.wrapped, new.public) = (Wrapped::nothing(), Box::default());
-        }
-        if let Self::Import {
-            target, material, ..
-        } = self
-        {
-            target.forget_proposer();
-            **material = nothing();
-        }
-        if let Self::Custody(
-            CustodyEvent::ShareAccepted { attempt, .. }
-            | CustodyEvent::Unsealed { attempt, .. }
-            | CustodyEvent::Cancelled { attempt },
-        ) = self
-        {
-            *attempt = AttemptId::default();
-        }
-        if let Self::Handover(
-            HandoverStep::Propose { id, .. } | HandoverStep::ProposeNewSecrets { id, .. },
-        ) = self
-        {
-            *id = SetId::default();
-        }
-        if let Self::Cloud(step) = self
-            && let CloudStep::Order(order) = &mut **step
-        {
-            (order.place, order.again) = (None, BTreeSet::new());
-        }
-        // The length of this time is left out, because nodes may have different settings.
-        if let Self::ScheduleDestruction { unused_for_ms, .. } = self {
-            *unused_for_ms = unused_for_ms.map(|_| 0);
-        }
-        if let Self::UpdateKey(update) = self {
-            for goal in update.goals.values_mut() {
-                if let Goal::Destruction { unused_for_ms, .. } = goal {
-                    *unused_for_ms = unused_for_ms.map(|_| 0);
-                }
-            }
-        }
     }
 }
 

@@ -1,18 +1,61 @@
-//! Which changes a region may miss for a while. The list names the harmless ones, so a new kind of change waits for the regions.
+//! What a change means to regions: whether they must hear of it, and whether they may miss it for a while. These matches have no
+//! wildcard, so a new change does not compile until it answers.
 
 use super::Change;
-use crate::access::RulesChange;
+use crate::access::{ApprovalStep, LoginStep, RulesChange};
+use crate::clouds::CloudStep;
+use crate::descriptor::About;
 use crate::keys::{DataKeyChange, ExpectedAlias, ImportTarget, LifeStep};
 use crate::lifecycle::Transition;
+use crate::material::Material;
 use crate::names::KeyName;
-use crate::rules::{Effect, Rule};
+use crate::regions::RegionStep;
+use crate::rules::{Effect, Rule, Scope};
 
 impl Change {
+    /// Where the change can matter to regions. `None` if it cannot.
+    pub fn reach(&self) -> Option<Scope> {
+        self.matters_to_regions()
+            .then(|| match self.describe().about {
+                About::Key(name, _) | About::Alias(name, _) => Scope::Keyring(name.keyring()),
+                About::DataKey(_) => Scope::All,
+                About::Scope(scope) => scope,
+            })
+    }
+
+    #[rustfmt::skip]
+    fn matters_to_regions(&self) -> bool {
+        match self {
+            Self::CreateKey { .. } | Self::RotateKey { .. } | Self::PrepareRotation { .. } | Self::RotateOffSchedule { .. }
+            | Self::Import { .. } | Self::Transition { .. } | Self::ScheduleDestruction { .. } | Self::RemoveMaterial { .. }
+            | Self::ReleaseName { .. } | Self::UpdateKey(_) | Self::SetRotation { .. } | Self::SetLabels { .. } | Self::SetAlias { .. }
+            | Self::DeleteAlias { .. } | Self::SetRewrap { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. }
+            | Self::DeleteDataKey { .. } | Self::DataKey(_) | Self::Rules(_)
+            // The last approval makes a change of any kind.
+            | Self::Approval(ApprovalStep::Approve(..) | ApprovalStep::Export(_)) | Self::Login(LoginStep::Refresh { .. }) => true,
+            #[cfg(feature = "next-level")]
+            Self::SetNote(_) => true,
+            Self::Cloud(step) => match **step {
+                CloudStep::Order(_) => true,
+                CloudStep::AddTarget(..) | CloudStep::RemoveTarget { .. } | CloudStep::Report(_) => false,
+            },
+            Self::Region(step) => match **step {
+                RegionStep::Share { .. } | RegionStep::ShareWithSecondSite { .. } | RegionStep::Unshare { .. }
+                | RegionStep::Remove { .. } => true,
+                RegionStep::Add { .. } | RegionStep::Approve { .. } | RegionStep::Sign { .. } | RegionStep::Follow { .. }
+                | RegionStep::Leave | RegionStep::TakeOver(_) | RegionStep::Decide(..) | RegionStep::ProposePair(_)
+                | RegionStep::ApprovePair(..) | RegionStep::SwitchOver(_) => false,
+            },
+            Self::Approval(ApprovalStep::Withdraw(_)) | Self::Login(LoginStep::LogIn { .. } | LoginStep::Token(_))
+            | Self::CreateImportJob(_) | Self::Custody(_) | Self::Handover(_)
+            | Self::InitCustody(_) | Self::RequireSignatures(_) | Self::JoinCustody { .. } | Self::ConfirmShare { .. } | Self::Members(_)
+            | Self::Backup(_) | Self::Console(_) | Self::Observed(_) | Self::Erased { .. } | Self::CorrectTime | Self::RaiseLevel { .. }
+            | Self::ForgetPersonalData { .. } | Self::Archived(_) => false,
+        }
+    }
+
     /// Whether the change takes no right away: a region without it allows nothing that home refuses.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "a change that is not listed must wait"
-    )]
+    #[rustfmt::skip]
     pub(crate) fn is_harmless(&self) -> bool {
         match self {
             Self::SetRotation { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. } => {
@@ -27,7 +70,16 @@ impl Change {
             Self::UpdateKey(update) => update.parts().all(|it| it.is_harmless()),
             Self::DataKey(change) => only_activates(change),
             Self::Rules(change) => only_gives(change),
-            _ => self.key_with_new_material().is_some(),
+            Self::CreateKey { .. } | Self::RotateKey { .. } | Self::PrepareRotation { .. } | Self::RotateOffSchedule { .. }
+            | Self::Import { .. } => self.key_with_new_material().is_some(),
+            Self::ScheduleDestruction { .. } | Self::RemoveMaterial { .. } | Self::ReleaseName { .. } | Self::SetLabels { .. }
+            | Self::DeleteAlias { .. } | Self::DeleteDataKey { .. } | Self::CreateImportJob(_) | Self::Approval(_) | Self::Login(_)
+            | Self::Cloud(_) | Self::Region(_) | Self::Custody(_) | Self::Handover(_)
+            | Self::InitCustody(_) | Self::RequireSignatures(_) | Self::JoinCustody { .. } | Self::ConfirmShare { .. } | Self::Members(_)
+            | Self::Backup(_) | Self::Console(_) | Self::Observed(_) | Self::Erased { .. } | Self::CorrectTime | Self::RaiseLevel { .. }
+            | Self::ForgetPersonalData { .. } | Self::Archived(_) => false,
+            #[cfg(feature = "next-level")]
+            Self::SetNote(_) => false,
         }
     }
 
@@ -38,22 +90,36 @@ impl Change {
     }
 
     /// The key that the change makes, or to which it adds a version.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few changes bring material")]
     pub fn key_with_new_material(&self) -> Option<&KeyName> {
+        let (name, _) = self.new_material()?;
+        let is_loan = matches!(
+            self,
+            Self::Import {
+                target: ImportTarget::Loan { .. },
+                ..
+            }
+        );
+        (!is_loan).then_some(name)
+    }
+
+    /// The material that the change brings, also as a loan, and the name of its key.
+    #[rustfmt::skip]
+    pub(super) fn new_material(&self) -> Option<(&KeyName, &Material)> {
         match self {
-            Self::CreateKey { spec, .. }
-            | Self::Import {
-                target: ImportTarget::Key { spec, .. },
-                ..
-            } => Some(&spec.name),
-            Self::RotateKey { name, .. }
-            | Self::PrepareRotation { name, .. }
-            | Self::RotateOffSchedule { name, .. }
-            | Self::Import {
-                target: ImportTarget::Version { name, .. },
-                ..
-            } => Some(name),
-            _ => None,
+            Self::CreateKey { spec, material, .. } => Some((&spec.name, material)),
+            Self::Import { target, material, .. } => Some((target.name(), material)),
+            Self::RotateKey { name, material, .. } | Self::PrepareRotation { name, material, .. }
+            | Self::RotateOffSchedule { name, material, .. } => Some((name, material)),
+            Self::Transition { .. } | Self::ScheduleDestruction { .. } | Self::RemoveMaterial { .. } | Self::ReleaseName { .. }
+            | Self::UpdateKey(_) | Self::SetRotation { .. } | Self::SetLabels { .. } | Self::SetAlias { .. } | Self::DeleteAlias { .. }
+            | Self::SetRewrap { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. } | Self::DeleteDataKey { .. }
+            | Self::DataKey(_) | Self::CreateImportJob(_) | Self::Rules(_) | Self::Approval(_) | Self::Login(_) | Self::Cloud(_)
+            | Self::Region(_) | Self::Custody(_) | Self::Handover(_)
+            | Self::InitCustody(_) | Self::RequireSignatures(_) | Self::JoinCustody { .. } | Self::ConfirmShare { .. } | Self::Members(_)
+            | Self::Backup(_) | Self::Console(_) | Self::Observed(_) | Self::Erased { .. } | Self::CorrectTime | Self::RaiseLevel { .. }
+            | Self::ForgetPersonalData { .. } | Self::Archived(_) => None,
+            #[cfg(feature = "next-level")]
+            Self::SetNote(_) => None,
         }
     }
 }
