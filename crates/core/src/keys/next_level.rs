@@ -1,6 +1,5 @@
-//! What a next version of the program could add: one change, and one field of keys, which is in `fields.rs`. With
-//! the feature `next-level`, the simulator proves that nodes of both versions work together (docs/internals/simulation.md).
-//! No other program uses this feature.
+//! What a next version of the program could add: one change, and the field `note` of keys. With the feature `next-level`, the simulator
+//! proves that nodes of both versions work together (docs/internals/simulation.md). No other program uses this feature.
 
 use crate::descriptor::{About, Descriptor};
 use crate::level::Level;
