@@ -108,6 +108,7 @@ pub struct Holder {
 
 /// What anybody may know about the node.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct NodeState {
     /// Whether the cluster has a root key.
     pub is_initialized: bool,
