@@ -3,23 +3,57 @@
 //! A procedure gets a [`Context`]: a client, a clock, its files, and a way to ask and to tell. It reads no argument, variable or
 //! terminal. So the command line and the simulator run the same code (docs/adr/0084).
 
+pub mod audit;
+
+pub mod cloud;
+
 mod context;
+
+pub mod copies;
+
+pub mod csr;
+
+pub mod destination;
 
 mod dialog;
 
+pub mod draft;
+
 mod error;
+
+pub mod evidence;
 
 pub mod files;
 
 pub mod fleet;
 
+pub mod https;
+
+pub mod import;
+
+pub mod import_vault;
+
+pub mod inventory;
+
+pub mod keys;
+
 pub mod limits;
 
 pub mod manifest;
 
+pub mod migrate;
+
+pub mod oidc;
+
 pub mod profiles;
 
+pub mod status;
+
+pub mod table;
+
 pub mod text;
+
+pub mod verdict;
 
 pub mod waiting;
 

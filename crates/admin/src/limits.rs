@@ -18,3 +18,80 @@ pub const SYMLINKS_MAX: usize = 40;
 // Backups, the audit log and evidence.
 
 // Regions.
+
+/// How long a node may take to give its status.
+pub const STATUS_MAX: Duration = Duration::from_secs(3);
+/// How long `status` waits for the certificate of a node that has not answered.
+pub const ENDED_LOOK_MAX: Duration = Duration::from_secs(1);
+pub const WRITE_BYTES: usize = 256 * 1024;
+/// Audit records that are asked for at once.
+pub const RECORDS_PER_PAGE: u32 = 1_000;
+/// `audit archive` reads this many pages while it writes earlier ones.
+pub const PAGES_AHEAD: usize = 16;
+/// The least that RSA of 2048 bits and AES key wrap make of a key.
+pub const WRAPPED_KEY_BYTES_MIN: usize = 256 + 16;
+/// A node that is this many entries behind is catching up.
+pub const CATCHING_UP_LAG_MIN: u64 = 1_000;
+/// How often a backup begins again, because a node failed or a segment was missing.
+pub const BACKUP_ATTEMPTS_MAX: u32 = 4;
+pub const ISSUER_ANSWER_BYTES_MAX: usize = 128 * 1024;
+/// For one request to an issuer.
+pub const ISSUER_DEADLINE: Duration = Duration::from_secs(20);
+/// How long a person may take to confirm a login in the browser.
+pub const DEVICE_WAIT_MAX: Duration = Duration::from_secs(1_800);
+/// The pause between two questions whether the person has confirmed, unless the issuer names another (RFC 8628).
+pub const DEVICE_POLL_PAUSE: Duration = Duration::from_secs(5);
+/// How often an export that follows the log asks for new records.
+pub const EXPORT_POLL_PAUSE: Duration = Duration::from_millis(500);
+/// For one request to a witness.
+pub const WITNESS_DEADLINE: Duration = Duration::from_secs(10);
+/// Enough for a signature of Ed25519 and one of ML-DSA.
+pub const WITNESS_ANSWER_BYTES_MAX: usize = 4 * 1024;
+/// The signatures of this many witnesses fit into a checkpoint.
+pub const WITNESSES_MAX: usize = 15;
+pub const WITNESS_PROOF_HASHES_MAX: usize = 63;
+/// A witness remembers this many refused checkpoints, so that it reports each of them only once.
+pub const WITNESS_REPORTS_MAX: usize = 10_000;
+pub const WITNESS_STATE_BYTES_MAX: usize = 128 * 1024;
+/// Data keys that `migrate` moves at the same time.
+pub const MIGRATIONS_AT_ONCE: usize = 16;
+pub const MIGRATIONS_PER_NOTE: u64 = 10_000;
+pub const MIGRATION_LINE_BYTES_MAX: usize = 64 * 1024;
+/// For one request to AWS KMS.
+pub const AWS_DEADLINE: Duration = Duration::from_secs(10);
+/// The pause before each retry.
+pub const AWS_PAUSES: [Duration; 5] = [
+    Duration::from_millis(200),
+    Duration::from_millis(500),
+    Duration::from_secs(1),
+    Duration::from_secs(2),
+    Duration::from_secs(4),
+];
+/// A plaintext of AWS KMS has at most 4 KiB.
+pub const AWS_ANSWER_BYTES_MAX: usize = 16 * 1024;
+/// A record in a pack of evidence. Nodes write none of more than 64 KiB.
+pub const LEAF_BYTES_MAX: usize = 1 << 20;
+/// How often a schedule asks whether a key version lacks a backup.
+pub const BACKUP_LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// The least time from the start of one early backup to the next.
+pub const EARLY_BACKUPS_APART: Duration = Duration::from_secs(30);
+/// How often a backup schedule asks whether the authority has renewed its certificate.
+pub const RENEWAL_LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// Keys of a mount that move at the same time.
+pub const VAULT_KEYS_AHEAD: usize = 16;
+pub const VAULT_DEADLINE: Duration = Duration::from_secs(60);
+pub const VAULT_ANSWER_BYTES_MAX: usize = 64 << 20;
+/// The most that a node proves at once.
+pub const PROOFS_PER_CALL: usize = 100;
+/// How often a backup job tells the cluster that it runs, unless it saves records more often.
+pub const BACKUP_JOB_BEAT_MAX: Duration = Duration::from_secs(10);
+/// The cluster counts a job as gone, and gives its turn to another, after so many missed reports.
+pub const BACKUP_JOB_BEATS_PER_LEASE: u32 = 5;
+/// A job reads its newest backup back after it has saved the records so many times.
+pub const RECORD_SAVES_PER_READ_BACK: u32 = 5;
+/// A job that has waited this long for a list of its repository gives up its turn.
+pub const REPOSITORY_SILENCE_MAX: Duration = Duration::from_secs(120);
+/// A restore skips more log indexes than this, and no node lags so far.
+pub const LATER_INCARNATION_INDEXES_MIN: u64 = 1_000_000_000;
+/// A pack of evidence lists the copies of so many destructions.
+pub const CERTIFICATES_IN_PACK_MAX: usize = 2_000;

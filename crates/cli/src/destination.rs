@@ -1,14 +1,13 @@
 //! Writes output to standard output, to a device or to a file. The file appears only when it is complete.
 
 use crate::base64_io::Base64Writer;
-use crate::draft::{Content, Draft};
 use crate::error::CliError;
 use crate::limits::WRITE_BYTES;
 use crate::output::Output;
 use crate::{files, stdout};
-use rustix::fs::OFlags;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use conclave_admin::destination::{self, Opened, descriptor};
+use conclave_admin::draft::{Content, Draft};
+use std::io;
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -46,7 +45,7 @@ impl Destination {
             return Err(CliError::Terminal);
         }
         let path = out.unwrap_or(Path::new(files::STANDARD_STREAM));
-        let (file, draft) = open(path, content, output)?;
+        let Opened { file, draft } = open(path, content, output)?;
         let shown = Some(path).filter(|it| !is_stdout(it));
         Ok(Self {
             writer: buffered(tokio::fs::File::from_std(file), base64),
@@ -74,76 +73,23 @@ impl Destination {
     }
 }
 
-/// Replaces a file that the user has named, that has no secret, and that a later run reads again.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
-    files::check_is_file(path)?;
-    let (mut file, draft) = open(path, Content::Public, Output::default())?;
-    file.write_all(bytes)
-        .map_err(CliError::file("write", path))?;
-    draft.map_or(Ok(()), Draft::publish)
-}
-
-/// Opens what `--out` names. If there is a draft, the caller publishes it after the last byte.
-pub(crate) fn open(
-    path: &Path,
-    content: Content,
-    output: Output,
-) -> Result<(File, Option<Draft>), CliError> {
-    let opened = match descriptor(path) {
+/// Opens what `--out` names.
+pub(crate) fn open(path: &Path, content: Content, output: Output) -> Result<Opened, CliError> {
+    let standard = match descriptor(path) {
         Some(1) => {
             stdout::reserve();
-            io::stdout().as_fd().try_clone_to_owned().map(File::from)
+            io::stdout().as_fd().try_clone_to_owned()
         }
-        Some(2) => io::stderr().as_fd().try_clone_to_owned().map(File::from),
-        Some(number) if is_foreign(number) => Err(io::Error::other(
-            "the shell has not opened this descriptor for writing",
-        )),
-        Some(_) => OpenOptions::new().append(true).open(path),
-        None if is_stream(path) => OpenOptions::new().write(true).open(path),
-        None => {
-            let draft = Draft::create(path, content, output)?;
-            return Ok((draft.file()?, Some(draft)));
-        }
+        Some(2) => io::stderr().as_fd().try_clone_to_owned(),
+        Some(_) | None => return destination::open(path, content, &output),
     };
-    Ok((opened.map_err(CliError::file("write", path))?, None))
-}
-
-/// Whether a descriptor is one of this program's own, such as its input, or is only for reading. Linux would open its file all the same.
-fn is_foreign(descriptor: u32) -> bool {
-    let info = fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).unwrap_or_default();
-    let flags = info.lines().find_map(|it| it.strip_prefix("flags:"));
-    let flags = flags
-        .and_then(|it| u32::from_str_radix(it.trim(), 8).ok())
-        .map(OFlags::from_bits_retain);
-    flags.is_some_and(|it| {
-        it.contains(OFlags::CLOEXEC) || !it.intersects(OFlags::WRONLY | OFlags::RDWR)
-    })
-}
-
-/// Whether the path names a descriptor, a pipe or a device.
-pub(crate) fn is_stream(path: &Path) -> bool {
-    descriptor(path).is_some() || fs::metadata(path).is_ok_and(|it| !it.is_file())
+    let file = standard.map_err(CliError::file("write", path))?.into();
+    Ok(Opened { file, draft: None })
 }
 
 /// Whether the path is `-`, or a name of standard output.
 pub(crate) fn is_stdout(path: &Path) -> bool {
     descriptor(path) == Some(1)
-}
-
-/// The descriptor that a path such as /dev/stdout stands for. The shell may have opened a file there, which must not be replaced.
-fn descriptor(path: &Path) -> Option<u32> {
-    if path == Path::new(files::STANDARD_STREAM) {
-        return Some(1);
-    }
-    let descriptors = fs::canonicalize("/dev/fd").ok()?;
-    let is_descriptor =
-        |it: &PathBuf| fs::canonicalize(it.with_file_name(".")).is_ok_and(|it| it == descriptors);
-    files::links(path)
-        .find(is_descriptor)?
-        .file_name()?
-        .to_str()?
-        .parse()
-        .ok()
 }
 
 fn buffered(
@@ -161,6 +107,7 @@ fn buffered(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn names(dir: &Path) -> Vec<String> {
         let entries = fs::read_dir(dir).unwrap();

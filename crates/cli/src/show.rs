@@ -1,6 +1,5 @@
 //! Shows messages of the API as text and JSON.
 
-mod copies;
 mod keys;
 pub(crate) mod pair;
 pub(crate) mod regions;
@@ -8,36 +7,15 @@ pub(crate) mod regions;
 mod observed;
 
 use crate::output::{join_lines, one_line};
-pub(crate) use conclave_admin::text::{day, time, time_ms};
+use conclave_admin::text::bare;
+pub(crate) use conclave_admin::text::{
+    algorithm, day, key_and_version, key_state, outcome, protection, time, time_ms,
+};
 use conclave_client::store::v1::{CreatedKey, PersonalData};
-use conclave_client::{store, v1};
-use conclave_core::{Algorithm, ImportMethod, RotationPeriod};
-pub(crate) use copies::{copies_json, copies_text};
+use conclave_client::v1;
+use conclave_core::{ImportMethod, RotationPeriod};
 pub(crate) use keys::{key_json, key_text, public_key_json, rewrap_progress};
 use serde_json::{Value, json};
-
-/// The name of an enum's value without its prefix, `ACTIVE`.
-fn bare<E: TryFrom<i32>>(value: i32, prefix: &str, name: impl Fn(&E) -> &'static str) -> String {
-    match E::try_from(value) {
-        Ok(known) => name(&known).trim_start_matches(prefix).to_owned(),
-        Err(_) => format!("UNKNOWN({value})"),
-    }
-}
-
-pub(crate) fn key_state(value: i32) -> String {
-    bare(value, "KEY_STATE_", v1::KeyState::as_str_name)
-}
-
-pub(crate) fn protection(value: i32) -> String {
-    bare(value, "PROTECTION_", v1::Protection::as_str_name)
-}
-
-pub(crate) fn algorithm(value: i32) -> String {
-    match Algorithm::from_number(value) {
-        Some(known) => known.as_str().to_owned(),
-        None => format!("unknown({value})"),
-    }
-}
 
 fn import_method(value: i32) -> &'static str {
     ImportMethod::from_number(value).map_or("unknown", ImportMethod::as_str)
@@ -49,10 +27,6 @@ pub(crate) fn seal(value: i32) -> String {
 
 pub(crate) fn raft_role(value: i32) -> String {
     bare(value, "RAFT_ROLE_", v1::RaftRole::as_str_name).to_lowercase()
-}
-
-pub(crate) fn outcome(value: i32) -> String {
-    bare(value, "OUTCOME_", store::v1::Outcome::as_str_name).to_lowercase()
 }
 
 /// `a=b c=d`.
@@ -265,14 +239,6 @@ pub(crate) fn created_key_json(key: &CreatedKey) -> Value {
         "rotation_period_ms": key.rotation_period_ms,
         "exportable": key.exportable,
     })
-}
-
-pub(crate) fn key_and_version(key: &str, version: u32) -> String {
-    if version == 0 {
-        key.to_owned()
-    } else {
-        format!("{key} v{version}")
-    }
 }
 
 /// An audit record, with the bytes that are hashed.

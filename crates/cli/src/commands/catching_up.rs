@@ -1,13 +1,8 @@
 //! Tells `conclave status` how fast a node catches up. It compares two answers of the node, a second apart.
 
-use crate::limits::{CATCHING_UP_LAG_MIN, CATCHING_UP_PAUSE};
-use conclave_client::v1::{NodeStatus, RaftRole};
+use crate::limits::CATCHING_UP_PAUSE;
+use conclave_client::v1::NodeStatus;
 use indicatif::{HumanBytes, HumanDuration};
-
-pub(super) fn is_behind(node: &NodeStatus, committed: u64) -> bool {
-    let lags = committed.saturating_sub(node.applied_index) >= CATCHING_UP_LAG_MIN;
-    node.snapshot_bytes > 0 || (lags && node.role() != RaftRole::Stopped)
-}
 
 /// Each answer comes with the last entry that the cluster had committed then.
 pub(super) fn describe(before: (&NodeStatus, u64), now: (&NodeStatus, u64)) -> String {

@@ -1,16 +1,12 @@
 //! `conclave key csr`.
 
-mod names;
-
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::key_name;
 use crate::session::Session;
-use crate::show;
 use clap::Args;
-use conclave_client::{Client, v1};
-use conclave_proto::csr;
-use names::{AlternativeName, Attribute, request_info};
+use conclave_admin::csr::{self, AlternativeName, Attribute};
+use conclave_client::Client;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -49,43 +45,16 @@ pub(crate) async fn run(client: &Client, args: CsrArgs, session: &Session) -> Re
         .as_deref()
         .map(|it| Destination::public(Some(it), false, session.output))
         .transpose()?;
-    let request = v1::GetPublicKeyRequest {
-        name: args.name,
-        version: args.version.unwrap_or(0),
-        ..Default::default()
-    };
-    let public = client.get_public_key(request).await?;
-    let cannot = || CliError::Usage {
-        problem: format!(
-            "a key of {} cannot sign a request",
-            show::algorithm(public.algorithm)
-        ),
-        remedy: "name a key for signing",
-    };
-    let signer = csr::Signer::of(public.algorithm()).ok_or_else(cannot)?;
-    let info = request_info(&args.subject, &args.san, &public.der);
-    let request = v1::SignRequest {
-        request_id: Vec::new(),
-        key: public.name.clone(),
-        version: public.version,
-        scheme: signer.scheme().into(),
-        input: Some(v1::sign_request::Input::Message(info.clone())),
-    };
-    let pem = signer
-        .finish(&info, &client.sign(request).await?.signature)
-        .ok_or_else(cannot)?;
+    let request = csr::make(client, args.name, args.version, &args.subject, &args.san).await?;
     let text = match out {
         Some(out) => {
-            out.put(pem.as_bytes()).await?;
+            out.put(request.csr.as_bytes()).await?;
             format!(
                 "wrote the request for version {} of {}",
-                public.version, public.name
+                request.version, request.key
             )
         }
-        None => pem.trim_end().to_owned(),
+        None => request.csr.trim_end().to_owned(),
     };
-    session.output.print(
-        || text,
-        || json!({ "csr": pem, "key": public.name, "version": public.version }),
-    )
+    session.output.print(|| text, || json!(request))
 }

@@ -282,7 +282,7 @@ fn must_be_new(path: Option<&Path>) -> Result<(), CliError> {
 async fn register(args: RegisterArgs, session: &Session) -> Result<(), CliError> {
     let file = Input::read_or_stdin(&args.input, Kind::SIGNATURE)?;
     let key = file.secret(args.format)?;
-    super::material::warn_of_text(&file, &key, session.output);
+    conclave_admin::import::material::warn_of_text(&file, &key, &session.output);
     let request = v1::RegisterDataKeyRequest {
         request_id: Vec::new(),
         key: args.key,

@@ -33,7 +33,7 @@ pub(crate) async fn run(
     session: &Session,
 ) -> Result<(), CliError> {
     let client = session.client()?;
-    let (quick, answers) = status::ask_all(&client).await;
+    let (quick, answers) = conclave_admin::status::ask_all(&client).await;
     let mut bundle = status::json(&answers);
     bundle["taken"] = json!(show::time_ms(OsClock.now().0));
     bundle["client_version"] = json!(conclave_client::version());

@@ -7,7 +7,7 @@ use crate::parse::{Protection, Purpose, State, algorithm, key_name, label_filter
 use crate::session::Session;
 use crate::{show, table};
 use clap::Args;
-use conclave_client::{Client, ClientError, v1};
+use conclave_client::{Client, v1};
 use conclave_core::Algorithm;
 use serde_json::{Value, json};
 
@@ -81,27 +81,11 @@ pub(crate) async fn list(
     args: ListArgs,
     session: &Session,
 ) -> Result<(), CliError> {
-    let keys = all(client, args.into()).await?;
+    let keys = conclave_admin::keys::list_all(client, args.into()).await?;
     let json = || Value::from(keys.iter().map(show::key_json).collect::<Vec<_>>());
     session
         .output
         .print(|| list_text(&keys), || json!({ "keys": json() }))
-}
-
-/// Reads all pages. A page can be empty although it is not the last one.
-pub(super) async fn all(
-    client: &Client,
-    mut request: v1::ListKeysRequest,
-) -> Result<Vec<v1::Key>, ClientError> {
-    let mut keys = Vec::new();
-    loop {
-        let page = client.list_keys(request.clone()).await?;
-        keys.extend(page.keys);
-        request.page_token = page.next_page_token;
-        if request.page_token.is_empty() {
-            return Ok(keys);
-        }
-    }
 }
 
 fn list_text(keys: &[v1::Key]) -> String {

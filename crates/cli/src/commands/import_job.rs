@@ -1,7 +1,6 @@
 //! `conclave import-job`.
 
-use super::import::{public_key, wrap, write};
-use super::material::MaterialFile;
+use super::import::write;
 use crate::error::CliError;
 use crate::output::Output;
 use crate::parse::{Identifier, Protection, identifier, keyring, lifetime};
@@ -10,12 +9,14 @@ use crate::session::Session;
 use crate::{show, table};
 use clap::Subcommand;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use conclave_admin::import::material::MaterialFile;
+use conclave_admin::import::wrapping::wrap_offline;
 use conclave_client::v1;
 use conclave_core::ImportMethod;
-use conclave_crypto::{OaepHash, PrivateMaterial};
+use conclave_crypto::OaepHash;
 use conclave_input::Encoding;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 fn method() -> impl TypedValueParser<Value = ImportMethod> {
     let values = ImportMethod::ALL.map(|it| {
@@ -145,7 +146,7 @@ pub(crate) async fn run(command: ImportJobCommand, session: &Session) -> Result<
             method,
             out,
         } => {
-            let material = MaterialFile::read(&material, format)?.unchecked(session.output)?;
+            let material = MaterialFile::read(&material, format)?.unchecked(&session.output)?;
             let wrapped = wrap_offline(&path, method, &material)?;
             write(out.as_deref(), &wrapped, session.output).await
         }
@@ -185,23 +186,4 @@ async fn list(keyring: String, session: &Session) -> Result<(), CliError> {
         || table::render(&headings, &jobs.iter().map(row).collect::<Vec<_>>()),
         || json!({ "import_jobs": json() }),
     )
-}
-
-/// Wraps material with a job's public key, without the cluster.
-fn wrap_offline(
-    path: &Path,
-    method: Option<ImportMethod>,
-    material: &PrivateMaterial,
-) -> Result<Vec<u8>, CliError> {
-    let public = public_key(path)?;
-    let Some((size, hash)) = method.map(ImportMethod::rsa) else {
-        return wrap(&public, OaepHash::default(), path, material);
-    };
-    if public.kind().rsa_size() != Some(size) {
-        return Err(CliError::NoKey {
-            path: path.to_owned(),
-            expected: "an RSA public key as long as --method says",
-        });
-    }
-    wrap(&public, hash, path, material)
 }

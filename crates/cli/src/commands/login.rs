@@ -2,24 +2,20 @@
 
 use crate::destination::Destination;
 use crate::error::CliError;
-use crate::https::{Https, text};
-use crate::limits::{DEVICE_POLL_PAUSE, DEVICE_WAIT_MAX};
+use crate::files;
 use crate::parse::principal;
 use crate::session::Session;
-use crate::{files, output};
 use clap::{ArgGroup, Args};
-use conclave_client::{ClientError, Login, Proof};
+use conclave_admin::oidc::{from_browser, from_github};
+use conclave_client::{Login, Proof};
 use conclave_env::os::OsEntropy;
 use conclave_input::{Input, Kind};
 use conclave_tls::TlsDialer;
 use futures::FutureExt as _;
-use reqwest::Url;
 use serde_json::json;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 /// The first line of a login's file. No other file is overwritten.
@@ -83,7 +79,7 @@ pub(crate) async fn run(args: LoginArgs, session: &Session) -> Result<(), CliErr
     let login = Login {
         endpoints: settings.web,
         principal: args.principal.clone(),
-        proof: proof(&args).await?,
+        proof: proof(&args, session).await?,
     };
     let done = login
         .once(
@@ -113,7 +109,7 @@ pub(crate) async fn run(args: LoginArgs, session: &Session) -> Result<(), CliErr
     )
 }
 
-async fn proof(args: &LoginArgs) -> Result<Proof, CliError> {
+async fn proof(args: &LoginArgs, session: &Session) -> Result<Proof, CliError> {
     let token = Zeroizing::new(match args {
         LoginArgs {
             svid: Some(cert),
@@ -127,11 +123,15 @@ async fn proof(args: &LoginArgs) -> Result<Proof, CliError> {
             issuer: Some(issuer),
             client_id: Some(id),
             ..
-        } => from_browser(issuer, id).await?,
+        } => {
+            let secret = conclave_input::variable("CONCLAVE_CLIENT_SECRET").map(Zeroizing::new);
+            let secret = secret.as_deref().map(String::as_str);
+            from_browser(issuer, id, secret, &session.output).await?
+        }
         LoginArgs {
             github: Some(audience),
             ..
-        } => from_github(audience).await?,
+        } => from_github(audience, |name| env::var(name).ok()).await?,
         LoginArgs { token_file, .. } => {
             let path = token_file.as_deref().expect("clap requires one proof");
             Input::read_or_stdin(path, Kind::TOKEN)?
@@ -142,63 +142,4 @@ async fn proof(args: &LoginArgs) -> Result<Proof, CliError> {
     Ok(Proof::Token(Arc::new(move || {
         std::future::ready(Ok(token.to_string())).boxed()
     })))
-}
-
-async fn from_github(audience: &str) -> Result<String, CliError> {
-    let variable = |name| env::var(format!("ACTIONS_ID_TOKEN_REQUEST_{name}")).ok();
-    let url =
-        variable("URL").and_then(|it| Url::parse_with_params(&it, [("audience", audience)]).ok());
-    let (url, bearer) = url.zip(variable("TOKEN")).ok_or_else(|| CliError::Settings {
-        problem: "GitHub Actions has not set ACTIONS_ID_TOKEN_REQUEST_URL and ACTIONS_ID_TOKEN_REQUEST_TOKEN".to_owned(),
-        remedy: "give the job `permissions: id-token: write`",
-    })?;
-    let answer = Https::new()?.get(url.as_str(), Some(&bearer)).await?;
-    text(&answer, "value", url.as_str()).map(str::to_owned)
-}
-
-/// The device flow of RFC 8628.
-async fn from_browser(issuer: &str, client_id: &str) -> Result<String, CliError> {
-    let https = Https::new()?;
-    let found = https.discover(issuer).await?;
-    let (begin, poll) = (
-        text(&found, "device_authorization_endpoint", issuer)?,
-        text(&found, "token_endpoint", issuer)?,
-    );
-    let secret = conclave_input::variable("CONCLAVE_CLIENT_SECRET").map(Zeroizing::new);
-    let mut client = vec![("client_id", client_id)];
-    client.extend(secret.iter().map(|it| ("client_secret", it.as_str())));
-
-    let device = https
-        .post(begin, &[&client[..], &[("scope", "openid")]].concat())
-        .await?;
-    let code = text(&device, "user_code", begin)?;
-    // Google uses the second name.
-    let page = text(&device, "verification_uri", begin)
-        .or_else(|_| text(&device, "verification_url", begin))?;
-    output::say(&output::printable(&format!(
-        "Open {page} and enter the code {code}"
-    )));
-
-    let seconds = |name: &str| {
-        device[name]
-            .as_u64()
-            .map(|it| Duration::from_secs(it).min(DEVICE_WAIT_MAX))
-    };
-    let end = Instant::now() + seconds("expires_in").unwrap_or(DEVICE_WAIT_MAX);
-    let mut pause = seconds("interval")
-        .unwrap_or(DEVICE_POLL_PAUSE)
-        .max(Duration::from_secs(1));
-    client.push(("grant_type", "urn:ietf:params:oauth:grant-type:device_code"));
-    client.push(("device_code", text(&device, "device_code", begin)?));
-    while Instant::now() < end {
-        sleep(pause).await;
-        let answer = https.post(poll, &client).await?;
-        match answer["error"].as_str() {
-            Some("authorization_pending") => {}
-            Some("slow_down") => pause += DEVICE_POLL_PAUSE,
-            Some(_) | None => return text(&answer, "id_token", poll).map(str::to_owned),
-        }
-    }
-    let problem = "nobody has entered the code in time".to_owned();
-    Err(ClientError::Proof { problem }.into())
 }

@@ -32,7 +32,6 @@ pub(crate) mod key;
 pub(crate) mod line;
 mod login;
 pub(crate) mod mac;
-mod material;
 mod members;
 mod migrate;
 mod moves;
@@ -48,7 +47,6 @@ pub(crate) mod restore;
 mod rewrap;
 pub(crate) mod sign;
 pub(crate) mod status;
-mod verdict;
 
 use crate::error::CliError;
 use crate::session::Session;

@@ -1,20 +1,16 @@
 //! `conclave status`.
 
 use super::catching_up;
-use super::verdict::{self, Verdict};
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
-use crate::limits::{CATCHING_UP_PAUSE, ENDED_LOOK_MAX, STATUS_MAX};
+use crate::limits::CATCHING_UP_PAUSE;
 use crate::session::Session;
 use crate::{show, table};
-use conclave_admin::Profile as _;
-use conclave_client::{Client, ClientError, v1};
-use conclave_env::{Expect, Network as _};
-use conclave_tls::{Distrust, DistrustReason, TlsDialer};
-use futures::future::join_all;
+use conclave_admin::status::{self, ask, ask_all, committed, ended_certificates};
+use conclave_admin::verdict::{self, Verdict};
+use conclave_client::{Client, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use tokio::time::timeout;
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -67,50 +63,8 @@ pub(crate) async fn run(must_be_right: bool, session: &Session) -> Result<(), Cl
         .ok_or(CliError::No)
 }
 
-/// Also returns a client that does not wait long for a node.
-pub(super) async fn ask_all(client: &Client) -> (Client, Vec<Answer<v1::NodeStatus>>) {
-    let quick = client.with_deadline(client.deadline().min(STATUS_MAX));
-    let answers = fleet::ask_each(&quick, fleet::discover(client).await, ask).await;
-    (quick, answers)
-}
-
-/// A call that fails has only a text, so this connects once more to the nodes that did not answer.
-async fn ended_certificates(
-    session: &Session,
-    answers: &[Answer<v1::NodeStatus>],
-) -> Option<String> {
-    let network = TlsDialer::new(&session.settings().ok()?.ca).ok()?;
-    let silent = answers.iter().filter(|(_, it)| it.is_err());
-    let ended = join_all(silent.map(async |(node, _)| {
-        let error = timeout(
-            ENDED_LOOK_MAX,
-            network.connect(&node.address, Expect::AnyNode),
-        )
-        .await
-        .ok()?
-        .err()?;
-        let DistrustReason::Expired(at) = Distrust::of(&error)?.why else {
-            return None;
-        };
-        Some(format!("{} on {}", node.name, &show::time_ms(at.0)[..10]))
-    }));
-    let ended: Vec<_> = ended.await.into_iter().flatten().collect();
-    (!ended.is_empty()).then(|| {
-        format!(
-            "the certificates of nodes have ended ({}). Do not restart them, because this seals them. Run `conclave authority renew`, \
-             or put new certificates from your own authority into their tls.cert",
-            ended.join(", ")
-        )
-    })
-}
-
-async fn ask(node: Client) -> Result<v1::NodeStatus, ClientError> {
-    node.cluster_status(v1::ClusterStatusRequest::default())
-        .await
-}
-
 async fn note_progress(session: &Session, client: &Client, first: &[Answer<v1::NodeStatus>]) {
-    let is_behind = |it: &v1::NodeStatus| catching_up::is_behind(it, committed(first));
+    let is_behind = |it: &v1::NodeStatus| status::is_behind(it, committed(first));
     let nodes = first
         .iter()
         .filter(|(_, it)| it.is_ok())
@@ -133,16 +87,6 @@ async fn note_progress(session: &Session, client: &Client, first: &[Answer<v1::N
                 .note(&format!("{} catches up: {progress}", node.name));
         }
     }
-}
-
-fn committed(answers: &[Answer<v1::NodeStatus>]) -> u64 {
-    let statuses = answers
-        .iter()
-        .filter_map(|(_, answer)| answer.as_ref().ok());
-    statuses
-        .map(|status| status.committed_index)
-        .max()
-        .unwrap_or(0)
 }
 
 fn text(answers: &[Answer<v1::NodeStatus>]) -> String {

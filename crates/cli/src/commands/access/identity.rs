@@ -2,11 +2,11 @@
 
 use super::{bad_rule, fetch, make, send};
 use crate::error::CliError;
-use crate::https::{Https, text};
 use crate::parse::{moment, principal};
 use crate::session::Session;
 use crate::{files, show, table};
 use clap::Subcommand;
+use conclave_admin::https::{Https, text};
 use conclave_client::{Client, v1};
 use conclave_core::limits::RULES_PER_CHANGE_MAX;
 use conclave_core::rules::{Identity, SPIFFE};

@@ -1,13 +1,11 @@
 //! `conclave audit`.
 
-pub(super) mod archive;
-pub(super) mod cosign;
+mod archive;
 mod export;
 mod list;
-mod ocsf;
 pub(crate) mod proof;
-pub(super) mod regions;
-pub(super) mod succession;
+pub(super) mod quorum;
+mod succession;
 mod witness;
 
 use crate::error::CliError;
@@ -102,9 +100,9 @@ impl AuditCommand {
 
 pub(crate) async fn run(command: AuditCommand, session: &Session) -> Result<(), CliError> {
     match command {
-        AuditCommand::List(args) => list::run(&args, session).await,
+        AuditCommand::List(args) => list::run(args, session).await,
         AuditCommand::Tail { start } => tail(start, session).await,
-        AuditCommand::Export(args) => export::run(&args, session).await,
+        AuditCommand::Export(args) => export::run(args, session).await,
         AuditCommand::Archive(args) => archive::run(&args, session).await,
         AuditCommand::Witness(args) => witness::run(args, session).await,
         AuditCommand::Root { all: false } => root(session).await,

@@ -1,27 +1,21 @@
 //! `conclave audit prove`, `conclave audit verify` and `conclave key certificate`.
 
-use super::cosign::{QuorumArgs, Witnessed};
-use super::regions::{self, Region, root_in};
-use super::succession;
-use crate::copies;
+use super::quorum::{QuorumArgs, with_witnesses, witnesses_text};
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{key_name, verifier_key};
 use crate::session::Session;
 use crate::show;
 use clap::Args;
-use conclave_backup::{Archive, read_checkpoint};
-use conclave_client::proof::{Certified, ProofError, RecordProof};
-use conclave_client::{ClientError, v1};
-use conclave_core::AuditRecord;
-use conclave_core::audit::details::RegionRoot;
+use conclave_admin::audit::log;
+use conclave_admin::audit::proof::{self, Proved};
+use conclave_admin::audit::regions::{self, Region};
+use conclave_admin::copies;
+use conclave_backup::Archive;
+use conclave_client::proof::Certified;
+use conclave_client::v1;
 use conclave_core::places::Statement;
-use conclave_crypto::CryptoError;
-use conclave_crypto::succession::verify_checkpoint;
-use conclave_input::{Input, Kind};
-use prost::Message as _;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -75,31 +69,19 @@ pub(crate) struct CertificateArgs {
 }
 
 pub(crate) async fn prove(args: ProveArgs, session: &Session) -> Result<(), CliError> {
-    if let Some((place, key)) = args.archive.zip(args.verifier_key) {
-        return write(
-            [Archive::open(&place, &key)?.prove(&args.records)?],
-            args.out.as_deref(),
-            session,
-        )
-        .await;
+    let out = args.out.as_deref();
+    if let Some((location, key)) = args.archive.zip(args.verifier_key) {
+        let proofs = Archive::open(&location, &key)?.prove(&args.records)?;
+        return write([proofs], out, session).await;
     }
     let client = session.client()?;
-    if let Some(profile) = args.region {
-        let links = regions::links(&client).await?;
-        let region = Region::open(session, &profile, &links).await?;
-        return write(
-            region.prove(&client, args.records).await?,
-            args.out.as_deref(),
-            session,
-        )
-        .await;
-    }
-    let request = v1::ProveRecordsRequest {
-        sequences: args.records,
-        ..v1::ProveRecordsRequest::default()
+    let Some(profile) = args.region else {
+        return write([log::prove(&client, args.records).await?], out, session).await;
     };
-    let proofs = client.prove_records(request).await?;
-    write([proofs], args.out.as_deref(), session).await
+    let links = regions::links(&client).await?;
+    let of_region = session.with_profile(Some(&profile)).client()?;
+    let region = Region::open(of_region, &profile, &links).await?;
+    write(region.prove(&client, args.records).await?, out, session).await
 }
 
 pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Result<(), CliError> {
@@ -114,9 +96,9 @@ pub(crate) async fn certificate(args: CertificateArgs, session: &Session) -> Res
     let out = args.out.as_deref();
     write([certificate.proofs.unwrap_or_default()], out, session).await?;
     if let Some(statement) = Statement::parse(&certificate.statement) {
-        session.output.note(&show::copies_text(&statement));
-        if let Some(out) = out.filter(|it| copies::has_place(it)) {
-            copies::save(out, &[certificate.statement], &[], session.output);
+        session.output.note(&copies::to_text(&statement));
+        if let Some(out) = out.filter(|path| copies::has_place(path)) {
+            copies::save(out, &[certificate.statement], &[], &session.output);
         }
     }
     let (erased, nodes) = (destruction.erased_by_nodes.len(), destruction.nodes);
@@ -134,13 +116,13 @@ fn old_copies(sets: &[v1::OldSet]) -> String {
     if sets.is_empty() {
         return "the custodians can still open an old copy of a disk with this material: run `conclave custody rotate-root`, then destroy the old shares".to_owned();
     }
-    let lines = sets.iter().map(|it| {
-let (id, gone) = (hex::encode(&it.set_id), it.discarded_by.len());
-format!("set {id}: {gone} of {} custodians say that their share is destroyed; {} shares open a copy", gone + it.kept_by.len(), it.threshold)
+    let lines = sets.iter().map(|set| {
+let (id, gone) = (hex::encode(&set.set_id), set.discarded_by.len());
+format!("set {id}: {gone} of {} custodians say that their share is destroyed; {} shares open a copy", gone + set.kept_by.len(), set.threshold)
 });
     let can_open = sets
         .iter()
-        .any(|it| u32::try_from(it.kept_by.len()).is_ok_and(|kept| kept >= it.threshold));
+        .any(|set| u32::try_from(set.kept_by.len()).is_ok_and(|kept| kept >= set.threshold));
     let verdict = if can_open {
         "enough old shares remain to open"
     } else {
@@ -157,23 +139,15 @@ async fn write(
     to: Option<&Path>,
     session: &Session,
 ) -> Result<(), CliError> {
-    let nonsense = ClientError::BadAnswer {
-        what: "a proof of the audit log is not valid",
-    };
-    let proofs: Option<Vec<_>> = proofs.into_iter().map(RecordProof::of).collect();
-    let texts: Vec<_> = proofs
-        .ok_or(nonsense)?
-        .iter()
-        .flatten()
-        .map(ToString::to_string)
-        .collect();
+    let text = proof::to_text(proofs)?;
     let out = Destination::public(to, false, session.output)?;
-    out.put(texts.join("\n").as_bytes()).await
+    out.put(text.as_bytes()).await
 }
 
 pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
     let place = args.file.to_string_lossy();
-    args.quorum.warn_if_weak(session.output);
+    let quorum = args.quorum.quorum();
+    quorum.warn_if_weak(&session.output);
     if args.file.is_dir() || place.contains("://") {
         return verify_archive(&place, args, session);
     }
@@ -186,85 +160,26 @@ pub(crate) fn verify(args: &VerifyArgs, session: &Session) -> Result<(), CliErro
             remedy: "name the directory of an archive, or leave out --checkpoint",
         });
     }
-    let file = Input::read(&args.file, Kind::PROOF)?.text();
-    let refused = |why| refused(&args.file, why);
-    let proofs =
-        RecordProof::parse(&file.map_err(CliError::input("PROOF_INVALID"))?).map_err(refused)?;
-    let open = |place: &String| Archive::open(place, &args.verifier_key);
-    let archive = args.archive.as_ref().map(open).transpose()?;
-    let keys = archive.as_ref().map(|it| it.keys().to_string());
-    let keys = keys.as_ref().unwrap_or(&args.verifier_key);
-    let (proved, mut witnessed) = (verify_all(&proofs, keys).map_err(refused)?, BTreeSet::new());
-    let own = || {
-        proofs
-            .iter()
-            .zip(&proved)
-            .filter(|(_, it)| it.region.is_none())
-    };
-    let mut rests_on_retired_key = false;
-    for (proof, _) in own() {
-        witnessed.extend(args.quorum.check(proof.checkpoint())?);
-        if succession::needs_later_root(keys, proof.checkpoint()) {
-            rests_on_retired_key |=
-                !succession::is_confirmed(proof.checkpoint(), archive.as_ref())?;
-        }
-    }
-    if rests_on_retired_key {
-        succession::warn(
-            session.output,
-            "add --archive, or ask the cluster for a new proof",
-        );
-    }
-    let records = own().filter_map(|(_, it)| it.entry.record.clone());
-    let records: Vec<_> = records.collect();
-    let certified = Certified::by(&records).ok();
-    let first = own().next().filter(|_| certified.is_some());
-    let listed = |own| copies::read(&args.file, keys, |it| it == own, session.output);
-    let statement = first.map(|(_, it)| listed(it.entry.sequence));
-    let statement = statement.transpose()?.flatten();
-    let statement = statement.and_then(|it| it.into_values().next());
-    let copies = statement
-        .as_ref()
-        .map(|it| format!("\n\n{}", show::copies_text(it)));
+    let (key, archive) = (&args.verifier_key, args.archive.as_deref());
+    let verified = proof::verify_file(&args.file, key, archive, &quorum, &session.output)?;
+    let (proved, certified) = (&verified.proved, verified.certified.as_ref());
+    let statement = verified.statement.as_ref();
+    let table = statement.map(|statement| format!("\n\n{}", copies::to_text(statement)));
     session.output.print(
         || {
-            text(&proved, certified.as_ref())
-                + &witnesses_text(&witnessed)
-                + &copies.unwrap_or_default()
+            text(proved, certified)
+                + &witnesses_text(&verified.witnessed)
+                + &table.unwrap_or_default()
         },
         || {
-            let mut shown = with_witnesses(json(&proved, certified.as_ref()), &witnessed);
-            if let Some(statement) = &statement {
-                shown["destroyed"]["copies"] = show::copies_json(statement);
+            let mut shown = with_witnesses(json(proved, certified), &verified.witnessed);
+            if let Some(statement) = statement {
+                shown["destroyed"]["copies"] = copies::to_json(statement);
             }
-            shown["rests_on_retired_key"] = json!(rests_on_retired_key);
+            shown["rests_on_retired_key"] = json!(verified.rests_on_retired_key);
             shown
         },
     )
-}
-
-/// A proved record with the root of a region's log vouches for the later proofs under this root.
-fn verify_all(proofs: &[RecordProof], key: &str) -> Result<Vec<Proved>, ProofError> {
-    let (mut all, mut roots) = (Vec::new(), Vec::<RegionRoot>::new());
-    for proof in proofs {
-        let is_under = |it: &&RegionRoot| {
-            let signed = |checkpoint| verify_checkpoint(&it.verifier_key, checkpoint).ok();
-            signed(&it.checkpoint).is_some_and(|root| Some(root) == signed(proof.checkpoint()))
-        };
-        let root = roots.iter().find(is_under);
-        let (entry, size) = proof.verify(root.map_or(key, |it| &it.verifier_key))?;
-        let region = root.map(|it| it.region.clone());
-        if region.is_none() {
-            let record = AuditRecord::decode(entry.leaf.as_slice()).ok();
-            roots.extend(record.as_ref().and_then(root_in));
-        }
-        all.push(Proved {
-            entry,
-            size,
-            region,
-        });
-    }
-    Ok(all)
 }
 
 fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(), CliError> {
@@ -279,79 +194,20 @@ fn verify_archive(place: &str, args: &VerifyArgs, session: &Session) -> Result<(
         problem,
         remedy: "get the cluster's verifier key from somebody whom you trust",
     })?;
-    let archive = Archive::open(place, &key)?;
-    let witnessed = args.quorum.check(archive.checkpoint())?;
-    archive.verify()?;
-    if let Some(path) = &args.checkpoint {
-        let checkpoint = read_checkpoint(path).map_err(CliError::input("ARCHIVE_FAILED"))?;
-        let name = path.to_string_lossy();
-        if !archive.begins_with(&checkpoint, &name)? {
-            return Err(CliError::Witness {
-                problem: format!(
-                    "the cluster has signed two histories: the archive does not begin with the log of {name}"
-                ),
-                remedy: "keep the archive and the checkpoint as evidence, and call the security officer",
-            });
-        }
-    }
-    let rests_on_retired_key = succession::needs_later_root(&key, archive.checkpoint());
-    if rests_on_retired_key {
-        succession::warn(session.output, "run `conclave audit archive` again");
-    }
-    let (size, root) = (archive.size(), hex::encode(archive.root()));
+    let (checkpoint, quorum) = (args.checkpoint.as_deref(), args.quorum.quorum());
+    let verified = proof::verify_archive(place, &key, checkpoint, &quorum, &session.output)?;
+    let (size, root, is_retired) = (
+        verified.size,
+        hex::encode(verified.root),
+        verified.rests_on_retired_key,
+    );
+    let witnesses = witnesses_text(&verified.witnessed);
+    let shown =
+        json!({ "verified": true, "size": size, "root": root, "rests_on_retired_key": is_retired });
     session.output.print(
-        || {
-            format!(
-                "verified:  all {size} records of {place}\nroot:      {root}{}",
-                witnesses_text(&witnessed)
-            )
-        },
-        || {
-            with_witnesses(
-                json!({ "verified": true, "size": size, "root": root, "rests_on_retired_key": rests_on_retired_key }),
-                &witnessed,
-            )
-        },
+        || format!("verified:  all {size} records of {place}\nroot:      {root}{witnesses}"),
+        || with_witnesses(shown, &verified.witnessed),
     )
-}
-
-pub(crate) fn witnesses_text(witnessed: &Witnessed<'_>) -> String {
-    let lines = witnessed
-        .iter()
-        .map(|(name, at)| format!("\nwitness:   {name}, {at}"));
-    lines.collect::<Vec<_>>().concat()
-}
-
-pub(crate) fn with_witnesses(mut shown: Value, witnessed: &Witnessed<'_>) -> Value {
-    shown["witnesses"] = witnessed
-        .iter()
-        .map(|(name, at)| json!({ "name": name, "time": at }))
-        .collect();
-    shown
-}
-
-fn refused(path: &Path, why: ProofError) -> CliError {
-    if let ProofError::Checkpoint {
-        why: why @ (CryptoError::VerifierKey | CryptoError::Succession { .. }),
-        ..
-    } = &why
-    {
-        return CliError::Usage {
-            problem: why.to_string(),
-            remedy: "give the whole key, as `conclave audit root` prints it",
-        };
-    }
-    CliError::Proof {
-        path: path.to_owned(),
-        why,
-    }
-}
-
-struct Proved {
-    entry: v1::AuditEntry,
-    /// The number of records in the log that has this one.
-    size: u64,
-    region: Option<String>,
 }
 
 fn text(proved: &[Proved], certified: Option<&Certified>) -> String {
@@ -371,12 +227,15 @@ fn text(proved: &[Proved], certified: Option<&Certified>) -> String {
         },
     );
     let mut lines: Vec<_> = records.collect();
-    if let Some(it) = certified {
+    if let Some(certified) = certified {
         lines.push(String::new());
-        let what = show::key_and_version(&it.key, it.version);
-        let (id, at) = (hex::encode(&it.key_id), show::time_ms(it.destroyed_ms));
+        let what = show::key_and_version(&certified.key, certified.version);
+        let (id, at) = (
+            hex::encode(&certified.key_id),
+            show::time_ms(certified.destroyed_ms),
+        );
         lines.push(format!("destroyed: {what} (id {id}), {at}"));
-        for (node, at) in &it.erased_ms {
+        for (node, at) in &certified.erased_ms {
             lines.push(format!("erased:    by node {node}, {}", show::time_ms(*at)));
         }
     }
@@ -384,20 +243,20 @@ fn text(proved: &[Proved], certified: Option<&Certified>) -> String {
 }
 
 fn json(proved: &[Proved], certified: Option<&Certified>) -> Value {
-    let record = |it: &Proved| json!({ "record": show::audit_record_json(&it.entry), "size": it.size, "region": it.region });
-    let erased = |it: &Certified| {
-        let nodes = it.erased_ms.iter();
+    let record = |proved: &Proved| json!({ "record": show::audit_record_json(&proved.entry), "size": proved.size, "region": proved.region });
+    let erased = |certified: &Certified| {
+        let nodes = certified.erased_ms.iter();
         nodes
             .map(|(node, at)| json!({ "node_id": node, "time": show::time_ms(*at) }))
             .collect::<Vec<_>>()
     };
-    let destroyed = certified.map(|it| {
+    let destroyed = certified.map(|certified| {
         json!({
-            "key": it.key,
-            "key_id": hex::encode(&it.key_id),
-            "version": it.version,
-            "time": show::time_ms(it.destroyed_ms),
-            "erased": erased(it),
+            "key": certified.key,
+            "key_id": hex::encode(&certified.key_id),
+            "version": certified.version,
+            "time": show::time_ms(certified.destroyed_ms),
+            "erased": erased(certified),
         })
     });
     json!({
@@ -405,23 +264,4 @@ fn json(proved: &[Proved], certified: Option<&Certified>) -> Value {
         "records": proved.iter().map(record).collect::<Vec<_>>(),
         "destroyed": destroyed,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_verifier_key_that_is_none_is_a_wrong_option() {
-        let of = |why| {
-            refused(
-                Path::new("a.tlog-proof"),
-                ProofError::Checkpoint { record: 5, why },
-            )
-        };
-        let wrong = of(CryptoError::VerifierKey);
-        assert!(matches!(&wrong, CliError::Usage { problem, .. } if problem.contains("NAME+HASH")));
-        let unsigned = of(CryptoError::Origin);
-        assert!(matches!(unsigned, CliError::Proof { .. }));
-    }
 }

@@ -1,6 +1,6 @@
 //! `conclave backup verify`, and what it shares with the commands that take backups and drill.
 
-pub(super) mod checkpoint;
+mod checkpoint;
 pub(super) mod drill;
 pub(super) mod identity;
 mod job;
@@ -10,17 +10,15 @@ mod upkeep;
 
 use super::custody::share::ShareArgs;
 use crate::error::CliError;
-use crate::limits::RECORDS_PER_PAGE;
 use crate::session::Session;
 use crate::show;
 use clap::{Args, Subcommand};
+use conclave_admin::audit::log::{ask_for_root, page};
 use conclave_backup::{BackupError, Identity, Replay, Source, Trust, Verified};
-use conclave_client::{Client, ClientError, v1};
 use conclave_core::SetId;
 use conclave_env::Clock as _;
 use conclave_env::os::OsClock;
 use serde_json::{Value, json};
-use std::ops::Range;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
@@ -173,58 +171,4 @@ fn text(shown: &Value) -> String {
         ))
     });
     lines.collect()
-}
-
-/// The root of the audit log, and the verifier key that comes with it. TLS vouches for the node.
-pub(super) async fn ask_for_root(client: &Client) -> Result<(v1::AuditRoot, Trust), CliError> {
-    let root = client.audit_root(v1::AuditRootRequest::default()).await?;
-    if root.verifier_key.is_empty() {
-        return Err(CliError::NothingDone {
-            problem: "the cluster has no root key yet".to_owned(),
-            remedy: "run `conclave custody init` first",
-        });
-    }
-    let trust = Trust::of_node(&root.verifier_key, &root.succession)?;
-    Ok((root, trust))
-}
-
-/// The first of these records: at least one.
-pub(super) async fn page(
-    client: &Client,
-    records: Range<u64>,
-) -> Result<Vec<v1::AuditEntry>, ClientError> {
-    list(client, records, false).await
-}
-
-/// Like [`page`], but each entry has only its leaf.
-pub(super) async fn leaves(
-    client: &Client,
-    records: Range<u64>,
-) -> Result<Vec<v1::AuditEntry>, ClientError> {
-    list(client, records, true).await
-}
-
-async fn list(
-    client: &Client,
-    records: Range<u64>,
-    only_leaves: bool,
-) -> Result<Vec<v1::AuditEntry>, ClientError> {
-    let request = v1::ListAuditRequest {
-        only_leaves,
-        start: records.start,
-        page_size: u32::try_from(records.end - records.start)
-            .map_or(RECORDS_PER_PAGE, |it| it.min(RECORDS_PER_PAGE)),
-        ..Default::default()
-    };
-    let mut entries = client.list_audit(request).await?.entries;
-    entries.retain(|it| it.sequence < records.end);
-    if entries
-        .first()
-        .is_none_or(|it| it.sequence != records.start)
-    {
-        return Err(ClientError::BadAnswer {
-            what: "the audit log has a gap",
-        });
-    }
-    Ok(entries)
 }

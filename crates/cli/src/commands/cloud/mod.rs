@@ -11,7 +11,7 @@ use crate::show;
 use clap::{Args, Subcommand};
 use conclave_client::Client;
 use conclave_client::v1::{self, WantedState};
-use inventory::{Filter, Inventory};
+use inventory::Filter;
 use serde_json::json;
 use tonic::Code;
 
@@ -112,14 +112,12 @@ pub(crate) async fn run(command: CloudCommand, session: &Session) -> Result<(), 
     let (client, output) = (session.client()?, session.output);
     let (orders, send_again) = match command {
         CloudCommand::Target(command) => return target::run(command, &client, output).await,
-        CloudCommand::List(filter) => return Inventory::read(&client, &filter).await?.list(output),
+        CloudCommand::List(filter) => return inventory::list(&filter.read(&client).await?, output),
         CloudCommand::Diff {
             filter,
             only_copies,
         } => {
-            return Inventory::read(&client, &filter)
-                .await?
-                .diff(output, only_copies);
+            return inventory::diff(filter.read(&client).await?, output, only_copies);
         }
         CloudCommand::Push {
             copies,
@@ -146,10 +144,7 @@ pub(crate) async fn run(command: CloudCommand, session: &Session) -> Result<(), 
             filter,
             send_again,
             ..
-        } => (
-            Inventory::read(&client, &filter).await?.mending(&keys)?,
-            send_again,
-        ),
+        } => (filter.read(&client).await?.mending(&keys)?, send_again),
     };
     give(
         orders

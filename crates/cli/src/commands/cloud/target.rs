@@ -1,10 +1,11 @@
 //! `conclave cloud target`.
 
-use crate::commands::import::public_key;
 use crate::error::CliError;
 use crate::output::Output;
 use crate::{parse, show, table};
 use clap::{ArgGroup, Args, Subcommand};
+use conclave_admin::cloud::name_of;
+use conclave_admin::import::wrapping::public_key;
 use conclave_client::Client;
 use conclave_client::v1::{self, cloud_target::Cloud};
 use conclave_core::sha256;
@@ -186,10 +187,6 @@ impl AddArgs {
         }
         Ok(it)
     }
-}
-
-pub(super) fn name_of(it: &v1::CloudTargetStatus) -> &str {
-    it.target.as_ref().map_or("", |it| &it.name)
 }
 
 pub(super) fn warn<'a>(

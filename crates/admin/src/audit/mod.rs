@@ -1,0 +1,13 @@
+//! The audit log outside the cluster: lists, exports, proofs, the archiver and the witness.
+
+pub mod archive;
+pub mod cosign;
+pub mod export;
+pub mod list;
+pub mod log;
+pub mod ocsf;
+pub mod proof;
+pub mod quorum;
+pub mod regions;
+pub mod succession;
+pub mod witness;
