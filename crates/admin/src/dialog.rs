@@ -47,6 +47,8 @@ pub enum Topic {
     UnknownNode,
     /// Whether to unseal a node whose reason for being sealed has just been shown.
     Unseal,
+    /// Whether to delete an old share, of which the custodian has destroyed all other copies.
+    DeleteShare,
     /// A value that no option has given.
     Value,
 }
@@ -62,7 +64,7 @@ impl dyn Dialog + '_ {
     /// Asks for yes or no. Fails only if there is no answer.
     pub async fn agrees(&self, topic: Topic, text: &str) -> Result<bool, Error> {
         let answer = self.ask(topic.question(&format!("{text} [y/N]"))).await?;
-        Ok(["y", "yes"].contains(&answer.to_lowercase().as_str()))
+        Ok(is_yes(&answer))
     }
 
     /// Fails unless the person agrees, or `has_agreed` by an option.
@@ -87,4 +89,8 @@ impl dyn Dialog + '_ {
         }
         Ok(typed)
     }
+}
+
+pub(crate) fn is_yes(answer: &str) -> bool {
+    ["y", "yes"].contains(&answer.to_lowercase().as_str())
 }

@@ -13,6 +13,8 @@ pub mod copies;
 
 pub mod csr;
 
+pub mod custody;
+
 pub mod destination;
 
 mod dialog;

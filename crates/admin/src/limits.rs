@@ -13,14 +13,25 @@ pub const SYMLINKS_MAX: usize = 40;
 
 // Custody.
 
+/// If the endpoints name different members, they are asked once more after this time.
+pub const AGREEMENT_PAUSE: Duration = Duration::from_secs(1);
+/// How long a node may take to give its status.
+pub const STATUS_MAX: Duration = Duration::from_secs(3);
+/// `custody attend` proves a share again if its last proof is older.
+pub const PROOF_AGE_MAX_MS: u64 = 30 * 86_400_000;
+/// For the passphrase of a custodian's identity: scrypt with 256 MiB, as age itself uses.
+pub const SCRYPT_WORK_FACTOR: u8 = 18;
+/// 4 GiB.
+pub const SCRYPT_WORK_FACTOR_MAX: u8 = 22;
+/// How long `region hsm` waits for the other site. The sites exchange their cards every few seconds.
+pub const HSM_CARD_WAIT: Duration = Duration::from_secs(15);
+
 // The authority, profiles, members and restores.
 
 // Backups, the audit log and evidence.
 
 // Regions.
 
-/// How long a node may take to give its status.
-pub const STATUS_MAX: Duration = Duration::from_secs(3);
 /// How long `status` waits for the certificate of a node that has not answered.
 pub const ENDED_LOOK_MAX: Duration = Duration::from_secs(1);
 pub const WRITE_BYTES: usize = 256 * 1024;

@@ -66,6 +66,11 @@ pub(crate) struct Seen {
 }
 
 impl SendArgs {
+    pub(crate) fn options(&self) -> conclave_admin::custody::sender::SendOptions {
+        let (files, trusted) = (self.share.options(), self.trust.trusted.clone());
+        conclave_admin::custody::sender::SendOptions { files, trusted }
+    }
+
     pub(crate) async fn open<'a>(&self, session: &'a Session) -> Result<Sender<'a>, CliError> {
         let paths = self.share.paths(session)?;
         Sender::new(paths.open().await?, &paths.share, &self.trust, session)

@@ -28,6 +28,11 @@ pub(super) struct SharePaths {
 }
 
 impl ShareArgs {
+    pub(crate) fn options(&self) -> conclave_admin::custody::share::ShareOptions {
+        let (share, identity) = (self.share.clone(), self.identity.clone());
+        conclave_admin::custody::share::ShareOptions { share, identity }
+    }
+
     pub(super) fn paths(&self, session: &Session) -> Result<SharePaths, CliError> {
         Ok(SharePaths {
             share: or_of_profile(self.share.as_ref(), "--share", Enrolled::share, session)?,
@@ -57,7 +62,7 @@ impl ShareArgs {
     }
 
     /// As they were given, for a command that we suggest.
-    pub(super) fn options(&self, session: &Session) -> String {
+    pub(super) fn as_given(&self, session: &Session) -> String {
         let all = [
             ("profile", session.profile()),
             ("share", self.share.as_deref().and_then(Path::to_str)),

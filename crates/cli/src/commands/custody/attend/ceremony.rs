@@ -91,7 +91,7 @@ pub(super) async fn attend(
                 .flat_map(|it| [", ".to_owned(), it.display().to_string()])
                 .collect::<String>(),
             me.paths.identity.display(),
-            args.send.share.options(session)
+            args.send.share.as_given(session)
         )
     };
     let mut shown = status_json(&status);
