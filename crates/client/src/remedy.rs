@@ -104,14 +104,15 @@ fn by_reason(reason: Reason) -> Option<&'static str> {
              --help` names; if you wrapped it yourself, check the job's public key and --method"
         }
         Reason::NodeSealed => {
-            "name another node. If `conclave status` shows this one as sealed, have custodians run `conclave custody unseal`"
+            "name another node. If `conclave status` shows this one as sealed, have custodians run `conclave custody attend`. A new cluster first needs `conclave custody ceremony`"
         }
         Reason::StateDiffers => {
             "use another node; keep this one's disk for examination, and treat the node as lost (manual: Incidents)"
         }
         Reason::NodeUnsealed => "nothing: the node serves already",
+        // One text of this refusal is in audit records, so it cannot change. It names `custody init`, which leaves the signatures off.
         Reason::CustodyNotInitialized => {
-            "custodians run `conclave custody join`, then an administrator runs `conclave custody init`"
+            "an administrator runs `conclave custody ceremony`, and each custodian runs `conclave custody attend`"
         }
         Reason::ClusterNotFormed => "try again when `conclave status` shows a leader",
         Reason::NodeStopping => "name another node, or try again when it runs",

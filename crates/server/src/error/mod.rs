@@ -151,7 +151,7 @@ pub enum ServiceError {
     AuditKeyRetired,
     #[error("node {node} uses no keys: {fault}")]
     StateDiffers { node: NodeId, fault: String },
-    #[error("the root key has not been made yet: run `conclave custody init`")]
+    #[error("the root key has not been made yet: run `conclave custody ceremony`")]
     NoCustody,
     /// There is no quorum or no leader. The command is in no log, and never will be.
     #[error(
