@@ -89,6 +89,28 @@ impl Replay {
         Ok(())
     }
 
+    /// Reads all records after the backup: its own, the `given` ones, those in the repositories of `sources`, and the archive's.
+    /// The stored records come first, because they are signed. And again later, because each file may close a gap.
+    pub fn read_later(
+        &mut self,
+        given: Vec<Pieces>,
+        sources: &[Source],
+        sink: Sink<'_>,
+    ) -> Result<(), BackupError> {
+        self.read_own(sink)?;
+        let mut read = |replay: &mut Self, records| {
+            replay.read(records, sink)?;
+            let mut sources = sources.iter();
+            sources.try_for_each(|source| replay.read_stored(source, sink))
+        };
+        read(self, Box::new(std::iter::empty()))?;
+        for records in given {
+            read(self, records)?;
+        }
+        let archived = (self.archive.as_ref()).map(|archive| archive.pieces(self.size()));
+        archived.map_or(Ok(()), |records| read(self, records))
+    }
+
     /// Reads the later records that a single file has beside its manifest.
     pub fn read_own(&mut self, sink: Sink<'_>) -> Result<(), BackupError> {
         let later = std::mem::take(&mut self.later);

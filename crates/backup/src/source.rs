@@ -29,7 +29,7 @@ impl Source {
     }
 
     /// Like [`Source::find`]. Of a repository, takes the newest backup that is older than `record`. If none is, takes the oldest.
-    pub fn find_before(
+    pub(crate) fn find_before(
         location: &str,
         identity: Identity,
         trust: &Trust,
@@ -105,7 +105,7 @@ impl Source {
     }
 
     /// Follows the successions in the backup and in the later files. Skips a damaged file: reading its records reports it.
-    pub fn lead(&self, trust: &mut Trust) {
+    pub(crate) fn lead(&self, trust: &mut Trust) {
         for name in once(self.name.as_str()).chain(self.later_files().map(|(name, _)| name)) {
             for piece in or_error(self.repository.read(name, &self.identity)).map_while(Result::ok)
             {

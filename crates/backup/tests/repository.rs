@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use conclave_backup::{
-    BackupError, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Source, Trust,
-    Verified,
+    BackupError, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Selection,
+    Source, Trust, Verified, Wanted,
 };
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
 use conclave_core::custody::Backup;
 use conclave_core::{
-    Actor, AuditRecord, Authentication, Body, Change, ClusterId, Command, Custodian, Custody,
+    Actor, AuditOperation, AuditOutcome, AuditRecord, Authentication, Body, Change, ClusterId, Command, Custodian, Custody,
     Generation, Later, LogIndex, NodeId, PrincipalName, RequestId, RootWrapped, SetId, State,
     Table, TimeMs, Wrapped, Write, no_signatures,
 };
@@ -452,4 +452,68 @@ fn a_retired_key_signs_no_backup_beyond_its_last_record() {
         let replay = verified.map(|it| Replay::new(it, trust.clone(), TimeMs(0)));
         assert!(replay.iter().all(|it| it.report().has_retired_key));
     }
+}
+
+/// Backups of 5, 10 and 15 records. Record 7 has deactivated the key `a/b`.
+fn three_backups(location: &str) -> (Cluster, [String; 3]) {
+    let (repository, mut cluster) = (Repository::create(location, &[]).unwrap(), Cluster::new(1));
+    let first = cluster.store(&repository, 0).unwrap().place;
+    cluster.grow(7, "a");
+    let mistake = AuditRecord {
+        sequence: 7,
+        operation: AuditOperation::DeactivateKey.as_str().to_owned(),
+        outcome: AuditOutcome::Allowed.into(),
+        key: "a/b".to_owned(),
+        ..AuditRecord::default()
+    };
+    cluster.state.adopt_leaf(mistake.to_leaf());
+    let [second, third] = [10, 15].map(|size| {
+        cluster.grow(size, "a");
+        cluster.store(&repository, 0).unwrap().place
+    });
+    (cluster, [first, second, third])
+}
+
+#[test]
+fn a_restore_takes_the_newest_backup_before_the_record_to_go_back_to() {
+    let dir = tempfile::tempdir().unwrap();
+    let location = dir.path().to_str();
+    let (cluster, [first, second, third]) = three_backups(location.unwrap());
+    let select = |until, undo| {
+        let wanted = Wanted {
+            location,
+            until,
+            undo,
+            ..Wanted::default()
+        };
+        let selection = Selection::find(&wanted, cluster.trust());
+        selection.map(|selection| (selection.backup.unwrap().place(), selection.until))
+    };
+    assert_eq!(select(None, None).unwrap(), (third, None));
+    assert_eq!(select(Some(10), None).unwrap(), (second, Some(10)));
+    // The planner names the key, and gives the first node the record. Both must get the same.
+    assert_eq!(select(None, Some("a/b")).unwrap(), (first.clone(), Some(7)));
+    assert_eq!(select(Some(7), None).unwrap(), (first, Some(7)));
+    let unknown = select(None, Some("a/c"));
+    assert!(matches!(unknown, Err(BackupError::NoMistake(_))));
+}
+
+#[test]
+fn a_restore_reads_the_later_files_and_takes_only_its_own_checkpoints() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, [first, ..]) = three_backups(dir.path().to_str().unwrap());
+    let wanted = Wanted {
+        location: Some(&first),
+        ..Wanted::default()
+    };
+    let mut selection = Selection::find(&wanted, cluster.trust()).unwrap();
+    let foreign = selection.add_checkpoint(&Cluster::new(2).sign(""));
+    assert!(matches!(foreign, Err(BackupError::Foreign { .. })));
+    selection.add_checkpoint(&cluster.sign("")).unwrap();
+
+    let (backup, sink) = (selection.backup.unwrap(), &mut |_| Ok(()));
+    let verified = Verified::backup(backup.pieces(), &selection.trust, sink).unwrap();
+    let mut replay = Replay::new(verified, selection.trust, TimeMs(0));
+    replay.read_later(Vec::new(), &[backup], sink).unwrap();
+    assert_eq!(replay.root(), cluster.state.audit().root());
 }

@@ -123,8 +123,7 @@ impl Restore {
             replay.stop_changes_at(record)?;
         }
         replay.doubt(&unsure);
-        replay.read_own(sink)?;
-        read_later(&mut replay, self.records, &self.sources, sink)?;
+        replay.read_later(self.records, &self.sources, sink)?;
         let report = replay.report();
         if let Some(record) = self.until.filter(|record| *record >= replay.size()) {
             return Err(RestoreError::NoSuchRecord(record, Box::new(report)));
@@ -176,24 +175,6 @@ impl Plan {
             losses: u64::MAX,
         }
     }
-}
-
-/// The stored records come first, because they are signed. And again later, because each file may close a gap.
-fn read_later(
-    replay: &mut Replay,
-    given: Vec<Pieces>,
-    sources: &[Source],
-    sink: Sink<'_>,
-) -> Result<(), BackupError> {
-    let mut read = |replay: &mut Replay, records| {
-        replay.read(records, sink)?;
-        let mut sources = sources.iter();
-        sources.try_for_each(|it| replay.read_stored(it, sink))
-    };
-    read(replay, Box::new(std::iter::empty()))?;
-    given.into_iter().try_for_each(|it| read(replay, it))?;
-    let archived = replay.archive.as_ref().map(|it| it.pieces(replay.size()));
-    archived.map_or(Ok(()), |it| read(replay, it))
 }
 
 impl Origin {

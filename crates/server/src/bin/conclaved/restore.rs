@@ -2,7 +2,10 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use conclave_backup::{Archive, Identity, Report, Source, Trust, find_mistake, read_verifier_key};
+use conclave_backup::{
+    Archive, BackupError, Identity, Report, Selection, Source, Trust, Wanted, read_checkpoint,
+    read_verifier_key,
+};
 use conclave_core::members::{Member, is_address};
 use conclave_env::Clock as _;
 use conclave_env::os::{OsClock, OsEntropy};
@@ -90,19 +93,21 @@ fn address(text: &str) -> Result<String, &'static str> {
 
 impl OriginArgs {
     pub(crate) fn open(&self, first: Member) -> Result<Restore> {
-        let (mut trust, identity) = (
-            Trust::new(&self.verifier_key)?,
-            Identity::read(self.identity.as_deref())?,
-        );
-        let find = |place: &str| Source::find(place, identity.clone(), &trust);
-        let later = self.records.iter().map(|it| find(it));
-        let later = later.collect::<Result<Vec<_>, _>>()?;
-        let file = self.file.as_deref().unwrap_or_default();
-        let find_before = |record| Source::find_before(file, identity.clone(), &trust, record);
-        let undo = |key: &String| find_mistake(key, &find_before(Some(0))?, &later);
-        let until = self.until.or(self.undo.as_ref().map(undo).transpose()?);
-        let mut sources = Vec::new();
-        let origin = if let Some(dir) = &self.survivor {
+        let trust = Trust::new(&self.verifier_key)?;
+        let wanted = Wanted {
+            location: self.file.as_deref(),
+            records: &self.records,
+            identity: Identity::read(self.identity.as_deref())?,
+            until: self.until,
+            undo: self.undo.as_deref(),
+        };
+        let mut selection = Selection::find(&wanted, trust)?;
+        let origin = if let Some(backup) = &selection.backup {
+            let file = conclave_input::hide_arguments(&backup.place());
+            tracing::info!("reading {file}");
+            Origin::Backup(backup.pieces())
+        } else {
+            let dir = self.survivor.as_ref().expect("clap requires an origin");
             ensure!(
                 dir.join("state").is_dir(),
                 "{} is not the data directory of a node",
@@ -112,47 +117,20 @@ impl OriginArgs {
                 storage: Box::new(RocksStorage::new(dir)),
                 only_committed: self.only_committed,
             }
-        } else {
-            let source = find_before(until)?;
-            tracing::info!(
-                "reading {}",
-                conclave_input::hide_arguments(&source.place())
-            );
-            sources.push(source.clone());
-            Origin::Backup(source.pieces())
         };
-        let records = later.iter().map(Source::pieces).collect();
-        sources.extend(later);
         let open = |place: &String| Archive::open(place, &self.verifier_key);
         let archive = self.archive.as_ref().map(open).transpose()?;
-        trust.follow(
-            &archive
-                .as_ref()
-                .map(Archive::succession)
-                .unwrap_or_default(),
-        );
+        if let Some(archive) = &archive {
+            selection.trust.follow(&archive.succession());
+        }
         for path in &self.checkpoint {
-            // A later key than the operator knows may have signed it.
-            if trust.keys().is_succession() && trust.clone().read_checkpoint(path).is_err() {
-                for source in &sources {
-                    source.lead(&mut trust);
-                }
-            }
-            trust.read_checkpoint(path)?;
+            let checkpoint = read_checkpoint(path).map_err(BackupError::from)?;
+            let added = selection.add_checkpoint(&checkpoint);
+            added.map_err(BackupError::at(path.display()))?;
         }
         Ok(Restore {
-            origin,
-            records,
-            trust,
-            sources,
             archive,
-            now: OsClock.now(),
-            cluster: None,
-            first,
-            until,
-            accepts_loss: false,
-            trusts_records: false,
-            plan: None,
+            ..restore_of(selection, origin, first)
         })
     }
 
@@ -219,43 +197,54 @@ pub(crate) async fn restore_as_planned(
     nodes: &[pki::Node],
     config: &Config,
 ) -> Result<()> {
-    let mut trust = Trust::new(&source.verifier_key)?;
-    let identities = Some(&source.identities).filter(|it| !it.is_empty());
-    let identity = identities.map(|it| Identity::of(it)).transpose()?;
-    let found = Source::find_before(
-        &source.place,
-        identity.unwrap_or_default(),
-        &trust,
-        source.until,
-    )?;
-    if !source.checkpoints.is_empty() {
-        found.lead(&mut trust);
-    }
-    for checkpoint in &source.checkpoints {
-        trust.add_checkpoint(checkpoint)?;
-    }
-    let others = nodes.iter().filter(|it| it.id != config.node);
-    let restore = Restore {
-        origin: Origin::Backup(found.pieces()),
-        records: Vec::new(),
-        sources: vec![found],
-        archive: None,
-        now: OsClock.now(),
-        trust,
-        cluster: Some(config.cluster),
-        first: config.this_member().clone(),
+    let trust = Trust::new(&source.verifier_key)?;
+    let identities = Some(source.identities.as_str()).filter(|text| !text.is_empty());
+    let wanted = Wanted {
+        location: Some(&source.place),
+        identity: identities.map(Identity::of).transpose()?.unwrap_or_default(),
         until: source.until,
+        ..Wanted::default()
+    };
+    let mut selection = Selection::find(&wanted, trust)?;
+    for checkpoint in &source.checkpoints {
+        selection.add_checkpoint(checkpoint)?;
+    }
+    let backup = selection.backup.as_ref().expect("a location was wanted");
+    let origin = Origin::Backup(backup.pieces());
+    let others = nodes.iter().filter(|node| node.id != config.node);
+    let restore = Restore {
+        cluster: Some(config.cluster),
         accepts_loss: true,
-        trusts_records: false,
         plan: Some(Plan {
             incarnation: config.incarnation,
             first: config.node,
-            others: others.map(|it| (it.id, member_of(it))).collect(),
+            others: others.map(|node| (node.id, member_of(node))).collect(),
             records: source.records,
             losses: source.losses,
         }),
+        ..restore_of(selection, origin, config.this_member().clone())
     };
     fill(restore, &config.data_dir, |_| Ok(())).await.map(drop)
+}
+
+/// Returns a restore that accepts no loss, and no unsigned record.
+fn restore_of(selection: Selection, origin: Origin, first: Member) -> Restore {
+    let records = selection.records.iter().map(Source::pieces).collect();
+    let sources = selection.backup.into_iter().chain(selection.records);
+    Restore {
+        origin,
+        records,
+        sources: sources.collect(),
+        trust: selection.trust,
+        until: selection.until,
+        archive: None,
+        now: OsClock.now(),
+        cluster: None,
+        first,
+        accepts_loss: false,
+        trusts_records: false,
+        plan: None,
+    }
 }
 
 pub(crate) fn member_of(node: &pki::Node) -> Member {
