@@ -39,6 +39,11 @@ pub trait Profile: Send + Sync {
     /// Returns the cluster that the certificate names, if it names one.
     fn cluster(&self) -> Option<ClusterId>;
 
+    /// Returns the endpoints that are known, also without a certificate.
+    fn endpoints(&self) -> Vec<String> {
+        (self.settings().map(|settings| settings.endpoints)).unwrap_or_default()
+    }
+
     /// Returns the profile's folder, if `conclave enrol` has made it.
     fn enrolled(&self) -> Option<Enrolled> {
         Enrolled::with_certificate(&self.settings().ok()?.cert)

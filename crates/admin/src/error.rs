@@ -186,6 +186,14 @@ impl From<PkiError> for Error {
 }
 
 impl Error {
+    /// For a file whose default is in the home directory.
+    pub fn no_home() -> Self {
+        Self::Settings {
+            problem: "this user has no home directory".to_owned(),
+            remedy: "set HOME, or name a file of profiles in CONCLAVE_CONFIG",
+        }
+    }
+
     /// Returns a function for `map_err` on a user's file.
     pub fn input(reason: &'static str) -> impl Fn(InputError) -> Self {
         move |error| Self::Input { error, reason }

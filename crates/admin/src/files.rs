@@ -86,6 +86,12 @@ pub fn create_new(path: &Path) -> Result<File, Error> {
     })
 }
 
+/// Fails unless a new file can be made here. Leaves no file.
+pub(crate) fn check_can_create(path: &Path) -> Result<(), Error> {
+    drop(create_new(path)?);
+    fs::remove_file(path).map_err(Error::file("write", path))
+}
+
 /// Makes a directory and those above it, mode 0700, unless it is there.
 pub fn create_dir(path: &Path) -> Result<(), Error> {
     check_is_file(path)?;

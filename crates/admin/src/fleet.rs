@@ -2,10 +2,14 @@
 
 use crate::error::Error;
 use crate::limits::DISCOVERY_MAX;
-use conclave_client::{Client, ClientError, v1};
+use conclave_client::{Client, ClientConfig, ClientError, v1};
 use conclave_core::limits::MEMBERS_MAX;
+use conclave_env::Network;
+use conclave_env::os::OsEntropy;
 use futures::future::join_all;
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 use tonic::Code;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -192,6 +196,26 @@ pub fn running(members: &[v1::Member]) -> Vec<Node> {
         .cloned()
         .map(known)
         .collect()
+}
+
+/// Converts a member to the form that the authority's ledger has.
+pub(crate) fn for_ledger(member: &v1::Member) -> conclave_pki::Node {
+    let (api, peer) = (member.api_address.clone(), member.peer_address.clone());
+    conclave_pki::Node {
+        id: conclave_core::NodeId(member.node_id),
+        name: member.name.clone(),
+        addresses: conclave_core::members::Addresses { api, peer },
+    }
+}
+
+/// Makes a client with another identity than that of the profile, such as that of the authority or of an invitation.
+pub(crate) fn connect(
+    endpoints: Vec<String>,
+    network: Arc<dyn Network>,
+    deadline: Duration,
+) -> Result<Client, Error> {
+    let config = ClientConfig::new(endpoints, network, Arc::new(OsEntropy::new()));
+    Ok(Client::connect(config.with_deadline(deadline))?)
 }
 
 fn known(member: v1::Member) -> Node {

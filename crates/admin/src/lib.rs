@@ -5,6 +5,8 @@
 
 pub mod audit;
 
+pub mod authority;
+
 pub mod cloud;
 
 mod context;
@@ -20,6 +22,8 @@ pub mod destination;
 mod dialog;
 
 pub mod draft;
+
+pub mod enrol;
 
 mod error;
 
@@ -43,11 +47,19 @@ pub mod limits;
 
 pub mod manifest;
 
+pub mod members;
+
 pub mod migrate;
 
 pub mod oidc;
 
+pub mod place;
+
+pub mod plan;
+
 pub mod profiles;
+
+pub mod renew;
 
 pub mod status;
 

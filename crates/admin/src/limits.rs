@@ -28,6 +28,24 @@ pub const HSM_CARD_WAIT: Duration = Duration::from_secs(15);
 
 // The authority, profiles, members and restores.
 
+/// How long a command waits for a change of the members, and how often it looks.
+pub(crate) const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const MEMBERS_LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// `authority list` marks a certificate that ends within this time.
+pub(crate) const RENEWAL_NOTICE_MS: u64 = 60 * 86_400_000;
+/// A node takes requests of 256 KiB. The rest is for its own certificate.
+pub(crate) const DELIVERY_BYTES_MAX: usize = 224 << 10;
+/// How long the authority waits for a silent region: a little more than the default lease.
+pub(crate) const REGIONS_WAIT: Duration = Duration::from_secs(70);
+/// How often a command looks whether its profile is still current, and how long this may delay the command.
+pub(crate) const PROFILE_LOOK_INTERVAL_MS: u64 = 5 * 60_000;
+pub(crate) const PROFILE_LOOK_MAX: Duration = Duration::from_secs(1);
+/// Each command warns so long before the certificate of its profile ends.
+pub(crate) const PROFILE_NOTICE_MS: u64 = 30 * 86_400_000;
+/// So many certificates fit into one request for a node's register.
+pub(crate) const REGISTERED_AT_ONCE: usize = 100;
+pub(crate) const INVITATION_LIFE_DEFAULT: Duration = Duration::from_secs(3 * 86_400);
+
 // Backups, the audit log and evidence.
 
 // Regions.

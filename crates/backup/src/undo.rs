@@ -18,7 +18,11 @@ const ENDS: [Op; 4] = [
 
 /// The last change that has ended the key or one of its versions, among the records after the `oldest` backup and in `more`. If that is
 /// the destruction of something deactivated, takes the deactivation. Nothing is verified here: the restore does that.
-pub(crate) fn find_mistake(key: &str, oldest: &Source, more: &[Source]) -> Result<u64, BackupError> {
+pub(crate) fn find_mistake(
+    key: &str,
+    oldest: &Source,
+    more: &[Source],
+) -> Result<u64, BackupError> {
     let first = numbers_in(oldest.name()).map_or(0, |(_, size)| size);
     let (mut next, mut ends) = (first, BTreeMap::new());
     let mut read = |pieces: Pieces| {

@@ -8,9 +8,9 @@ use conclave_backup::{
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
 use conclave_core::custody::Backup;
 use conclave_core::{
-    Actor, AuditOperation, AuditOutcome, AuditRecord, Authentication, Body, Change, ClusterId, Command, Custodian, Custody,
-    Generation, Later, LogIndex, NodeId, PrincipalName, RequestId, RootWrapped, SetId, State,
-    Table, TimeMs, Wrapped, Write, no_signatures,
+    Actor, AuditOperation, AuditOutcome, AuditRecord, Authentication, Body, Change, ClusterId,
+    Command, Custodian, Custody, Generation, Later, LogIndex, NodeId, PrincipalName, RequestId,
+    RootWrapped, SetId, State, Table, TimeMs, Wrapped, Write, no_signatures,
 };
 use conclave_crypto::custodian::CustodianKey;
 use conclave_crypto::{AuditSigningSeed, Share, audit, generate_identity};

@@ -74,10 +74,7 @@ pub(crate) fn resolve_login(
 
 /// The file of profiles. It need not exist, and Conclave's other files are beside it.
 pub(crate) fn profiles_file() -> Result<PathBuf, CliError> {
-    profile_path(&variable).ok_or_else(|| CliError::Settings {
-        problem: "this user has no home directory".to_owned(),
-        remedy: "set HOME, or name a file of profiles in CONCLAVE_CONFIG",
-    })
+    profile_path(&variable).ok_or_else(CliError::no_home)
 }
 
 /// Whether the file of profiles itself has this one.

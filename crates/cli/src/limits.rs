@@ -22,16 +22,11 @@ pub(crate) const DATA_KEYS_PER_PAGE: u32 = 1_000;
 pub(crate) const REWRAP_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// Bytes of a message whose authentication code is made.
 pub(crate) const MAC_MESSAGE_BYTES_MAX: usize = 64 * 1024;
-/// How long a command waits for a change of the members, and how often it looks.
-pub(crate) const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(10);
-pub(crate) const MEMBERS_LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// Rates are given for one such pause.
 pub(crate) const CATCHING_UP_PAUSE: Duration = Duration::from_secs(1);
 /// The longest time between two backups of a schedule.
 pub(crate) const SCHEDULE_SECONDS_MAX: u64 = 366 * 86_400;
 pub(crate) const RULES_PER_PAGE: u32 = 1_000;
-/// `authority list` marks a certificate that ends within this time.
-pub(crate) const RENEWAL_NOTICE_MS: u64 = 60 * 86_400_000;
 
 /// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
 pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
@@ -43,11 +38,6 @@ pub(crate) const PAIR_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// The default deadline of `region switch-over`.
 pub(crate) const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(30);
 
-/// A node takes requests of 256 KiB. The rest is for its own certificate.
-pub(crate) const DELIVERY_BYTES_MAX: usize = 224 << 10;
-/// How long the authority waits for a silent region: a little more than the default lease.
-pub(crate) const REGIONS_WAIT: Duration = Duration::from_secs(70);
-
 /// After a signal, a command has this long to remove its temporary files.
 pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);
 
@@ -55,13 +45,6 @@ pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);
 pub(crate) const SCRYPT_WORK_FACTOR: u8 = 18;
 /// 4 GiB.
 pub(crate) const SCRYPT_WORK_FACTOR_MAX: u8 = 22;
-/// How often a command looks whether its profile is still current, and how long this may delay the command.
-pub(crate) const PROFILE_LOOK_INTERVAL_MS: u64 = 5 * 60_000;
-pub(crate) const PROFILE_LOOK_MAX: Duration = Duration::from_secs(1);
-/// Each command warns so long before the certificate of its profile ends.
-pub(crate) const PROFILE_NOTICE_MS: u64 = 30 * 86_400_000;
 /// `custody attend` proves a share again if its last proof is older.
 pub(crate) const PROOF_AGE_MAX_MS: u64 = 30 * 86_400_000;
-/// So many certificates fit into one request for a node's register.
-pub(crate) const REGISTERED_AT_ONCE: usize = 100;
 pub(crate) const HELP_WIDTH: usize = 100;

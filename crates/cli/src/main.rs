@@ -13,7 +13,6 @@ mod options;
 mod output;
 mod parse;
 mod parse_bytes;
-mod place;
 mod progress;
 #[cfg(test)]
 mod reference;

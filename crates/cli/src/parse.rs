@@ -34,9 +34,11 @@ pub(crate) fn key_name(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn principal(text: &str) -> Result<String, String> {
-    PrincipalName::new(text)
-        .map(String::from)
-        .map_err(|error| error.to_string())
+    principal_name(text).map(String::from)
+}
+
+pub(crate) fn principal_name(text: &str) -> Result<PrincipalName, String> {
+    PrincipalName::new(text).map_err(|error| error.to_string())
 }
 
 /// A keyring's name, or `*` for all.

@@ -61,14 +61,6 @@ impl Session {
         self.deadline_or(DEADLINE_DEFAULT)
     }
 
-    /// Also without a certificate. May be empty.
-    pub(crate) fn endpoints(&self) -> Vec<String> {
-        self.client().map_or_else(
-            |_| self.global.endpoints.clone(),
-            |it| it.endpoints().map(str::to_owned).collect(),
-        )
-    }
-
     pub(crate) fn has_endpoint_options(&self) -> bool {
         !self.global.endpoints.is_empty()
     }
@@ -117,6 +109,13 @@ impl Profile for Session {
 
     fn settings(&self) -> Result<Settings, CliError> {
         connection::resolve(&self.global)
+    }
+
+    fn endpoints(&self) -> Vec<String> {
+        self.client().map_or_else(
+            |_| self.global.endpoints.clone(),
+            |client| client.endpoints().map(str::to_owned).collect(),
+        )
     }
 
     fn principal(&self) -> Result<String, CliError> {

@@ -3,7 +3,7 @@
 use crate::parse::interval;
 use crate::session::Session;
 use clap::Args;
-pub(crate) use conclave_admin::waiting::{Waiting, so_far};
+pub(crate) use conclave_admin::waiting::Waiting;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Args)]

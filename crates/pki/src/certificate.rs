@@ -9,7 +9,7 @@ use conclave_env::RemoteIdentity;
 use conclave_env::os::OsClock;
 use conclave_input::{Input, Kind};
 use conclave_tls::{Subject, common_name_of, subject_of};
-use conclave_types::{TimeMs, sha256};
+use conclave_types::{NodeId, TimeMs, sha256};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::Path;
@@ -81,6 +81,18 @@ impl Certificate {
 
     pub fn identity(&self) -> Option<RemoteIdentity> {
         Some(self.subject()?.identity)
+    }
+
+    pub fn is_of_principal(&self) -> bool {
+        matches!(self.identity(), Some(RemoteIdentity::Principal(_)))
+    }
+
+    /// Returns the id of its owner, if this is a node.
+    pub fn node(&self) -> Option<NodeId> {
+        match self.identity()? {
+            RemoteIdentity::Node(id) => Some(id),
+            RemoteIdentity::Principal(_) | RemoteIdentity::Stranger(_) => None,
+        }
     }
 
     pub fn common_name(&self) -> Option<String> {

@@ -175,6 +175,15 @@ impl Ledger {
         self.generations.len() - 1
     }
 
+    pub fn newest_authority(&self) -> &Certificate {
+        &self.generations[self.newest()].certificate
+    }
+
+    /// Returns the fingerprint of the newest authority.
+    pub fn fingerprint(&self) -> String {
+        fingerprint(self.newest_authority().der())
+    }
+
     pub fn is_revoked(&self, it: &Issued) -> bool {
         self.generations[it.generation]
             .revoked
@@ -204,6 +213,30 @@ impl Ledger {
         let mut all = self.latest();
         all.retain(|(_, it)| !self.is_revoked(it) && self.trusted().contains(&it.generation));
         all
+    }
+
+    /// Returns a current certificate of this owner. A node has at most one.
+    pub fn current_of(&self, who: &RemoteIdentity) -> Option<&Issued> {
+        let mut all = self.current().into_iter();
+        all.find_map(|(owner, issued)| (owner == *who).then_some(issued))
+    }
+
+    /// Returns whether the ledger has any certificate for the key of this one.
+    pub fn knows_key(&self, certificate: &Certificate) -> bool {
+        (self.issued.iter()).any(|own| own.certificate.public_key() == certificate.public_key())
+    }
+
+    /// Returns whether nodes trust this certificate's authority, and a newer one.
+    pub fn is_of_old_authority(&self, certificate: &Certificate) -> bool {
+        (self.issuer_of(certificate)).is_some_and(|generation| generation < self.newest())
+    }
+
+    pub fn has_node(&self, id: NodeId) -> bool {
+        self.nodes.iter().any(|node| node.id == id)
+    }
+
+    pub fn founders(&self) -> impl Iterator<Item = &Node> {
+        self.plan.iter().flat_map(|plan| &plan.founders)
     }
 
     /// Who has an invitation that was not used yet, and when it expires.

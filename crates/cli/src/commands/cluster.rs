@@ -2,7 +2,7 @@
 
 use super::backup::{drill, take};
 use super::members::{self, MembersCommand};
-use super::{moves, plan, reload};
+use super::{plan, reload};
 use crate::error::CliError;
 use crate::session::Session;
 use crate::table;
@@ -17,7 +17,7 @@ pub(crate) enum ClusterCommand {
     #[command(flatten)]
     Members(MembersCommand),
     /// Change the addresses of nodes, without a restart
-    Move(moves::MoveArgs),
+    Move(members::MoveArgs),
     /// Make the nodes read their configuration again, without a restart
     #[command(after_help = reload::HELP)]
     Reload {
@@ -66,7 +66,7 @@ pub(crate) async fn run(command: ClusterCommand, session: &Session) -> Result<()
     match command {
         ClusterCommand::Members(command) => members::run(&command, session).await,
         ClusterCommand::Plan(args) => plan::run(args, session).await,
-        ClusterCommand::Move(args) => moves::run(&args, session).await,
+        ClusterCommand::Move(args) => members::move_nodes(&args, session).await,
         ClusterCommand::Reload { nodes } => reload::run(&nodes, session).await,
         ClusterCommand::Backup(args) => take::run(&args, session).await,
         ClusterCommand::Drill(args) => drill::run(&args, session).await,

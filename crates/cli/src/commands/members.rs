@@ -1,19 +1,17 @@
-//! The commands of `conclave cluster` that show and change the members.
-
-mod joining;
+//! The commands of `conclave cluster` that show, change and move the members.
 
 use super::authority::{AuthorityArgs, HsmArgs};
 use crate::error::CliError;
-use crate::limits::{MEMBERS_LOOK_INTERVAL, MEMBERS_WAIT_MAX, STATUS_MAX};
 use crate::session::Session;
+use crate::table;
 use crate::waiting::WaitArgs;
-use crate::{files, fleet, table};
 use clap::{Args, Subcommand};
-use conclave_client::v1::MemberGoal;
-use conclave_client::{Client, v1};
+use conclave_admin::members::{Added, Announced, Members, NewMember, moves, next_step};
+use conclave_admin::place::Place;
+use conclave_client::v1::{self, MemberGoal};
+use conclave_core::members::Addresses;
 use serde_json::json;
 use std::path::PathBuf;
-use tokio::time::{Instant, sleep};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembersCommand {
@@ -124,192 +122,104 @@ Example:
 A removed node deletes the KEKs from its HSM and stops. Then delete its data directory, and revoke \
 its certificate.";
 
+const MOVE_HELP: &str = "\
+Examples:
+  conclave cluster move kms2=kms2.example.org
+  conclave cluster move kms1=10.1.0.1 kms2=10.1.0.2 kms3=10.1.0.3
+
+Each node that moves must run, and must have its new address already. No node restarts. If all addresses have changed, name all nodes
+in one command: it needs no quorum to begin. If the authority is on this machine, the nodes get certificates for the new hosts.
+Otherwise they must have them already. A name in the DNS that gets another IP address needs no command.";
+
+#[derive(Debug, Args)]
+#[command(after_help = MOVE_HELP)]
+pub(crate) struct MoveArgs {
+    /// A node's name or id, and its new host. Without a port, it keeps its ports
+    #[arg(value_name = "NODE=HOST[:PORT[:PEER_PORT]]", required = true, value_parser = Place::parse, value_delimiter = ',')]
+    places: Vec<Place>,
+    #[command(flatten)]
+    authority: AuthorityArgs,
+}
+
 pub(crate) async fn run(command: &MembersCommand, session: &Session) -> Result<(), CliError> {
-    let client = session.client()?;
-    let now = client.members(v1::MembersRequest {}).await?;
-    let cluster = Cluster {
-        session,
-        client,
-        now,
+    let members = Members::ask(session.context()).await?;
+    let set_goal =
+        async |args: &NodesArgs, goal| members.set_goal(&args.nodes, goal, args.force).await;
+    let now = match command {
+        MembersCommand::Members => members.listed.clone(),
+        MembersCommand::Add { name, learner, new } => {
+            return add(&members, &new.member(name, *learner, None), session).await;
+        }
+        MembersCommand::Replace { old, name, new } => {
+            return add(&members, &new.member(name, false, Some(old)), session).await;
+        }
+        MembersCommand::Remove(args) => set_goal(args, MemberGoal::Removed).await?,
+        MembersCommand::Promote(args) => set_goal(args, MemberGoal::Voter).await?,
+        MembersCommand::Demote(args) => set_goal(args, MemberGoal::Learner).await?,
+        MembersCommand::TransferLeader { node } => members.transfer_leader(node).await?,
     };
-    match command {
-        MembersCommand::Members => show(session, &cluster.now),
-        MembersCommand::Add { name, learner, new } => match cluster.place_of(name, new)? {
-            Some(place) => Box::pin(cluster.lead(&place, new, *learner, None)).await,
-            None => cluster.add(name, new, *learner, 0).await,
-        },
-        MembersCommand::Replace { old, name, new } => match cluster.place_of(name, new)? {
-            Some(place) => Box::pin(cluster.lead(&place, new, false, Some(old))).await,
-            None => cluster.replace(old, name, new).await,
-        },
-        MembersCommand::Remove(args) => cluster.set_goal(args, MemberGoal::Removed).await,
-        MembersCommand::Promote(args) => cluster.set_goal(args, MemberGoal::Voter).await,
-        MembersCommand::Demote(args) => cluster.set_goal(args, MemberGoal::Learner).await,
-        MembersCommand::TransferLeader { node } => {
-            let request = v1::TransferLeaderRequest {
-                request_id: Vec::new(),
-                node_id: cluster.id_of(node)?,
-            };
-            show(session, &cluster.client.transfer_leader(request).await?)
+    show(session, &now)
+}
+
+pub(crate) async fn move_nodes(args: &MoveArgs, session: &Session) -> Result<(), CliError> {
+    let (dir, moves_profile) = (args.authority.directory(), !session.has_endpoint_options());
+    let now = moves::move_nodes(&args.places, moves_profile, &dir, session.context()).await?;
+    show(session, &now)
+}
+
+impl NewArgs {
+    fn member<'a>(
+        &'a self,
+        name: &'a str,
+        is_learner: bool,
+        old: Option<&'a str>,
+    ) -> NewMember<'a> {
+        let addresses = self.api.clone().zip(self.peer.clone());
+        NewMember {
+            name,
+            addresses: addresses.map(|(api, peer)| Addresses { api, peer }),
+            is_learner,
+            is_tiebreaker: self.tiebreaker,
+            replaces: old,
+            out: self.out.as_deref(),
+            force: self.force,
+            hsm: self.hsm.choice(),
+            authority: self.authority.directory(),
+            wait: self.wait.wait,
         }
     }
 }
 
-struct Cluster<'a> {
-    session: &'a Session,
-    client: Client,
-    now: v1::MembersResponse,
+async fn add(
+    members: &Members<'_>,
+    new: &NewMember<'_>,
+    session: &Session,
+) -> Result<(), CliError> {
+    let added = match members.add(new).await? {
+        Added::Serving(now) => return show(session, &now),
+        Added::Announced(added) => added,
+    };
+    let (name, id, has_joined) = (new.name, added.node_id, added.join_file.is_empty());
+    let text = match (has_joined, added.replaces, new.out) {
+        (true, Some(old), _) => {
+            format!("{name} replaces node {old}: see `conclave cluster members`")
+        }
+        (true, None, _) => {
+            format!("{name} is node {id}, and has joined: see `conclave cluster members`")
+        }
+        (false, _, Some(path)) => next_steps(name, &added, &path.display().to_string()),
+        (false, _, None) => {
+            session.output.note(&next_steps(name, &added, "FILE"));
+            added.join_file.clone()
+        }
+    };
+    let json = || json!({ "node_id": id, "join_file": added.join_file });
+    session.output.print(|| text, json)
 }
 
-impl Cluster<'_> {
-    fn named(&self, name: &str) -> Option<&v1::Member> {
-        self.now.members.iter().find(|it| it.name == name)
-    }
-
-    fn id_of(&self, node: &str) -> Result<u64, CliError> {
-        let id = node.parse().ok().filter(|id| *id != 0);
-        id.or(self.named(node).map(|it| it.node_id))
-            .ok_or_else(|| CliError::NothingDone {
-                problem: format!("no member has the name {node}"),
-                remedy: "see `conclave cluster members`: the node may have left already",
-            })
-    }
-
-    async fn replace(&self, old: &str, name: &str, new: &NewArgs) -> Result<(), CliError> {
-        let old = self.id_of(old)?;
-        if !new.force {
-            self.check_one_stays_unsealed(&[old]).await?;
-        }
-        self.add(name, new, false, old).await
-    }
-
-    async fn add(
-        &self,
-        name: &str,
-        new: &NewArgs,
-        learner: bool,
-        replaces: u64,
-    ) -> Result<(), CliError> {
-        let (api, peer, tiebreaker) = match (&new.api, &new.peer, self.named(name)) {
-            (Some(api), Some(peer), _) => (api, peer, new.tiebreaker),
-            (_, _, Some(known)) => (&known.api_address, &known.peer_address, known.tiebreaker),
-            _ => {
-                return Err(CliError::Usage {
-                    problem: format!("you did not say at which addresses {name} will listen"),
-                    remedy: "add --api HOST:PORT and --peer HOST:PORT",
-                });
-            }
-        };
-        if let Some(path) = new.out.as_ref().filter(|_| self.named(name).is_none()) {
-            // So that no member is added whose file cannot be written.
-            drop(files::create_new(path)?);
-            std::fs::remove_file(path).map_err(CliError::file("write", path))?;
-        }
-        let request = v1::AddMemberRequest {
-            request_id: Vec::new(),
-            name: name.to_owned(),
-            api_address: api.clone(),
-            peer_address: peer.clone(),
-            learner,
-            tiebreaker,
-            replaces,
-            force: new.force,
-        };
-        let v1::AddMemberResponse { node_id, join_file } = self.client.add_member(request).await?;
-        let output = self.session.output;
-        let text = match &new.out {
-            _ if join_file.is_empty() && replaces != 0 => {
-                format!("{name} replaces node {replaces}: see `conclave cluster members`")
-            }
-            _ if join_file.is_empty() => {
-                format!("{name} is node {node_id}, and has joined: see `conclave cluster members`")
-            }
-            Some(path) => {
-                if !std::fs::read_to_string(path).is_ok_and(|there| there == join_file) {
-                    files::write_new(path, join_file.as_bytes())?;
-                }
-                next_steps(name, node_id, &path.display().to_string(), tiebreaker)
-            }
-            None => {
-                output.note(&next_steps(name, node_id, "FILE", tiebreaker));
-                join_file.clone()
-            }
-        };
-        output.print(
-            || text,
-            || json!({ "node_id": node_id, "join_file": join_file }),
-        )
-    }
-
-    async fn set_goal(&self, args: &NodesArgs, goal: MemberGoal) -> Result<(), CliError> {
-        let ids = args.nodes.iter().map(|node| self.id_of(node));
-        let ids = ids.collect::<Result<Vec<_>, _>>()?;
-        if goal == MemberGoal::Removed && !args.force {
-            self.check_one_stays_unsealed(&ids).await?;
-        }
-        let request = v1::ChangeMembersRequest {
-            request_id: Vec::new(),
-            node_ids: ids.clone(),
-            goal: goal.into(),
-            force: args.force,
-        };
-        let mut now = self.client.change_members(request).await?;
-        // The change usually takes a moment. If it takes longer, the table says so.
-        let end = Instant::now() + MEMBERS_WAIT_MAX;
-        let changes = |it: &v1::Member| {
-            ids.contains(&it.node_id)
-                && (it.goal() != goal || !next(it).is_empty())
-                && (it.joined || goal == MemberGoal::Removed)
-        };
-        while now.members.iter().any(changes) && Instant::now() < end {
-            sleep(MEMBERS_LOOK_INTERVAL).await;
-            if let Ok(later) = self
-                .client
-                .with_deadline(STATUS_MAX)
-                .members(v1::MembersRequest {})
-                .await
-            {
-                now = later;
-            }
-        }
-        show(self.session, &now)
-    }
-
-    async fn check_one_stays_unsealed(&self, leaving: &[u64]) -> Result<(), CliError> {
-        let ask = |node: Client| async move {
-            node.cluster_status(v1::ClusterStatusRequest::default())
-                .await
-        };
-        let nodes = fleet::running(&self.now.members);
-        let answers = fleet::ask_each(&self.client.with_deadline(STATUS_MAX), nodes, ask).await;
-        let unsealed = answers.into_iter().filter_map(|(_, answer)| answer.ok());
-        let unsealed: Vec<_> = unsealed
-            .filter(|it| it.seal() == v1::SealState::Unsealed)
-            .collect();
-        // Removing the new node cancels a replacement.
-        let staying = || {
-            self.now
-                .members
-                .iter()
-                .filter(|it| !leaving.contains(&it.node_id))
-        };
-        let is_replaced = |id| staying().any(|it| it.replaces == id);
-        if unsealed.is_empty()
-            || unsealed
-                .iter()
-                .any(|it| !leaving.contains(&it.node_id) && !is_replaced(it.node_id))
-        {
-            return Ok(());
-        }
-        Err(CliError::NothingDone {
-            problem: "no unsealed node would remain, so that nobody could use a key".to_owned(),
-            remedy: "have custodians unseal another node first, or add --force",
-        })
-    }
-}
-
-fn next_steps(name: &str, id: u64, file: &str, is_tiebreaker: bool) -> String {
-    let unseal = if is_tiebreaker {
+fn next_steps(name: &str, added: &Announced, file: &str) -> String {
+    let id = added.node_id;
+    let unseal = if added.is_tiebreaker {
         ""
     } else {
         "\n4. Custodians unseal the node: conclave custody attend"
@@ -323,23 +233,7 @@ fn next_steps(name: &str, id: u64, file: &str, is_tiebreaker: bool) -> String {
     )
 }
 
-/// What will happen to a member. Empty if the member has reached its goal.
-fn next(member: &v1::Member) -> String {
-    let goal = match (member.goal(), member.voter, member.replaces) {
-        (MemberGoal::Removed, ..) => return "leaves".to_owned(),
-        (MemberGoal::Voter, false, 0) => "gets a vote".to_owned(),
-        (MemberGoal::Voter, false, old) => format!("replaces node {old}"),
-        (MemberGoal::Learner, true, _) => "loses its vote".to_owned(),
-        _ => String::new(),
-    };
-    match (member.joined, goal.is_empty()) {
-        (true, _) => goal,
-        (false, true) => "must join".to_owned(),
-        (false, false) => format!("must join, then {goal}"),
-    }
-}
-
-pub(super) fn show(session: &Session, now: &v1::MembersResponse) -> Result<(), CliError> {
+fn show(session: &Session, now: &v1::MembersResponse) -> Result<(), CliError> {
     let json = || {
         let members = now.members.iter().map(|member| {
             json!({
@@ -357,8 +251,8 @@ pub(super) fn show(session: &Session, now: &v1::MembersResponse) -> Result<(), C
         });
         json!({ "cluster_id": hex::encode(&now.cluster_id), "members": members.collect::<Vec<_>>() })
     };
-    let row = |it: &v1::Member| {
-        let role = match (it.leader, it.voter, it.tiebreaker) {
+    let row = |member: &v1::Member| {
+        let role = match (member.leader, member.voter, member.tiebreaker) {
             (true, ..) => "leader",
             (_, true, true) => "tiebreaker",
             (_, true, false) => "voter",
@@ -366,12 +260,12 @@ pub(super) fn show(session: &Session, now: &v1::MembersResponse) -> Result<(), C
             (_, false, false) => "learner",
         };
         let texts = [
-            &it.name,
-            &it.node_id.to_string(),
+            &member.name,
+            &member.node_id.to_string(),
             role,
-            &it.api_address,
-            &it.peer_address,
-            &next(it),
+            &member.api_address,
+            &member.peer_address,
+            &next_step(member).unwrap_or_default(),
         ];
         texts.map(str::to_owned).to_vec()
     };

@@ -34,7 +34,6 @@ mod login;
 pub(crate) mod mac;
 mod members;
 mod migrate;
-mod moves;
 mod plan;
 pub(crate) mod random;
 pub(crate) mod receive;
@@ -51,6 +50,7 @@ pub(crate) mod status;
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Subcommand;
+use conclave_admin::renew::{after_command, before_command};
 
 /// What to do.
 #[derive(Debug, Subcommand)]
@@ -169,9 +169,11 @@ pub(crate) async fn run(command: Command, session: &Session) -> Result<(), CliEr
         return Box::pin(dispatch(command, session)).await;
     }
     let is_due = matches!(command, Command::Status { .. } | Command::Cluster(_));
-    renew::before_command(session).await;
+    before_command(session.context()).await;
     Box::pin(dispatch(command, session)).await?;
-    renew::after_command(session, is_due).await;
+    if session.has_called() {
+        after_command(is_due, session.context()).await;
+    }
     Ok(())
 }
 

@@ -2,7 +2,6 @@
 
 use super::job::Task;
 use super::keeper::Keeper;
-use crate::commands::renew::keep_current;
 use crate::error::CliError;
 use crate::limits::{
     BACKUP_LOOK_INTERVAL, EARLY_BACKUPS_APART, RECORD_SAVES_PER_READ_BACK, RENEWAL_LOOK_INTERVAL,
@@ -10,6 +9,7 @@ use crate::limits::{
 use crate::parse::{interval, recipient};
 use crate::session::Session;
 use clap::Args;
+use conclave_admin::renew::keep_current;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -111,7 +111,7 @@ pub(crate) async fn run(args: &TakeArgs, session: &Session) -> Result<(), CliErr
     );
     loop {
         if Instant::now() >= next_renewal {
-            keep_current(session).await;
+            keep_current(session.context()).await;
             next_renewal = Instant::now() + RENEWAL_LOOK_INTERVAL;
         }
         if keeper.job.may_work() {

@@ -3,7 +3,7 @@
 
 use super::nodes::{ask_all, missing, status_json};
 use super::record::{agreed, ceremony_fingerprint, fingerprints, record, still_missing};
-use crate::commands::authority::{Admitter, AuthorityArgs};
+use crate::commands::authority::AuthorityArgs;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::parse::principal;
@@ -12,6 +12,7 @@ use crate::waiting::WaitArgs;
 use crate::{output, terminal};
 use clap::Args;
 use conclave_admin::Profile as _;
+use conclave_admin::authority::Admitter;
 use conclave_client::Client;
 use conclave_client::v1::{self, CustodyStatus};
 use conclave_env::RemoteIdentity;
@@ -66,12 +67,14 @@ struct Ceremony<'a> {
 pub(crate) async fn run(args: CeremonyArgs, session: &Session) -> Result<(), CliError> {
     let (client, ledger) = (
         session.custody_client()?,
-        args.authority.ledger_of(session.cluster())?,
+        args.authority.directory().ledger_of(session.cluster())?,
     );
     let plan = ledger.as_ref().and_then(|it| it.plan.clone());
     let (custodians, threshold) = choose(&args, plan.as_ref())?;
     let admitter = if ledger.is_some() {
-        Some(Admitter::new(args.authority.open().await?))
+        Some(Admitter::new(
+            args.authority.directory().open(session.context()).await?,
+        ))
     } else {
         None
     };
@@ -134,7 +137,7 @@ impl Ceremony<'_> {
     async fn step(&mut self) -> Result<Result<Vec<Answer<CustodyStatus>>, String>, CliError> {
         let mut expired = Vec::new();
         if let Some(admitter) = &mut self.admitter {
-            let visit = admitter.visit(self.session).await?;
+            let visit = admitter.visit(self.session.context()).await?;
             let failures = visit.failures(&admitter.authority.ledger);
             let is_node = |(who, _): &(RemoteIdentity, _)| matches!(who, RemoteIdentity::Node(_));
             if admitter
@@ -149,7 +152,7 @@ impl Ceremony<'_> {
                     failures.join("\n  ")
                 )));
             }
-            expired = admitter.invited();
+            expired = admitter.invited(self.session.context().clock.now());
         }
         let answers = ask_all(&self.client, fleet::discover(&self.client).await).await;
         let Some(status) = agreed(&answers) else {

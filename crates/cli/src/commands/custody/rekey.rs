@@ -3,7 +3,7 @@
 
 use super::nodes::ask_all;
 use super::progress;
-use crate::commands::authority::{Admitter, AuthorityArgs, InvitationArgs};
+use crate::commands::authority::AuthorityArgs;
 use crate::error::CliError;
 use crate::parse::{interval, principal};
 use crate::session::Session;
@@ -11,6 +11,7 @@ use crate::waiting::Waiting;
 use crate::{files, fleet};
 use clap::Args;
 use conclave_admin::Profile as _;
+use conclave_admin::authority::{Admitter, Invitations};
 use conclave_client::v1::{self, CustodyStatus, HandoverKind, ProposeHandoverRequest};
 use conclave_input::{Input, Kind};
 use std::collections::BTreeSet;
@@ -61,9 +62,16 @@ pub(super) async fn begin(
         .filter(|it| !is_present(it))
         .cloned()
         .collect();
-    let has_authority = !new.is_empty() && args.authority.ledger_of(session.cluster())?.is_some();
+    let has_authority = !new.is_empty()
+        && args
+            .authority
+            .directory()
+            .ledger_of(session.cluster())?
+            .is_some();
     let mut admitter = if has_authority {
-        Some(Admitter::new(args.authority.open().await?))
+        Some(Admitter::new(
+            args.authority.directory().open(session.context()).await?,
+        ))
     } else {
         None
     };
@@ -90,9 +98,9 @@ pub(super) async fn begin(
     let set = status.handover.map_or(status.set_id, |it| it.handover_id);
     led.note(&set)?;
     if let Some(admitter) = &mut admitter {
-        admitter.visit(session).await?;
+        admitter.visit(session.context()).await?;
         for name in &new {
-            admitter.invite_if_unknown(name, true, &InvitationArgs::default(), session)?;
+            admitter.invite_if_unknown(name, true, &Invitations::default(), session.context())?;
         }
     }
     follow(admitter, (&set, &led), time, session).await
@@ -108,8 +116,11 @@ async fn follow(
     let client = session.custody_client()?;
     let (mut waiting, mut shown) = (Waiting::new(time, &session.output), String::new());
     loop {
-        if let Some(admitter) = admitter.as_mut().filter(|it| !it.invited().is_empty()) {
-            admitter.visit(session).await?;
+        if let Some(admitter) = admitter
+            .as_mut()
+            .filter(|it| !it.invited(session.context().clock.now()).is_empty())
+        {
+            admitter.visit(session.context()).await?;
         }
         let answers = ask_all(&client, fleet::discover(&client).await).await;
         let missing = match progress::of_most(&answers) {

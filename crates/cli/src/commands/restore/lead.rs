@@ -2,7 +2,6 @@
 //! the cluster decides the next step, so this can be repeated at any time.
 
 use super::RestoreArgs;
-use crate::commands::authority::Admitter;
 use crate::commands::custody::sender::Sender;
 use crate::commands::custody::{Custodian, unseal_round};
 use crate::error::CliError;
@@ -10,6 +9,7 @@ use crate::limits::STATUS_MAX;
 use crate::session::Session;
 use crate::show;
 use conclave_admin::Profile as _;
+use conclave_admin::authority::Admitter;
 use conclave_client::{Client, ClientConfig, ClientError, v1};
 use conclave_core::TimeMs;
 use conclave_env::RemoteIdentity;
@@ -43,9 +43,9 @@ pub(super) async fn lead(
         let warning = format!("the old nodes are not revoked: {error}");
         session.output.warning(&warning);
     }
-    admitter.visit(session).await?;
+    admitter.visit(session.context()).await?;
     let invited: Vec<_> = admitter
-        .invited()
+        .invited(session.context().clock.now())
         .into_iter()
         .map(|(name, _)| name)
         .collect();
@@ -95,7 +95,7 @@ async fn step(
     trusts_invited: bool,
     session: &Session,
 ) -> Result<Option<String>, CliError> {
-    let visit = admitter.visit(session).await?;
+    let visit = admitter.visit(session.context()).await?;
     let (authority, mut missing) = (&mut admitter.authority, Vec::new());
     let ledger = authority.ledger.clone();
     let failures = visit.failures(&ledger);

@@ -8,10 +8,10 @@ use super::authority::{AuthorityArgs, HsmArgs, InvitationArgs};
 use super::backup::identity::OpeningArgs;
 use crate::error::CliError;
 use crate::parse::{host, key_name, principal};
-use crate::place::{self, Place};
 use crate::session::Session;
 use crate::waiting::WaitArgs;
 use clap::Args;
+use conclave_admin::place::{self, Place};
 use conclave_pki::Ledger;
 use std::path::PathBuf;
 
@@ -75,7 +75,7 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) async fn run(args: RestoreArgs, session: &Session) -> Result<(), CliError> {
-    let dir = args.authority.dir()?;
+    let dir = args.authority.directory().path()?.to_owned();
     let ledger = Ledger::exists_in(&dir).then(|| Ledger::read(&dir));
     let ledger = ledger.transpose()?;
     let (authority, custodian) =
@@ -83,7 +83,10 @@ pub(crate) async fn run(args: RestoreArgs, session: &Session) -> Result<(), CliE
             let note = "going on with the restore that is planned. To plan another, add --again";
             session.output.note(note);
             let (_, custodian) = args.opening.share.open_if_any(session).await?;
-            (args.authority.open().await?, custodian)
+            (
+                args.authority.directory().open(session.context()).await?,
+                custodian,
+            )
         } else {
             let opener = args.opening.open(&args.from, session).await?;
             let planned = Box::pin(plan::plan(&args, (&opener, ledger), session)).await?;

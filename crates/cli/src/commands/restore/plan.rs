@@ -2,19 +2,20 @@
 
 use super::RestoreArgs;
 use super::reading::Reading;
-use crate::commands::authority::{node_terms, secret};
 use crate::commands::backup::identity::Opener;
-use crate::commands::plan::{check_backup_place, check_members, describe_hsm};
 use crate::error::CliError;
 use crate::limits::DISCOVERY_MAX;
 use crate::session::Session;
 use crate::{output, show, terminal};
 use conclave_admin::Profile as _;
+use conclave_admin::plan::{
+    absolute, check_members, check_repository, describe_hsm, describe_nodes, hand_out, members_at,
+};
 use conclave_client::v1;
-use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
+use conclave_core::{ClusterId, Level, PrincipalName};
 use conclave_env::os::OsEntropy;
 use conclave_env::{Entropy as _, RemoteIdentity};
-use conclave_pki::{Authority, Invitee, KeySource, Ledger, Node, Plan, RestoreTerms, Restoring};
+use conclave_pki::{Authority, Ledger, Node, Plan, RestoreTerms, Restoring};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use tokio::task::block_in_place;
@@ -59,11 +60,13 @@ pub(super) async fn plan(
     );
     terminal::confirm(&question, args.yes).await?;
     let mut authority = if ledger.is_some() {
-        args.authority.open().await?
+        args.authority.directory().open(session.context()).await?
     } else {
-        let (token, secret) = (None, secret(false, true).await?);
         let cluster = reading.replay.state().cluster().unwrap_or_default();
-        Authority::create(&args.authority.dir()?, cluster, KeySource { token, secret }).await?
+        args.authority
+            .directory()
+            .create(cluster, None, session.context())
+            .await?
     };
     let files = invite(args, &mut authority, (reading, plan), session)?;
     authority.save()?;
@@ -72,10 +75,10 @@ pub(super) async fn plan(
 }
 
 fn whole_name(place: &str) -> String {
-    let path =
-        (!place.contains("://")).then(|| conclave_input::locate(Path::new(""), Path::new(place)));
-    let path = path.and_then(|it| std::path::absolute(it).ok());
-    path.map_or_else(|| place.to_owned(), |it| it.display().to_string())
+    if place.contains("://") {
+        return place.to_owned();
+    }
+    absolute(Path::new(place)).display().to_string()
 }
 
 /// The new nodes are the plan's founders until they are invited.
@@ -118,8 +121,8 @@ fn choose(
         admins: admins.into_iter().collect(),
         custodians: custodians.map(|it| it.name.clone()).collect(),
         threshold: state.custody().map_or(0, |it| it.threshold),
-        hsm: args.hsm.choose(hsm.as_ref())?,
-        backup: check_backup_place(place)?,
+        hsm: args.hsm.choice().choose(hsm.as_ref())?,
+        backup: check_repository(place)?,
         // A repository in clear changes only if its operator asks for it.
         protects_backups: state.level() >= Level::FOURTH
             && (reading.is_protected || *place != reading.source.place),
@@ -141,10 +144,7 @@ fn new_nodes(
         certified.chain(it.nodes.iter().map(|it| it.id))
     });
     let first = reading.replay.first_id(known.max().unwrap_or_default())?;
-    let mut members: Vec<_> = (1..)
-        .zip(&args.nodes)
-        .map(|(number, it)| it.member(number))
-        .collect();
+    let mut members = members_at(&args.nodes);
     if members.is_empty() {
         let voters = reading.members().filter(|(.., votes)| *votes);
         members.extend(voters.map(|(_, it, _)| it.clone()));
@@ -155,7 +155,7 @@ fn new_nodes(
             remedy: "name the new nodes with --node. Later, `conclave cluster replace` exchanges one for a tiebreaker",
         });
     }
-    check_members((first.0..).map(NodeId).zip(members).collect())
+    check_members(first, members)
 }
 
 /// The names of the old nodes that answer this machine.
@@ -197,46 +197,25 @@ fn invite(
         ledger.withdraw_invitations(&RemoteIdentity::Node(*id));
     }
     ledger.names.extend(args.names.iter().cloned());
-    (ledger.nodes, ledger.plan) = (nodes.clone(), Some(plan.clone()));
+    (ledger.nodes, ledger.plan) = (nodes, Some(plan));
     ledger.restoring = Some(Restoring {
         old_nodes,
         backup_at: reading.taken_at,
     });
-    let (mut incarnation, mut source) = (ClusterId::default(), Some(reading.source));
+    let (mut incarnation, source) = (ClusterId::default(), Some(reading.source));
     OsEntropy::new().fill(&mut incarnation.0);
-    let (life, mut files) = (args.invitations.expires, Vec::new());
-    for node in nodes {
-        let (mut terms, job) = node_terms(&authority.ledger, node, plan.hsm.clone());
-        let source = source.take();
-        terms.restore = Some(RestoreTerms {
-            incarnation,
-            source,
-        });
-        files.push(
-            args.invitations
-                .write(&authority.invite_node(terms, job, life)?)?,
-        );
-    }
     let me = session.enrolled().and_then(|_| session.principal().ok());
     let me = me.filter(|_| session.cluster() == Some(authority.ledger.cluster));
-    let people: BTreeSet<_> = plan.admins.iter().chain(&plan.custodians).collect();
-    for name in people {
-        let who = RemoteIdentity::Principal(name.clone());
-        let has_certificate = authority.ledger.current().iter().any(|(it, _)| *it == who);
-        if !has_certificate && me.as_deref() != Some(name.as_str()) {
-            let (name, is_custodian) = (name.clone(), plan.custodians.contains(name));
-            let invitation = authority.invite(Invitee::Principal { name, is_custodian }, life)?;
-            files.push(args.invitations.write(&invitation)?);
-        }
-    }
-    Ok(files)
+    let terms = Some(RestoreTerms {
+        incarnation,
+        source,
+    });
+    args.invitations
+        .terms()
+        .invite_all(authority, terms, me.as_deref())
 }
 
 fn summary(reading: &Reading, plan: &Plan) -> String {
-    let nodes = plan
-        .founders
-        .iter()
-        .map(|it| format!("{} at {}", it.name, it.addresses.api));
     let backups = plan.backup.as_ref().map_or("none", |(_, place)| place);
     let is_clear = plan.backup.is_some() && !plan.protects_backups;
     let how = if is_clear {
@@ -254,7 +233,7 @@ fn summary(reading: &Reading, plan: &Plan) -> String {
         reading.file,
         until.unwrap_or_default(),
         reading.replay.state().keys().count(),
-        nodes.collect::<Vec<_>>().join(", "),
+        describe_nodes(&plan.founders),
         describe_hsm(&plan.hsm),
         reading.listeners(),
     )
@@ -266,16 +245,13 @@ fn next_steps(ledger: &Ledger, files: &[PathBuf]) -> String {
         .iter()
         .flat_map(|it| [" --endpoint ", &it.addresses.api]);
     let endpoints: String = endpoints.collect();
-    let files = files
-        .iter()
-        .flat_map(|it| ["\n  ".to_owned(), it.display().to_string()]);
     format!(
-        "\nHand each invitation to its owner, and keep it secret:{}\n\nLeave this command running. What to do next:\n\
+        "\n{}\n\nLeave this command running. What to do next:\n\
          1. On each node, with its own file:  sudo conclaved-setup enrol {}.invitation\n\
          2. Each person in this list:         conclave enrol NAME.invitation\n   \
             All others, for new addresses:    conclave renew{endpoints}\n\
          3. Then each other custodian:        conclave custody attend\n",
-        files.collect::<String>(),
+        hand_out(files),
         ledger.nodes[0].name,
     )
 }

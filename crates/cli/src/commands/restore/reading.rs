@@ -3,7 +3,7 @@
 use super::RestoreArgs;
 use crate::commands::backup::identity::Opener;
 use crate::error::CliError;
-use conclave_backup::{Replay, Report, Source, Trust, Verified, find_mistake, read_checkpoint};
+use conclave_backup::{Replay, Report, Selection, Trust, Verified, Wanted, read_checkpoint};
 use conclave_core::members::Member;
 use conclave_core::{NodeId, TimeMs};
 use conclave_env::Clock as _;
@@ -26,19 +26,21 @@ pub(super) struct Reading {
 impl Reading {
     /// `place` is the whole name of `args.from`.
     pub(super) fn of(args: &RestoreArgs, place: &str, opener: &Opener) -> Result<Self, CliError> {
-        let mut trust = Trust::new(&opener.verifier_key)?;
-        let find = |record| Source::find_before(place, opener.identity.clone(), &trust, record);
-        let undo = |key: &String| find_mistake(key, &find(Some(0))?, &[]);
-        let until = args.until.or(args.undo.as_ref().map(undo).transpose()?);
-        let source = find(until)?;
-        let checkpoints = args.checkpoints.iter().map(|it| read_checkpoint(it));
+        let wanted = Wanted {
+            location: Some(place),
+            records: &[],
+            identity: opener.identity.clone(),
+            until: args.until,
+            undo: args.undo.as_deref(),
+        };
+        let mut selection = Selection::find(&wanted, Trust::new(&opener.verifier_key)?)?;
+        let checkpoints = args.checkpoints.iter().map(|path| read_checkpoint(path));
         let checkpoints = checkpoints.collect::<Result<Vec<_>, _>>()?;
-        if !checkpoints.is_empty() {
-            source.lead(&mut trust);
-        }
         for checkpoint in &checkpoints {
-            trust.add_checkpoint(checkpoint)?;
+            selection.add_checkpoint(checkpoint)?;
         }
+        let (trust, until) = (selection.trust, selection.until);
+        let source = selection.backup.expect("a location was wanted");
         let sink = &mut |_| Ok(());
         let verified = Verified::backup(source.pieces(), &trust, sink)?;
         let (taken_at, settings) = (verified.state.time(), verified.settings.clone());
@@ -46,8 +48,7 @@ impl Reading {
         if let Some(record) = until {
             replay.stop_changes_at(record)?;
         }
-        replay.read_own(sink)?;
-        replay.read_stored(&source, sink)?;
+        replay.read_later(Vec::new(), std::slice::from_ref(&source), sink)?;
         let report = replay.report();
         if until.is_some_and(|record| record >= replay.size()) {
             return Err(CliError::NothingDone {

@@ -201,7 +201,10 @@ pub(crate) async fn restore_as_planned(
     let identities = Some(source.identities.as_str()).filter(|text| !text.is_empty());
     let wanted = Wanted {
         location: Some(&source.place),
-        identity: identities.map(Identity::of).transpose()?.unwrap_or_default(),
+        identity: identities
+            .map(Identity::of)
+            .transpose()?
+            .unwrap_or_default(),
         until: source.until,
         ..Wanted::default()
     };

@@ -2,9 +2,9 @@
 
 use super::questions::not_approved;
 use super::{Attendee, View};
-use crate::commands::renew::keep_current;
 use crate::error::CliError;
 use crate::fleet;
+use conclave_admin::renew::keep_current;
 use conclave_client::{Client, v1};
 use conclave_core::custody::{authority_decision, custodian_statement};
 use conclave_crypto::custodian::CustodianKey;
@@ -51,7 +51,7 @@ impl Attendee<'_> {
             ));
         }
         if waiting.is_empty() && self.done.iter().any(|it| it == SIGNED) {
-            keep_current(self.session).await;
+            keep_current(self.session.context()).await;
         }
         Ok(missing)
     }

@@ -15,7 +15,6 @@ use super::progress;
 use super::record::ceremony_fingerprint;
 use super::sender::{SendArgs, Sender};
 use super::share::{Mismatch, confirmation};
-use crate::commands::renew::keep_current;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::limits::PROOF_AGE_MAX_MS;
@@ -23,6 +22,7 @@ use crate::session::Session;
 use crate::waiting::WaitArgs;
 use clap::Args;
 use conclave_admin::Profile as _;
+use conclave_admin::renew::keep_current;
 use conclave_client::v1::CustodyStatus;
 use conclave_client::{Client, ClientError};
 use conclave_env::Clock as _;
@@ -105,7 +105,7 @@ pub(crate) async fn run(
     regions: impl Regions,
 ) -> Result<(), CliError> {
     let shares = Shares(args.send.share.paths(session)?);
-    keep_current(session).await;
+    keep_current(session.context()).await;
     let (client, mut waiting) = (session.custody_client()?, args.wait.begin(session));
     let mut view = loop {
         match View::take(&client).await {

@@ -29,11 +29,8 @@ impl Registered {
         has: &NodeCertificates,
     ) -> Result<(), ClientError> {
         let known: BTreeSet<_> = has.issued.iter().map(Vec::as_slice).collect();
-        let lacking = self
-            .issued
-            .iter()
-            .map(Certificate::der)
-            .filter(|it| !known.contains(it));
+        let issued = self.issued.iter().map(Certificate::der);
+        let lacking = issued.filter(|der| !known.contains(der));
         let lacking: Vec<_> = lacking.map(<[u8]>::to_vec).collect();
         let only_notes = (lacking.is_empty() && has.notes != self.notes).then_some(&lacking[..]);
         for part in lacking.chunks(REGISTERED_AT_ONCE).chain(only_notes) {
@@ -50,59 +47,48 @@ impl Registered {
     }
 }
 
+/// Adds to the ledger what other copies of the authority have left on the nodes.
 pub(super) fn learn(ledger: &mut Ledger, nodes: &[&NodeCertificates]) {
-    let issued: BTreeSet<_> = nodes.iter().flat_map(|it| &it.issued).collect();
-    ledger.learn_issued(
-        issued
-            .into_iter()
-            .filter_map(|it| Certificate::parse(it))
-            .collect(),
-    );
-    if let Some(node) = of_most(nodes, |it| it.notes.clone()) {
+    let issued: BTreeSet<_> = nodes.iter().flat_map(|node| &node.issued).collect();
+    let issued = issued.into_iter().filter_map(|der| Certificate::parse(der));
+    ledger.learn_issued(issued.collect());
+    if let Some(node) = majority(nodes, |node| node.notes.clone()) {
         ledger.learn_notes(&node.notes);
     }
 }
 
+/// Returns the members that are being replaced or removed.
 pub(super) fn leaving(nodes: &[&NodeCertificates]) -> BTreeSet<NodeId> {
-    let of = |node: &NodeCertificates| -> BTreeSet<_> {
-        let leaves = |it: &v1::Member| {
-            if it.goal() == v1::MemberGoal::Removed {
-                it.node_id
-            } else {
-                it.replaces
-            }
-        };
-        node.members
-            .iter()
-            .map(leaves)
-            .filter(|it| *it != 0)
-            .map(NodeId)
-            .collect()
+    let leaves = |member: &v1::Member| {
+        if member.goal() == v1::MemberGoal::Removed {
+            member.node_id
+        } else {
+            member.replaces
+        }
     };
-    of_most(nodes, of).map(of).unwrap_or_default()
+    let named_by = |node: &NodeCertificates| -> BTreeSet<_> {
+        let ids = node.members.iter().map(leaves);
+        ids.filter(|id| *id != 0).map(NodeId).collect()
+    };
+    majority(nodes, named_by).map(named_by).unwrap_or_default()
 }
 
-/// The settings of most nodes, for a new one. `None` if they differ, or if their version does not tell them.
+/// Returns the settings of most nodes, for a new one. `None` if they differ, or if their version does not tell them.
 pub(super) fn settings(nodes: &[&NodeCertificates]) -> Option<String> {
-    let is_tiebreaker = |node: &NodeCertificates| {
-        node.members
-            .iter()
-            .any(|it| it.node_id == node.node_id && it.tiebreaker)
-    };
-    let nodes: Vec<_> = nodes
-        .iter()
-        .copied()
-        .filter(|it| !is_tiebreaker(it))
-        .collect();
-    let found = of_most(&nodes, |it| shared_part(&it.settings))?;
-    Some(found.settings.clone()).filter(|it| !it.is_empty())
+    let mut nodes = nodes.to_vec();
+    nodes.retain(|node| {
+        let mut members = node.members.iter();
+        !members.any(|member| member.node_id == node.node_id && member.tiebreaker)
+    });
+    let found = majority(&nodes, |node| shared_part(&node.settings))?;
+    Some(found.settings.clone()).filter(|settings| !settings.is_empty())
 }
 
-/// Without what each node has for itself.
+/// Returns the settings without what each node has for itself.
 fn shared_part(settings: &str) -> Table {
     let mut all: Table = settings.parse().unwrap_or_default();
     all.remove("hsm");
-    for section in all.iter_mut().filter_map(|(_, it)| it.as_table_mut()) {
+    for section in all.iter_mut().filter_map(|(_, value)| value.as_table_mut()) {
         section.retain(|name, _| !["cert", "key"].contains(&name));
         if let Some(Value::String(listen)) = section.get_mut("listen") {
             *listen = listen.rsplit(':').next().unwrap_or_default().to_owned();
@@ -111,21 +97,16 @@ fn shared_part(settings: &str) -> Table {
     all
 }
 
-/// A node that says the same as most running nodes do. One node is enough only if it is the only member.
-fn of_most<'a, T: PartialEq>(
+/// Returns a node that says the same as most running nodes do. One node is enough only if it is the only member.
+fn majority<'a, T: PartialEq>(
     nodes: &[&'a NodeCertificates],
     says: impl Fn(&NodeCertificates) -> T,
 ) -> Option<&'a NodeCertificates> {
-    let running: Vec<_> = nodes
-        .iter()
-        .filter(|it| !it.certificate.is_empty())
-        .map(|it| (*it, says(it)))
-        .collect();
+    let running = nodes.iter().filter(|node| !node.certificate.is_empty());
+    let running: Vec<_> = running.map(|node| (*node, says(node))).collect();
     let found = running.iter().find(|(node, own)| {
-        let (voices, members) = (
-            running.iter().filter(|(_, it)| it == own).count(),
-            node.members.iter().filter(|it| it.joined),
-        );
+        let voices = running.iter().filter(|(_, other)| other == own).count();
+        let members = node.members.iter().filter(|member| member.joined);
         2 * voices > running.len() && voices >= members.count().min(2)
     });
     found.map(|(node, _)| *node)

@@ -3,20 +3,20 @@
 use conclave_core::members::{Addresses, Member};
 use conclave_tls::server_name;
 
-pub(crate) const FORM: &str = "[NAME=]HOST[:PORT[:PEER_PORT]]";
+pub const FORM: &str = "[NAME=]HOST[:PORT[:PEER_PORT]]";
 const API_PORT: u16 = 7101;
 const PEER_ABOVE_API: u16 = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) name: Option<String>,
+pub struct Place {
+    pub name: Option<String>,
     /// An IPv6 address is in brackets.
     host: String,
     ports: Option<(u16, u16)>,
 }
 
 impl Place {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
                 "write {FORM}, such as kms1.example.net or kms1=10.0.0.1:7101, with an IPv6 address in brackets"
@@ -35,7 +35,7 @@ impl Place {
         let numbers = ports
             .split(':')
             .skip(1)
-            .map(|it| it.parse().ok().filter(|it: &u16| *it != 0));
+            .map(|port| port.parse().ok().filter(|port: &u16| *port != 0));
         let ports = match numbers.collect::<Option<Vec<_>>>().as_deref() {
             Some([]) if ports.is_empty() => None,
             Some([api]) => Some((*api, api.checked_add(PEER_ABOVE_API).ok_or_else(wrong)?)),
@@ -54,9 +54,9 @@ impl Place {
     }
 
     /// Without ports of its own, the node keeps those of `before`, or gets the usual ones.
-    pub(crate) fn addresses(&self, before: Option<&Addresses>) -> Addresses {
+    pub fn addresses(&self, before: Option<&Addresses>) -> Addresses {
         let port = |address: &str| address.rsplit(':').next()?.parse().ok();
-        let kept = before.and_then(|it| port(&it.api).zip(port(&it.peer)));
+        let kept = before.and_then(|old| port(&old.api).zip(port(&old.peer)));
         let (api, peer) = self
             .ports
             .or(kept)
@@ -68,12 +68,12 @@ impl Place {
     }
 
     /// A node without a name is called like the first label of its host, or else after its number.
-    pub(crate) fn member(&self, number: u64) -> Member {
+    pub fn member(&self, number: u64) -> Member {
         self.member_or(format!("node{number}"))
     }
 
     /// The same for a node that has no number yet. It is called after its IP address, so a repeated command finds the same node.
-    pub(crate) fn new_member(&self) -> Member {
+    pub fn new_member(&self) -> Member {
         let parts = self.host.split(['.', ':', '[', ']']);
         let parts: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
         self.member_or(format!("node-{}", parts.join("-")))
@@ -83,7 +83,7 @@ impl Place {
         let member = Member::default().at(&self.addresses(None));
         let label = member
             .host()
-            .and_then(|it| it.split('.').next())
+            .and_then(|host| host.split('.').next())
             .map(str::to_owned);
         Member {
             name: self.name.clone().or(label).unwrap_or(fallback),
